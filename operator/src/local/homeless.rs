@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use operator_api::{MqttAcl, MqttUser};
-use operator_core::acl::{self, AclStatusInput};
+use operator_core::acl_status::{self, AclStatusInput};
 use operator_core::policy::{AclFacts, Enforcement, Problem};
 use operator_core::user::status::{self as user_status, UserStatusInput};
 
@@ -38,7 +38,7 @@ pub(super) fn write(
             let mut object = MqttAcl::clone(acl);
             let before = store.read::<MqttAcl>(identity).and_then(|before| before.status);
             let facts = AclFacts { problems: vec![problem.clone()], ..AclFacts::default() };
-            let status = acl::status(&AclStatusInput {
+            let status = acl_status::status(&AclStatusInput {
                 acl,
                 before: before.as_ref(),
                 facts: Some(&facts),

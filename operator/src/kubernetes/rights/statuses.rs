@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use jiff::Timestamp;
 use kube::{Resource, ResourceExt as _};
 use operator_api::{MqttAcl, MqttAclStatus, MqttCluster, MqttUser, MqttUserStatus};
-use operator_core::acl::{self, AclStatusInput};
+use operator_core::acl_status::{self, AclStatusInput};
 use operator_core::news::{Said, news};
 use operator_core::policy::{AclFacts, CompiledPolicy, Enforcement, Problem, Progress};
 use operator_core::user::status::{self as user_status, UserStatusInput};
@@ -108,8 +108,8 @@ impl Statuses {
             let facts = compiled.acls.get(acl.metadata.name.as_ref()?);
             let enforcement = progress.of_acl(before, acl.metadata.generation, facts);
             let input = AclStatusInput { acl, before, facts, enforcement: &enforcement, now };
-            let is_told = !is_passing || !acl::waits_for_brokers(&input);
-            is_told.then(|| acl::changed(&input)).flatten()
+            let is_told = !is_passing || !acl_status::waits_for_brokers(&input);
+            is_told.then(|| acl_status::changed(&input)).flatten()
         };
         self.compare(objects, user, acl)
     }
@@ -132,7 +132,13 @@ impl Statuses {
         };
         let facts = &AclFacts { problems: vec![problem.clone()], ..AclFacts::default() };
         let acl = |acl: &MqttAcl, before: Option<&MqttAclStatus>| {
-            acl::changed(&AclStatusInput { acl, before, facts: Some(facts), enforcement, now })
+            acl_status::changed(&AclStatusInput {
+                acl,
+                before,
+                facts: Some(facts),
+                enforcement,
+                now,
+            })
         };
         self.compare(objects, user, acl)
     }

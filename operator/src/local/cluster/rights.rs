@@ -8,7 +8,7 @@ use broker_policy::{Record, Revision};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_api::{MqttAcl, MqttUser};
-use operator_core::acl::{self, AclStatusInput};
+use operator_core::acl_status::{self, AclStatusInput};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::PolicyState;
 use operator_core::policy::{
@@ -310,7 +310,7 @@ impl Writer<'_> {
         let before = statuses.acls.get(&name);
         let facts = self.compiled.acls.get(&name);
         let enforcement = self.progress.of_acl(before, acl.metadata.generation, facts);
-        let status = acl::status(&AclStatusInput {
+        let status = acl_status::status(&AclStatusInput {
             acl,
             before,
             facts,

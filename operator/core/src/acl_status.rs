@@ -1,4 +1,4 @@
-//! An `MqttAcl`: its status. What it compiles to is in [`crate::policy`]. Pure.
+//! The status of an `MqttAcl`. [`crate::policy`] compiles its rules. Pure.
 
 use jiff::Timestamp;
 use operator_api::{MqttAcl, MqttAclStatus};
