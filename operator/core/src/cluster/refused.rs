@@ -24,14 +24,15 @@ pub fn refuse_spec(
 ) {
     let reason = problems.first().map_or("Invalid", |problem| problem.reason.as_str());
     let messages: Vec<&str> = problems.iter().map(|problem| problem.message.as_str()).collect();
-    refuse(status, (reason, &messages.join("; ")), generation, now);
+    refuse(status, reason, &messages.join("; "), generation, now);
 }
 
 /// Says that a cluster is not what the spec of a generation wants: the reason as one word, and what
 /// to change in words.
 pub fn refuse(
     status: &mut MqttClusterStatus,
-    (reason, message): (&str, &str),
+    reason: &str,
+    message: &str,
     generation: Option<i64>,
     now: Timestamp,
 ) {

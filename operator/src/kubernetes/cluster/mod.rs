@@ -193,7 +193,7 @@ async fn apply_objects(
         existing_volume_size: dereference::volume_size(scope, cluster),
     };
     let mut outcome = apply::apply(scope, cluster, build::build(cluster, &facts)).await;
-    volumes::bring_up_to_date(scope, key, (cluster, authority), brokers, &mut outcome).await;
+    volumes::bring_up_to_date(scope, key, cluster, authority, brokers, &mut outcome).await;
     outcome
 }
 

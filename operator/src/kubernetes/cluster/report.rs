@@ -59,15 +59,14 @@ impl Problems {
         }
         if let Some(first) = self.applied.problems.first() {
             let message = messages(&self.applied.problems, None).join("; ");
-            refused::refuse(&mut after, (first.as_str(), &message), generation, now);
+            refused::refuse(&mut after, first.as_str(), &message, generation, now);
         }
         // What a person can mend at once comes first.
         if let Some(message) = &self.applied.not_grown {
-            refused::refuse(&mut after, ("VolumeNotGrown", message), generation, now);
+            refused::refuse(&mut after, "VolumeNotGrown", message, generation, now);
         }
         if let Some(obstacles) = &plan.obstacles {
-            let reason = (obstacles.reason(), &*obstacles.message);
-            refused::refuse(&mut after, reason, generation, now);
+            refused::refuse(&mut after, obstacles.reason(), &obstacles.message, generation, now);
         }
         if !self.in_force.problems.is_empty() {
             refused::refuse_spec(&mut after, &self.in_force.problems, generation, now);
@@ -86,8 +85,8 @@ pub(super) fn messages(problems: &[Error], last: Option<&Error>) -> Vec<String> 
 pub(super) async fn failed(scope: &Scope, cluster: &MqttCluster, error: &Error) {
     let before = cluster.status.clone().unwrap_or_default();
     let mut after = before.clone();
-    let reason = (error.as_str(), &*error.chain());
-    refused::refuse(&mut after, reason, cluster.metadata.generation, Timestamp::now());
+    let generation = cluster.metadata.generation;
+    refused::refuse(&mut after, error.as_str(), &error.chain(), generation, Timestamp::now());
     if let Err(error) = write(scope, cluster, &before, &after).await {
         tracing::debug!(error = error.chain(), "that a pass failed was not written either");
     }

@@ -54,7 +54,8 @@ fn known<'a>(scope: &Scope, cluster: &'a ValidatedCluster, brokers: &'a [Observe
 pub(super) async fn bring_up_to_date(
     scope: &Scope,
     key: &ClusterKey,
-    (cluster, authority): (&ValidatedCluster, &Authority),
+    cluster: &ValidatedCluster,
+    authority: &Authority,
     brokers: &[Observed],
     outcome: &mut Outcome,
 ) {

@@ -26,7 +26,8 @@ impl<T: Send + 'static> Beside<T> {
     /// Begins work as soon as one of the `permits` is free; `wake` hears of its end.
     pub(super) fn begin(
         &mut self,
-        (permits, wake): (&Arc<Semaphore>, &Arc<Notify>),
+        permits: &Arc<Semaphore>,
+        wake: &Arc<Notify>,
         work: impl Future<Output = T> + Send + 'static,
     ) {
         let (permits, wake) = (Arc::clone(permits), Arc::clone(wake));

@@ -284,7 +284,7 @@ impl Worker {
         let batch = self.credentials.next_batch(&self.scope, prepared, &objects.users);
         if !batch.is_empty() {
             let work = issue_all(Arc::clone(&self.scope), prepared.clone(), batch);
-            self.issuing.begin((&self.permits.writes, &self.wake), work);
+            self.issuing.begin(&self.permits.writes, &self.wake, work);
         }
     }
 
@@ -370,7 +370,7 @@ impl Worker {
             return;
         }
         let (scope, cluster) = (Arc::clone(&self.scope), Arc::clone(cluster));
-        self.reporting.begin((&self.permits.writes, &self.wake), async move {
+        self.reporting.begin(&self.permits.writes, &self.wake, async move {
             finalizer::remove(&scope, leaving).await;
             statuses.write(&scope, Some(&cluster), changes).await;
             statuses
