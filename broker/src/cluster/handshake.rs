@@ -64,7 +64,7 @@ pub(super) async fn dial(
         let mut received = BytesMut::new();
 
         send_hello(config, &mut stream).await?;
-        let frame = read_frame(&mut stream, &mut received, (address, &names)).await?;
+        let frame = read_frame(&mut stream, &mut received, address, &names).await?;
         if frame.kind == FrameKind::REFUSED {
             let reason = format!("turned away: {}", String::from_utf8_lossy(&frame.body));
             let kind = RefusalKind::TurnedAway;
@@ -93,7 +93,7 @@ pub(super) async fn accept(
         let mut stream = TlsStream::from(stream);
         let mut received = BytesMut::new();
 
-        let read = read_frame(&mut stream, &mut received, (address, &names)).await;
+        let read = read_frame(&mut stream, &mut received, address, &names).await;
         let judged = read
             .and_then(|frame| read_hello(address, &names, &frame))
             .and_then(|hello| judge(shared, address, &names, hello));
@@ -220,7 +220,8 @@ async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(
 async fn read_frame(
     stream: &mut (impl AsyncRead + Unpin),
     received: &mut BytesMut,
-    (address, names): (SocketAddr, &CertificateNames),
+    address: SocketAddr,
+    names: &CertificateNames,
 ) -> Result<Frame, HandshakeError> {
     loop {
         match split_frame(received, version::HANDSHAKE, HELLO_BYTES_MAX) {

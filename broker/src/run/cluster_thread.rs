@@ -94,7 +94,8 @@ fn run(
         let started = open(
             &directory,
             parts.config,
-            (parts.identity, parts.version),
+            parts.identity,
+            parts.version,
             &parts.tls,
             HubWiring {
                 clock: parts.clock,
@@ -131,7 +132,8 @@ struct HubWiring {
 async fn open(
     directory: &DataDirectory,
     config: Arc<Config>,
-    (identity, version): (Identity, &str),
+    identity: Identity,
+    version: &str,
     tls: &TlsStore,
     hub: HubWiring,
 ) -> Result<Started, StartError> {
@@ -164,7 +166,7 @@ async fn open(
         timing: MetaTiming::default(),
     };
     let is_alone = config.cluster.is_none();
-    let meta = start_meta(meta_config, &links, directory, (hub.clock, is_alone)).await?;
+    let meta = start_meta(meta_config, &links, directory, hub.clock, is_alone).await?;
     let totals = Totals::new(Arc::clone(&hub.workers), &links);
     let hub = Hub::start(HubParts {
         config,
@@ -189,7 +191,8 @@ async fn start_meta(
     config: MetaConfig,
     links: &Links,
     directory: &DataDirectory,
-    (clock, is_alone): (Clock, bool),
+    clock: Clock,
+    is_alone: bool,
 ) -> Result<MetaGroup, StartError> {
     let started = match MetaGroup::start(config.clone(), links.clone(), directory, clock).await {
         Err(error) if is_alone && error.is_damage() => {

@@ -84,7 +84,7 @@ pub fn run(args: &RunArgs, version: &'static str) -> Result<(), RunError> {
         tracing::warn!("{warning}");
     }
     let is_printed = loaded.config.log.stderr;
-    let result = run_loaded(loaded, args, version, (&rights, daemon));
+    let result = run_loaded(loaded, args, version, &rights, daemon);
     if let (Err(error @ RunError::Start(_)), false) = (&result, is_printed) {
         // Who reads the log does not see what is printed.
         tracing::error!(error = %Chain(error), "the broker does not start");
@@ -116,7 +116,8 @@ fn run_loaded(
     loaded: LoadedConfig,
     args: &RunArgs,
     version: &'static str,
-    (rights, daemon): (&Rights, Daemon),
+    rights: &Rights,
+    daemon: Daemon,
 ) -> Result<(), RunError> {
     let name = match &args.name {
         Some(name) => name.as_str(),
@@ -137,7 +138,7 @@ fn run_loaded(
                 return Ok(());
             }
         };
-        serve(prepared, signals, &reload, (rights, daemon)).await
+        serve(prepared, signals, &reload, rights, daemon).await
     });
     runtime.shutdown_background();
     result
@@ -165,7 +166,8 @@ async fn serve(
     mut prepared: Prepared,
     mut signals: Signals,
     reload: &Reload<'_>,
-    (rights, daemon): (&Rights, Daemon),
+    rights: &Rights,
+    daemon: Daemon,
 ) -> Result<(), RunError> {
     let systemd = Systemd::find();
     let (pid_path, pid_file) = (prepared.config.pid_file.clone(), prepared.pid_file.take());
@@ -266,7 +268,7 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
         let Cluster { totals, links, .. } = &broker.cluster;
         broker.tasks.spawn(crate::totals::run(totals.clone(), links.clone()));
     }
-    sys::start(&mut broker, &config, sys_tree, (version, started), accepted);
+    sys::start(&mut broker, &config, sys_tree, version, started, accepted);
     let listeners =
         listeners.into_iter().flat_map(|(first, more)| std::iter::once(first).chain(more));
     let listening = accept_clients(&mut broker, listeners, &gate, config.cluster.is_none());

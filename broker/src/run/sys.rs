@@ -23,7 +23,8 @@ pub(super) fn start(
     broker: &mut Broker,
     config: &Config,
     tree: Option<Arc<SysTree>>,
-    (version, started): (&'static str, Instant),
+    version: &'static str,
+    started: Instant,
     listeners: Vec<Arc<ListenerCounters>>,
 ) {
     let (Some(interval), Some(tree)) = (config.sys_interval, tree) else { return };

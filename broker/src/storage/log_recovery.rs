@@ -239,7 +239,7 @@ fn read_segment(
     let mut offset = SEGMENT_HEADER_BYTES as usize;
     let reader = SegmentReader::new(directory, sequence);
     while let Some(frame) = frame_at(sequence, &content, offset) {
-        take_frame(recovery, &path, (sequence, &reader, offset), &frame)?;
+        take_frame(recovery, &path, sequence, &reader, offset, &frame)?;
         offset += frame.bytes;
     }
     let rest = examine_rest(sequence, &content, offset);
@@ -268,7 +268,9 @@ fn read_segment(
 fn take_frame(
     recovery: &mut Recovery,
     path: &Path,
-    (sequence, reader, offset): (u64, &Arc<SegmentReader>, usize),
+    sequence: u64,
+    reader: &Arc<SegmentReader>,
+    offset: usize,
     frame: &Frame,
 ) -> Result<(), LogError> {
     let path = || path.to_owned();

@@ -40,12 +40,12 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         let origin = ConnectionOrigin { listener, refusal, ..ConnectionOrigin::default() };
         let since = worker.shared.clock.at(accepted);
         let connection = worker.engine.borrow_mut().connection_opened(since, origin);
-        return open(worker, (connection, id), Transport::new(stream, None, None), (slot, place));
+        return open(worker, connection, id, Transport::new(stream, None, None), slot, place);
     }
     let (spawner, worker) = (worker, Rc::clone(worker));
     spawner.spawn("handshake", async move {
         let listener = &worker.shared.listeners[usize::from(id.0)];
-        let handshake = contained(shake_hands(&worker, stream, (id, listener), &mut place));
+        let handshake = contained(shake_hands(&worker, stream, id, listener, &mut place));
         let timeout = Duration::from_millis(worker.shared.engine.connect_timeout_millis);
         match tokio::time::timeout(timeout.saturating_sub(accepted.elapsed()), handshake).await {
             Ok(Ok((transport, origin))) => {
@@ -54,7 +54,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
                 // What is left of the time is CONNECT's.
                 let since = worker.shared.clock.at(accepted);
                 let connection = worker.engine.borrow_mut().connection_opened(since, origin);
-                open(&worker, (connection, id), transport, (slot, place));
+                open(&worker, connection, id, transport, slot, place);
             }
             Ok(Err(error)) => {
                 let address = place.proxied().or(address);
@@ -73,12 +73,14 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
 
 fn open(
     worker: &Rc<Worker>,
-    (connection, listener): (ConnectionId, ListenerId),
+    connection: ConnectionId,
+    listener: ListenerId,
     transport: Transport,
-    (slot, place): (ConnectionSlot, ConnectionPermit),
+    slot: ConnectionSlot,
+    place: ConnectionPermit,
 ) {
     let waker = worker.woken.waker(connection);
-    let socket = Rc::new(Socket::new(connection, listener, transport, waker, (slot, place)));
+    let socket = Rc::new(Socket::new(connection, listener, transport, waker, slot, place));
     worker.add_socket(&socket);
     let early = {
         let mut scratch = worker.scratch.borrow_mut();

@@ -34,7 +34,9 @@ pub(super) fn tell_refused(
 
 /// Says who lacks the right to what it tries: its address, Client Identifier and user.
 pub(super) fn tell_denied(
-    (address, client_id, username): (Option<SocketAddr>, &ClientId, Option<&str>),
+    address: Option<SocketAddr>,
+    client_id: &ClientId,
+    username: Option<&str>,
     action: Action,
     topic: &str,
 ) {

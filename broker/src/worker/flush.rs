@@ -149,8 +149,13 @@ impl Worker {
             Effect::Denied { connection, client_id, username, action, topic } => {
                 let socket = connection.and_then(|connection| self.socket(connection));
                 let address = socket.and_then(|socket| socket.address());
-                let who = (address, &client_id, username.as_deref());
-                connection_log::tell_denied(who, action, &topic);
+                connection_log::tell_denied(
+                    address,
+                    &client_id,
+                    username.as_deref(),
+                    action,
+                    &topic,
+                );
             }
             Effect::Release { client_id, claim } => {
                 self.hub.push(ToHub::Release { worker, client_id, claim });

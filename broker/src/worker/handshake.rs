@@ -106,7 +106,8 @@ pub(super) async fn run(worker: Rc<Worker>) {
 pub(super) async fn shake_hands(
     worker: &Worker,
     mut stream: Stream,
-    (id, listener): (ListenerId, &Listener),
+    id: ListenerId,
+    listener: &Listener,
     place: &mut ConnectionPermit,
 ) -> std::io::Result<(Transport, ConnectionOrigin)> {
     // Nothing is set up for a client that says nothing.

@@ -83,7 +83,8 @@ impl Socket {
         listener: ListenerId,
         transport: Transport,
         waker: Waker,
-        (slot, place): (ConnectionSlot, ConnectionPermit),
+        slot: ConnectionSlot,
+        place: ConnectionPermit,
     ) -> Self {
         Self {
             connection,

@@ -161,12 +161,9 @@ impl ClusterState {
                     Outcome::Expired { messages: retained.expire(now, messages_max) }
                 }
                 Command::Sessions(batch) => {
-                    let applied = apply_sessions(
-                        (&self.sessions, &self.policy),
-                        (&mut retained, limits),
-                        (log_index, self.feature_level),
-                        &batch,
-                    );
+                    let (policy, feature_level) = (&self.policy, self.feature_level);
+                    let entry = EntryRules { log_index, feature_level, policy, limits };
+                    let applied = apply_sessions(&self.sessions, &mut retained, entry, &batch);
                     if !applied.ready.is_empty() {
                         effects.push(Effect::SessionsReady { sessions: applied.ready });
                     }
@@ -219,12 +216,21 @@ fn apply_policy(policy: &mut Policy, change: &PolicyChange) -> (Outcome, bool) {
     }
 }
 
+/// The rules that are in force at one entry of the log.
+struct EntryRules<'a> {
+    log_index: u64,
+    feature_level: u16,
+    policy: &'a Policy,
+    limits: RetainedLimits,
+}
+
 fn apply_sessions(
-    (sessions, policy): (&SessionStore, &Policy),
-    (retained, limits): (&mut RetainedWriter<'_>, RetainedLimits),
-    (log_index, feature_level): (u64, u16),
+    sessions: &SessionStore,
+    retained: &mut RetainedWriter<'_>,
+    entry: EntryRules<'_>,
     batch: &SessionBatch,
 ) -> durable_sessions::SessionBatchResult {
+    let EntryRules { log_index, feature_level, policy, limits } = entry;
     let retained = RefCell::new(retained);
     let mut retain = |change| retained.borrow_mut().apply(change, limits).is_ok();
     let is_retained = |message: &Message| retained.borrow().holds(message);

@@ -6,7 +6,9 @@ use super::applied::{ApplyContext, SessionBatchResult};
 use super::batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 use super::control::{Control, Proposer};
 use super::index::Member;
+use super::leave::Farewell;
 use super::operation::{GroupForm, Operation, Pick, SessionRef};
+use super::publish::Receivers;
 use super::record::SessionRecord;
 use super::store::{SessionStore, is_indexed, is_membership};
 use super::{ALL_SHARDS, SessionKey, shard_of};
@@ -141,10 +143,10 @@ impl<'a> Applying<'a> {
             Operation::Attach(asked) => self.attach(asked, None),
             Operation::AttachClaimed { claim, attach } => self.attach(attach, Some(claim)),
             Operation::Detach { session, sent_to, is_will_dropped, expiry_seconds } => {
-                self.detach(session, sent_to, (is_will_dropped, expiry_seconds), &[])
+                self.detach(session, sent_to, Farewell { is_will_dropped, expiry_seconds }, &[])
             }
             Operation::DetachMember { session, sent_to, is_will_dropped, expiry_seconds, live } => {
-                self.detach(session, sent_to, (is_will_dropped, expiry_seconds), &live)
+                self.detach(session, sent_to, Farewell { is_will_dropped, expiry_seconds }, &live)
             }
             Operation::Discard { client_id } => self.discard(client_id, None),
             Operation::DiscardClaimed { claim, client_id } => self.discard(client_id, Some(claim)),
@@ -159,14 +161,23 @@ impl<'a> Applying<'a> {
             }
             Operation::Publish { publisher, shards, groups, is_retained, message } => {
                 let groups = groups.into_iter().map(next_of).collect();
-                self.publish(publisher, (shards, groups), None, is_retained, message)
+                self.publish(
+                    publisher,
+                    Receivers { shards, groups, served: None },
+                    is_retained,
+                    message,
+                )
             }
-            Operation::PublishShared { publisher, shards, groups, is_retained, message } => {
-                self.publish(publisher, (shards, groups), None, is_retained, message)
-            }
+            Operation::PublishShared { publisher, shards, groups, is_retained, message } => self
+                .publish(
+                    publisher,
+                    Receivers { shards, groups, served: None },
+                    is_retained,
+                    message,
+                ),
             Operation::PublishAnywhere { publisher, served, groups, is_retained, message } => {
-                let audience = (ALL_SHARDS, groups);
-                self.publish(publisher, audience, Some(&served), is_retained, message)
+                let receivers = Receivers { shards: ALL_SHARDS, groups, served: Some(&served) };
+                self.publish(publisher, receivers, is_retained, message)
             }
             Operation::Acknowledge { session, seqs } => self.with_current(session, |record| {
                 seqs.iter().for_each(|seq| {
@@ -184,7 +195,7 @@ impl<'a> Applying<'a> {
                 })
             }),
             Operation::Deliver { session, qos, retain, subscription_id, message } => {
-                self.deliver(session, (qos, retain), subscription_id, message)
+                self.deliver(session, qos, retain, subscription_id, message)
             }
             Operation::Delay(form) => self.delay(form),
             Operation::Expire { sessions_max } => self.expire(sessions_max),
@@ -200,13 +211,13 @@ impl<'a> Applying<'a> {
         &mut self,
         session: SessionRef<'_>,
         sent_to: u64,
-        end: (bool, Option<u32>),
+        farewell: Farewell,
         live: &[&str],
     ) -> OperationOutcome {
         if !self.is_current(session) {
             return OperationOutcome::Stale;
         }
-        self.part(session.client_id, Some(sent_to), end, live);
+        self.part(session.client_id, Some(sent_to), farewell, live);
         OperationOutcome::Done
     }
 

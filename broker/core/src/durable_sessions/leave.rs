@@ -15,6 +15,14 @@ use super::{SHARDS, SessionHolder, SessionKey, shard_of};
 use crate::topic::is_shared;
 use crate::types::{ClientId, Millis, NodeId, QoS};
 
+/// The changes that a client's DISCONNECT makes to its session.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Farewell {
+    pub(super) is_will_dropped: bool,
+    /// A new Session Expiry Interval.
+    pub(super) expiry_seconds: Option<u32>,
+}
+
 impl Applying<'_> {
     /// The session's connection is gone. Without `sent_to` anything may have been sent to it.
     /// `live` are those of its groups that have members that are connected outside the state.
@@ -22,7 +30,7 @@ impl Applying<'_> {
         &mut self,
         client_id: &str,
         sent_to: Option<u64>,
-        (is_will_dropped, expiry_seconds): (bool, Option<u32>),
+        farewell: Farewell,
         live: &[&str],
     ) {
         let now = self.now;
@@ -34,8 +42,8 @@ impl Applying<'_> {
             if holder.is_some() {
                 control.goes_away(record);
             }
-            record.expiry_seconds = expiry_seconds.unwrap_or(record.expiry_seconds);
-            if is_will_dropped {
+            record.expiry_seconds = farewell.expiry_seconds.unwrap_or(record.expiry_seconds);
+            if farewell.is_will_dropped {
                 record.will = None;
             }
             is_over = record.expiry_seconds == 0;
@@ -127,7 +135,7 @@ impl Applying<'_> {
             for (key, holder) in gone {
                 // It may live after all, and only be out of reach.
                 self.tell_former(key.as_str(), holder);
-                self.part(key.as_str(), None, (false, None), &[]);
+                self.part(key.as_str(), None, Farewell::default(), &[]);
             }
         }
     }

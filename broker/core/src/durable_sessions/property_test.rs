@@ -108,9 +108,7 @@ fn carry_out(step: &Step, model: &mut Model, pair: &mut Pair) {
             let session = session(CLIENTS[client], attachment);
             pair.run(&Operation::Unsubscribe { session, filters: vec![FILTERS[filter]] });
         }
-        Step::Publish(client, topic, number, id) => {
-            publish(client, topic, (number, id), model, pair)
-        }
+        Step::Publish(client, topic, number, id) => publish(client, topic, number, id, model, pair),
         Step::Acknowledge(client, place) => {
             settle(client, place, model, pair, |session, seqs| Operation::Acknowledge {
                 session,
@@ -149,13 +147,7 @@ fn attach(client: usize, clean_start: bool, model: &mut Model, pair: &mut Pair) 
     model.sessions.entry(client).or_default().attachment = Some(attachment);
 }
 
-fn publish(
-    client: usize,
-    topic: usize,
-    (number, id): (u8, u16),
-    model: &mut Model,
-    pair: &mut Pair,
-) {
+fn publish(client: usize, topic: usize, number: u8, id: u16, model: &mut Model, pair: &mut Pair) {
     model.published += 1;
     let payload = model.published.to_string();
     let published = qos(number);

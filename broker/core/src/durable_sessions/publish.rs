@@ -35,14 +35,22 @@ pub(super) struct Due {
     pub(super) expires_at: Millis,
 }
 
+/// The sessions and groups that a message is for.
+pub(super) struct Receivers<'a> {
+    /// One bit for each shard whose sessions are matched.
+    pub(super) shards: u16,
+    /// One member of each gets the message.
+    pub(super) groups: Vec<GroupForm<'a>>,
+    /// If given, every other matching group gets the message too, except these.
+    pub(super) served: Option<&'a [&'a str]>,
+}
+
 impl Applying<'_> {
-    /// Into the queues of sessions of these shards and of a member of each group; where `served` is
-    /// given, of every other group as well that it does not name.
+    /// Puts a message into the queues of its receivers.
     pub(super) fn publish(
         &mut self,
         publisher: Option<PublisherForm<'_>>,
-        (shards, groups): (u16, Vec<GroupForm<'_>>),
-        served: Option<&[&str]>,
+        receivers: Receivers<'_>,
         is_retained: bool,
         form: MessageForm<'_>,
     ) -> OperationOutcome {
@@ -58,6 +66,7 @@ impl Applying<'_> {
         let from = publisher.as_ref().map(|publisher| publisher.session.client_id);
         let stored = StoredMessage::new(Arc::clone(&message));
         let mut route = DurableRoute::default();
+        let Receivers { shards, groups, served } = receivers;
         let groups = match served {
             Some(served) => {
                 self.store.route(topic, &mut route);
@@ -65,7 +74,7 @@ impl Applying<'_> {
             }
             None => groups,
         };
-        let kept = self.keep(&stored, topic, from, (shards, &groups));
+        let kept = self.keep(&stored, topic, from, shards, &groups);
         if kept.sessions == 0 && kept.full > 0 && !is_retained {
             return OperationOutcome::Full;
         }
@@ -112,7 +121,8 @@ impl Applying<'_> {
         message: &StoredMessage,
         topic: &str,
         publisher: Option<&str>,
-        (shards, groups): (u16, &[GroupForm<'_>]),
+        shards: u16,
+        groups: &[GroupForm<'_>],
     ) -> KeepCount {
         let mut kept = KeepCount::default();
         if message.expires_at() <= self.now {
@@ -230,7 +240,8 @@ impl Applying<'_> {
     pub(super) fn deliver(
         &mut self,
         session: SessionRef<'_>,
-        (qos, retain): (QoS, bool),
+        qos: QoS,
+        retain: bool,
         subscription_id: Option<SubscriptionId>,
         form: MessageForm<'_>,
     ) -> OperationOutcome {
@@ -311,7 +322,7 @@ impl Applying<'_> {
             served = groups.map(|group| Arc::clone(&group.key)).collect();
             let groups: Vec<GroupForm<'_>> = served.iter().map(|key| next_of(key)).collect();
             let from = Some(client_id.as_str());
-            self.keep(&message, publish.topic, from, (route.shards, &groups));
+            self.keep(&message, publish.topic, from, route.shards, &groups);
         }
         self.send_live(LiveAudience::Others { client_id, served }, &message);
     }

@@ -50,7 +50,8 @@ impl Entry {
     pub(super) const fn restored(
         message: Option<StoredMessage>,
         progress: Progress,
-        (qos, retain): (QoS, bool),
+        qos: QoS,
+        retain: bool,
     ) -> Self {
         Self { progress, qos, retain, message, origin: None }
     }

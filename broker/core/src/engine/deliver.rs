@@ -2,7 +2,7 @@
 
 use broker_policy::Action;
 
-use super::frames::{append_aliased, append_own, mount_bytes};
+use super::frames::{AliasedTopic, Encoding, append_aliased, append_own, mount_bytes};
 use super::outgoing::{Outgoing, Sent};
 use super::output::AckPacket;
 use super::sys::is_of_broker;
@@ -302,12 +302,12 @@ impl Outbox<'_> {
             }
         };
         let topic = &publish.topic[mount_bytes..];
-        let frame =
-            self.frames.frame(now, publish, *expires_at, (version, mount_bytes), header.qos);
+        let encoding = Encoding { version, mount_bytes, qos: header.qos };
+        let frame = self.frames.frame(now, publish, *expires_at, encoding);
         let Some(frame) = frame else { return Sent::TooLarge };
         let start = out.len();
         if let Some(aliases) = aliases {
-            append_aliased(aliases, frame, header, (topic, ids), bytes_max, out);
+            append_aliased(AliasedTopic { topic, aliases }, frame, header, ids, bytes_max, out);
         } else if ids.is_empty() || !version.is_v5() {
             if frame.packet_bytes() <= bytes_max {
                 frame.append_to(header, out);

@@ -19,21 +19,36 @@ pub(super) struct Frames {
     mount_bytes: usize,
 }
 
+/// The differences between two encodings of one message.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Encoding {
+    pub(super) version: ProtocolVersion,
+    /// Length of the mount point, which the receiver does not see.
+    pub(super) mount_bytes: usize,
+    pub(super) qos: QoS,
+}
+
+/// A topic as the receiver sees it, and the Topic Aliases of its connection.
+pub(super) struct AliasedTopic<'a> {
+    pub(super) topic: &'a str,
+    pub(super) aliases: &'a mut OutboundAliases,
+}
+
 impl Frames {
     /// Another message comes.
     pub(super) const fn clear(&mut self) {
         self.is_ready = [false; 8];
     }
 
-    /// The encoding for a version, a length of the mount point, and a QoS; `None` if there is none.
+    /// The message in this encoding; `None` if it can't be encoded so.
     pub(super) fn frame(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
         expires_at: Millis,
-        (version, mount_bytes): (ProtocolVersion, usize),
-        qos: QoS,
+        encoding: Encoding,
     ) -> Option<&PublishFrame> {
+        let Encoding { version, mount_bytes, qos } = encoding;
         let mut index = usize::from(version.is_v5()) * 2 + usize::from(qos != QoS::AtMostOnce);
         if mount_bytes > 0 {
             if mount_bytes != self.mount_bytes {
@@ -75,10 +90,10 @@ pub(super) fn append_own(
 
 /// As [`append_own`] with a Topic Alias, if the topic has or gets one and that fits.
 pub(super) fn append_aliased(
-    aliases: &mut OutboundAliases,
+    AliasedTopic { topic, aliases }: AliasedTopic<'_>,
     frame: &PublishFrame,
     header: PublishHeader,
-    (topic, subscription_ids): (&str, &[SubscriptionId]),
+    subscription_ids: &[SubscriptionId],
     bytes_max: usize,
     out: &mut Vec<u8>,
 ) {

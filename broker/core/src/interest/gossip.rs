@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::destination::Destinations;
-use super::inbound::{Heard, Inbound};
+use super::inbound::{Heard, Inbound, SnapshotPart};
 use super::known::Known;
 use super::message::InterestMessage;
 use super::outbound::Outbound;
@@ -183,7 +183,8 @@ impl InterestGossip {
                 groups,
             } => {
                 let told = Known::new(filters, filters_qos0, groups);
-                let heard = self.inbound.snapshot(node, epoch, (first, last), seq, told);
+                let heard =
+                    self.inbound.snapshot(node, epoch, SnapshotPart { first, last }, seq, told);
                 self.heard(node, epoch, heard);
             }
             InterestMessage::Delta { epoch, seq, changes } => {

@@ -37,16 +37,23 @@ pub(super) enum Heard {
     Missed,
 }
 
+/// The position of one message among those of a snapshot.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SnapshotPart {
+    pub(super) first: bool,
+    pub(super) last: bool,
+}
+
 impl Inbound {
     pub(super) fn snapshot(
         &mut self,
         node: NodeId,
         epoch: u64,
-        part: (bool, bool),
+        part: SnapshotPart,
         seq: u64,
         told: Known,
     ) -> Heard {
-        let (first, last) = part;
+        let SnapshotPart { first, last } = part;
         let peer = self.peers.entry(node).or_default();
         if epoch < peer.epoch {
             return Heard::Nothing;

@@ -97,7 +97,8 @@ impl<E: Environment> Proposer<E> {
     /// The proposer and the queue that feeds it.
     pub(super) fn new(
         raft: Raft<E>,
-        (links, messages): (E::Links, E::Messages),
+        links: E::Links,
+        messages: E::Messages,
         limits: RetainedLimits,
         command_bytes_max: usize,
     ) -> (Self, ProposalQueue<E>) {

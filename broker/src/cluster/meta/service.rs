@@ -85,7 +85,7 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             let (incoming, log) = (Arc::clone(&self.incoming), self.log.clone());
             let applied = Arc::clone(&self.applied);
             spawn::<E>(async move {
-                let taken = take_snapshot(&raft, &incoming, (&log, &applied), from, &body).await;
+                let taken = take_snapshot(&raft, &incoming, &log, &applied, from, &body).await;
                 reply(replier, taken);
             });
             return;
@@ -123,7 +123,8 @@ fn reply(replier: Replier, answer: io::Result<Bytes>) {
 async fn take_snapshot<E: Environment>(
     raft: &Raft<E>,
     incoming: &IncomingSnapshots<E>,
-    (log, applied): (&LogStore<E>, &AppliedIndex),
+    log: &LogStore<E>,
+    applied: &AppliedIndex,
     from: NodeId,
     body: &Bytes,
 ) -> io::Result<Bytes> {

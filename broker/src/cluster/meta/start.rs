@@ -125,8 +125,8 @@ impl<E: Environment> MetaGroup<E> {
 
         let raft = start_raft(&config, &links, &log, &machine).await?;
         let (retained, longest) = (config.retained_limits, config.command_bytes_max);
-        let here = (links.clone(), messages.clone());
-        let (proposer, proposals) = Proposer::new(raft.clone(), here, retained, longest);
+        let (proposer, proposals) =
+            Proposer::new(raft.clone(), links.clone(), messages.clone(), retained, longest);
         spawn::<E>(proposer.run());
         let (sender, leadership) = watch::channel(Leadership::default());
         spawn::<E>(follow_leadership(raft.clone(), links.clone(), sender));
@@ -191,8 +191,8 @@ impl<E: Environment> MetaGroup<E> {
         spawn::<E>(finish_joint(raft.clone()));
         spawn::<E>(give_secret(raft.clone(), machine.secret(), self.proposals.clone()));
         let entries = timing.snapshot_entries;
-        let log = (self.log.clone(), self.writer.clone());
-        spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, entries));
+        let (log, writer) = (self.log.clone(), self.writer.clone());
+        spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, entries));
         spawn::<E>(follow_disk(self.clone()));
         spawn::<E>(expire_retained(
             raft.clone(),
@@ -203,7 +203,8 @@ impl<E: Environment> MetaGroup<E> {
         ));
         spawn::<E>(keep_sessions(
             raft.clone(),
-            (self.links.clone(), clock),
+            self.links.clone(),
+            clock,
             machine.sessions(),
             self.session_proposer.clone(),
             timing.session_interval,

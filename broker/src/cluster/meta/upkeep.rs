@@ -90,7 +90,8 @@ pub(super) async fn follow_leadership<E: Environment>(
 pub(super) async fn make_snapshots<E: Environment>(
     raft: Raft<E>,
     machine: StateMachine<E>,
-    (log, writer): (LogStore<E>, E::Log),
+    log: LogStore<E>,
+    writer: E::Log,
     snapshot_entries: u64,
 ) {
     let (mut is_low, mut metrics) = (writer.is_disk_low(), raft.metrics());
@@ -212,7 +213,8 @@ const LOOKS_GONE: u32 = 10;
 /// word: the leader sees to them for all, with its own clock.
 pub(super) async fn keep_sessions<E: Environment>(
     raft: Raft<E>,
-    (links, clock): (E::Links, E::Clock),
+    links: E::Links,
+    clock: E::Clock,
     sessions: Arc<SessionStore>,
     proposer: SessionProposer<E>,
     every: Duration,

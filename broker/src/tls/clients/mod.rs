@@ -257,7 +257,8 @@ impl Verifier {
     fn proof(
         &self,
         verdict: Result<HandshakeSignatureValid, Error>,
-        (message, certificate): (&[u8], &CertificateDer<'_>),
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
         is_tls13: bool,
     ) -> Result<HandshakeSignatureValid, Error> {
@@ -318,7 +319,7 @@ impl ClientCertVerifier for Verifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         let known = provider().signature_verification_algorithms;
         let verdict = verify_tls12_signature(message, certificate, signed, &known);
-        self.proof(verdict, (message, certificate), signed, false)
+        self.proof(verdict, message, certificate, signed, false)
     }
 
     fn verify_tls13_signature(
@@ -329,7 +330,7 @@ impl ClientCertVerifier for Verifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         let known = provider().signature_verification_algorithms;
         let verdict = verify_tls13_signature(message, certificate, signed, &known);
-        self.proof(verdict, (message, certificate), signed, true)
+        self.proof(verdict, message, certificate, signed, true)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

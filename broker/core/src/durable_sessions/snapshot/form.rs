@@ -105,7 +105,7 @@ pub(super) fn record_of(form: RecordForm, messages: &[StoredMessage]) -> Option<
         };
         let ids = entry.subscription_ids;
         let ids = (!ids.is_empty()).then(|| ids.into());
-        let kept = Entry::restored(message, entry.progress, (entry.qos, entry.retain));
+        let kept = Entry::restored(message, entry.progress, entry.qos, entry.retain);
         record.queue.push_back(kept.by(ids, entry.share));
     }
     let live = record.queue.iter().filter(|entry| entry.progress != Progress::Done);

@@ -86,13 +86,13 @@ impl Engine {
 
     /// The session is this connection's, or not.
     pub(super) fn attached(&mut self, now: Millis, arrival: Arrival, verdict: Verdict) {
-        self.durable.note_attached(now, (&arrival.client_id, arrival.claim), verdict);
+        self.durable.note_attached(now, &arrival.client_id, arrival.claim, verdict);
         let Verdict::Attached { attachment, session_present } = verdict else {
             self.counters.limits.durable_sessions += u64::from(verdict == Verdict::Full);
             self.admit(now, &arrival, Some(not_attached(verdict)));
             return;
         };
-        let Arrival { connection, client_id, claim } = &arrival;
+        let client_id = &arrival.client_id;
         let durable = self.durable.get();
         let view = durable.and_then(|durable| durable.store.view(client_id.as_str(), attachment));
         // Without it, a newer connection has the session already.
@@ -100,7 +100,7 @@ impl Engine {
         match (self.admit(now, &arrival, refusal), view) {
             (Some(mut pending), Some(view)) => {
                 pending.session_present = session_present;
-                self.begin_durable(now, *connection, pending, *claim, (attachment, view));
+                self.begin_durable(now, &arrival, pending, attachment, view);
             }
             // A session that nobody was told of is not to be found by who comes next.
             _ => {
@@ -148,10 +148,10 @@ impl Engine {
     fn begin_durable(
         &mut self,
         now: Millis,
-        id: ConnectionId,
+        arrival: &Arrival,
         mut pending: Box<PendingConnect>,
-        claim: Claim,
-        (attachment, view): (u64, SessionView),
+        attachment: u64,
+        view: SessionView,
     ) {
         let Some(identity) = pending.identity.take() else { return };
         let SessionView { subscriptions, inbound_qos2, first_seq, sent_to } = view;
@@ -172,7 +172,7 @@ impl Engine {
         let mut view = Box::new(DurableView::new(attachment, first_seq, sent_to));
         view.has_will = pending.will.is_some();
         let state = Some(Box::new(state));
-        let slot = self.insert_session(client_id, claim, identity, state, Some(view));
+        let slot = self.insert_session(client_id, arrival.claim, identity, state, Some(view));
         // The state has the will.
         pending.will = None;
         // What the client may not hold any more was left out.
@@ -182,7 +182,7 @@ impl Engine {
                 self.proposals().propose_unsubscribe(slot, &filter);
             }
         }
-        self.settle_connect(now, id, slot, pending);
+        self.settle_connect(now, arrival.connection, slot, pending);
     }
 
     /// The session's connection is gone: the session stays in the state, and leaves the engine.

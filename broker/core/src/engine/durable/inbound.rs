@@ -133,7 +133,8 @@ impl Proposals<'_> {
         &mut self,
         now: Millis,
         slot: SessionSlot,
-        (message, packet_id): (&Message, Option<PacketId>),
+        message: &Message,
+        packet_id: Option<PacketId>,
         seconds: u32,
     ) -> Option<ProposalId> {
         if let Some(proposal) = self.turn_down(now) {

@@ -245,7 +245,8 @@ impl DurablePart {
     pub(super) fn note_attached(
         &mut self,
         now: Millis,
-        (client_id, claim): (&ClientId, Claim),
+        client_id: &ClientId,
+        claim: Claim,
         verdict: Verdict,
     ) {
         let Some(durable) = self.get_mut() else { return };

@@ -113,7 +113,8 @@ impl Engine {
     pub(super) fn delivered(
         &mut self,
         now: Millis,
-        (slot, serial): (SessionSlot, u32),
+        slot: SessionSlot,
+        serial: u32,
         cursor: RetainedCursor,
         verdict: Verdict,
     ) {

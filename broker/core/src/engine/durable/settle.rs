@@ -147,7 +147,7 @@ impl Engine {
                 }
             }
             Wait::Deliver(slot, serial, cursor) => {
-                self.delivered(now, (slot, serial), *cursor, verdict);
+                self.delivered(now, slot, serial, *cursor, verdict);
             }
             Wait::Delay(proposal) => {
                 if matches!(verdict, Verdict::Full | Verdict::Refused | Verdict::Unavailable) {

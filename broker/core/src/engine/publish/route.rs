@@ -201,7 +201,7 @@ impl Engine {
             || remote != 0
             || self.durable.is_wanted_by_state(route, publish.qos);
         if !route.groups.is_empty() || !route.durable.groups.is_empty() {
-            is_wanted |= self.sharing().share(now, &mut outgoing, (publisher, scope), route);
+            is_wanted |= self.sharing().share(now, &mut outgoing, publisher, scope, route);
         }
         (is_wanted, outgoing.for_state)
     }

@@ -143,7 +143,8 @@ impl Sharing<'_> {
         &mut self,
         now: Millis,
         outgoing: &mut Outgoing<'_>,
-        (publisher, scope): (Publisher, Scope<'_>),
+        publisher: Publisher,
+        scope: Scope<'_>,
         route: &Route,
     ) -> bool {
         if outgoing.expires_at <= now {
