@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds mqtt-broker of the version before this one, once, and prints the program's path: of the last tag before this commit, or of the
-# commit that e2e/PREVIOUS names where there is no tag.
+# Builds both programs of an earlier version, once, and prints the path of mqtt-broker. mqtt-operator lies beside it.
+#   e2e/previous.sh [COMMIT]      by default the last tag before this commit, or else the commit in e2e/PREVIOUS
 #   DUNLIN_PREVIOUS_BROKER=PATH   another program, which is taken as it is
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -8,21 +8,24 @@ if [ -n "${DUNLIN_PREVIOUS_BROKER:-}" ]; then echo "$DUNLIN_PREVIOUS_BROKER"; ex
 cargo=${CARGO:-cargo}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/dunlin/previous
 
-named=$(git describe --tags --abbrev=0 HEAD^ 2>/dev/null || sed 's/#.*//' e2e/PREVIOUS | tr -d '[:space:]')
+named=${1:-$(git describe --tags --abbrev=0 HEAD^ 2>/dev/null || sed 's/#.*//' e2e/PREVIOUS | tr -d '[:space:]')}
 commit=$(git rev-parse --verify --quiet "$named^{commit}") || {
 	git fetch --quiet --depth 1 origin "$named" 2>/dev/null || true
 	commit=$(git rev-parse --verify --quiet "$named^{commit}") || { echo "the version before, $named, is not in this repository: fetch its history (git fetch --unshallow --tags)" >&2; exit 1; }
 }
 
 program=$cache/$commit/mqtt-broker
-if [ ! -x "$program" ]; then
-	echo "== building mqtt-broker of $named ($commit)" >&2
+if [ ! -x "$cache/$commit/mqtt-operator" ]; then
+	echo "== building the programs of $named ($commit)" >&2
 	work=$(mktemp -d)
-	trap 'git worktree remove --force "$work/source" >/dev/null 2>&1 || true; rm -rf "$work"' EXIT
-	git worktree add --quiet --detach "$work/source" "$commit"
-	(cd "$work/source" && CARGO_TARGET_DIR=$work/target "$cargo" build --quiet --workspace --bin mqtt-broker) >&2
+	trap 'rm -rf "$work"' EXIT
+	git archive "$commit" | tar -x -C "$work"
+	(cd "$work" && CARGO_TARGET_DIR=target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
+		"$cargo" build --quiet --workspace --bin mqtt-broker --bin mqtt-operator) >&2
 	mkdir -p "$cache/$commit"
-	strip -o "$program.new" "$work/target/debug/mqtt-broker" 2>/dev/null || cp "$work/target/debug/mqtt-broker" "$program.new"
-	mv "$program.new" "$program"
+	for name in mqtt-broker mqtt-operator; do
+		cp "$work/target/debug/$name" "$cache/$commit/new"
+		mv "$cache/$commit/new" "$cache/$commit/$name"
+	done
 fi
 echo "$program"

@@ -33,7 +33,7 @@ command -v mosquitto_pub >/dev/null || echo "== mosquitto_pub, mosquitto_sub and
 if previous=$(./e2e/previous.sh); then
 	export DUNLIN_PREVIOUS_BROKER=$previous
 else
-	echo "== mqtt-broker of the version before could not be built: its test is left out"
+	echo "== the version before could not be built: its tests are left out"
 fi
 
 if ./e2e/apiserver.sh available; then

@@ -23,6 +23,8 @@ pub(super) async fn again(cluster: &Cluster) -> Result<()> {
     cluster.kubectl(&["delete", "-f", MANIFESTS, "--timeout=120s"])?;
     cluster.kubectl(&["apply", "-f", MANIFESTS])?;
     cluster.wait("mqttcluster", NAME, "Ready", Duration::from_secs(300)).await?;
+    cluster.wait_all_ready(Duration::from_secs(120)).await?;
+    cluster.device("pump-17", "after-the-deletion", "fleet-0").await?;
     let after = identity()?;
     ensure!(after == before, "another identity or authority: {before:?}, then {after:?}");
     Ok(())

@@ -9,9 +9,11 @@ use e2e::local::LocalUp;
 use e2e::optional::left_out;
 use e2e::program::run;
 
-use crate::cluster::{binaries, quickstart, root, secret_entry, turn, wait_until_ready};
-use crate::rumqttc_checks::{People, telemetry};
-use crate::rumqttc_client::Version;
+use crate::cluster::{
+    binaries, previous_operator, quickstart, root, secret_entry, turn, wait_until_ready,
+};
+use crate::restart::{is_stored, store};
+use crate::rumqttc_checks::People;
 
 /// The lines of the runbook that define the command and use it.
 fn commands() -> Result<(String, Vec<String>)> {
@@ -49,23 +51,6 @@ fn admin_port(up: &LocalUp) -> Result<u16> {
     Ok(port.context("no port")?.parse()?)
 }
 
-async fn keep(up: &LocalUp, topic: &str) -> Result<()> {
-    let mut pump = People::of(up)?.pump(Version::V5, 1).await?;
-    ensure!(pump.publish(topic, "42", 1, true).await?, "the publish is acknowledged");
-    pump.leave().await;
-    Ok(())
-}
-
-async fn is_kept(up: &LocalUp, topic: &str) -> Result<()> {
-    for broker in 0..3 {
-        let mut control = People::of(up)?.control_room(Version::V5, broker).await?;
-        control.subscribe(topic, 1).await?;
-        let got = control.receive().await?;
-        ensure!(got.retain && got.payload == b"42", "broker {broker}: {got:?}");
-    }
-    Ok(())
-}
-
 fn wait_for_backup(up: &LocalUp, runtime: &tokio::runtime::Runtime) -> Result<()> {
     runtime.block_on(up.until("the backup is waited for", Duration::from_secs(60), async || {
         let object = up.get("mqttcluster", "fleet")?;
@@ -77,20 +62,25 @@ fn wait_for_backup(up: &LocalUp, runtime: &tokio::runtime::Runtime) -> Result<()
     }))
 }
 
-fn commands_work() -> Result<()> {
+/// The operator `earlier` runs the cluster that is backed up.
+fn commands_work(earlier: &Path) -> Result<()> {
+    if std::process::Command::new("curl").arg("--version").output().is_err() {
+        left_out("curl is not installed");
+        return Ok(());
+    }
+    let _turn = turn();
     let folder = tempfile::tempdir()?;
     let manifests = quickstart(folder.path())?;
     let operator = binaries().join("mqtt-operator");
     let runtime = tokio::runtime::Runtime::new()?;
-    let topic = telemetry("in-the-backup");
     let (define, commands) = commands()?;
     let (restores, others): (Vec<String>, Vec<String>) =
         commands.into_iter().partition(|command| command.contains("/v1/cluster/restore"));
     ensure!(restores.len() == 1 && others.len() >= 7, "{restores:?}, {others:?}");
 
-    let up = LocalUp::start(&operator, &manifests, &folder.path().join("first"))?;
+    let up = LocalUp::start(earlier, &manifests, &folder.path().join("first"))?;
     wait_until_ready(&up)?;
-    runtime.block_on(keep(&up, &topic))?;
+    runtime.block_on(store(&People::of(&up)?))?;
     // The first broker founded the cluster and leads it.
     let printed = shell(&up, folder.path(), &define, &others)?;
     let all = printed.join("\n");
@@ -108,18 +98,17 @@ fn commands_work() -> Result<()> {
         .and_then(|printed| {
             ensure!(printed[0].contains("\"log_index\":"), "{printed:?}");
             wait_until_ready(&up)?;
-            runtime.block_on(is_kept(&up, &topic))
+            runtime.block_on(is_stored(&People::of(&up)?))
         });
     restored.with_context(|| format!("local up printed:\n{}", up.printed()))
 }
 
 #[test]
-fn the_commands_of_the_runbook_back_a_cluster_up_and_found_another_from_it() {
-    if std::process::Command::new("curl").arg("--version").output().is_err() {
-        return left_out("curl is not installed");
-    }
-    let _turn = turn();
-    if let Err(error) = commands_work() {
-        panic!("{error:#}");
-    }
+fn the_commands_of_the_runbook_back_a_cluster_up_and_found_another_from_it() -> Result<()> {
+    commands_work(&binaries().join("mqtt-operator"))
+}
+
+#[test]
+fn a_backup_of_the_previous_version_founds_a_cluster() -> Result<()> {
+    previous_operator().map_or(Ok(()), |previous| commands_work(&previous))
 }

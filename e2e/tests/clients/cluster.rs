@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use anyhow::{Context, Result};
 use e2e::local::LocalUp;
+use e2e::optional::left_out;
 use serde_json::json;
 
 /// One cluster for all tests here, one test at a time: each check speaks as the same two users. The
@@ -24,6 +25,19 @@ pub(crate) struct Running {
 pub(crate) fn binaries() -> PathBuf {
     let test = std::env::current_exe().expect("own path");
     test.parent().and_then(Path::parent).expect("target folder").to_owned()
+}
+
+/// `mqtt-operator` of the version before, which `e2e/previous.sh` builds beside its broker.
+pub(crate) fn previous_operator() -> Option<PathBuf> {
+    let broker = std::env::var_os("DUNLIN_PREVIOUS_BROKER").map(PathBuf::from);
+    let operator = broker.map(|broker| broker.with_file_name("mqtt-operator"));
+    let operator = operator.filter(|operator| operator.exists());
+    if operator.is_none() {
+        left_out(
+            "no mqtt-operator lies beside DUNLIN_PREVIOUS_BROKER; e2e/previous.sh builds both",
+        );
+    }
+    operator
 }
 
 pub(crate) fn root() -> PathBuf {

@@ -1,46 +1,70 @@
-//! A laptop that is switched off and on again: what was acknowledged as retained is there, on every broker.
+//! A laptop is switched off and on again, or upgraded: credentials and acknowledged messages stay.
 
-use anyhow::{Result, ensure};
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
 use e2e::local::LocalUp;
 
-use crate::cluster::{binaries, quickstart, turn, wait_until_ready};
+use crate::cluster::{binaries, previous_operator, quickstart, turn, wait_until_ready};
 use crate::rumqttc_checks::{People, telemetry};
-use crate::rumqttc_client::Version;
+use crate::rumqttc_client::{Client, Options, Version};
 
-async fn publishes(up: &LocalUp, topic: &str) -> Result<()> {
-    let mut pump = People::of(up)?.pump(Version::V5, 1).await?;
-    ensure!(pump.publish(topic, "42", 1, true).await?, "the publish is acknowledged");
+async fn night_shift(people: &People) -> Result<Client> {
+    let options = Options { keeps_session: true, ..people.options(Version::V5, "night-shift") };
+    people.control_room_with(0, options).await
+}
+
+/// Leaves a retained message, and a session with a message in its queue.
+pub(crate) async fn store(people: &People) -> Result<()> {
+    let mut away = night_shift(people).await?;
+    away.subscribe(&telemetry("queued"), 1).await?;
+    drop(away);
+    let mut pump = people.pump(Version::V5, 1).await?;
+    ensure!(pump.publish(&telemetry("retained"), "42", 1, true).await?, "it is acknowledged");
+    ensure!(pump.publish(&telemetry("queued"), "43", 1, false).await?, "it is acknowledged");
     pump.leave().await;
     Ok(())
 }
 
-async fn is_given_by_each(up: &LocalUp, topic: &str) -> Result<()> {
-    let people = People::of(up)?;
+/// Finds everything that [`store`] left.
+pub(crate) async fn is_stored(people: &People) -> Result<()> {
     for broker in 0..3 {
         let mut control = people.control_room(Version::V5, broker).await?;
-        control.subscribe(topic, 1).await?;
+        control.subscribe(&telemetry("retained"), 1).await?;
         let got = control.receive().await?;
         ensure!(got.retain && got.payload == b"42", "broker {broker}: {got:?}");
     }
+    let mut back = night_shift(people).await?;
+    ensure!(back.session_present, "the session is gone");
+    let queued = back.payloads(1).await?;
+    ensure!(queued == ["43"], "{queued:?}");
+    people.pump(Version::V5, 1).await?.leave().await;
     Ok(())
 }
 
-#[test]
-fn retained_messages_outlive_a_restart_of_the_local_platform() {
+fn goes_on_with_the_state_of(earlier: &Path) -> Result<()> {
     let _turn = turn();
-    let folder = tempfile::tempdir().expect("folder");
-    let manifests = quickstart(folder.path()).expect("manifests");
-    let (operator, state) = (binaries().join("mqtt-operator"), folder.path().join("state"));
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let topic = telemetry("kept-over-night");
-    let up = LocalUp::start(&operator, &manifests, &state).expect("local up");
-    wait_until_ready(&up).expect("ready");
-    runtime.block_on(publishes(&up, &topic)).expect("a retained message");
+    let folder = tempfile::tempdir()?;
+    let (manifests, state) = (quickstart(folder.path())?, folder.path().join("state"));
+    let runtime = tokio::runtime::Runtime::new()?;
+    let up = LocalUp::start(earlier, &manifests, &state)?;
+    wait_until_ready(&up)?;
+    let people = People::of(&up)?;
+    runtime.block_on(store(&people))?;
     // In order: SIGTERM, and the brokers stop.
     drop(up);
-    let up = LocalUp::start(&operator, &manifests, &state).expect("local up again");
-    wait_until_ready(&up).expect("ready again");
-    if let Err(error) = runtime.block_on(is_given_by_each(&up, &topic)) {
-        panic!("{error:#}\nlocal up printed:\n{}", up.printed());
-    }
+    let up = LocalUp::start(&binaries().join("mqtt-operator"), &manifests, &state)?;
+    wait_until_ready(&up)?;
+    let found = runtime.block_on(is_stored(&people.at(&up)?));
+    found.with_context(|| format!("local up printed:\n{}", up.printed()))
+}
+
+#[test]
+fn messages_and_credentials_outlive_a_restart_of_the_local_platform() -> Result<()> {
+    goes_on_with_the_state_of(&binaries().join("mqtt-operator"))
+}
+
+#[test]
+fn messages_and_credentials_of_the_previous_version_are_taken_up() -> Result<()> {
+    previous_operator().map_or(Ok(()), |previous| goes_on_with_the_state_of(&previous))
 }

@@ -33,6 +33,11 @@ impl People {
         })
     }
 
+    /// The same credentials, for brokers that may have other ports now.
+    pub(crate) fn at(self, up: &LocalUp) -> Result<Self> {
+        Ok(Self { brokers: up.endpoints("fleet")?, ..self })
+    }
+
     pub(crate) fn options<'a>(&'a self, version: Version, client_id: &'a str) -> Options<'a> {
         Options { version, client_id, login: None, keeps_session: false, will: None }
     }
@@ -52,7 +57,11 @@ impl People {
         self.control_room_with(broker, self.options(version, "rumqttc-control")).await
     }
 
-    async fn control_room_with(&self, broker: usize, options: Options<'_>) -> Result<Client> {
+    pub(crate) async fn control_room_with(
+        &self,
+        broker: usize,
+        options: Options<'_>,
+    ) -> Result<Client> {
         Client::connect(self.brokers[broker], &self.control_room, options).await
     }
 }
