@@ -6,8 +6,9 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::configuration::Configuration;
 use super::validate::ValidatedCluster;
@@ -16,10 +17,8 @@ mod config_map;
 mod container;
 mod network_policy;
 mod peer_discovery;
-mod pod_disruption_budget;
 pub mod pod_template;
 mod service;
-mod service_account;
 mod stateful_set;
 
 #[cfg(test)]
@@ -69,7 +68,7 @@ pub struct ClusterResources {
 #[must_use]
 pub fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> ClusterResources {
     ClusterResources {
-        service_account: service_account::build(cluster),
+        service_account: service_account(cluster),
         peer_discovery: peer_discovery::build(cluster),
         config_map: config_map::build(cluster, facts),
         headless_service: service::build_headless(cluster),
@@ -78,10 +77,37 @@ pub fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> ClusterResources
             .iter()
             .map(|listener| service::build_for_listener(cluster, listener))
             .collect(),
-        pod_disruption_budget: pod_disruption_budget::build(cluster),
+        pod_disruption_budget: pod_disruption_budget(cluster),
         network_policy: network_policy::build(cluster),
         stateful_set: stateful_set::build(cluster, facts),
     }
+}
+
+/// The brokers' account has no token, unless their pods ask for one.
+fn service_account(cluster: &ValidatedCluster) -> ServiceAccount {
+    ServiceAccount {
+        metadata: metadata(cluster, cluster.names.stateful_set()),
+        automount_service_account_token: Some(false),
+        ..ServiceAccount::default()
+    }
+}
+
+/// Lets node drains take one broker at a time.
+///
+/// `None` for a single broker: a budget would only keep its node from ever being drained.
+fn pod_disruption_budget(cluster: &ValidatedCluster) -> Option<PodDisruptionBudget> {
+    (cluster.replicas >= 3).then(|| PodDisruptionBudget {
+        metadata: metadata(cluster, cluster.names.stateful_set()),
+        spec: Some(PodDisruptionBudgetSpec {
+            max_unavailable: Some(IntOrString::Int(1)),
+            selector: Some(LabelSelector {
+                match_labels: Some(cluster.names.selector_labels()),
+                ..LabelSelector::default()
+            }),
+            ..PodDisruptionBudgetSpec::default()
+        }),
+        status: None,
+    })
 }
 
 /// The metadata of an object of a cluster.
