@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mock_api::MockApi;
 use operator::health::{Readiness, serve_on};
-use operator::kubernetes::{Options, Settings, run};
+use operator::kubernetes::{Clients, Options, Settings, run};
 use operator::metrics::Metrics;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -37,7 +37,7 @@ impl Operator {
             lease: Some("mqtt-operator".into()),
         };
         let (stop, stopped) = watch::channel(false);
-        let clients = (server.client(), server.client());
+        let clients = Clients { work: server.client(), lease: server.client() };
         let mut tasks = JoinSet::new();
         let served = serve_on(listener, metrics.clone(), readiness.clone());
         tasks.spawn(async move { served.await.expect("served") });

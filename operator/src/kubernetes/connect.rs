@@ -20,13 +20,20 @@ pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 #[error("the API server gave no answer within {} s", ANSWER_WITHIN.as_secs())]
 struct NoAnswer;
 
-/// Makes the clients of `mqtt-operator run`: one for all its work, and one for the Lease.
-///
-/// The Lease's has no time-out of its own and does not try again: whoever holds the Lease knows how long is left.
+/// The operator's clients of the API server.
+pub struct Clients {
+    /// The client for everything except the Lease.
+    pub work: Client,
+    /// The client for the Lease. It must have no time-out and no retries of its own: only the election knows how much time is
+    /// left, and a late renewal is worse than none.
+    pub lease: Client,
+}
+
+/// Makes the clients of `mqtt-operator run`.
 ///
 /// # Errors
 /// The configuration can't be used.
-pub fn clients(config: &Config) -> Result<(Client, Client), kube::Error> {
+pub fn clients(config: &Config) -> Result<Clients, kube::Error> {
     let mut requests = config.clone();
     // An idle connection is read from as well, so this is also how long one may lie idle.
     requests.read_timeout = Some(ANSWER_WITHIN);
@@ -35,8 +42,8 @@ pub fn clients(config: &Config) -> Result<(Client, Client), kube::Error> {
     anew.headers.push((CONNECTION, HeaderValue::from_static("close")));
     let mut lease = anew.clone();
     lease.default_retry = false;
-    let all = in_time(Client::try_from(requests)?, Client::try_from(anew)?);
-    Ok((all, Client::try_from(lease)?))
+    let work = in_time(Client::try_from(requests)?, Client::try_from(anew)?);
+    Ok(Clients { work, lease: Client::try_from(lease)? })
 }
 
 /// A client that sends watches by one client and everything else by another, and waits for neither for ever.

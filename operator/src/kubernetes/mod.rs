@@ -17,7 +17,7 @@ mod scope;
 mod secrets;
 
 pub use apply::APPLIED_ANNOTATION;
-pub use connect::clients;
+pub use connect::{Clients, clients};
 pub use entry::main;
 pub use error::Error;
 pub use run::{Options, Process, run, run_scope};

@@ -9,7 +9,6 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Secret;
 use kube::runtime::Controller;
 use kube::runtime::controller::Config;
-use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::{Api, Client, Resource, ResourceExt};
 use operator_api::{MqttAcl, MqttCluster, MqttUser};
@@ -19,6 +18,7 @@ use tokio::task::JoinSet;
 
 use super::cache::{Cached, Change, Seen, Watches};
 use super::cluster;
+use super::connect::Clients;
 use super::dirty::DirtySet;
 use super::ending;
 use super::lease::{Election, LEASE_DURATION, Lost};
@@ -47,12 +47,10 @@ pub struct Options {
 
 /// Runs the operator until `shutdown` says so or the Lease is lost.
 ///
-/// `lease_client` must not try again by itself: a renewal that is late by that is worse than none.
-///
 /// # Errors
 /// The Lease was lost: the process should end, so that nothing of it goes on.
 pub async fn run(
-    (kube_client, lease_client): (Client, Client),
+    clients: Clients,
     options: Options,
     metrics: Metrics,
     readiness: Readiness,
@@ -60,7 +58,7 @@ pub async fn run(
 ) -> anyhow::Result<()> {
     let settings = &options.settings;
     let mut election = options.lease.as_ref().map(|name| {
-        let api: Api<Lease> = Api::namespaced(lease_client.clone(), &settings.operator_namespace);
+        let api: Api<Lease> = Api::namespaced(clients.lease.clone(), &settings.operator_namespace);
         Election::new(api, name, &settings.identity, LEASE_DURATION)
     });
     if let Some(election) = &mut election {
@@ -81,7 +79,7 @@ pub async fn run(
     };
     readiness.await_parts(namespaces.len());
     for namespace in namespaces {
-        let (client, settings) = (kube_client.clone(), settings.clone());
+        let (client, settings) = (clients.work.clone(), settings.clone());
         let process = Process {
             metrics: metrics.clone(),
             readiness: readiness.clone(),
@@ -175,12 +173,8 @@ async fn look_after(
     }
     readiness.part_is_ready();
     count_objects(&metrics, &caches);
-    let reporter =
-        Reporter { controller: MANAGER.into(), instance: Some(settings.identity.clone()) };
-    let recorder = Recorder::new(kube_client.clone(), reporter);
     let concurrency = settings.concurrency;
-    let parts = (factory, Arc::clone(&rights));
-    let scope = Arc::new(Scope::new(kube_client, caches, recorder, settings, metrics, parts));
+    let scope = Arc::new(Scope::new(kube_client, caches, settings, metrics, factory, rights));
     for cluster in scope.caches.clusters.state() {
         if let Some(key) = ClusterKey::of(&cluster) {
             clusters.mark(key);

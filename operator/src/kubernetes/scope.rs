@@ -13,10 +13,11 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
-use kube::runtime::events::Recorder;
+use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::reflector::Store;
 use kube::{Api, Client, Resource, ResourceExt};
 use operator_api::{MqttAcl, MqttCluster, MqttUser};
+use operator_core::cluster::names::MANAGER;
 
 use super::apply::Unchangeable;
 use super::backoff::Backoff;
@@ -141,11 +142,14 @@ impl Scope {
     pub(crate) fn new(
         kube_client: Client,
         caches: Caches,
-        recorder: Recorder,
         settings: Settings,
         metrics: Metrics,
-        (factory, rights): (AdminFactory, Arc<Rights>),
+        factory: AdminFactory,
+        rights: Arc<Rights>,
     ) -> Self {
+        let reporter =
+            Reporter { controller: MANAGER.into(), instance: Some(settings.identity.clone()) };
+        let recorder = Recorder::new(kube_client.clone(), reporter);
         let brokers = Brokers::new(factory, caches.clusters.clone());
         Self {
             kube_client,

@@ -115,8 +115,15 @@ fn odd_forms() -> serde_json::Value {
     }})
 }
 
-/// An administrator, and the operator.
-pub(super) async fn clients() -> Option<(Client, Client)> {
+/// A client for each of the two accounts of a test.
+pub(super) struct Accounts {
+    pub(super) admin: Client,
+    /// Has only the rights that the chart grants.
+    pub(super) operator: Client,
+}
+
+/// `None` without a real API server.
+pub(super) async fn clients() -> Option<Accounts> {
     let Ok(path) = std::env::var("DUNLIN_TEST_APISERVER") else {
         let all = std::env::var_os("DUNLIN_TEST_REQUIRE").is_some_and(|what| what == "all");
         assert!(!all, "DUNLIN_TEST_REQUIRE=all, but DUNLIN_TEST_APISERVER names no kubeconfig");
@@ -130,7 +137,7 @@ pub(super) async fn clients() -> Option<(Client, Client)> {
     operator.auth_info.impersonate = Some(format!("system:serviceaccount:{namespace}:{name}"));
     let admin = Client::try_from(config).expect("client");
     grant(&admin).await;
-    Some((admin, Client::try_from(operator).expect("client")))
+    Some(Accounts { admin, operator: Client::try_from(operator).expect("client") })
 }
 
 /// Gives the operator what the chart gives it, as it was rendered.
@@ -151,7 +158,8 @@ async fn grant(client: &Client) {
 }
 
 impl World {
-    pub(super) async fn new((client, operator): (Client, Client), test: &str) -> Self {
+    pub(super) async fn new(accounts: Accounts, test: &str) -> Self {
+        let Accounts { admin: client, operator } = accounts;
         let namespace = format!("dunlin-{test}-{}", std::process::id());
         let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
         for crd in operator_api::crds() {

@@ -10,7 +10,7 @@ use operator_api::MqttUser;
 use serde::Deserialize as _;
 use serde_json::json;
 
-use super::api_server::{DEADLINE, World, clients};
+use super::api_server::{Accounts, DEADLINE, World, clients};
 
 /// An operator that has only what the chart gives it with `watchNamespaces`.
 const OPERATOR_OF_ONE: &str = "operator-of-one";
@@ -105,14 +105,14 @@ async fn grant(client: &Client, namespace: &str) {
 
 #[tokio::test]
 async fn on_a_real_api_server_a_watched_namespace_can_be_deleted_with_users_in_it() {
-    let Some((admin, _)) = clients().await else { return };
+    let Some(Accounts { admin, .. }) = clients().await else { return };
     let path = std::env::var("DUNLIN_TEST_APISERVER").expect("as before");
     let kubeconfig = Kubeconfig::read_from(path).expect("kubeconfig");
     let options = KubeConfigOptions::default();
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await.expect("config");
     config.auth_info.impersonate = Some(OPERATOR_OF_ONE.into());
     let operator = Client::try_from(config).expect("client");
-    let world = World::new((admin, operator), "ending").await;
+    let world = World::new(Accounts { admin, operator }, "ending").await;
     grant(&world.client, &world.namespace).await;
     world.apply(json!({})).await;
     let running = world.start();

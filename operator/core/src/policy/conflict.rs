@@ -78,18 +78,26 @@ pub(super) fn find_conflicts(contributions: &[Contribution<'_>]) -> Vec<Vec<Conf
 #[derive(Default)]
 struct Claims<'a> {
     claims: Vec<Claim<'a>>,
-    by_kind: HashMap<(RuleKey, bool), CoverIndex>,
+    by_kind: HashMap<ClaimKind, CoverIndex>,
 }
 
-/// An action as a number: the API's type has no hash.
-type RuleKey = u8;
+/// An action and its effect.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct ClaimKind {
+    /// The action as a number: the API's type has no hash.
+    action: u8,
+    allows: bool,
+}
 
-fn key(action: RuleAction) -> RuleKey {
-    match action {
-        RuleAction::Publish => 0,
-        RuleAction::Receive => 1,
-        RuleAction::Subscribe => 2,
-        RuleAction::Unsubscribe => 3,
+impl ClaimKind {
+    fn new(action: RuleAction, allows: bool) -> Self {
+        let action = match action {
+            RuleAction::Publish => 0,
+            RuleAction::Receive => 1,
+            RuleAction::Subscribe => 2,
+            RuleAction::Unsubscribe => 3,
+        };
+        Self { action, allows }
     }
 }
 
@@ -113,7 +121,7 @@ impl<'a> Claims<'a> {
     fn add(&mut self, rule: &ValidRule<'a>, claim: Claim<'a>) {
         let value = self.claims.len();
         for action in &rule.actions {
-            let index = self.by_kind.entry((key(*action), rule.allows())).or_default();
+            let index = self.by_kind.entry(ClaimKind::new(*action, rule.allows())).or_default();
             index.insert(claim.topic, value);
         }
         self.claims.push(claim);
@@ -133,7 +141,7 @@ impl<'a> Claims<'a> {
             for action in &rule.actions {
                 for topic in &rule.topics {
                     let loser = Claim { at: (acl, position), index: rule.index, topic };
-                    let opposite = (key(*action), !rule.allows());
+                    let opposite = ClaimKind::new(*action, !rule.allows());
                     let Some(winner) = self.winner(opposite, &loser, &mut is_included) else {
                         continue;
                     };
@@ -150,7 +158,7 @@ impl<'a> Claims<'a> {
     /// The first claim of the other kind that always decides before the loser.
     fn winner(
         &self,
-        kind: (RuleKey, bool),
+        kind: ClaimKind,
         loser: &Claim<'_>,
         is_included: &mut dyn FnMut(usize) -> bool,
     ) -> Option<&Claim<'a>> {
