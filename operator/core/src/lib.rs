@@ -11,5 +11,6 @@ pub mod live;
 pub mod membership;
 pub mod news;
 pub mod policy;
+pub mod rights;
 pub mod rollout;
 pub mod user;

@@ -1,14 +1,17 @@
-//! Brings a cluster's policy to its brokers as changes, and tells who enforces it.
+//! The IO between the [rights driver](operator_core::rights) and the brokers, for both platforms.
 //!
-//! [`PolicySync::push`] compares digests and sends the records that differ, nothing when nothing does; it holds a memory of what the
-//! brokers were last known to have, so that the usual edit is one request, and needs none: an operator that restarts reads the
-//! digests. [`enforcement`] says from the brokers' statuses who enforces what. IO only in `push` and [`wait_until_enforced`].
+//! [`PolicySync`] compares digests and sends only the records that differ. It remembers the brokers' last policy, so the usual
+//! edit is one request. After a restart it reads the digests again. [`survey()`] asks the brokers how far they are.
 
-mod enforced;
 mod push;
 #[cfg(test)]
 mod push_test;
+mod survey;
 
-pub(crate) use enforced::is_serving;
-pub use enforced::{Enforcement, enforcement, wait_until_enforced};
 pub use push::{PolicySync, Pushed, SyncError};
+pub use survey::{survey, wait_until_enforced};
+
+/// The time for the rights driver. It comes from the runtime's clock, which tests can pause.
+pub(crate) fn now() -> std::time::Instant {
+    tokio::time::Instant::now().into_std()
+}

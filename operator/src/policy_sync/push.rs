@@ -7,8 +7,11 @@ use broker_policy::{
     BucketKeys, DiffError, PolicyChange, PolicyDigests, Record, RecordKey, RecordSet, Revision,
 };
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use operator_core::rights::{Driver, FailureKind, PushFailure, Survey};
 
+use super::now;
 use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
+use crate::random;
 
 /// Records in one change: some hundred kilobytes.
 const RECORDS_PER_CHANGE: usize = 500;
@@ -93,6 +96,17 @@ impl SyncError {
     }
 }
 
+impl From<&SyncError> for PushFailure {
+    fn from(error: &SyncError) -> Self {
+        let kind = match error {
+            SyncError::NoBroker { .. } => FailureKind::NoBroker,
+            SyncError::Refused { .. } => FailureKind::Refused,
+            SyncError::Contended => FailureKind::Contended,
+        };
+        Self { kind, reason: error.reason(), summary: error.summary(), detail: error.chain() }
+    }
+}
+
 /// One cluster's policy on its way to the brokers.
 #[derive(Debug, Default)]
 pub struct PolicySync {
@@ -113,6 +127,30 @@ enum Attempt {
 }
 
 impl PolicySync {
+    /// Pushes the driver's policy through the `brokers` that answered `survey`, and gives the driver the result.
+    ///
+    /// Returns `None` if no push is due, or if it failed: see [`Driver::failure`] and [`Driver::retry_in`].
+    pub async fn push_due(
+        &mut self,
+        driver: &mut Driver,
+        admin: &dyn BrokerAdmin,
+        brokers: &[BrokerEndpoint],
+        survey: &Survey,
+    ) -> Option<Pushed> {
+        let records = driver.due(now())?;
+        let endpoint = |name: &str| brokers.iter().find(|broker| broker.name == name).cloned();
+        let order: Vec<_> = survey.leader_first().into_iter().filter_map(endpoint).collect();
+        let result = self.push(admin, &order, records, survey.applied()).await;
+        if let Some(differing) = self.differing() {
+            driver.compared(survey, differing);
+        }
+        match &result {
+            Ok(_) => driver.pushed(),
+            Err(error) => driver.push_failed(error.into(), now(), random::fraction()),
+        }
+        result.ok()
+    }
+
     /// Makes the brokers' policy equal to `desired`; sends nothing when it is.
     ///
     /// `brokers` are asked in order (give the leader first: it saves a hop); `applied` is the revision that one of them was seen to

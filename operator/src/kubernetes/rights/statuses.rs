@@ -9,7 +9,8 @@ use kube::{Resource, ResourceExt as _};
 use operator_api::{MqttAcl, MqttAclStatus, MqttCluster, MqttUser, MqttUserStatus};
 use operator_core::acl_status::{self, AclStatusInput};
 use operator_core::news::{Said, news};
-use operator_core::policy::{AclFacts, CompiledPolicy, Enforcement, Problem, Progress};
+use operator_core::policy::{AclFacts, Enforcement, Problem};
+use operator_core::rights::Report;
 use operator_core::user::status::{self as user_status, UserStatusInput};
 
 use super::super::apply::{Applicable, write_status};
@@ -78,40 +79,18 @@ impl<S> Written<S> {
 }
 
 impl Statuses {
-    /// The statuses that differ, as many as are written at once. `is_passing`: what is on its way is about to arrive, and
-    /// is told when it has.
+    /// The next batch of statuses that differ.
     pub(super) fn changes(
         &mut self,
         objects: &Objects,
-        (compiled, credentials): (&CompiledPolicy, &AllCredentials),
-        progress: &Progress,
-        is_passing: bool,
+        credentials: &AllCredentials,
+        report: &Report<'_>,
     ) -> Changes {
-        let now = Timestamp::now();
         let user = |user: &MqttUser, before: Option<&MqttUserStatus>| {
             let known = credentials.of(user)?;
-            let facts = compiled.users.get(user.metadata.name.as_ref()?);
-            let enforcement = progress.of_user(before, user.metadata.generation, facts);
-            let input = UserStatusInput {
-                user,
-                before,
-                credentials: known.problem.as_ref(),
-                certificate: known.certificate.as_ref(),
-                facts,
-                enforcement: &enforcement,
-                now,
-            };
-            let is_told = !is_passing || !user_status::waits_for_brokers(&input);
-            is_told.then(|| user_status::changed(&input)).flatten()
+            report.user(user, before, known.problem.as_ref(), known.certificate.as_ref())
         };
-        let acl = |acl: &MqttAcl, before: Option<&MqttAclStatus>| {
-            let facts = compiled.acls.get(acl.metadata.name.as_ref()?);
-            let enforcement = progress.of_acl(before, acl.metadata.generation, facts);
-            let input = AclStatusInput { acl, before, facts, enforcement: &enforcement, now };
-            let is_told = !is_passing || !acl_status::waits_for_brokers(&input);
-            is_told.then(|| acl_status::changed(&input)).flatten()
-        };
-        self.compare(objects, user, acl)
+        self.compare(objects, user, |acl, before| report.acl(acl, before))
     }
 
     /// What says of all users and rules that nothing can be done with them, and why.

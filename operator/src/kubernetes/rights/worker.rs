@@ -3,14 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_policy::RecordSet;
+use jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttCluster;
 use operator_core::cluster::status::PolicyState;
-use operator_core::policy::{
-    CompiledPolicy, Compiler, EnforcedRecords, PolicyInput, Problem, ProblemReason, Progress,
-    SourceChange, Sources, UserInput,
-};
+use operator_core::policy::{Problem, ProblemReason, SourceChange, Sources, UserInput};
+use operator_core::rights::{Driver, RetrySchedule};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
@@ -19,11 +17,11 @@ use super::super::scope::{ClusterKey, Scope};
 use super::Permits;
 use super::beside::Beside;
 use super::credentials::{AllCredentials, Credentials};
-use super::enforce::{Reached, Waiting};
+use super::enforce::Reached;
 use super::finalizer;
 use super::issue::issue_all;
 use super::statuses::{Objects, Statuses};
-use crate::policy_sync::PolicySync;
+use crate::policy_sync::{PolicySync, now};
 
 /// How long changes are collected before they are compiled together.
 const DEBOUNCE: Duration = Duration::from_millis(30);
@@ -38,8 +36,13 @@ const RETRY: Duration = Duration::from_secs(1);
 const UNPREPARED_RETRY: Duration = Duration::from_secs(30);
 /// How often the brokers are asked whether they still enforce the policy.
 const CHECK_EVERY: Duration = Duration::from_secs(15);
-/// For how long a change that was interrupted by the next one is not told to be on its way.
-const FRESH: Duration = Duration::from_secs(2);
+/// The delays between failed pushes. Any change is tried at once.
+const PUSH_RETRIES: RetrySchedule = RetrySchedule {
+    first: Duration::from_millis(500),
+    refused_max: Duration::from_mins(2),
+    transient_max: Duration::from_secs(5),
+    jitter: 0.25,
+};
 
 /// The worker of one cluster's users and rules.
 ///
@@ -53,21 +56,10 @@ pub(super) struct Worker {
     credentials: AllCredentials,
     /// Finalizers and Secrets that are being written.
     issuing: Beside<Vec<(String, Credentials)>>,
-    compiler: Compiler,
-    pub(super) compiled: Option<CompiledPolicy>,
-    /// From what.
+    pub(super) driver: Driver,
+    /// The objects that the driver's policy was compiled from.
     sources: Sources,
-    /// Whether the brokers know from when on certificates are accepted, and whether the policy was compiled for such ones.
-    pub(super) knows_dates: bool,
-    is_dated: bool,
     pub(super) sync: PolicySync,
-    pub(super) enforced: EnforcedRecords,
-    /// What was sent last, until every serving broker enforces it.
-    pub(super) sent: Option<RecordSet>,
-    /// Why what was compiled is not enforced.
-    pub(super) waiting: Waiting,
-    /// Since when brokers that answer are behind; `None`: they aren't.
-    pub(super) behind_since: Option<Instant>,
     /// `None` while they are being written.
     statuses: Option<Statuses>,
     reporting: Beside<Statuses>,
@@ -77,15 +69,10 @@ pub(super) struct Worker {
 
 /// What a pass came to.
 enum Outcome {
-    /// Nothing is left to do until something changes.
-    AtRest,
-    /// The brokers are about to enforce it.
-    OnItsWay,
-    /// It did not work; the next try comes the later the more often that happens in a row.
-    Failed {
-        /// But not later than this.
-        retry_within: Duration,
-    },
+    /// The next pass is due after this time, unless something changes.
+    Again(Duration),
+    /// The cluster is missing or not prepared. The pause grows with each such pass in a row.
+    Unprepared,
     /// There is no cluster and nothing that names it.
     Over,
 }
@@ -132,16 +119,9 @@ impl Worker {
             permits,
             credentials: AllCredentials::default(),
             issuing: Beside::default(),
-            compiler: Compiler::default(),
-            compiled: None,
+            driver: Driver::new(PUSH_RETRIES),
             sources: Sources::default(),
-            knows_dates: false,
-            is_dated: false,
             sync: PolicySync::default(),
-            enforced: EnforcedRecords::default(),
-            sent: None,
-            waiting: Waiting::default(),
-            behind_since: None,
             statuses: None,
             reporting: Beside::default(),
             effort: Duration::ZERO,
@@ -161,7 +141,8 @@ impl Worker {
                 Some(pause) => tokio::time::timeout(pause, self.wake.notified()).await.is_ok(),
             };
             if is_woken {
-                // What failed may work now.
+                // The cause of a failure may be gone now.
+                self.driver.retry_now();
                 self.scope.backoff.succeeded(&failures);
                 let pause = self.effort * PAUSE_PER_EFFORT;
                 tokio::time::sleep(pause.clamp(DEBOUNCE, DEBOUNCE_MAX)).await;
@@ -170,19 +151,14 @@ impl Worker {
             let outcome = self.pass().await;
             let took = started.elapsed().as_secs_f64();
             self.scope.metrics.reconcile_seconds.with_label_values(&["rights"]).observe(took);
-            pause = Some(match outcome {
-                Outcome::Failed { retry_within } => {
-                    self.scope.backoff.next_within(&failures, retry_within)
-                }
-                Outcome::AtRest | Outcome::OnItsWay | Outcome::Over => {
-                    self.scope.backoff.succeeded(&failures);
-                    if matches!(outcome, Outcome::AtRest) { CHECK_EVERY } else { RETRY }
-                }
-            });
-            if matches!(outcome, Outcome::Over) {
-                self.scope.rights.forget(&self.key);
-                return;
+            if !matches!(outcome, Outcome::Unprepared) {
+                self.scope.backoff.succeeded(&failures);
             }
+            pause = Some(match outcome {
+                Outcome::Again(pause) => pause,
+                Outcome::Unprepared => self.scope.backoff.next_within(&failures, UNPREPARED_RETRY),
+                Outcome::Over => return self.scope.rights.forget(&self.key),
+            });
         }
     }
 
@@ -194,7 +170,7 @@ impl Worker {
         };
         let Some(prepared) = self.scope.brokers.get(&self.key) else {
             self.not_prepared(&cluster, &objects).await;
-            return Outcome::Failed { retry_within: UNPREPARED_RETRY };
+            return Outcome::Unprepared;
         };
         let is_news = self.issuing.ended().is_some_and(|made| self.credentials.note(made));
         self.compile(&prepared, &objects, is_news).await;
@@ -206,11 +182,11 @@ impl Worker {
         let started = Instant::now();
         self.report(&cluster, &objects, reached);
         self.effort = looked + started.elapsed();
-        match reached {
-            Reached::Enforced => Outcome::AtRest,
-            Reached::OnItsWay | Reached::Interrupted => Outcome::OnItsWay,
-            Reached::NotPushed { retry_within } => Outcome::Failed { retry_within },
-        }
+        Outcome::Again(match reached {
+            Reached::Enforced => CHECK_EVERY,
+            Reached::OnItsWay | Reached::Interrupted => RETRY,
+            Reached::NotPushed => self.driver.retry_in(now()),
+        })
     }
 
     /// The right to load the machine or the brokers: few workers have it at a time. Not to be held while brokers or the API
@@ -227,7 +203,7 @@ impl Worker {
         self.refuse(None, &objects, &Problem::unknown_cluster(&self.key.name)).await;
         // What is there now, not what was: a worker that ends while objects remain is started again.
         if has_work(&self.scope, &self.key) {
-            return Outcome::Failed { retry_within: UNPREPARED_RETRY };
+            return Outcome::Unprepared;
         }
         Outcome::Over
     }
@@ -299,44 +275,31 @@ impl Worker {
         let acls = || objects.acls.iter().map(|acl| &**acl);
         let sources = Sources::new(staying(), acls(), settings);
         let is_edit = self.sources.change_to(&sources) == SourceChange::Edit;
-        // Certificates of an authority that was brought along may have been issued before there was a user.
-        let is_dated = self.knows_dates && prepared.cluster.authority_secret.is_none();
-        if self.compiled.is_some() && !is_news && !is_edit && self.is_dated == is_dated {
+        if !is_news && !is_edit && !self.driver.must_compile(&prepared.cluster) {
             return;
         }
-        self.is_dated = is_dated;
         let _permit = self.permit().await;
-        if self.compiled.is_none() {
+        if self.driver.compiled().is_none() {
             self.credentials.adopt(&self.scope, &objects.users);
         }
         let users = staying().filter_map(|user| {
-            let credential = self.credentials.in_policy(user)?;
-            let credential = match is_dated {
-                true => credential.since_creation_of(user),
-                false => credential.undated(),
-            };
+            let credential = self.credentials.in_policy(user)?.since_creation_of(user);
             Some(UserInput { user, credential })
         });
         let users: Vec<UserInput<'_>> = users.collect();
         self.sources = Sources::new(users.iter().map(|input| input.user), acls(), settings);
-        self.compiled = Some(self.compiler.compile(&PolicyInput {
-            namespace: &self.key.namespace,
-            cluster: &self.key.name,
-            settings,
-            users,
-            acls: acls().collect(),
-        }));
+        self.driver.compile(&prepared.cluster, users, acls().collect());
     }
 
     /// Tells what the cluster's own status says of the policy.
     fn tell_cluster(&self, objects: &Objects) {
-        let Some(compiled) = &self.compiled else { return };
+        let Some(compiled) = self.driver.compiled() else { return };
         let own = compiled.problems.first().map(|problem| problem.message.clone());
         let state = PolicyState {
             wanted_revision: Some(compiled.revision().to_string()),
             users: objects.users.len(),
             rules: objects.acls.iter().map(|acl| acl.spec.rules.len()).sum(),
-            problem: self.waiting.problem.clone().or(own),
+            problem: self.driver.failure().map(|failure| failure.detail.clone()).or(own),
         };
         self.scope.rights.set_policy_state(&self.key, state);
     }
@@ -346,25 +309,20 @@ impl Worker {
         if let Some(statuses) = self.reporting.ended() {
             self.statuses = Some(statuses);
         }
-        let Some(compiled) = self.compiled.as_ref().filter(|_| self.reporting.is_free()) else {
+        if !self.reporting.is_free() {
             return;
-        };
-        let progress = Progress {
-            pending: self.enforced.pending(),
-            revision: compiled.revision().short(),
-            reason: self.waiting.reason,
-            message: self.waiting.message.clone(),
-        };
+        }
+        let Some(mut report) = self.driver.report(Timestamp::now()) else { return };
+        if reached == Reached::Interrupted && !self.driver.is_overdue(now()) {
+            report.skip_waiting();
+        }
         // A cluster that was never founded has no broker that could know a user.
         let founded = cluster.status.as_ref().is_some_and(|status| status.founded);
         let mut leaving = finalizer::leaving(&objects.users);
-        leaving.retain(|user| !founded || progress.is_forgotten(&user.username()));
+        leaving.retain(|user| !founded || report.is_forgotten(&user.username()));
         leaving.truncate(finalizer::BATCH);
-        let is_fresh = self.behind_since.is_none_or(|since| since.elapsed() < FRESH);
-        let is_passing = reached == Reached::Interrupted && is_fresh;
         let mut statuses = self.statuses.take().unwrap_or_default();
-        let known = (compiled, &self.credentials);
-        let changes = statuses.changes(objects, known, &progress, is_passing);
+        let changes = statuses.changes(objects, &self.credentials, &report);
         if changes.is_empty() && leaving.is_empty() {
             self.statuses = Some(statuses);
             return;

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use broker_admin_api::{BrokerStatus, Role};
-use broker_policy::Revision;
 use futures::future::join_all;
 use jiff::Timestamp;
+use operator_core::rights::{Survey, is_serving};
 use operator_core::rollout::{Instance, Observed, Readiness};
 use tokio::sync::{mpsc, watch};
 
@@ -18,7 +18,6 @@ use super::configuration::Configured;
 use super::crashes::Crashes;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 use crate::error_chain::chain;
-use crate::policy_sync::{Enforcement, enforcement, is_serving};
 
 /// How long a broker may take to say how it is.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -150,12 +149,14 @@ impl Brokers {
         self.all.iter().filter_map(|broker| broker.status.as_ref().ok())
     }
 
-    /// How far the brokers are with a revision; one that runs and served when it last answered counts
-    /// also while it does not answer.
-    pub(super) fn enforcement(&self, revision: Revision) -> Enforcement {
-        let silent = self.all.iter().filter(|broker| broker.is_silent());
-        enforcement(revision, self.statuses())
-            .with_silent(silent.map(|broker| broker.configured.name.as_str()))
+    /// The last answers. A running broker without one is silent if it served when it last answered.
+    pub(super) fn survey(&self) -> Survey {
+        let name = |broker: &Broker| broker.configured.name.clone();
+        let answer = |broker: &Broker| Some((name(broker), broker.status.clone().ok()?));
+        Survey {
+            answers: self.all.iter().filter_map(answer).collect(),
+            silent: self.all.iter().filter(|broker| broker.is_silent()).map(name).collect(),
+        }
     }
 
     pub(super) fn leader(&self) -> Option<&BrokerStatus> {
@@ -164,17 +165,9 @@ impl Brokers {
             .max_by_key(|status| status.raft.term)
     }
 
-    /// Where the brokers are asked, the leader first.
+    /// Where the brokers are asked.
     pub(super) fn endpoints(&self) -> Vec<BrokerEndpoint> {
-        let leader = self.leader().map(|status| status.name.clone());
-        let mut endpoints: Vec<BrokerEndpoint> = self
-            .all
-            .iter()
-            .filter(|broker| broker.status.is_ok())
-            .map(|broker| broker.endpoint.clone())
-            .collect();
-        endpoints.sort_by_key(|endpoint| Some(&endpoint.name) != leader.as_ref());
-        endpoints
+        self.all.iter().map(|broker| broker.endpoint.clone()).collect()
     }
 
     pub(super) fn endpoint(&self, name: &str) -> Option<&BrokerEndpoint> {

@@ -152,7 +152,7 @@ impl ClusterTask {
             admin: None,
             brokers: Brokers::new(exit),
             exits,
-            rights: Rights::default(),
+            rights: Rights::new(),
             statuses,
             is_desired_new: true,
             edits: Vec::new(),

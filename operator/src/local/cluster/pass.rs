@@ -21,6 +21,7 @@ use super::{
 use crate::broker_admin::{AdminIdentity, BrokerEndpoint, HttpsAdmin};
 use crate::error_chain::chain;
 use crate::membership_change::{self, Changed};
+use crate::policy_sync;
 
 /// What brokers are started from is told apart by their configuration alone.
 const TEMPLATE: &str = "current";
@@ -38,14 +39,10 @@ impl ClusterTask {
         self.prepare(&cluster);
         self.brokers.start(&program(&self.platform, &self.namespace));
         let Some(admin) = self.admin.clone() else { return AT_REST };
-        // While there is no authority nothing was compiled: what the brokers have stays.
-        if self.rights.learns_dates(&self.brokers) && self.rights.compiled().is_some() {
-            self.rights.compile(&cluster, &self.desired);
-        }
-        let pushed = self.rights.push(&*admin, &self.brokers).await;
+        let pushed = self.rights.push(&cluster, &self.desired, &*admin, &self.brokers).await;
         self.platform.metrics.records_sent(pushed.upserts, pushed.removals);
         self.brokers.observe(&*admin).await;
-        let is_enforced = self.rights.note(&self.brokers);
+        let is_enforced = self.rights.observe(&self.brokers);
         let found = self.found(&cluster);
         self.shrink(&cluster, &found);
         let acted = self.act(&admin, &cluster, &found).await;
@@ -57,7 +54,7 @@ impl ClusterTask {
     }
 
     fn pause(&self, found: &Found, is_enforced: bool) -> Duration {
-        let behind = self.rights.behind_since().map(|since| since.elapsed());
+        let behind = self.rights.driver().behind_for(policy_sync::now());
         let is_settled =
             found.membership == Step::Aligned && found.rollout == NextStep::Done && is_enforced;
         match behind {
@@ -178,7 +175,7 @@ impl ClusterTask {
             uris: (&uris.0, &uris.1),
         };
         let is_changed = self.rights.credentials.ensure(&request, &self.desired.users, now());
-        if is_new || is_changed || self.rights.compiled().is_none() {
+        if is_new || is_changed || self.rights.driver().compiled().is_none() {
             self.rights.compile(cluster, &self.desired);
         }
     }
@@ -262,7 +259,7 @@ impl ClusterTask {
             brokers: usize::from(cluster.replicas),
             version: self.platform.version.clone(),
             template: TEMPLATE.to_owned(),
-            policy_revision: self.rights.revision().map(|revision| revision.to_string()),
+            policy_revision: self.rights.driver().revision().map(|revision| revision.to_string()),
             is_membership_aligned: membership == Step::Aligned,
         };
         let (rollout, plan) = self.roll(cluster, &wanted, &observed);

@@ -54,7 +54,7 @@ impl ClusterTask {
         self.tell_edits(found, is_enforced);
         let store = self.platform.store.clone();
         let now = now();
-        self.rights.write_statuses(&store, &self.desired, &self.brokers, &mut self.statuses, now);
+        self.rights.write_statuses(&store, &self.desired, is_enforced, &mut self.statuses, now);
         let endpoints = self.endpoints(cluster);
         let policy = self.rights.state();
         let before = self.statuses.cluster.clone().unwrap_or_default();
@@ -175,8 +175,9 @@ impl ClusterTask {
             return;
         }
         let took = self.edits_noticed.elapsed();
-        let brokers = self.rights.enforced_by(&self.brokers);
-        let revision = self.rights.revision().map(|revision| revision.short()).unwrap_or_default();
+        let brokers = self.rights.driver().enforced_by();
+        let revision =
+            self.rights.driver().revision().map(|revision| revision.short()).unwrap_or_default();
         self.platform.metrics.policy_push_seconds.observe(took.as_secs_f64());
         self.say(&format!(
             "{}: enforced by all {brokers} brokers in {} (policy {revision})",
@@ -187,7 +188,7 @@ impl ClusterTask {
 
     /// Objects that are not in force as they are written, each once.
     fn tell_objects(&mut self) {
-        let Some(compiled) = self.rights.compiled() else { return };
+        let Some(compiled) = self.rights.driver().compiled() else { return };
         // Nothing about them is new before they are compiled again.
         if self.told.objects_of == self.rights.compilations() {
             return;
@@ -234,7 +235,8 @@ impl ClusterTask {
             return;
         }
         self.told.is_ready = true;
-        let revision = self.rights.revision().map(|revision| revision.short()).unwrap_or_default();
+        let revision =
+            self.rights.driver().revision().map(|revision| revision.short()).unwrap_or_default();
         let text = format!(
             "Ready: all {} brokers serve and enforce policy {revision} ({} users, {} ACLs)",
             self.told.serving.len(),
@@ -249,7 +251,7 @@ impl ClusterTask {
     }
 
     fn tell_summary(&self, cluster: &ValidatedCluster) {
-        let Some(compiled) = self.rights.compiled() else { return };
+        let Some(compiled) = self.rights.driver().compiled() else { return };
         let summary = Summary {
             cluster,
             desired: &self.desired,

@@ -1,21 +1,17 @@
-//! Users and rules of a cluster: compiled, brought to the brokers, and what is said of each object. IO.
+//! Runs the rights driver with objects from the manifests, and credentials and statuses in the state folder. IO.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use broker_policy::{Record, Revision};
+use broker_policy::Record;
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_api::{MqttAcl, MqttUser};
-use operator_core::acl_status::{self, AclStatusInput};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::PolicyState;
-use operator_core::policy::{
-    CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, PolicyInput, Progress,
-    UserCredential, UserInput,
-};
-use operator_core::user::status::{self as user_status, UserStatusInput};
+use operator_core::policy::{UserCredential, UserInput};
+use operator_core::rights::{Driver, Obstacle, Report, RetrySchedule, Standing};
 
 use super::super::manifest::{Identity, Kind};
 use super::super::store::Store;
@@ -23,105 +19,75 @@ use super::brokers::Brokers;
 use super::credentials::AllCredentials;
 use super::desired::{Desired, Statuses};
 use crate::broker_admin::BrokerAdmin;
-use crate::policy_sync::{PolicySync, Pushed, SyncError};
+use crate::policy_sync::{self, PolicySync, Pushed};
 
-/// How long statuses wait for a change that is on its way, so that an edit is written once.
-const FRESH: Duration = Duration::from_secs(2);
-/// How long a push that failed is left alone, the first time; twice as long each time after that.
-const RETRY: Duration = Duration::from_millis(200);
-/// How often that doubles, to 25 seconds. An edit is tried at once.
-const DOUBLINGS_MAX: u32 = 7;
-/// The same for what no broker took: a leader may be there any moment.
-const UNREACHED_DOUBLINGS_MAX: u32 = 3;
+/// The delays between failed pushes. An edit is tried at once.
+const PUSH_RETRIES: RetrySchedule = RetrySchedule {
+    first: Duration::from_millis(200),
+    refused_max: Duration::from_millis(25_600),
+    transient_max: Duration::from_millis(1_600),
+    jitter: 0.0,
+};
 
 /// The rights of one cluster.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Rights {
     pub(super) credentials: AllCredentials,
-    compiler: Compiler,
-    compiled: Option<CompiledPolicy>,
-    /// Whether the brokers know from when on certificates are accepted.
-    knows_dates: bool,
+    driver: Driver,
     sync: PolicySync,
-    enforced: EnforcedRecords,
-    /// Why the last push failed; `None`: it didn't.
-    problem: Option<PushProblem>,
-    /// Pushes that failed in a row.
-    failures: u32,
-    retry_at: Option<Instant>,
-    /// Since when the brokers are behind; `None`: they aren't.
-    behind_since: Option<Instant>,
-    /// What the statuses were last written from.
-    written_for: Option<Written>,
     /// Raised by every compilation.
     compilations: u64,
     /// Users and rules that were compiled.
     counts: (usize, usize),
+    written_for: Option<Written>,
     /// The users whose objects were written as they are.
     written: HashMap<String, Arc<MqttUser>>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct PushProblem {
-    reason: &'static str,
-    /// For each object that waits.
-    summary: String,
-    /// For the cluster.
-    chain: String,
-}
-
+/// The state that the statuses were last written from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Written {
     compilations: u64,
-    is_complete: bool,
-    reason: &'static str,
-    message: String,
+    is_enforced: bool,
+    obstacle: Obstacle,
 }
 
 impl Rights {
+    pub(super) fn new() -> Self {
+        Self {
+            credentials: AllCredentials::default(),
+            driver: Driver::new(PUSH_RETRIES),
+            sync: PolicySync::default(),
+            compilations: 0,
+            counts: (0, 0),
+            written_for: None,
+            written: HashMap::new(),
+        }
+    }
+
+    pub(super) fn driver(&self) -> &Driver {
+        &self.driver
+    }
+
     /// Compiles users and rules anew.
     pub(super) fn compile(&mut self, cluster: &ValidatedCluster, desired: &Desired) {
-        // Certificates of an authority that was brought along may have been issued before there was a user.
-        let is_dated = self.knows_dates && cluster.authority_secret.is_none();
-        let credential = |user: &MqttUser| {
+        let users = desired.users.iter().map(|user| {
             let known = self.credentials.get(&user.name_any());
-            let known = known.map_or(UserCredential::Missing, |known| known.credential.clone());
-            if is_dated { known } else { known.undated() }
-        };
-        let users = desired.users.iter();
-        let users = users.map(|user| UserInput { user, credential: credential(user) }).collect();
-        let compiled = self.compiler.compile(&PolicyInput {
-            namespace: &cluster.namespace,
-            cluster: &cluster.name,
-            settings: &cluster.policy,
-            users,
-            acls: desired.acls.iter().map(|acl| &**acl).collect(),
+            let credential =
+                known.map_or(UserCredential::Missing, |known| known.credential.clone());
+            UserInput { user, credential }
         });
-        self.counts =
-            compiled.records.records().fold((0, 0), |(users, rules), record| match &**record {
-                Record::Client(_) => (users + 1, rules),
-                Record::Role(role) => (users, rules + role.acls.len()),
-                Record::Group(_) | Record::Settings(_) => (users, rules),
-            });
-        self.compiled = Some(compiled);
+        let acls = desired.acls.iter().map(|acl| &**acl);
+        self.driver.compile(cluster, users.collect(), acls.collect());
+        self.driver.mark_behind(policy_sync::now());
         self.compilations += 1;
-        (self.failures, self.retry_at) = (0, None);
-        self.behind_since.get_or_insert_with(Instant::now);
-    }
-
-    /// Whether the brokers turn out to know from when on certificates are accepted: what was compiled lacks that. A cluster's
-    /// level never falls.
-    pub(super) fn learns_dates(&mut self, brokers: &Brokers) -> bool {
-        let mut levels = brokers.statuses().map(|status| status.cluster_feature_level);
-        if self.knows_dates || !levels.any(|level| level >= DATED_CERTIFICATES_LEVEL) {
-            return false;
-        }
-        self.knows_dates = true;
-        true
-    }
-
-    pub(super) fn compiled(&self) -> Option<&CompiledPolicy> {
-        self.compiled.as_ref()
+        let records =
+            self.driver.compiled().into_iter().flat_map(|policy| policy.records.records());
+        self.counts = records.fold((0, 0), |(users, rules), record| match &**record {
+            Record::Client(_) => (users + 1, rules),
+            Record::Role(role) => (users, rules + role.acls.len()),
+            Record::Group(_) | Record::Settings(_) => (users, rules),
+        });
     }
 
     /// How often they were compiled.
@@ -129,128 +95,66 @@ impl Rights {
         self.compilations
     }
 
-    pub(super) fn revision(&self) -> Option<Revision> {
-        self.compiled.as_ref().map(CompiledPolicy::revision)
-    }
-
-    /// Sends what the brokers don't have; nothing when the leader was last seen with it.
-    pub(super) async fn push(&mut self, admin: &dyn BrokerAdmin, brokers: &Brokers) -> Pushed {
-        let Some(compiled) = &self.compiled else { return Pushed::default() };
-        let Some(leader) = brokers.leader() else { return Pushed::default() };
-        let applied: Option<Revision> = leader.policy.applied_revision.parse().ok();
-        let is_due = self.retry_at.is_none_or(|at| Instant::now() >= at);
-        if applied == Some(compiled.revision()) || !is_due {
+    /// Sends the records that the leader lacked at its last answer.
+    pub(super) async fn push(
+        &mut self,
+        cluster: &ValidatedCluster,
+        desired: &Desired,
+        admin: &dyn BrokerAdmin,
+        brokers: &Brokers,
+    ) -> Pushed {
+        let survey = brokers.survey();
+        // Without an authority nothing was compiled, and the brokers keep their policy.
+        if self.driver.learn_level(&survey) && self.driver.compiled().is_some() {
+            self.compile(cluster, desired);
+        }
+        if brokers.leader().is_none() || survey.applied() == self.driver.revision() {
             return Pushed::default();
         }
         let endpoints = brokers.endpoints();
-        let pushed = self.sync.push(admin, &endpoints, &compiled.records, applied).await;
-        // They differ in nothing but what is sent if they all enforced what it is compared with.
-        let enforced = applied.map(|applied| brokers.enforcement(applied));
-        if enforced.is_some_and(|enforced| enforced.is_complete())
-            && let Some(differing) = self.sync.differing()
-        {
-            self.enforced.note(&compiled.records, false);
-            self.enforced.note_differing(differing);
+        self.sync.push_due(&mut self.driver, admin, &endpoints, &survey).await.unwrap_or_default()
+    }
+
+    /// Notes the brokers' answers. Returns whether every serving broker enforces the policy.
+    pub(super) fn observe(&mut self, brokers: &Brokers) -> bool {
+        let now = policy_sync::now();
+        let standing = self.driver.observe(&brokers.survey(), now);
+        // Brokers that never answer must make the statuses overdue, too.
+        if standing == Standing::Unknown && self.driver.compiled().is_some() {
+            self.driver.mark_behind(now);
         }
-        match pushed {
-            Ok(pushed) => {
-                (self.problem, self.failures, self.retry_at) = (None, 0, None);
-                pushed
-            }
-            Err(error) => {
-                self.failed(&error);
-                Pushed::default()
-            }
-        }
+        matches!(standing, Standing::Enforced { .. })
     }
 
-    fn failed(&mut self, error: &SyncError) {
-        let doublings_max = match error {
-            SyncError::Refused { .. } => DOUBLINGS_MAX,
-            SyncError::NoBroker { .. } | SyncError::Contended => UNREACHED_DOUBLINGS_MAX,
-        };
-        self.retry_at = Some(Instant::now() + RETRY * (1 << self.failures.min(doublings_max)));
-        self.failures = self.failures.saturating_add(1);
-        self.problem = Some(PushProblem {
-            reason: error.reason(),
-            summary: error.summary(),
-            chain: error.chain(),
-        });
-    }
-
-    /// Takes in what the brokers say; whether every serving one enforces what is wanted.
-    pub(super) fn note(&mut self, brokers: &Brokers) -> bool {
-        let Some(compiled) = &self.compiled else { return false };
-        let found = brokers.enforcement(compiled.revision());
-        let is_complete = found.is_complete();
-        self.enforced.note(&compiled.records, is_complete);
-        if is_complete {
-            (self.behind_since, self.problem) = (None, None);
-        } else {
-            self.behind_since.get_or_insert_with(Instant::now);
-        }
-        is_complete
-    }
-
-    /// How many brokers enforce what is wanted.
-    pub(super) fn enforced_by(&self, brokers: &Brokers) -> usize {
-        self.revision().map_or(0, |revision| brokers.enforcement(revision).enforced.len())
-    }
-
-    /// Since when the brokers are behind.
-    pub(super) fn behind_since(&self) -> Option<Instant> {
-        self.behind_since
-    }
-
-    /// What the cluster's status says of the policy.
+    /// The policy's part of the cluster's status.
     pub(super) fn state(&self) -> PolicyState {
-        let own = self.compiled.as_ref().and_then(|compiled| compiled.problems.first());
+        let own = self.driver.compiled().and_then(|compiled| compiled.problems.first());
+        let failure = self.driver.failure().map(|failure| failure.detail.clone());
         PolicyState {
-            wanted_revision: self.revision().map(|revision| revision.to_string()),
+            wanted_revision: self.driver.revision().map(|revision| revision.to_string()),
             users: self.counts.0,
             rules: self.counts.1,
-            problem: self
-                .problem
-                .as_ref()
-                .map(|problem| problem.chain.clone())
-                .or_else(|| own.map(ToString::to_string)),
+            problem: failure.or_else(|| own.map(ToString::to_string)),
         }
     }
 
-    /// Writes the statuses that differ. While a change is fresh on its way nothing is written: a moment later it is through.
+    /// Writes the statuses that differ, once a change is enforced or overdue.
     pub(super) fn write_statuses(
         &mut self,
         store: &Store,
         desired: &Desired,
-        brokers: &Brokers,
+        is_enforced: bool,
         statuses: &mut Statuses,
         now: Timestamp,
     ) {
-        let Some(compiled) = &self.compiled else { return };
-        let found = brokers.enforcement(compiled.revision());
-        let is_served = [&found.enforced, &found.pending, &found.silent]
-            .iter()
-            .any(|brokers| !brokers.is_empty());
-        let waits_for = found.waits_for();
-        // Which brokers are behind is said once, by the cluster's condition, not by every user's.
-        let (reason, message) = match &self.problem {
-            Some(problem) if is_served => (problem.reason, problem.summary.as_str()),
-            _ if is_served => ("Propagating", waits_for.as_str()),
-            _ => ("NoBrokerServes", "no broker serves yet"),
-        };
-        let (is_complete, message) = (found.is_complete(), message.to_owned());
-        let written = Written { compilations: self.compilations, is_complete, reason, message };
-        let is_fresh = self.behind_since.is_some_and(|since| since.elapsed() < FRESH);
-        if is_fresh || self.written_for.as_ref() == Some(&written) {
+        let obstacle = self.driver.obstacle();
+        let written = Written { compilations: self.compilations, is_enforced, obstacle };
+        let is_due = is_enforced || self.driver.is_overdue(policy_sync::now());
+        if !is_due || self.written_for.as_ref() == Some(&written) {
             return;
         }
-        let progress = Progress {
-            pending: self.enforced.pending(),
-            revision: compiled.revision().short(),
-            reason,
-            message: written.message.clone(),
-        };
-        let writer = Writer { store, compiled, progress, now };
+        let Some(report) = self.driver.report(now) else { return };
+        let writer = Writer { store, report };
         let before = std::mem::take(&mut self.written);
         for user in &desired.users {
             let name = user.name_any();
@@ -267,9 +171,7 @@ impl Rights {
 
 struct Writer<'a> {
     store: &'a Store,
-    compiled: &'a CompiledPolicy,
-    progress: Progress,
-    now: Timestamp,
+    report: Report<'a>,
 }
 
 impl Writer<'_> {
@@ -284,17 +186,8 @@ impl Writer<'_> {
         let name = user.name_any();
         let Some(known) = credentials.get(&name) else { return };
         let before = statuses.users.get(&name);
-        let facts = self.compiled.users.get(&name);
-        let enforcement = self.progress.of_user(before, user.metadata.generation, facts);
-        let changed = user_status::changed(&UserStatusInput {
-            user,
-            before,
-            credentials: known.problem.as_ref(),
-            certificate: known.certificate.as_ref(),
-            facts,
-            enforcement: &enforcement,
-            now: self.now,
-        });
+        let changed =
+            self.report.user(user, before, known.problem.as_ref(), known.certificate.as_ref());
         if changed.is_none() && is_same {
             return;
         }
@@ -308,15 +201,7 @@ impl Writer<'_> {
     fn acl(&self, acl: &Arc<MqttAcl>, statuses: &mut Statuses) {
         let name = acl.name_any();
         let before = statuses.acls.get(&name);
-        let facts = self.compiled.acls.get(&name);
-        let enforcement = self.progress.of_acl(before, acl.metadata.generation, facts);
-        let status = acl_status::status(&AclStatusInput {
-            acl,
-            before,
-            facts,
-            enforcement: &enforcement,
-            now: self.now,
-        });
+        let Some(status) = self.report.acl(acl, before).or_else(|| before.cloned()) else { return };
         let mut object = MqttAcl::clone(acl);
         object.status = Some(status.clone());
         self.put(Kind::Acl, &object);

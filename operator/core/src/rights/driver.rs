@@ -1,0 +1,276 @@
+//! The state of one cluster's policy on its way to the brokers. Pure.
+
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+use broker_policy::{RecordKey, RecordSet, Revision};
+use jiff::Timestamp;
+use operator_api::MqttAcl;
+
+use super::{Coverage, FailureKind, PushFailure, Report, RetrySchedule, Survey};
+use crate::cluster::ValidatedCluster;
+use crate::policy::{
+    CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, PolicyInput, Progress,
+    UserInput,
+};
+
+/// How long statuses may wait for a change to arrive, so that an edit costs one write.
+const FRESH: Duration = Duration::from_secs(2);
+
+/// Where the brokers stand with the compiled policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// Every serving broker enforces it.
+    Enforced {
+        /// How long the brokers were behind; `None` unless they have just caught up.
+        took: Option<Duration>,
+    },
+    /// Brokers answer, but not all enforce it.
+    Behind,
+    /// No broker answers, or nothing is compiled.
+    Unknown,
+}
+
+/// Why pending objects are not enforced yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    /// The reason in their conditions.
+    pub reason: &'static str,
+    /// The message in their conditions.
+    pub message: String,
+}
+
+/// The state machine of one cluster's rights. The [module](super) lists its steps.
+#[derive(Debug)]
+pub struct Driver {
+    schedule: RetrySchedule,
+    compiler: Compiler,
+    compiled: Option<CompiledPolicy>,
+    /// Whether the brokers can refuse certificates that are older than their user.
+    knows_dates: bool,
+    /// Whether `compiled` asks them to.
+    is_dated: bool,
+    enforced: EnforcedRecords,
+    /// The records of the last push, until every serving broker enforces them.
+    sent: Option<RecordSet>,
+    /// The result of the last survey.
+    coverage: Option<Coverage>,
+    behind_since: Option<Instant>,
+    failure: Option<PushFailure>,
+    failures_in_a_row: u32,
+    retry_at: Option<Instant>,
+}
+
+impl Driver {
+    /// A driver that knows nothing yet, as after a start of the operator.
+    #[must_use]
+    pub fn new(schedule: RetrySchedule) -> Self {
+        Self {
+            schedule,
+            compiler: Compiler::default(),
+            compiled: None,
+            knows_dates: false,
+            is_dated: false,
+            enforced: EnforcedRecords::default(),
+            sent: None,
+            coverage: None,
+            behind_since: None,
+            failure: None,
+            failures_in_a_row: 0,
+            retry_at: None,
+        }
+    }
+
+    /// Compiles the wanted policy. It is due at once, even after a failed push.
+    pub fn compile<'a>(
+        &mut self,
+        cluster: &'a ValidatedCluster,
+        mut users: Vec<UserInput<'a>>,
+        acls: Vec<&'a MqttAcl>,
+    ) {
+        self.is_dated = self.wants_dates(cluster);
+        if !self.is_dated {
+            let undated = |UserInput { user, credential }| UserInput {
+                user,
+                credential: credential.undated(),
+            };
+            users = users.into_iter().map(undated).collect();
+        }
+        let compiled = self.compiler.compile(&PolicyInput {
+            namespace: &cluster.namespace,
+            cluster: &cluster.name,
+            settings: &cluster.policy,
+            users,
+            acls,
+        });
+        self.enforced.note(&compiled.records, false);
+        self.compiled = Some(compiled);
+        self.retry_now();
+    }
+
+    /// Whether the policy must be compiled even if no user or rule has changed.
+    #[must_use]
+    pub fn must_compile(&self, cluster: &ValidatedCluster) -> bool {
+        self.compiled.is_none() || self.is_dated != self.wants_dates(cluster)
+    }
+
+    /// An external authority may have issued a certificate before its user existed, so its certificates get no date.
+    fn wants_dates(&self, cluster: &ValidatedCluster) -> bool {
+        self.knows_dates && cluster.authority_secret.is_none()
+    }
+
+    /// Notes the cluster's feature level, which never falls. Returns `true` once, when the brokers turn out to support dated
+    /// certificates: compile again before the next push.
+    pub fn learn_level(&mut self, survey: &Survey) -> bool {
+        let mut levels = survey.answers.values().map(|status| status.cluster_feature_level);
+        let is_news = !self.knows_dates && levels.any(|level| level >= DATED_CERTIFICATES_LEVEL);
+        self.knows_dates |= is_news;
+        is_news
+    }
+
+    /// Notes the revisions that the brokers enforce.
+    pub fn observe(&mut self, survey: &Survey, now: Instant) -> Standing {
+        let Some(compiled) = &self.compiled else { return Standing::Unknown };
+        if self.coverage.insert(survey.coverage(compiled.revision())).is_complete() {
+            self.enforced.note(&compiled.records, true);
+            self.sent = None;
+            self.forget_failure();
+            return Standing::Enforced { took: self.behind_since.take().map(|since| now - since) };
+        }
+        // Under a stream of edits the brokers never have the newest revision, but the earlier edits are through.
+        if let Some(sent) = self.sent.take_if(|sent| survey.coverage(sent.revision()).is_complete())
+        {
+            self.enforced.note(&sent, true);
+            self.enforced.note(&compiled.records, false);
+            self.behind_since = None;
+        }
+        if survey.answers.is_empty() {
+            self.forget_failure();
+            return Standing::Unknown;
+        }
+        self.mark_behind(now);
+        Standing::Behind
+    }
+
+    /// Counts the brokers as behind from `now` on, unless they are already. [`Self::observe`] does so only if one answers.
+    pub fn mark_behind(&mut self, now: Instant) {
+        self.behind_since.get_or_insert(now);
+    }
+
+    /// The records to push; `None` before the first compilation, and during the delay after a failed push.
+    #[must_use]
+    pub fn due(&self, now: Instant) -> Option<&RecordSet> {
+        let compiled = self.compiled.as_ref()?;
+        self.retry_at.is_none_or(|at| now >= at).then_some(&compiled.records)
+    }
+
+    /// Notes the records in which the leader's policy differed from the compiled one. After a start of the operator this shows
+    /// that all other records are enforced, provided that every serving broker in `survey` enforced the leader's policy.
+    pub fn compared(&mut self, survey: &Survey, differing: &HashSet<RecordKey>) {
+        if survey.applied().is_some_and(|applied| survey.coverage(applied).is_complete()) {
+            self.enforced.note_differing(differing);
+        }
+    }
+
+    /// Notes that the brokers have committed the compiled policy.
+    pub fn pushed(&mut self) {
+        self.sent = self.compiled.as_ref().map(|compiled| compiled.records.clone());
+        self.forget_failure();
+    }
+
+    /// Notes a failed push, and delays the next one. `random`, from 0 to 1, picks the jitter.
+    pub fn push_failed(&mut self, failure: PushFailure, now: Instant, random: f64) {
+        self.retry_at =
+            Some(now + self.schedule.delay(failure.kind, self.failures_in_a_row, random));
+        self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
+        // Brokers that don't serve yet take no policy either. That is no fault of the push.
+        let is_expected = failure.kind == FailureKind::NoBroker && self.is_unserved();
+        self.failure = (!is_expected).then_some(failure);
+    }
+
+    /// Ends the delay after a failed push, because its cause may be gone.
+    pub fn retry_now(&mut self) {
+        (self.failures_in_a_row, self.retry_at) = (0, None);
+    }
+
+    fn forget_failure(&mut self) {
+        self.failure = None;
+        self.retry_now();
+    }
+
+    fn is_unserved(&self) -> bool {
+        self.coverage.as_ref().is_some_and(Coverage::is_empty)
+    }
+
+    /// The wanted policy; `None` before the first compilation.
+    #[must_use]
+    pub fn compiled(&self) -> Option<&CompiledPolicy> {
+        self.compiled.as_ref()
+    }
+
+    /// The wanted revision; `None` before the first compilation.
+    #[must_use]
+    pub fn revision(&self) -> Option<Revision> {
+        self.compiled().map(CompiledPolicy::revision)
+    }
+
+    /// How many brokers enforced the wanted revision at the last survey.
+    #[must_use]
+    pub fn enforced_by(&self) -> usize {
+        self.coverage.as_ref().map_or(0, |coverage| coverage.enforced.len())
+    }
+
+    /// The failure of the last push, if it is worth reporting.
+    #[must_use]
+    pub fn failure(&self) -> Option<&PushFailure> {
+        self.failure.as_ref()
+    }
+
+    /// The time until the next push is due.
+    #[must_use]
+    pub fn retry_in(&self, now: Instant) -> Duration {
+        self.retry_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(now))
+    }
+
+    /// How long the brokers have been behind; `None` if they aren't.
+    #[must_use]
+    pub fn behind_for(&self, now: Instant) -> Option<Duration> {
+        self.behind_since.map(|since| now - since)
+    }
+
+    /// Whether the brokers have been behind for so long that statuses must say so.
+    #[must_use]
+    pub fn is_overdue(&self, now: Instant) -> bool {
+        self.behind_for(now).is_some_and(|behind| behind >= FRESH)
+    }
+
+    /// Why pending objects wait. Only the cluster's condition names brokers that lag: each change of this message costs a
+    /// write for every pending object.
+    #[must_use]
+    pub fn obstacle(&self) -> Obstacle {
+        if self.is_unserved() {
+            return Obstacle { reason: "NoBrokerServes", message: "no broker serves yet".into() };
+        }
+        if let Some(failure) = &self.failure {
+            return Obstacle { reason: failure.reason, message: failure.summary.clone() };
+        }
+        let mut message = "not every serving broker enforces it yet".to_owned();
+        if let Some(coverage) = &self.coverage
+            && !coverage.silent.is_empty()
+        {
+            message.push_str("; no answer from ");
+            message.push_str(&coverage.silent.join(", "));
+        }
+        Obstacle { reason: "Propagating", message }
+    }
+
+    /// The statuses as of `now`; `None` before the first compilation. Costs one look at each pending record.
+    #[must_use]
+    pub fn report(&self, now: Timestamp) -> Option<Report<'_>> {
+        let compiled = self.compiled.as_ref()?;
+        let Obstacle { reason, message } = self.obstacle();
+        let revision = compiled.revision().short();
+        let progress = Progress { pending: self.enforced.pending(), revision, reason, message };
+        Some(Report { compiled, progress, now, skips_waiting: false })
+    }
+}

@@ -1,0 +1,63 @@
+//! The statuses of a cluster's users and rules at one moment. Pure.
+
+use jiff::Timestamp;
+use operator_api::user::CertificateReport;
+use operator_api::{MqttAcl, MqttAclStatus, MqttUser, MqttUserStatus};
+
+use crate::acl_status::{self, AclStatusInput};
+use crate::policy::{CompiledPolicy, Problem, Progress};
+use crate::user::status::{self as user_status, UserStatusInput};
+
+/// Gives statuses one object at a time, so a platform holds only the batch that it writes.
+#[derive(Debug)]
+pub struct Report<'a> {
+    pub(super) compiled: &'a CompiledPolicy,
+    pub(super) progress: Progress,
+    pub(super) now: Timestamp,
+    pub(super) skips_waiting: bool,
+}
+
+impl Report<'_> {
+    /// Leaves out objects that only wait for the brokers. This saves a write while a change is about to arrive.
+    pub fn skip_waiting(&mut self) {
+        self.skips_waiting = true;
+    }
+
+    /// A user's new status; `None` if `before` stays. `credentials` is the problem with its credentials, if any.
+    #[must_use]
+    pub fn user(
+        &self,
+        user: &MqttUser,
+        before: Option<&MqttUserStatus>,
+        credentials: Option<&Problem>,
+        certificate: Option<&CertificateReport>,
+    ) -> Option<MqttUserStatus> {
+        let facts = self.compiled.users.get(user.metadata.name.as_ref()?);
+        let enforcement = &self.progress.of_user(before, user.metadata.generation, facts);
+        let now = self.now;
+        let input =
+            UserStatusInput { user, before, credentials, certificate, facts, enforcement, now };
+        if self.skips_waiting && user_status::waits_for_brokers(&input) {
+            return None;
+        }
+        user_status::changed(&input)
+    }
+
+    /// An MqttAcl's new status; `None` if `before` stays.
+    #[must_use]
+    pub fn acl(&self, acl: &MqttAcl, before: Option<&MqttAclStatus>) -> Option<MqttAclStatus> {
+        let facts = self.compiled.acls.get(acl.metadata.name.as_ref()?);
+        let enforcement = &self.progress.of_acl(before, acl.metadata.generation, facts);
+        let input = AclStatusInput { acl, before, facts, enforcement, now: self.now };
+        if self.skips_waiting && acl_status::waits_for_brokers(&input) {
+            return None;
+        }
+        acl_status::changed(&input)
+    }
+
+    /// Whether every serving broker has dropped a user that the policy no longer holds.
+    #[must_use]
+    pub fn is_forgotten(&self, username: &str) -> bool {
+        self.progress.is_forgotten(username)
+    }
+}

@@ -1,0 +1,52 @@
+//! Failed pushes, and the delay before the next try. Pure.
+
+use std::time::Duration;
+
+/// Why a push failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// No broker answers, or there is no leader.
+    NoBroker,
+    /// The brokers refused the change itself.
+    Refused,
+    /// Another writer kept changing the policy.
+    Contended,
+}
+
+/// A failed push.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PushFailure {
+    /// The cause.
+    pub kind: FailureKind,
+    /// The reason in a condition.
+    pub reason: &'static str,
+    /// The message for each waiting object. It must be the same at every try, or all their statuses are written again.
+    pub summary: String,
+    /// The message for the cluster, with all causes.
+    pub detail: String,
+}
+
+/// A platform's delays between failed pushes. The delay doubles with each failure in a row.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct RetrySchedule {
+    /// The delay after the first failure.
+    pub first: Duration,
+    /// The longest delay after a refusal, which usually needs an edit.
+    pub refused_max: Duration,
+    /// The longest delay after any other failure: a leader may appear at any moment.
+    pub transient_max: Duration,
+    /// The share, from 0 to 1, by which a delay varies in each direction.
+    pub jitter: f64,
+}
+
+impl RetrySchedule {
+    /// The delay after a failure that follows `earlier` others. `random` is from 0 to 1.
+    pub(super) fn delay(&self, kind: FailureKind, earlier: u32, random: f64) -> Duration {
+        let longest = match kind {
+            FailureKind::Refused => self.refused_max,
+            FailureKind::NoBroker | FailureKind::Contended => self.transient_max,
+        };
+        let delay = self.first.saturating_mul(2_u32.saturating_pow(earlier)).min(longest);
+        delay.mul_f64(1.0 + self.jitter * (2.0 * random - 1.0))
+    }
+}
