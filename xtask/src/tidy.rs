@@ -25,7 +25,8 @@ const PURE: [(&str, &str); 5] = [
 ];
 
 /// Folders of pure code, and words that must not stand in it.
-const LAYERS: [(&str, &[&str]); 7] = [
+const LAYERS: [(&str, &[&str]); 8] = [
+    ("broker/client/src/protocol", PURE_FILE),
     (
         "broker/core/src",
         &["tokio::", "Instant::now", "SystemTime::now", "std::net::Tcp", "std::fs::"],

@@ -1,0 +1,107 @@
+//! The options of a connection, and their CONNECT packet.
+
+use broker_core::codec::Sensitive;
+use broker_core::codec::packet::{Connect, ConnectProperties, Will};
+use broker_core::types::ProtocolVersion;
+
+use crate::Error;
+
+/// How a session starts and how long it lasts.
+///
+/// MQTT 3.1.1 has one flag for both. There, `Kept` acts as `Resumed`, and the broker decides when
+/// the session expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Session {
+    /// A new session, which ends with the connection.
+    Clean,
+    /// A new session, which outlives the connection.
+    Kept {
+        /// The Session Expiry Interval.
+        seconds: u32,
+    },
+    /// The existing session, or else a new one. It outlives the connection.
+    Resumed {
+        /// The Session Expiry Interval.
+        seconds: u32,
+    },
+}
+
+/// The contents of CONNECT. `Debug` hides the password.
+#[derive(Clone, Copy, Debug)]
+pub struct Options<'a> {
+    client_id: &'a str,
+    session: Session,
+    keep_alive_seconds: u16,
+    username: Option<&'a str>,
+    password: Option<Sensitive<'a>>,
+    will: Option<Will<'a>>,
+}
+
+impl<'a> Options<'a> {
+    /// An anonymous client with a clean session, no Keep Alive and no will.
+    #[must_use]
+    pub const fn new(client_id: &'a str) -> Self {
+        Self {
+            client_id,
+            session: Session::Clean,
+            keep_alive_seconds: 0,
+            username: None,
+            password: None,
+            will: None,
+        }
+    }
+
+    /// The Client Identifier.
+    #[must_use]
+    pub const fn client_id(&self) -> &'a str {
+        self.client_id
+    }
+
+    /// Sets the kind of session.
+    #[must_use]
+    pub const fn session(self, session: Session) -> Self {
+        Self { session, ..self }
+    }
+
+    /// Sets the Keep Alive; 0 turns it off. The caller sends the pings.
+    #[must_use]
+    pub const fn keep_alive(self, seconds: u16) -> Self {
+        Self { keep_alive_seconds: seconds, ..self }
+    }
+
+    /// Sets User Name and Password. Only MQTT 5.0 allows a password without a name.
+    #[must_use]
+    pub fn login(self, username: Option<&'a str>, password: Option<&'a [u8]>) -> Self {
+        Self { username, password: password.map(Sensitive), ..self }
+    }
+
+    /// Sets the Will Message.
+    #[must_use]
+    pub const fn will(self, will: Will<'a>) -> Self {
+        Self { will: Some(will), ..self }
+    }
+
+    /// Appends CONNECT.
+    ///
+    /// # Errors
+    /// [`Error::Encode`]: a field is too long.
+    pub fn encode(&self, version: ProtocolVersion, out: &mut Vec<u8>) -> Result<(), Error> {
+        let (clean_start, session_expiry_seconds) = match self.session {
+            Session::Clean => (true, None),
+            Session::Kept { seconds } => (version.is_v5(), Some(seconds)),
+            Session::Resumed { seconds } => (false, Some(seconds)),
+        };
+        let connect = Connect {
+            version,
+            is_bridge: false,
+            clean_start,
+            keep_alive_seconds: self.keep_alive_seconds,
+            properties: ConnectProperties { session_expiry_seconds, ..Default::default() },
+            client_id: self.client_id,
+            will: self.will,
+            user_name: self.username,
+            password: self.password,
+        };
+        Ok(connect.encode(out)?)
+    }
+}
