@@ -4,13 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker_core::codec::packet::{
-    Connect, ConnectProperties, Packet, Publish, PublishAck, PublishProperties, Subscribe,
-    SubscribeFilter, SubscribeFilters, SubscriptionOptions,
-};
-use broker_core::codec::{ReasonCode, UserProperties, encode};
-use broker_core::types::{NodeId, PacketId, ProtocolVersion, QoS};
+use broker_core::types::{NodeId, PacketId, QoS};
 use bytes::Bytes;
+use mqtt_client::ProtocolVersion::V5;
+use mqtt_client::{Ack, Error, Input, Message, Options, Session, request};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::{SimInstant, SimRuntime};
 use tokio::sync::mpsc;
@@ -60,7 +57,7 @@ pub(super) struct Connection {
     number: u64,
     to_worker: mpsc::Sender<FromClient>,
     bytes: mpsc::Receiver<Bytes>,
-    buffer: Vec<u8>,
+    input: Input,
     /// When the last bytes arrive that are on their way.
     last: Option<SimInstant>,
     random: Random,
@@ -119,7 +116,7 @@ impl Connection {
             number,
             to_worker: node.workers[random.place(node.workers.len())].clone(),
             bytes,
-            buffer: Vec::new(),
+            input: Input::new(V5),
             last: None,
             random: Random::new(random.number(), "connection"),
             is_open: false,
@@ -142,20 +139,10 @@ impl Connection {
     }
 
     fn connect(&mut self, identity: &Identity) {
-        self.send(&Packet::Connect(Connect {
-            version: ProtocolVersion::V5,
-            is_bridge: false,
-            clean_start: identity.expiry_seconds.is_none(),
-            keep_alive_seconds: 0,
-            properties: ConnectProperties {
-                session_expiry_seconds: identity.expiry_seconds,
-                ..ConnectProperties::default()
-            },
-            client_id: &identity.client,
-            will: None,
-            user_name: Some(&identity.client),
-            password: None,
-        }));
+        let session =
+            identity.expiry_seconds.map_or(Session::Clean, |seconds| Session::Resumed { seconds });
+        let options = Options::new(&identity.client).login(Some(&identity.client), None);
+        self.send(|out| options.session(session).encode(V5, out));
     }
 
     fn post(&mut self, message: FromClient) {
@@ -170,67 +157,48 @@ impl Connection {
         });
     }
 
-    pub(super) fn send(&mut self, packet: &Packet<'_>) {
+    fn send(&mut self, encode: impl FnOnce(&mut Vec<u8>) -> Result<(), Error>) {
         let mut bytes = Vec::new();
-        if let Err(error) = encode(packet, ProtocolVersion::V5, &mut bytes) {
-            self.cluster.history.violate(format!("a client can't encode {packet:?}: {error}"));
+        if let Err(error) = encode(&mut bytes) {
+            self.cluster.history.violate(format!("{} can't encode a packet: {error}", self.client));
         }
         self.post(FromClient::Bytes { connection: self.number, bytes: bytes.into() });
     }
 
     pub(super) fn publish(&mut self, publish: &Outgoing<'_>) {
-        let payload = publish.seq.to_string();
-        self.send(&Packet::Publish(Publish {
-            dup: publish.dup,
-            qos: publish.qos,
-            retain: publish.is_retained,
-            topic: publish.topic,
-            packet_id: Some(publish.packet_id),
-            properties: PublishProperties::default(),
-            payload: payload.as_bytes(),
-        }));
+        let Outgoing { topic, seq, qos, is_retained, dup, packet_id } = *publish;
+        let payload = seq.to_string();
+        let message = Message { topic, payload: payload.as_bytes(), qos, retain: is_retained, dup };
+        self.send(|out| request::publish(V5, packet_id, message, out));
     }
 
     /// Subscribes to all that begins with one of these.
     pub(super) fn subscribe(&mut self, prefixes: &[&str], qos: QoS) {
         let filters: Vec<String> = prefixes.iter().map(|prefix| format!("{prefix}#")).collect();
-        let options = SubscriptionOptions { qos, ..SubscriptionOptions::default() };
-        let filter = |filter| SubscribeFilter { filter, options };
-        let filters: Vec<_> = filters.iter().map(|text| filter(text)).collect();
-        self.send(&Packet::Subscribe(Subscribe {
-            packet_id: PacketId::MIN,
-            subscription_id: None,
-            user_properties: UserProperties::default(),
-            filters: SubscribeFilters::from_slice(&filters),
-        }));
+        self.send(|out| request::subscribe(V5, PacketId::MIN, &filters, qos, out));
     }
 
-    /// PUBACK, PUBREC, PUBREL or PUBCOMP.
-    pub(super) fn acknowledge(
-        &mut self,
-        packet: fn(PublishAck<'static>) -> Packet<'static>,
-        id: PacketId,
-    ) {
-        self.send(&packet(PublishAck::new(id, ReasonCode::Success)));
+    /// Sends the acknowledgement, if one is due.
+    pub(super) fn acknowledge(&mut self, ack: Option<Ack>) {
+        let Some(ack) = ack else { return };
+        self.send(|out| {
+            ack.encode(out);
+            Ok(())
+        });
     }
 
     /// The next packet; `None` once the connection is gone. Cancel-safe.
     pub(super) async fn receive(&mut self) -> Option<Incoming> {
-        loop {
-            match Incoming::decode(&self.buffer) {
-                Ok(Some((packet, consumed))) => {
-                    self.buffer.drain(..consumed);
-                    return Some(packet);
-                }
-                Ok(None) => {}
-                Err(error) => {
-                    let client = &self.client;
-                    self.cluster.history.violate(format!("{client} can't read a packet: {error}"));
-                    return None;
-                }
+        while self.input.needs_bytes() {
+            self.input.extend(&self.bytes.recv().await?);
+        }
+        match self.input.next_frame().transpose()?.and_then(|frame| frame.packet()) {
+            Ok(packet) => Some(Incoming::of(&packet)),
+            Err(error) => {
+                let client = &self.client;
+                self.cluster.history.violate(format!("{client} can't read a packet: {error}"));
+                None
             }
-            let bytes = self.bytes.recv().await?;
-            self.buffer.extend_from_slice(&bytes);
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::types::{PacketId, QoS};
+use mqtt_client::{Ack, AckKind};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
@@ -61,8 +62,10 @@ pub(crate) async fn probe(
 /// The PUBACK's Reason Code; `None` when the connection is gone before it.
 async fn answer(connection: &mut Connection) -> Option<u8> {
     loop {
-        if let Incoming::PubAck { reason, .. } = connection.receive().await? {
-            return Some(reason);
+        if let Incoming::Ack(Ack { kind: AckKind::PubAck, reason, .. }) =
+            connection.receive().await?
+        {
+            return Some(reason.as_u8());
         }
     }
 }

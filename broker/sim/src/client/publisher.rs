@@ -1,11 +1,10 @@
 //! A client that publishes, and remembers what was not acknowledged yet.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::codec::Packet;
 use broker_core::types::{PacketId, QoS};
+use mqtt_client::{Outbox, Outcome};
 
 use super::connection::{Connection, FOREVER_SECONDS, Identity, Numbers, Outgoing};
 use super::packet::Incoming;
@@ -46,23 +45,20 @@ pub(crate) struct PublisherPlan {
 }
 
 /// A message under way.
+#[derive(Clone)]
 struct Unacknowledged {
     message: MessageId,
     qos: QoS,
     is_retained: bool,
-    packet_id: PacketId,
-    /// QoS 2: PUBREC has come, PUBCOMP not.
-    is_received: bool,
 }
 
 struct Publisher {
     cluster: Cluster,
     plan: PublisherPlan,
     random: Random,
-    under_way: VecDeque<Unacknowledged>,
+    under_way: Outbox<Unacknowledged>,
     /// Messages so far, by topic.
     counts: Vec<u64>,
-    last_id: u16,
     had_session: bool,
 }
 
@@ -80,8 +76,7 @@ pub(crate) async fn publish(
         counts: vec![0; plan.topics.len()],
         plan,
         random,
-        under_way: VecDeque::new(),
-        last_id: 0,
+        under_way: Outbox::with_packet_ids(PACKET_IDS),
         had_session: false,
     };
     publisher.cluster.publisher_begins();
@@ -140,14 +135,14 @@ impl Publisher {
 
     /// What was not acknowledged is sent again, in order. [MQTT-4.4.0-1]
     fn send_again(&self, connection: &mut Connection) {
-        for unacknowledged in &self.under_way {
-            if unacknowledged.is_received {
-                connection.acknowledge(Packet::PubRel, unacknowledged.packet_id);
+        for sent in self.under_way.iter() {
+            if let release @ Some(_) = sent.release() {
+                connection.acknowledge(release);
             } else {
                 let client = Arc::clone(&self.plan.client);
-                let message = unacknowledged.message.clone();
+                let message = sent.message.message.clone();
                 self.cluster.history.note(Event::SentAgain { client, message });
-                connection.publish(&unacknowledged.packet(true));
+                connection.publish(&sent.message.packet(sent.packet_id, true));
             }
         }
     }
@@ -161,81 +156,40 @@ impl Publisher {
             message: message.clone(),
             qos: topic.qos,
             is_retained: topic.is_retained,
-            packet_id: self.next_id(),
-            is_received: false,
         };
         let client = Arc::clone(&self.plan.client);
         self.cluster.history.note(Event::Sent { client, message, qos: topic.qos });
-        connection.publish(&unacknowledged.packet(false));
-        self.under_way.push_back(unacknowledged);
-    }
-
-    fn next_id(&mut self) -> PacketId {
-        loop {
-            self.last_id = self.last_id % PACKET_IDS + 1;
-            let id = PacketId::new(self.last_id).unwrap_or(PacketId::MIN);
-            if self.under_way.iter().all(|message| message.packet_id != id) {
-                return id;
-            }
+        match self.under_way.push(topic.qos, unacknowledged.clone()) {
+            Ok(packet_id) => connection.publish(&unacknowledged.packet(packet_id, false)),
+            Err(error) => self.cluster.history.violate(format!("{}: {error}", self.plan.client)),
         }
     }
 
     fn take(&mut self, connection: &mut Connection, packet: &Incoming) {
-        match packet {
-            Incoming::PubAck { packet_id, reason } => {
-                self.answered(*packet_id, *reason);
-                self.forget(*packet_id, QoS::AtLeastOnce);
+        let Incoming::Ack(ack) = *packet else { return };
+        let (client, history) = (Arc::clone(&self.plan.client), &self.cluster.history);
+        match self.under_way.acknowledge(ack) {
+            Outcome::Accepted(Unacknowledged { message, .. }) => {
+                history.note(Event::Acknowledged { client, message });
             }
-            Incoming::PubRec { packet_id, reason } => {
-                self.answered(*packet_id, *reason);
-                if *reason >= 0x80 {
-                    return self.forget(*packet_id, QoS::ExactlyOnce);
-                }
-                if let Some(message) = self.find(*packet_id, QoS::ExactlyOnce) {
-                    message.is_received = true;
-                }
-                connection.acknowledge(Packet::PubRel, *packet_id);
+            Outcome::Refused(Unacknowledged { message, .. }) => {
+                history.note(Event::Refused { client, message, reason: ack.reason.as_u8() });
             }
-            Incoming::PubComp { packet_id } => self.forget(*packet_id, QoS::ExactlyOnce),
-            _ => {}
+            Outcome::Completed(_) | Outcome::Stale | Outcome::Mismatched => {}
         }
-    }
-
-    fn find(&mut self, packet_id: PacketId, qos: QoS) -> Option<&mut Unacknowledged> {
-        self.under_way
-            .iter_mut()
-            .find(|message| message.packet_id == packet_id && message.qos == qos)
-    }
-
-    fn forget(&mut self, packet_id: PacketId, qos: QoS) {
-        self.under_way.retain(|message| message.packet_id != packet_id || message.qos != qos);
-    }
-
-    /// Notes the first answer to a message.
-    fn answered(&self, packet_id: PacketId, reason: u8) {
-        let client = Arc::clone(&self.plan.client);
-        let is_it = |message: &&Unacknowledged| message.packet_id == packet_id;
-        let Some(found) = self.under_way.iter().find(is_it) else { return };
-        if found.is_received {
-            return;
-        }
-        let message = found.message.clone();
-        self.cluster.history.note(match reason {
-            0x80.. => Event::Refused { client, message, reason },
-            _ => Event::Acknowledged { client, message },
-        });
+        connection.acknowledge(ack.reply());
     }
 }
 
 impl Unacknowledged {
-    fn packet(&self, dup: bool) -> Outgoing<'_> {
+    fn packet(&self, packet_id: PacketId, dup: bool) -> Outgoing<'_> {
         Outgoing {
             topic: &self.message.topic,
             seq: self.message.seq,
             qos: self.qos,
             is_retained: self.is_retained,
             dup,
-            packet_id: self.packet_id,
+            packet_id,
         }
     }
 }

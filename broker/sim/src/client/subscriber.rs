@@ -1,11 +1,10 @@
 //! A client with a durable session that subscribes, and remembers which QoS 2 messages it has.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::codec::Packet;
-use broker_core::types::{PacketId, QoS};
+use broker_core::types::QoS;
+use mqtt_client::{Ack, AckKind, Inbox};
 
 use super::absence::Absence;
 use super::connection::{Connection, FOREVER_SECONDS, Identity, Numbers};
@@ -43,8 +42,7 @@ struct Subscriber {
     is_subscribed: bool,
     had_session: bool,
     absence: Option<Absence>,
-    /// QoS 2 messages that were received and not released.
-    unreleased: BTreeSet<PacketId>,
+    inbox: Inbox,
 }
 
 /// Takes messages for as long as it is polled.
@@ -63,7 +61,7 @@ pub(crate) async fn subscribe(
         is_subscribed: false,
         had_session: false,
         absence: None,
-        unreleased: BTreeSet::new(),
+        inbox: Inbox::default(),
     };
     loop {
         let cluster = subscriber.cluster.clone();
@@ -83,7 +81,7 @@ impl Subscriber {
                 let client = Arc::clone(&self.plan.client);
                 self.cluster.history.note(Event::SessionLost { client });
             }
-            self.unreleased.clear();
+            self.inbox.clear();
         }
         self.had_session = true;
         if !self.is_subscribed {
@@ -146,24 +144,15 @@ impl Subscriber {
                 }
             }
             Incoming::Publish { message, qos, is_retained, packet_id } => {
-                let is_new = match (qos, packet_id) {
-                    (QoS::ExactlyOnce, Some(id)) => self.unreleased.insert(id),
-                    _ => true,
-                };
-                if is_new {
+                if self.inbox.receive(qos, packet_id) {
                     let client = Arc::clone(&self.plan.client);
                     let event = Event::Received { client, message, qos, is_retained };
                     self.cluster.history.note(event);
                 }
-                match (qos, packet_id) {
-                    (QoS::AtLeastOnce, Some(id)) => connection.acknowledge(Packet::PubAck, id),
-                    (QoS::ExactlyOnce, Some(id)) => connection.acknowledge(Packet::PubRec, id),
-                    _ => {}
-                }
+                connection.acknowledge(Ack::for_publish(qos, packet_id));
             }
-            Incoming::PubRel { packet_id } => {
-                self.unreleased.remove(&packet_id);
-                connection.acknowledge(Packet::PubComp, packet_id);
+            Incoming::Ack(Ack { kind: AckKind::PubRel, packet_id, .. }) => {
+                connection.acknowledge(Some(self.inbox.release(packet_id)));
             }
             _ => {}
         }

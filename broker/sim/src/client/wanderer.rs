@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::codec::Packet;
 use broker_core::types::QoS;
+use mqtt_client::Ack;
 
 use super::connection::{Connection, Identity, Numbers};
 use super::packet::Incoming;
@@ -38,9 +38,7 @@ async fn stay(cluster: &Cluster, client: &Client, mut connection: Connection, un
             Some(Incoming::Publish { message, qos, is_retained, packet_id }) => {
                 let client = Arc::clone(client);
                 cluster.history.note(Event::Received { client, message, qos, is_retained });
-                if let Some(id) = packet_id {
-                    connection.acknowledge(Packet::PubAck, id);
-                }
+                connection.acknowledge(Ack::for_publish(qos, packet_id));
             }
             Some(_) => {}
         }
