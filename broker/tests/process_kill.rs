@@ -6,8 +6,9 @@ mod support;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use mqtt_client::{Message, Options, QoS, Session};
 use support::alone::Alone;
-use support::client::{Client, PUBACK, PUBLISH, connect, packet};
+use support::client::{Client, PUBACK, PUBLISH, connect, connect_with, delayed_will, publish_qos1};
 use support::durable::{Publisher, Subscriber, check_complete, until_received};
 use support::eventually;
 use support::metrics::number;
@@ -110,18 +111,12 @@ fn with_durability_memory_a_session_goes_with_the_process_and_the_log_stays_empt
 
 /// CONNECT of MQTT 5.0 with a Session Expiry Interval and a will, of QoS 1, with its delay.
 fn connect_with_will(client_id: &str, expiry_seconds: u32, will: Option<(&str, u32)>) -> Vec<u8> {
-    let text = |value: &str| [&(value.len() as u16).to_be_bytes()[..], value.as_bytes()].concat();
-    let flags = if will.is_some() { 0x04 | 0x08 } else { 0 };
-    let mut body = [&text("MQTT")[..], &[5, flags, 0, 60, 5, 0x11]].concat();
-    body.extend(expiry_seconds.to_be_bytes());
-    body.extend(text(client_id));
-    if let Some((topic, delay_seconds)) = will {
-        body.extend([5, 0x18]);
-        body.extend(delay_seconds.to_be_bytes());
-        body.extend(text(topic));
-        body.extend(text("gone"));
+    let mut options = Options::new(client_id).session(Session::Resumed { seconds: expiry_seconds });
+    if let Some((topic, seconds)) = will {
+        options =
+            options.will(delayed_will(Message::new(topic, b"gone", QoS::AtLeastOnce), seconds));
     }
-    packet(0x10, &body)
+    connect_with(options)
 }
 
 /// A client that is let in, with whether its session was there.
@@ -153,9 +148,7 @@ fn a_killed_broker_has_its_delayed_wills_its_retained_messages_and_its_expiring_
     let (_short, _) = enter(&broker, &connect_with_will("short", 1, None));
     let (mut publisher, _) = enter(&broker, &connect("publisher", None, b"", true));
     for number in 0..50 {
-        let topic = format!("kept/{number}");
-        let body = [&(topic.len() as u16).to_be_bytes()[..], topic.as_bytes(), &[0, 1, 0], b"kept"];
-        publisher.send(&packet(0x33, &body.concat()));
+        publisher.send(&publish_qos1(&format!("kept/{number}"), b"kept", true));
         publisher.expect(PUBACK);
     }
     broker.kill();

@@ -10,6 +10,7 @@ use broker_config::{Durability, PartitionPolicy, RawDurabilityRule};
 use support::broker::Broker;
 use support::client::{
     CONNACK, Client, DISCONNECT, PUBACK, PUBLISH, Packet, connect, connect_with_will, packet,
+    publish_qos1,
 };
 use support::eventually;
 use support::process::request;
@@ -104,9 +105,7 @@ fn enter(broker: &Broker, client_id: &str, clean: bool) -> (u8, Client) {
 
 /// PUBLISH of QoS 1 by a 5.0 client; the reason code of its PUBACK.
 fn publish(client: &mut Client, topic: &str, retain: bool) -> u8 {
-    let length = (topic.len() as u16).to_be_bytes();
-    let body = [&length[..], topic.as_bytes(), &[0, 1, 0], b"x"].concat();
-    client.send(&packet(0x32 | u8::from(retain), &body));
+    client.send(&publish_qos1(topic, b"x", retain));
     client.expect(PUBACK).body.get(2).copied().unwrap_or(0)
 }
 

@@ -6,7 +6,7 @@ mod support;
 use std::fs;
 
 use support::alone::Alone;
-use support::client::{CONNACK, Client, PUBACK, connect, packet};
+use support::client::{CONNACK, Client, PUBACK, connect, publish_qos1};
 use support::eventually;
 use support::metrics::number;
 
@@ -30,11 +30,7 @@ fn fill(publisher: &mut Client, messages: std::ops::Range<usize>) {
     for message in messages {
         for session in 0..SESSIONS {
             let topic = format!("t/{session}");
-            let mut body = u16::try_from(topic.len()).unwrap().to_be_bytes().to_vec();
-            body.extend(topic.as_bytes());
-            body.extend([0, 1, 0]);
-            body.extend(payload(session, message));
-            publisher.send(&packet(0x32, &body));
+            publisher.send(&publish_qos1(&topic, &payload(session, message), false));
         }
         for _ in 0..SESSIONS {
             let acknowledgement = publisher.expect(PUBACK);

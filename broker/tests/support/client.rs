@@ -1,9 +1,16 @@
-//! A client that speaks just enough MQTT 5.0, over TCP or TLS, and waits for each answer.
+//! An MQTT 5.0 client for tests, over any transport, that waits for each answer.
+//!
+//! `mqtt_client` encodes the requests. Answers stay bytes and are never read ahead, so tests can
+//! check the wire and the socket without the broker's own decoder.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
+use broker_core::codec::packet::{Will, WillProperties};
+use broker_core::codec::packet_bytes;
+use mqtt_client::ProtocolVersion::V5;
+use mqtt_client::{Message, Options, PacketId, QoS, Session, request};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
@@ -29,6 +36,9 @@ pub(crate) const PUBACK: u8 = 4;
 pub(crate) const SUBACK: u8 = 9;
 pub(crate) const PINGRESP: u8 = 13;
 pub(crate) const DISCONNECT: u8 = 14;
+
+/// The session of a client that does not start clean.
+const FOR_AN_HOUR: Session = Session::Resumed { seconds: 3600 };
 
 /// Whatever else carries bytes.
 pub(crate) trait Channel: Read + Write + Send {}
@@ -160,19 +170,17 @@ impl Client {
             Err(error) if is_close(&error) => return None,
             Err(error) => panic!("reading from the broker: {error}"),
         }
-        let first = byte[0];
-        let (mut length, mut shift) = (0, 0);
-        loop {
+        let mut header = byte.to_vec();
+        let length = loop {
             self.read_exact(&mut byte).unwrap();
-            length |= usize::from(byte[0] & 0x7F) << shift;
-            shift += 7;
-            if byte[0] & 0x80 == 0 {
-                break;
+            header.extend(byte);
+            if let Some(length) = packet_bytes(&header).unwrap() {
+                break length;
             }
-        }
-        let mut body = vec![0; length];
+        };
+        let mut body = vec![0; length - header.len()];
         self.read_exact(&mut body).unwrap();
-        Some(Packet { first, body })
+        Some(Packet { first: header[0], body })
     }
 
     pub(crate) fn expect(&mut self, kind: u8) -> Packet {
@@ -210,8 +218,7 @@ impl Client {
 
     /// QoS 1: waits for PUBACK; its reason code.
     pub(crate) fn publish_acknowledged(&mut self, topic: &str, payload: &[u8]) -> u8 {
-        let body = [&text(topic)[..], &[0, 1, 0], payload].concat();
-        self.send(&packet(0x32, &body));
+        self.send(&publish_qos1(topic, payload, false));
         let acknowledgement = self.expect(PUBACK);
         // Spec: MQTT 5.0 section 3.4.2.1: Success may be left out.
         acknowledgement.body.get(2).copied().unwrap_or(0)
@@ -234,14 +241,14 @@ impl Client {
 
     /// The next message, if it comes before the answer to a PINGREQ.
     pub(crate) fn message_before_ping(&mut self) -> Option<(String, Vec<u8>)> {
-        self.send(&[0xC0, 0]);
+        self.send(&request::PINGREQ);
         let packet = self.receive()?;
         (packet.kind() == PUBLISH).then(|| message_of(&packet))
     }
 
     /// PINGREQ, and its answer behind whatever else comes before.
     pub(crate) fn ping_behind_messages(&mut self) {
-        self.send(&[0xC0, 0]);
+        self.send(&request::PINGREQ);
         loop {
             let packet = self.receive().expect("the broker has closed the connection");
             match packet.kind() {
@@ -253,7 +260,7 @@ impl Client {
     }
 
     pub(crate) fn ping(&mut self) {
-        self.send(&[0xC0, 0]);
+        self.send(&request::PINGREQ);
         self.expect(PINGRESP);
     }
 }
@@ -274,33 +281,25 @@ fn is_close(error: &io::Error) -> bool {
     matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
 }
 
-fn text(value: &str) -> Vec<u8> {
-    binary(value.as_bytes())
-}
-
-fn binary(value: &[u8]) -> Vec<u8> {
-    let mut bytes = u16::try_from(value.len()).unwrap().to_be_bytes().to_vec();
-    bytes.extend(value);
+fn encoded(encode: impl FnOnce(&mut Vec<u8>) -> Result<(), mqtt_client::Error>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode(&mut bytes).unwrap();
     bytes
 }
 
 /// A SUBSCRIBE to one filter.
 pub(crate) fn subscribe_to(filter: &str, qos: u8) -> Vec<u8> {
-    packet(0x82, &[&[0, 1, 0][..], &text(filter), &[qos]].concat())
+    let qos = QoS::from_u8(qos).unwrap();
+    encoded(|out| request::subscribe(V5, PacketId::MIN, &[filter], qos, out))
 }
 
 /// A SUBSCRIBE to a hundred filters.
 pub(crate) fn subscribe_to_a_hundred(number: usize) -> Vec<u8> {
-    let mut body = vec![0, 1, 0];
-    for filter in (0..100).map(|n| format!("f/{number}/{n}/+")) {
-        body.extend(u16::try_from(filter.len()).unwrap().to_be_bytes());
-        body.extend(filter.as_bytes());
-        body.push(1);
-    }
-    packet(0x82, &body)
+    let filters: Vec<_> = (0..100).map(|n| format!("f/{number}/{n}/+")).collect();
+    encoded(|out| request::subscribe(V5, PacketId::MIN, &filters, QoS::AtLeastOnce, out))
 }
 
-/// A packet with its remaining length.
+/// Any bytes behind a fixed header. The packet need not be valid.
 pub(crate) fn packet(first: u8, body: &[u8]) -> Vec<u8> {
     let mut bytes = vec![first];
     let mut length = body.len();
@@ -323,31 +322,21 @@ pub(crate) fn connect(
     password: &[u8],
     clean: bool,
 ) -> Vec<u8> {
-    let mut flags = if clean { 0x02 } else { 0 };
-    let mut body = text("MQTT");
-    body.push(5);
-    if username.is_some() {
-        flags |= 0x80;
-    }
-    if !password.is_empty() {
-        flags |= 0x40;
-    }
-    body.push(flags);
-    body.extend([0, 60]);
-    if clean {
-        body.push(0);
-    } else {
-        // Session Expiry Interval: an hour.
-        body.extend([5, 0x11, 0, 0, 0x0E, 0x10]);
-    }
-    body.extend(text(client_id));
-    if let Some(username) = username {
-        body.extend(text(username));
-    }
-    if !password.is_empty() {
-        body.extend(binary(password));
-    }
-    packet(0x10, &body)
+    let session = if clean { Session::Clean } else { FOR_AN_HOUR };
+    let password = (!password.is_empty()).then_some(password);
+    connect_with(Options::new(client_id).session(session).login(username, password))
+}
+
+/// CONNECT of MQTT 5.0 with these options and a keep alive of 60 s.
+pub(crate) fn connect_with(options: Options<'_>) -> Vec<u8> {
+    encoded(|out| options.keep_alive(60).encode(V5, out))
+}
+
+/// A will with a Will Delay Interval.
+pub(crate) fn delayed_will(message: Message<'_>, seconds: u32) -> Will<'_> {
+    let Message { topic, payload, qos, retain, .. } = message;
+    let properties = WillProperties { delay_seconds: Some(seconds), ..WillProperties::default() };
+    Will { topic, payload, qos, retain, properties }
 }
 
 /// CONNECT of MQTT 5.0 as `pump` with a session that outlives the connection, and a will of QoS 2.
@@ -357,20 +346,19 @@ pub(crate) fn connect_with_will(
     payload: &[u8],
     delay_seconds: u32,
 ) -> Vec<u8> {
-    let mut body = text("MQTT");
-    // User name, password, will of QoS 2; a keep alive of 60 s; an hour of Session Expiry Interval.
-    body.extend([5, 0xC0 | 0x10 | 0x04, 0, 60, 5, 0x11, 0, 0, 0x0E, 0x10]);
-    body.extend(text(client_id));
-    body.extend([5, 0x18]);
-    body.extend(delay_seconds.to_be_bytes());
-    body.extend([&text(topic)[..], &binary(payload), &text("pump"), &binary(b"secret")].concat());
-    packet(0x10, &body)
+    let will = delayed_will(Message::new(topic, payload, QoS::ExactlyOnce), delay_seconds);
+    let options = Options::new(client_id).login(Some("pump"), Some(b"secret"));
+    connect_with(options.session(FOR_AN_HOUR).will(will))
 }
 
 /// PUBLISH of QoS 0 without properties.
 pub(crate) fn publish(topic: &str, payload: &[u8]) -> Vec<u8> {
-    let mut body = text(topic);
-    body.push(0);
-    body.extend(payload);
-    packet(0x30, &body)
+    let message = Message::new(topic, payload, QoS::AtMostOnce);
+    encoded(|out| request::publish(V5, PacketId::MIN, message, out))
+}
+
+/// PUBLISH of QoS 1 with Packet Identifier 1 and without properties.
+pub(crate) fn publish_qos1(topic: &str, payload: &[u8], retain: bool) -> Vec<u8> {
+    let message = Message { retain, ..Message::new(topic, payload, QoS::AtLeastOnce) };
+    encoded(|out| request::publish(V5, PacketId::MIN, message, out))
 }

@@ -1,25 +1,22 @@
 //! Clients with sessions that outlive connections and brokers: numbered messages from one to
 //! another, over connections that break at any moment.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::io::{self, BufReader, Read as _, Write as _};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::client::{
-    CONNACK, DISCONNECT, PUBACK, PUBLISH, Packet, SUBACK, connect, connect_tcp, packet,
+use anyhow::{Result, bail, ensure};
+use mqtt_client::ProtocolVersion::V5;
+use mqtt_client::{
+    Ack, BlockingConnection, Frame, Inbox, Message, Outbox, Outcome, Packet, PacketId, QoS,
+    ReasonCode, request,
 };
+
+use super::client::{connect, connect_tcp, subscribe_to};
 use super::eventually;
-
-const PUBREC: u8 = 5;
-const PUBREL: u8 = 6;
-const PUBCOMP: u8 = 7;
-
-/// Reason Code: Packet Identifier not found.
-const IDENTIFIER_NOT_FOUND: u8 = 0x92;
 
 /// Messages that a publisher has on their way at once.
 const WINDOW: usize = 20;
@@ -36,73 +33,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// Where brokers listen; a client tries one after the other.
 pub(crate) type Places = Arc<Mutex<Vec<SocketAddr>>>;
 
-/// A connection that gives errors rather than panics.
-struct Link {
-    reader: BufReader<TcpStream>,
-}
-
-impl Link {
-    /// Connects to a session; says whether there was one.
-    fn open(
-        address: SocketAddr,
-        client_id: &str,
-        username: Option<&str>,
-    ) -> io::Result<(Self, bool)> {
-        let tcp = connect_tcp(address)?;
-        let mut link = Self { reader: BufReader::new(tcp) };
-        let password: &[u8] = if username.is_some() { b"secret" } else { b"" };
-        link.send(&connect(client_id, username, password, false))?;
-        let connack = link.receive()?;
-        match (connack.kind(), connack.body.get(1)) {
-            (CONNACK, Some(0)) => Ok((link, connack.body[0] == 1)),
-            _ => Err(io::Error::other(format!("not let in: {connack:?}"))),
-        }
-    }
-
-    fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.reader.get_mut().write_all(bytes)
-    }
-
-    fn acknowledge(&mut self, kind: u8, packet_id: u16) -> io::Result<()> {
-        let [high, low] = packet_id.to_be_bytes();
-        let flags = if kind == PUBREL { 2 } else { 0 };
-        self.send(&[kind << 4 | flags, 2, high, low])
-    }
-
-    /// The next packet; `None` when none has come for a while.
-    fn poll(&mut self) -> io::Result<Option<Packet>> {
-        if self.reader.buffer().is_empty() {
-            self.reader.get_ref().set_read_timeout(Some(READ_TIMEOUT))?;
-            let waited = io::BufRead::fill_buf(&mut self.reader).map(<[u8]>::len);
-            self.reader.get_ref().set_read_timeout(Some(super::DEADLINE))?;
-            match waited {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(_) => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),
-                Err(error) => return Err(error),
-            }
-        }
-        self.receive().map(Some)
-    }
-
-    fn receive(&mut self) -> io::Result<Packet> {
-        let mut byte = [0];
-        self.reader.read_exact(&mut byte)?;
-        let first = byte[0];
-        let (mut length, mut shift) = (0, 0);
-        loop {
-            self.reader.read_exact(&mut byte)?;
-            length |= usize::from(byte[0] & 0x7F) << shift;
-            shift += 7;
-            if byte[0] & 0x80 == 0 {
-                break;
-            }
-        }
-        let mut body = vec![0; length];
-        self.reader.read_exact(&mut body)?;
-        Ok(Packet { first, body })
-    }
-}
+type Link = BlockingConnection<TcpStream>;
 
 /// What a client of a test is, and when it is to stop.
 #[derive(Clone)]
@@ -124,7 +55,7 @@ impl Role {
             }
             let places = self.places.lock().unwrap().clone();
             let place = places.get(attempt % places.len().max(1));
-            let opened = place.map(|place| Link::open(*place, self.client_id, self.username));
+            let opened = place.map(|place| self.open_at(*place));
             if let Some(Ok(opened)) = opened {
                 return Some(opened);
             }
@@ -133,13 +64,18 @@ impl Role {
         None
     }
 
+    /// Connects to the session; says whether there was one.
+    fn open_at(&self, address: SocketAddr) -> Result<(Link, bool)> {
+        let mut link = Link::new(connect_tcp(address)?, V5);
+        let password: &[u8] = if self.username.is_some() { b"secret" } else { b"" };
+        link.output().extend(connect(self.client_id, self.username, password, false));
+        let accepted = link.receive()?.connack()?;
+        Ok((link, accepted.session_present))
+    }
+
     fn is_stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
-}
-
-fn packet_id(bytes: &[u8]) -> u16 {
-    u16::from_be_bytes([bytes[0], bytes[1]])
 }
 
 /// Sends numbered messages of one QoS, each until it is acknowledged.
@@ -149,14 +85,11 @@ pub(crate) struct Publisher {
     thread: JoinHandle<u64>,
 }
 
-/// A message on its way: its number, and whether PUBREC has come.
-type OnTheWay = BTreeMap<u64, bool>;
-
 struct Sending {
     topic: &'static str,
-    qos: u8,
+    qos: QoS,
     next: u64,
-    on_the_way: OnTheWay,
+    on_the_way: Outbox<u64>,
     acknowledged: Arc<AtomicU64>,
     last: Arc<AtomicU64>,
 }
@@ -177,9 +110,9 @@ impl Publisher {
         let acknowledged = Arc::<AtomicU64>::default();
         let mut sending = Sending {
             topic,
-            qos,
+            qos: QoS::from_u8(qos).unwrap(),
             next: 1,
-            on_the_way: OnTheWay::new(),
+            on_the_way: Outbox::default(),
             acknowledged: Arc::clone(&acknowledged),
             last,
         };
@@ -203,11 +136,12 @@ impl Publisher {
 
 impl Sending {
     /// `Ok` when the work is done.
-    fn serve(&mut self, link: &mut Link, role: &Role) -> io::Result<()> {
-        for (number, is_received) in self.on_the_way.clone() {
-            match is_received {
-                true => link.acknowledge(PUBREL, id_of(number))?,
-                false => link.send(&self.publish(number, true))?,
+    fn serve(&mut self, link: &mut Link, role: &Role) -> Result<()> {
+        link.stream().set_read_timeout(Some(READ_TIMEOUT))?;
+        for sent in self.on_the_way.iter() {
+            match sent.release() {
+                Some(release) => release.encode(link.output()),
+                None => self.publish(sent.message, sent.packet_id, true, link)?,
             }
         }
         loop {
@@ -215,59 +149,39 @@ impl Sending {
                 && !role.is_stopped()
                 && self.next <= self.last.load(Ordering::Relaxed)
             {
-                link.send(&self.publish(self.next, false))?;
-                self.on_the_way.insert(self.next, false);
+                let packet_id = self.on_the_way.push(self.qos, self.next)?;
+                self.publish(self.next, packet_id, false, link)?;
                 self.next += 1;
             }
             if self.on_the_way.is_empty() && role.is_stopped() {
                 return Ok(());
             }
-            if let Some(packet) = link.poll()? {
-                self.take(&packet, link)?;
-            }
+            link.handle_frames(|frame, out| self.take(frame, out))?;
         }
     }
 
-    fn take(&mut self, packet: &Packet, link: &mut Link) -> io::Result<()> {
-        if packet.kind() == DISCONNECT {
-            // A broker that lost its quorum for a while sends its clients away.
-            return Err(io::Error::other(format!("sent away: {packet:?}")));
+    fn take(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<()> {
+        // This fails on DISCONNECT: a broker that lost its quorum sends its clients away.
+        let ack = frame.ack()?;
+        // A PUBCOMP with this reason answers a repeated PUBREL.
+        let is_repeated = ack.reason == ReasonCode::PacketIdentifierNotFound;
+        // A refused message stays in the outbox for the next connection.
+        ensure!(is_repeated || !ack.reason.is_error(), "refused: {ack:?}");
+        ensure!(self.on_the_way.acknowledge(ack) != Outcome::Mismatched, "unexpected {ack:?}");
+        if let Some(reply) = ack.reply() {
+            reply.encode(out);
         }
-        let code = packet.body.get(2).copied().unwrap_or(0);
-        // A PUBCOMP that says so is about a PUBREL that came again.
-        if code >= 0x80 && (packet.kind(), code) != (PUBCOMP, IDENTIFIER_NOT_FOUND) {
-            return Err(io::Error::other(format!("refused: {packet:?}")));
-        }
-        let id = packet_id(&packet.body);
-        let Some(number) = self.on_the_way.keys().copied().find(|number| id_of(*number) == id)
-        else {
-            return Ok(());
-        };
-        match packet.kind() {
-            PUBACK | PUBCOMP => drop(self.on_the_way.remove(&number)),
-            PUBREC => {
-                self.on_the_way.insert(number, true);
-                link.acknowledge(PUBREL, id)?;
-            }
-            _ => return Err(io::Error::other(format!("unexpected {packet:?}"))),
-        }
-        let waiting = self.on_the_way.iter().find(|(_, is_received)| !**is_received);
-        let first = waiting.map_or(self.next, |(number, _)| *number);
+        let waiting = self.on_the_way.iter().find(|sent| sent.release().is_none());
+        let first = waiting.map_or(self.next, |sent| sent.message);
         self.acknowledged.store(first - 1, Ordering::Relaxed);
         Ok(())
     }
 
-    fn publish(&self, number: u64, dup: bool) -> Vec<u8> {
-        let length = u16::try_from(self.topic.len()).unwrap().to_be_bytes();
-        let id = id_of(number).to_be_bytes();
-        let body = [&length[..], self.topic.as_bytes(), &id, &[0], &number.to_be_bytes()].concat();
-        packet(0x30 | self.qos << 1 | u8::from(dup) << 3, &body)
+    fn publish(&self, number: u64, packet_id: PacketId, dup: bool, link: &mut Link) -> Result<()> {
+        let payload = number.to_be_bytes();
+        let message = Message { dup, ..Message::new(self.topic, &payload, self.qos) };
+        Ok(request::publish(V5, packet_id, message, link.output())?)
     }
-}
-
-/// The Packet Identifier of a message.
-fn id_of(number: u64) -> u16 {
-    u16::try_from((number - 1) % 65_535 + 1).unwrap()
 }
 
 /// Every message as it came, by topic.
@@ -286,12 +200,9 @@ impl Subscriber {
     pub(crate) fn start(role: Role, filter: &str) -> Self {
         let (received, resumed) = (Received::default(), Arc::<AtomicU64>::default());
         let (mut link, _) = role.open(false).unwrap();
-        let length = u16::try_from(filter.len()).unwrap().to_be_bytes();
-        let body = [&[0, 1, 0][..], &length, filter.as_bytes(), &[2]].concat();
-        link.send(&packet(0x82, &body)).unwrap();
-        assert_eq!(link.receive().unwrap(), Packet { first: SUBACK << 4, body: vec![0, 1, 0, 2] });
-        let mut receiving =
-            Receiving { received: Arc::clone(&received), unreleased: HashSet::new() };
+        link.output().extend(subscribe_to(filter, 2));
+        assert_eq!(link.receive().unwrap().bytes(), [0x90, 4, 0, 1, 0, 2], "SUBACK with QoS 2");
+        let mut receiving = Receiving { received: Arc::clone(&received), inbox: Inbox::default() };
         let count = Arc::clone(&resumed);
         let thread = std::thread::spawn(move || {
             let mut link = Some(link);
@@ -318,40 +229,33 @@ impl Subscriber {
 struct Receiving {
     received: Received,
     /// QoS 2 messages that the broker has not released: part of the client's own session.
-    unreleased: HashSet<u16>,
+    inbox: Inbox,
 }
 
 impl Receiving {
-    fn serve(&mut self, link: &mut Link, role: &Role) -> io::Result<()> {
+    fn serve(&mut self, link: &mut Link, role: &Role) -> Result<()> {
+        link.stream().set_read_timeout(Some(READ_TIMEOUT))?;
         while !role.is_stopped() {
-            if let Some(packet) = link.poll()? {
-                self.take(&packet, link)?;
-            }
+            link.handle_frames(|frame, out| self.take(frame, out))?;
         }
         Ok(())
     }
 
-    fn take(&mut self, packet: &Packet, link: &mut Link) -> io::Result<()> {
-        match packet.kind() {
-            PUBLISH => {
-                let length = usize::from(packet_id(&packet.body));
-                let topic = String::from_utf8(packet.body[2..2 + length].to_vec()).unwrap();
-                let id = packet_id(&packet.body[2 + length..]);
-                let number = packet.body[packet.body.len() - 8..].try_into().unwrap();
-                let is_qos2 = packet.first >> 1 & 3 == 2;
-                if !is_qos2 || self.unreleased.insert(id) {
+    fn take(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<()> {
+        let ack = match frame.packet()? {
+            Packet::Publish(publish) => {
+                if self.inbox.receive(publish.qos, publish.packet_id) {
+                    let number = u64::from_be_bytes(*publish.payload.last_chunk().unwrap());
                     let mut received = self.received.lock().unwrap();
-                    received.entry(topic).or_default().push(u64::from_be_bytes(number));
+                    received.entry(publish.topic.to_owned()).or_default().push(number);
                 }
-                link.acknowledge(if is_qos2 { PUBREC } else { PUBACK }, id)
+                Ack::for_publish(publish.qos, publish.packet_id).expect("QoS 1 or 2")
             }
-            PUBREL => {
-                let id = packet_id(&packet.body);
-                self.unreleased.remove(&id);
-                link.acknowledge(PUBCOMP, id)
-            }
-            _ => Err(io::Error::other(format!("unexpected {packet:?}"))),
-        }
+            Packet::PubRel(release) => self.inbox.release(release.packet_id),
+            other => bail!("unexpected {other:?}"),
+        };
+        ack.encode(out);
+        Ok(())
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 
-use super::client::{Client, PUBACK, packet};
+use super::client::{Client, PUBACK, publish_qos1};
 use super::eventually;
 use super::process::{free_port, program};
 
@@ -132,8 +132,6 @@ impl Drop for Mosquitto {
 
 /// Publishes with QoS 1; the reason code of the answer.
 pub(crate) fn publish(client: &mut Client, topic: &str, is_retained: bool) -> u8 {
-    let length = u16::try_from(topic.len()).unwrap().to_be_bytes();
-    let body = [&length[..], topic.as_bytes(), &[0, 7, 0], b"x"].concat();
-    client.send(&packet(0x32 | u8::from(is_retained), &body));
+    client.send(&publish_qos1(topic, b"x", is_retained));
     client.expect(PUBACK).body.get(2).copied().unwrap_or(0)
 }
