@@ -1,53 +1,31 @@
-//! Two clients that exchange numbered messages of QoS 2 over connections that break at any moment, and keep their part of the
-//! session meanwhile, as MQTT asks of clients: so what comes twice was sent twice. Written by hand, since a client library may
-//! forget what it has received when its connection breaks.
+//! Two clients that exchange numbered messages of QoS 2 over connections that break at any moment.
+//!
+//! Both keep their half of the session between connections, so a duplicate is the broker's fault.
+//! Other client libraries may forget their half when a connection breaks.
 
-use std::collections::{BTreeSet, HashSet};
-use std::io;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use mqtt_client::ProtocolVersion::V5;
+use mqtt_client::{
+    Ack, Connection, Error, Frame, Inbox, Message, Options, Outbox, Outcome, Packet, PacketId, QoS,
+    ReasonCode, Session, request,
+};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::device::ANSWER_WITHIN;
 
 /// Keep Alive, in seconds; the receiver pings twice within it.
-const KEEP_ALIVE: u8 = 20;
-
-const CONNACK: u8 = 2;
-const PUBLISH: u8 = 3;
-const PUBREC: u8 = 5;
-const PUBREL: u8 = 6;
-const PUBCOMP: u8 = 7;
-const SUBACK: u8 = 9;
+const KEEP_ALIVE: u16 = 20;
 
 /// An open connection.
 pub struct Link {
-    stream: TcpStream,
+    connection: Connection<TcpStream>,
     /// Whether the broker had a session.
     pub session_present: bool,
-}
-
-struct Packet {
-    first: u8,
-    body: Vec<u8>,
-}
-
-impl Packet {
-    const fn kind(&self) -> u8 {
-        self.first >> 4
-    }
-
-    /// The Packet Identifier of an acknowledgement, unless its Reason Code is a refusal.
-    fn acknowledged(&self) -> Result<u16> {
-        let id = number(&self.body, 0)?;
-        let code = self.body.get(2).copied().unwrap_or(0);
-        ensure!(code < 0x80, "refused with {code:#04x}");
-        Ok(id)
-    }
 }
 
 impl Link {
@@ -62,64 +40,21 @@ impl Link {
         session_expiry_seconds: u32,
     ) -> Result<Self> {
         let stream = TcpStream::connect(("127.0.0.1", port)).await?;
-        let mut link = Self { stream, session_present: false };
-        let mut body = text("MQTT");
-        let flags = if login.is_some() { 0xC0 } else { 0 };
-        body.extend([5, flags, 0, KEEP_ALIVE, 5, 0x11]);
-        body.extend(session_expiry_seconds.to_be_bytes());
-        body.extend(text(client_id));
-        if let Some((username, password)) = login {
-            body.extend(text(username));
-            body.extend(text(password));
-        }
-        link.send(0x10, &body).await?;
-        let connack = link.receive().await?;
-        ensure!(connack.kind() == CONNACK, "{} instead of CONNACK", connack.kind());
-        let code = connack.body.get(1).copied().context("CONNACK without a Reason Code")?;
-        ensure!(code == 0, "CONNACK {code:#04x}");
-        link.session_present = connack.body[0] & 1 == 1;
-        Ok(link)
+        let mut connection = Connection::new(stream, V5);
+        let (username, password) = login.unzip();
+        let options = Options::new(client_id)
+            .keep_alive(KEEP_ALIVE)
+            .session(Session::Resumed { seconds: session_expiry_seconds })
+            .login(username, password.map(str::as_bytes));
+        let accepted = timeout(ANSWER_WITHIN, connection.connect(&options)).await;
+        let session_present = accepted.context("no answer in time")??.session_present;
+        Ok(Self { connection, session_present })
     }
 
-    async fn send(&mut self, first: u8, body: &[u8]) -> io::Result<()> {
-        let mut packet = vec![first];
-        let mut length = body.len();
-        loop {
-            let more = length > 0x7F;
-            packet.push((length & 0x7F) as u8 | if more { 0x80 } else { 0 });
-            length >>= 7;
-            if !more {
-                break;
-            }
-        }
-        packet.extend_from_slice(body);
-        self.stream.write_all(&packet).await
-    }
-
-    async fn acknowledge(&mut self, kind: u8, id: u16) -> io::Result<()> {
-        let flags = if kind == PUBREL { 2 } else { 0 };
-        self.send(kind << 4 | flags, &id.to_be_bytes()).await
-    }
-
-    async fn receive(&mut self) -> Result<Packet> {
-        let received = timeout(ANSWER_WITHIN, self.read()).await;
+    /// Writes the output and waits for the next packet.
+    async fn answer(&mut self) -> Result<Frame<'_>> {
+        let received = timeout(ANSWER_WITHIN, self.connection.receive()).await;
         Ok(received.context("no answer in time")??)
-    }
-
-    async fn read(&mut self) -> io::Result<Packet> {
-        let first = self.stream.read_u8().await?;
-        let (mut length, mut shift) = (0_usize, 0);
-        loop {
-            let byte = self.stream.read_u8().await?;
-            length |= usize::from(byte & 0x7F) << shift;
-            shift += 7;
-            if byte & 0x80 == 0 || shift > 21 {
-                break;
-            }
-        }
-        let mut body = vec![0; length];
-        self.stream.read_exact(&mut body).await?;
-        Ok(Packet { first, body })
     }
 }
 
@@ -128,10 +63,8 @@ impl Link {
 pub struct Sender {
     /// Messages whose exchange has ended.
     completed: u64,
-    /// Whether the next one was sent.
-    is_sent: bool,
-    /// Whether PUBREC of it has come.
-    is_released: bool,
+    /// The next message, once it is sent.
+    outbox: Outbox<u64>,
     /// Whether the broker has known the session.
     has_session: bool,
 }
@@ -151,36 +84,40 @@ impl Sender {
         ensure!(link.session_present || !self.has_session, "{SESSION_LOST} of the publisher");
         self.has_session = true;
         loop {
-            let number = self.completed + 1;
-            let id = (number % 65_535) as u16 + 1;
-            if !self.is_released {
-                let flags = if std::mem::replace(&mut self.is_sent, true) { 0x0C } else { 0x04 };
-                let mut body = text(topic);
-                body.extend(id.to_be_bytes());
-                body.push(0);
-                body.extend(number.to_string().as_bytes());
-                link.send(PUBLISH << 4 | flags, &body).await?;
-                answer(link, PUBREC, id).await?;
-                self.is_released = true;
+            self.send(topic, link.connection.output())?;
+            let ack = link.answer().await?.ack()?;
+            // An unknown identifier means that the exchange had ended, and its PUBCOMP was lost.
+            let is_repeated = ack.reason == ReasonCode::PacketIdentifierNotFound;
+            // A refused message stays in the outbox for the next connection.
+            ensure!(is_repeated || !ack.reason.is_error(), "refused: {ack:?}");
+            match self.outbox.acknowledge(ack) {
+                Outcome::Accepted(_) => {}
+                Outcome::Completed(number) => {
+                    self.completed = number;
+                    completed.store(number, Ordering::Relaxed);
+                    tokio::time::sleep(pause).await;
+                }
+                _ => bail!("an unexpected answer: {ack:?}"),
             }
-            link.acknowledge(PUBREL, id).await?;
-            let answer = link.receive().await?;
-            ensure!(answer.kind() == PUBCOMP, "{} instead of PUBCOMP", answer.kind());
-            // 0x92, Packet Identifier not found: the exchange had ended, and PUBCOMP was lost.
-            let is_known = answer.body.get(2).is_none_or(|code| *code != 0x92);
-            ensure!(!is_known || answer.acknowledged()? == id, "PUBCOMP for another message");
-            (self.completed, self.is_sent, self.is_released) = (number, false, false);
-            completed.store(number, Ordering::Relaxed);
-            tokio::time::sleep(pause).await;
         }
     }
-}
 
-async fn answer(link: &mut Link, kind: u8, id: u16) -> Result<()> {
-    let answer = link.receive().await?;
-    ensure!(answer.kind() == kind, "{} instead of {kind}", answer.kind());
-    ensure!(answer.acknowledged()? == id, "an answer for another message");
-    Ok(())
+    /// Appends the packet that is due: a new PUBLISH, its repetition, or its PUBREL.
+    fn send(&mut self, topic: &str, out: &mut Vec<u8>) -> Result<()> {
+        let (number, dup) = (self.completed + 1, !self.outbox.is_empty());
+        if !dup {
+            self.outbox.push(QoS::ExactlyOnce, number)?;
+        }
+        let payload = number.to_string();
+        let message = Message { dup, ..Message::new(topic, payload.as_bytes(), QoS::ExactlyOnce) };
+        for sent in self.outbox.iter() {
+            match sent.release() {
+                Some(release) => release.encode(out),
+                None => request::publish(V5, sent.packet_id, message, out)?,
+            }
+        }
+        Ok(())
+    }
 }
 
 /// What the end of a session before its time is called.
@@ -193,8 +130,7 @@ pub struct Receiver {
     pub received: BTreeSet<u64>,
     /// What has come twice.
     pub twice: Vec<u64>,
-    /// Packet Identifiers that the broker has not released.
-    unreleased: HashSet<u16>,
+    inbox: Inbox,
     has_session: bool,
 }
 
@@ -208,12 +144,10 @@ impl Receiver {
         if self.has_session {
             return Ok(());
         }
-        let mut body = vec![0, 1, 0];
-        body.extend(text(filter));
-        body.push(2);
-        link.send(0x82, &body).await?;
-        let suback = link.receive().await?;
-        ensure!(suback.kind() == SUBACK && suback.body.last() == Some(&2), "not granted QoS 2");
+        let out = link.connection.output();
+        request::subscribe(V5, PacketId::MIN, &[filter], QoS::ExactlyOnce, out)?;
+        let codes = link.answer().await?.suback()?;
+        ensure!(codes.iter().eq([ReasonCode::GrantedQoS2]), "not granted QoS 2");
         self.has_session = true;
         Ok(())
     }
@@ -224,47 +158,34 @@ impl Receiver {
     /// Why the connection ended.
     pub async fn step(&mut self, link: &mut Link) -> Result<()> {
         let pause = Duration::from_secs(u64::from(KEEP_ALIVE) / 2);
-        let mut first = [0];
-        let Ok(peeked) = timeout(pause, link.stream.peek(&mut first)).await else {
-            return Ok(link.send(0xC0, &[]).await?);
-        };
-        ensure!(peeked? > 0, "the connection ended");
-        let packet = link.receive().await?;
-        match packet.kind() {
-            PUBLISH => self.publish(&packet, link).await,
-            PUBREL => {
-                let id = number(&packet.body, 0)?;
-                self.unreleased.remove(&id);
-                Ok(link.acknowledge(PUBCOMP, id).await?)
+        let connection = &mut link.connection;
+        match timeout(pause, connection.receive()).await {
+            Ok(frame) => {
+                if let Some(ack) = self.take(&frame?.packet()?)? {
+                    ack.encode(connection.output());
+                }
             }
-            14 => bail!("the broker disconnected: {:?}", packet.body.first()),
-            _ => Ok(()),
+            Err(_) => connection.output().extend(request::PINGREQ),
         }
+        Ok(connection.flush().await?)
     }
 
-    async fn publish(&mut self, packet: &Packet, link: &mut Link) -> Result<()> {
-        let id_at = 2 + usize::from(number(&packet.body, 0)?);
-        let id = number(&packet.body, id_at)?;
-        ensure!(packet.first & 6 == 4, "a message of another QoS than 2");
-        let properties = usize::from(*packet.body.get(id_at + 2).context("no properties")?);
-        let payload = packet.body.get(id_at + 3 + properties..).context("no payload")?;
-        if self.unreleased.insert(id) {
-            let number: u64 = std::str::from_utf8(payload)?.parse()?;
-            if !self.received.insert(number) {
-                self.twice.push(number);
+    /// Records a packet, and returns its answer.
+    fn take(&mut self, packet: &Packet<'_>) -> Result<Option<Ack>> {
+        match packet {
+            Packet::Publish(publish) => {
+                ensure!(publish.qos == QoS::ExactlyOnce, "a message of another QoS than 2");
+                if self.inbox.receive(publish.qos, publish.packet_id) {
+                    let number: u64 = std::str::from_utf8(publish.payload)?.parse()?;
+                    if !self.received.insert(number) {
+                        self.twice.push(number);
+                    }
+                }
+                Ok(Ack::for_publish(publish.qos, publish.packet_id))
             }
+            Packet::PubRel(release) => Ok(Some(self.inbox.release(release.packet_id))),
+            Packet::Disconnect(_) => bail!(Error::unexpected(packet)),
+            _ => Ok(None),
         }
-        Ok(link.acknowledge(PUBREC, id).await?)
     }
-}
-
-fn text(text: &str) -> Vec<u8> {
-    let mut bytes = (text.len() as u16).to_be_bytes().to_vec();
-    bytes.extend_from_slice(text.as_bytes());
-    bytes
-}
-
-fn number(body: &[u8], at: usize) -> Result<u16> {
-    let bytes = body.get(at..at + 2).context("a packet that is too short")?;
-    Ok(u16::from_be_bytes([bytes[0], bytes[1]]))
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use e2e::device::ANSWER_WITHIN;
+use mqtt_client::ProtocolVersion::V5;
+use mqtt_client::{Message, Options, PacketId, QoS, request};
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -42,41 +44,14 @@ async fn dial(running: &Running, broker: usize) -> Result<TlsStream<TcpStream>> 
     Ok(TlsConnector::from(Arc::new(config)).connect(name, tcp).await?)
 }
 
-fn string(text: &str, into: &mut Vec<u8>) {
-    into.extend_from_slice(&u16::try_from(text.len()).expect("short").to_be_bytes());
-    into.extend_from_slice(text.as_bytes());
-}
-
-fn packet(first: u8, body: &[u8]) -> Vec<u8> {
-    let length = u8::try_from(body.len()).ok().filter(|length| *length < 128).expect("short");
-    [&[first, length], body].concat()
-}
-
-/// Spec: MQTT 5.0 section 3.1.
-fn connect(client_id: &str, username: &str, password: &str) -> Vec<u8> {
-    let mut body = Vec::new();
-    string("MQTT", &mut body);
-    // Version 5, clean start with user name and password, keep alive 60 s, no properties.
-    body.extend_from_slice(&[5, 0xC2, 0, 60, 0]);
-    for text in [client_id, username, password] {
-        string(text, &mut body);
-    }
-    packet(0x10, &body)
-}
-
-/// QoS 0. Spec: MQTT 5.0 section 3.3.
-fn publish(topic: &str) -> Vec<u8> {
-    let mut body = Vec::new();
-    string(topic, &mut body);
-    body.extend_from_slice(&[0, b'x']);
-    packet(0x30, &body)
-}
-
 /// Connects as the user who will be deleted.
 async fn logged_in(running: &Running, broker: usize) -> Result<TlsStream<TcpStream>> {
     let password = String::from_utf8(secret_entry(&running.up, "leaver-mqtt", "password")?)?;
     let mut stream = dial(running, broker).await?;
-    stream.write_all(&connect(&format!("bare-{broker}"), USER, &password)).await?;
+    let (client_id, mut connect) = (format!("bare-{broker}"), Vec::new());
+    let options = Options::new(&client_id).keep_alive(60);
+    options.login(Some(USER), Some(password.as_bytes())).encode(V5, &mut connect)?;
+    stream.write_all(&connect).await?;
     let mut head = [0; 2];
     stream.read_exact(&mut head).await.context("CONNACK")?;
     let mut rest = vec![0; usize::from(head[1])];
@@ -123,7 +98,9 @@ async fn is_told(running: &Running, file: &Path, publishes: bool) -> Result<()> 
         let stream = logged_in(running, broker).await?;
         tasks.spawn(async move {
             let (mut read, mut write) = tokio::io::split(stream);
-            let one = publish("fleet/leaver/telemetry/x");
+            let message = Message::new("fleet/leaver/telemetry/x", b"x", QoS::AtMostOnce);
+            let mut one = Vec::new();
+            request::publish(V5, PacketId::MIN, message, &mut one)?;
             // It goes on as fast as it can until it is told: bytes are on their way when the broker closes.
             let talks = async {
                 if publishes {
