@@ -7,13 +7,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::StreamExt;
+use mqtt_client::{Error, Options, Packet, request};
 use serde::Serialize;
 
-use crate::connection::{Connection, scratch};
 use crate::output::OutputArgs;
 use crate::process::{allow_connections, runtime, settled};
-use crate::target::{Target, TargetArgs};
-use crate::wire::{PINGREQ, PINGRESP, SessionKeeping};
+use crate::target::{Connection, Target, TargetArgs};
 
 /// Keep Alive of the connections, in seconds.
 const KEEP_ALIVE: u16 = 300;
@@ -136,21 +135,14 @@ async fn open_and_hold(settings: &Settings) -> Result<Report> {
 }
 
 async fn open(settings: &Settings, began: Instant) -> Result<Vec<Connection>> {
-    let scratch = scratch();
     let mut opening = futures::stream::iter(0..settings.connections)
-        .map(|n| {
-            let scratch = scratch.clone();
-            async move {
-                if let Some(per_second) = settings.per_second {
-                    let due = began + Duration::from_secs_f64(n as f64 / per_second);
-                    tokio::time::sleep_until(due.into()).await;
-                }
-                let client_id = format!("bench-{}-idle-{n}", std::process::id());
-                settings
-                    .target
-                    .connect(n, &client_id, (KEEP_ALIVE, SessionKeeping::Clean), &scratch)
-                    .await
+        .map(|n| async move {
+            if let Some(per_second) = settings.per_second {
+                let due = began + Duration::from_secs_f64(n as f64 / per_second);
+                tokio::time::sleep_until(due.into()).await;
             }
+            let client_id = format!("bench-{}-idle-{n}", std::process::id());
+            settings.target.connect(n, Options::new(&client_id).keep_alive(KEEP_ALIVE)).await
         })
         .buffer_unordered(settings.opening);
     let mut connections = Vec::with_capacity(settings.connections);
@@ -175,7 +167,9 @@ async fn hold(connections: &mut Vec<Connection>, length: Duration) -> usize {
         let now = Instant::now();
         if now >= ping_at {
             ping_at = now + PING;
-            connections.iter_mut().for_each(|connection| connection.output().extend(PINGREQ));
+            connections
+                .iter_mut()
+                .for_each(|connection| connection.output().extend(request::PINGREQ));
         }
         let mut open = Vec::with_capacity(connections.len());
         for mut connection in connections.drain(..) {
@@ -198,9 +192,9 @@ fn is_open(connection: &mut Connection, cx: &mut std::task::Context<'_>) -> bool
         return false;
     }
     loop {
-        let read = connection.poll_frames(cx, |frame, _| {
-            ensure!(frame.first == PINGRESP, "an idle connection got {:#04x}", frame.first);
-            Ok(())
+        let read = connection.poll_frames(cx, |frame, _| match frame.packet()? {
+            Packet::PingResp => Ok(()),
+            other => Err(Error::unexpected(&other)),
         });
         match read {
             Poll::Pending => return true,

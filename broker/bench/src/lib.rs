@@ -5,7 +5,6 @@ pub mod at_rest;
 pub mod brokers;
 pub mod cluster;
 pub mod compare;
-pub mod connection;
 pub mod idle;
 pub mod interest;
 pub mod load;
@@ -18,10 +17,8 @@ pub mod stream;
 pub mod subscribe;
 pub mod tally;
 pub mod target;
+pub mod template;
 pub mod window;
-pub mod wire;
 
 #[cfg(test)]
 mod window_test;
-#[cfg(test)]
-mod wire_test;

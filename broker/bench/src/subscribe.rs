@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt};
+use mqtt_client::{Options, PacketId, ReasonCode, request};
 use serde::Serialize;
 
-use crate::connection::{Connection, Scratch, scratch};
 use crate::load::{self, Plan, Topology};
 use crate::output::OutputArgs;
 use crate::process::{allow_connections, runtime, settled};
-use crate::target::{Target, TargetArgs};
-use crate::wire::{self, FAILURE, SUBACK, SessionKeeping};
+use crate::target::{Connection, Target, TargetArgs};
+use crate::template::qos_of;
 
 /// Connections that subscribe at a time.
 pub(crate) const SUBSCRIBING: usize = 16;
@@ -149,9 +149,8 @@ fn load_settings(settings: &Settings) -> load::Settings {
 }
 
 async fn subscribe_all(settings: &Settings) -> Result<(Vec<Connection>, Report)> {
-    let scratch = scratch();
     let mut opening = futures::stream::iter(0..settings.connections)
-        .map(|n| open(settings, n, scratch.clone()))
+        .map(|n| open(settings, n))
         .buffered(SUBSCRIBING);
     let mut connections = Vec::with_capacity(settings.connections);
     while let Some(connection) = opening.try_next().await? {
@@ -191,10 +190,9 @@ async fn subscribe_all(settings: &Settings) -> Result<(Vec<Connection>, Report)>
 }
 
 /// Opens connection `n`.
-pub(crate) async fn open(settings: &Settings, n: usize, scratch: Scratch) -> Result<Connection> {
+pub(crate) async fn open(settings: &Settings, n: usize) -> Result<Connection> {
     let client_id = format!("bench-{}-filters-{n}", std::process::id());
-    let (connection, _) =
-        settings.target.connect(n, &client_id, (0, SessionKeeping::Clean), &scratch).await?;
+    let (connection, _) = settings.target.connect(n, Options::new(&client_id)).await?;
     Ok(connection)
 }
 
@@ -204,24 +202,22 @@ pub(crate) async fn subscribe_one(
     n: usize,
     connection: &mut Connection,
 ) -> Result<()> {
-    let version = settings.target.version;
+    let (version, qos) = (connection.version(), qos_of(settings.qos)?);
     let share = |n: usize| settings.filters * n / settings.connections;
     let (mut next, end) = (share(n), share(n + 1));
-    let mut packet_id = 0u16;
+    let mut packet_id = PacketId::MIN;
     while next < end {
         let until = end.min(next + FILTERS_PER_PACKET);
         let filters: Vec<String> =
             (next..until).map(|n| settings.filter.replace("{n}", &n.to_string())).collect();
-        packet_id = packet_id.checked_add(1).unwrap_or(1);
-        let names = filters.iter().map(String::as_str);
-        wire::subscribe(version, packet_id, names, settings.qos, connection.output());
-        let refused = connection
-            .call(SUBACK, |frame| {
-                Ok(frame.suback_codes(version)?.iter().copied().find(|code| *code >= FAILURE))
-            })
+        request::subscribe(version, packet_id, &filters, qos, connection.output())?;
+        packet_id = packet_id.next();
+        let codes = connection
+            .receive()
             .await
+            .and_then(|frame| frame.suback())
             .with_context(|| format!("subscribe to {} and the following", filters[0]))?;
-        if let Some(code) = refused {
+        if let Some(code) = codes.iter().find(|code| code.is_error()).map(ReasonCode::as_u8) {
             anyhow::bail!(
                 "the broker refused one of {} to {} with code {code:#04x}: may this user subscribe to it, and does \
                  the broker allow so many of one connection (--connections)?",

@@ -6,20 +6,62 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use mqtt_client::{Accepted, Options, ProtocolVersion};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
+use serde::Serialize;
 use tokio::net::TcpSocket;
 use tokio_rustls::TlsConnector;
 
-use crate::connection::{Connection, Scratch};
 use crate::stream::Stream;
-use crate::wire::{self, CONNACK, Login, SessionKeeping, Version};
 
 /// A connection that is not accepted by then has failed.
 const CONNECT_WITHIN: Duration = Duration::from_secs(20);
 /// Connections from one source address: each needs a port of its own, and the system's range has about 28,000.
 const PER_SOURCE: usize = 20_000;
+
+/// A connection of the generator.
+pub type Connection = mqtt_client::Connection<Stream>;
+
+/// The protocol version, as flags and reports name it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
+pub enum Version {
+    /// MQTT 3.1.1.
+    #[value(name = "3.1.1")]
+    #[serde(rename = "3.1.1")]
+    V311,
+    /// MQTT 5.0.
+    #[value(name = "5.0", alias = "5")]
+    #[serde(rename = "5.0")]
+    V5,
+}
+
+impl From<Version> for ProtocolVersion {
+    fn from(version: Version) -> Self {
+        match version {
+            Version::V311 => Self::V311,
+            Version::V5 => Self::V5,
+        }
+    }
+}
+
+/// A user name and an optional password.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Login {
+    /// The User Name.
+    pub username: String,
+    /// The Password; it is in no log and no report.
+    pub password: Option<String>,
+}
+
+impl Login {
+    /// Adds this login to the options.
+    #[must_use]
+    pub fn add_to<'a>(&'a self, options: Options<'a>) -> Options<'a> {
+        options.login(Some(&self.username), self.password.as_deref().map(str::as_bytes))
+    }
+}
 
 /// The broker, and who logs in.
 #[derive(Clone, Debug, clap::Args)]
@@ -147,49 +189,27 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>> {
     Ok(found)
 }
 
-/// What CONNACK said.
-#[derive(Clone, Copy, Debug)]
-pub struct Accepted {
-    /// Unacknowledged messages that the broker takes.
-    pub receive_maximum: u16,
-}
-
 impl Target {
-    /// Opens connection number `n` and waits for CONNACK; `lasting` is the Keep Alive in seconds and what the session is for. On loopback, every 20,000 connections have a source address of
-    /// their own, so that ports don't run out.
+    /// Opens connection number `n`, logs in and waits for CONNACK. On loopback, every 20,000
+    /// connections have their own source address, so that ports don't run out.
     ///
     /// # Errors
-    /// What the system, TLS or the broker said.
-    pub async fn connect(
-        &self,
-        n: usize,
-        client_id: &str,
-        lasting: (u16, SessionKeeping),
-        scratch: &Scratch,
-    ) -> Result<(Connection, Accepted)> {
-        let opened =
-            tokio::time::timeout(CONNECT_WITHIN, self.try_connect(n, client_id, lasting, scratch));
-        let opened = match opened.await {
-            Ok(opened) => opened,
-            Err(_) => bail!("no CONNACK within {CONNECT_WITHIN:?}"),
+    /// The system, TLS or the broker refused, or CONNACK did not come in time.
+    pub async fn connect(&self, n: usize, options: Options<'_>) -> Result<(Connection, Accepted)> {
+        let connecting = async {
+            let mut connection = self.open(n).await?;
+            let accepted = connection.connect(&self.with_login(options)).await?;
+            anyhow::Ok((connection, accepted))
         };
-        opened.with_context(|| format!("connect {client_id} to {}", self.address))
+        let Ok(opened) = tokio::time::timeout(CONNECT_WITHIN, connecting).await else {
+            bail!("no CONNACK within {CONNECT_WITHIN:?}");
+        };
+        opened.with_context(|| format!("connect {} to {}", options.client_id(), self.address))
     }
 
-    async fn try_connect(
-        &self,
-        n: usize,
-        client_id: &str,
-        lasting: (u16, SessionKeeping),
-        scratch: &Scratch,
-    ) -> Result<(Connection, Accepted)> {
-        let mut connection = self.open(n, scratch).await?;
-        wire::connect(self.version, client_id, self.login.as_ref(), lasting, connection.output());
-        let version = self.version;
-        let (code, receive_maximum) =
-            connection.call(CONNACK, move |frame| Ok(frame.connack(version)?)).await?;
-        ensure!(code == 0, "the broker refused CONNECT with code {code:#04x}");
-        Ok((connection, Accepted { receive_maximum }))
+    /// Adds the target's login, if it has one.
+    pub(crate) fn with_login<'a>(&'a self, options: Options<'a>) -> Options<'a> {
+        self.login.as_ref().map_or(options, |login| login.add_to(options))
     }
 
     /// Opens connection number `n`, with TLS where it is spoken, and sends nothing of MQTT yet. Source addresses are those of
@@ -197,7 +217,7 @@ impl Target {
     ///
     /// # Errors
     /// What the system or TLS said.
-    pub async fn open(&self, n: usize, scratch: &Scratch) -> Result<Connection> {
+    pub async fn open(&self, n: usize) -> Result<Connection> {
         let socket = match self.address {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
             SocketAddr::V6(_) => TcpSocket::new_v6()?,
@@ -214,7 +234,7 @@ impl Target {
                 Stream::Tls(Box::new(stream.context("TLS handshake")?))
             }
         };
-        Ok(Connection::new(stream, scratch.clone()))
+        Ok(Connection::new(stream, self.version.into()))
     }
 }
 

@@ -7,8 +7,7 @@ mod support;
 use std::time::{Duration, Instant};
 
 use mqtt_bench::load::{self, Plan, Topology};
-use mqtt_bench::target::Target;
-use mqtt_bench::wire::{Login, Version};
+use mqtt_bench::target::{Login, Target, Version};
 use mqtt_bench::{idle, returning, subscribe};
 use support::{Behaviour, Broker};
 

@@ -21,8 +21,7 @@ use broker_policy::{
 pub use admin::Admin;
 pub use node::{Node, Place};
 
-use crate::target::{Target, Tls};
-use crate::wire::{Login, Version};
+use crate::target::{Login, Target, Tls, Version};
 use authority::Files;
 
 const CLUSTER_NAME: &str = "fleet";

@@ -3,15 +3,16 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use mqtt_client::{Options, PacketId, QoS, ReasonCode, Session, request};
 
 use super::LEADS_WITHIN;
 use super::row::Failover;
 use crate::brokers::Brokers;
-use crate::connection::{Connection, Scratch, scratch};
+use crate::load::check_puback;
 use crate::process::runtime;
 use crate::stamp::Stamp;
-use crate::target::Target;
-use crate::wire::{self, FAILURE, PUBACK, PublishTemplate, SUBACK, SessionKeeping, Version};
+use crate::target::{Connection, Target, Version};
+use crate::template::PublishTemplate;
 
 /// The topic that the durable session wants.
 const TOPIC: &str = "bench/failover";
@@ -30,19 +31,18 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 /// Nothing was acknowledged again in time.
 pub(super) fn measure(brokers: &mut Brokers, kills: u32, is_tls: bool) -> Result<Failover> {
     let runtime = runtime()?;
-    let scratch = scratch();
     let count = brokers.nodes.len();
     let targets: Vec<Target> = (0..count)
         .map(|ordinal| brokers.target(ordinal, is_tls, Version::V5))
         .collect::<Result<_>>()?;
-    runtime.block_on(subscribe(&targets[0], &scratch))?;
+    runtime.block_on(subscribe(&targets[0]))?;
     let mut millis = Vec::new();
     for kill in 0..kills {
         let leader = brokers.leader(LEADS_WITHIN).context("no broker leads")?;
         // The publisher's own broker lives on.
         let places = [(leader + 1) % count, (leader + 2) % count];
         let mut publisher =
-            Publisher { targets: places.map(|place| &targets[place]), scratch: &scratch, sent: 0 };
+            Publisher { targets: places.map(|place| &targets[place]), next_id: PacketId::MIN };
         let took = runtime.block_on(async {
             let mut connection = publisher.connect(kill as usize).await?;
             publisher.publish(&mut connection).await.context("before the kill")?;
@@ -58,13 +58,13 @@ pub(super) fn measure(brokers: &mut Brokers, kills: u32, is_tls: bool) -> Result
 }
 
 /// Leaves a durable session behind that wants the topic.
-async fn subscribe(target: &Target, scratch: &Scratch) -> Result<()> {
-    let lasting = (0, SessionKeeping::Kept { seconds: 3600 });
-    let (mut connection, _) = target.connect(0, "bench-failover", lasting, scratch).await?;
-    wire::subscribe(Version::V5, 1, [TOPIC], 1, connection.output());
-    let codes = |frame: wire::Frame<'_>| Ok(frame.suback_codes(Version::V5)?.to_vec());
-    let codes = connection.call(SUBACK, codes).await?;
-    if codes != [1] {
+async fn subscribe(target: &Target) -> Result<()> {
+    let options = Options::new("bench-failover").session(Session::Kept { seconds: 3600 });
+    let (mut connection, _) = target.connect(0, options).await?;
+    let version = connection.version();
+    request::subscribe(version, PacketId::MIN, &[TOPIC], QoS::AtLeastOnce, connection.output())?;
+    let codes = connection.receive().await?.suback()?;
+    if codes.iter().ne([ReasonCode::GrantedQoS1]) {
         bail!("SUBSCRIBE is answered by {codes:?}");
     }
     Ok(())
@@ -73,28 +73,23 @@ async fn subscribe(target: &Target, scratch: &Scratch) -> Result<()> {
 struct Publisher<'a> {
     /// The brokers that live on.
     targets: [&'a Target; 2],
-    scratch: &'a Scratch,
-    sent: u16,
+    next_id: PacketId,
 }
 
 impl Publisher<'_> {
     async fn connect(&self, place: usize) -> Result<Connection> {
         let target = self.targets[place % self.targets.len()];
-        let lasting = (0, SessionKeeping::Clean);
-        Ok(target.connect(0, "bench-failover-publisher", lasting, self.scratch).await?.0)
+        Ok(target.connect(0, Options::new("bench-failover-publisher")).await?.0)
     }
 
     /// A message, and its acknowledgement.
     async fn publish(&mut self, connection: &mut Connection) -> Result<()> {
-        self.sent += 1;
-        let stamp = Stamp { sent_nanos: 0, sequence: self.sent.into(), publisher: 0 };
-        let template = PublishTemplate::new(Version::V5, TOPIC, 1, Stamp::BYTES);
-        template.append(self.sent, stamp, connection.output());
-        let (_, code) = connection.call(PUBACK, |frame| Ok(frame.acknowledgement()?)).await?;
-        if code >= FAILURE {
-            bail!("the broker refused a message with reason {code:#04x}");
-        }
-        Ok(())
+        let stamp = Stamp { sent_nanos: 0, sequence: self.next_id.get().into(), publisher: 0 };
+        let template =
+            PublishTemplate::new(connection.version(), TOPIC, QoS::AtLeastOnce, Stamp::BYTES)?;
+        template.append(self.next_id, stamp, connection.output());
+        self.next_id = self.next_id.next();
+        check_puback(connection.receive().await?)
     }
 
     /// The time from `killed` to the acknowledgement of a message that was sent after it.

@@ -16,7 +16,7 @@ use crate::brokers::{Brokers, ClusterSettings, loopback};
 use crate::load::{self, Plan, Report, Spread, Topology};
 use crate::output::Format;
 use crate::tally::median;
-use crate::wire::Version;
+use crate::target::Version;
 use returning::Returning;
 use row::{Case, Failover, Measured};
 

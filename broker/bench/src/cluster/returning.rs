@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::ClusterArgs;
 use crate::brokers::{Brokers, Node};
 use crate::returning::{AT_ONCE, Fleet, Report, Settings};
-use crate::wire::Version;
+use crate::target::Version;
 
 /// CPU-microseconds over all brokers, and devices a second.
 const BARS: [f64; 2] = [100.0, 10_000.0];

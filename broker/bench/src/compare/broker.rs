@@ -10,8 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use crate::target::{Target, Tls};
-use crate::wire::{Login, Version};
+use crate::target::{Login, Target, Tls, Version};
 
 /// How long a broker may take to start.
 const STARTS_WITHIN: Duration = Duration::from_secs(60);

@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::output::Format;
 use crate::process::{FILES_RESERVED, raise_open_files};
-use crate::wire::Version;
+use crate::target::Version;
 use broker::{Broker, Programs};
 use measure::Effort;
 use row::Row;

@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _};
+use mqtt_client::{Error, Options, Packet, PacketId, QoS, request};
 use serde::Serialize;
 
 use crate::brokers::{Brokers, ClusterSettings, Node, loopback};
-use crate::connection::{Connection, scratch};
 use crate::output::OutputArgs;
 use crate::process::{allow_connections, runtime, settled};
 use crate::stamp::Stamp;
 use crate::subscribe::{self, FILTERS_PER_PACKET, SUBSCRIBING};
-use crate::target::{Target, TargetArgs};
-use crate::wire::{self, PublishTemplate, SUBACK, SessionKeeping, UNSUBACK, Version};
+use crate::target::{Connection, Target, TargetArgs, Version};
+use crate::template::PublishTemplate;
 use returned::Returned;
 
 mod returned;
@@ -170,10 +170,9 @@ fn named(args: &InterestArgs) -> Result<(Target, Vec<Target>)> {
 impl Bench {
     /// `last`: the broker that the last peer is, where it may be killed.
     async fn run(&self, last: Option<&mut Node>) -> Result<Report> {
-        let scratch = scratch();
         let settings = &self.settings;
         let mut connections: Vec<Connection> = futures::stream::iter(0..settings.connections)
-            .map(|n| subscribe::open(settings, n, scratch.clone()))
+            .map(|n| subscribe::open(settings, n))
             .buffered(SUBSCRIBING)
             .try_collect()
             .await?;
@@ -224,8 +223,7 @@ impl Bench {
     /// A connection to a peer.
     async fn publisher(&self, n: usize) -> Result<Connection> {
         let client_id = format!("bench-{}-peer-{n}", std::process::id());
-        let lasting = (0, SessionKeeping::Clean);
-        Ok(self.peers[n].connect(0, &client_id, lasting, &scratch()).await?.0)
+        Ok(self.peers[n].connect(0, Options::new(&client_id)).await?.0)
     }
 
     /// CPU time of all brokers, once they have no work left.
@@ -254,11 +252,12 @@ impl Bench {
             for publisher in publishers.iter_mut() {
                 for n in sent..until {
                     let topic = self.settings.filter.replace("{n}", &n.to_string());
-                    let template = PublishTemplate::new(self.settings.target.version, &topic, 0, 0);
+                    let template =
+                        PublishTemplate::new(publisher.version(), &topic, QoS::AtMostOnce, 0)?;
                     let stamp = Stamp { sent_nanos: 0, sequence: n as u64, publisher: 0 };
-                    template.append(0, stamp, publisher.output());
+                    template.append(PacketId::MIN, stamp, publisher.output());
                 }
-                poll_fn(|cx| publisher.poll_flush(cx)).await?;
+                publisher.flush().await?;
             }
             sent = until;
             let so_far = sent * publishers.len();
@@ -293,13 +292,14 @@ impl Bench {
         let filters: Vec<String> = (first..end.min(first + FILTERS_PER_PACKET))
             .map(|n| settings.filter.replace("{n}", &n.to_string()))
             .collect();
-        let (version, mut changes) = (settings.target.version, 0);
+        let (version, mut changes) = (connection.version(), 0);
+        let id = PacketId::MIN;
         while Instant::now() < until {
-            let names = || filters.iter().map(String::as_str);
-            wire::unsubscribe(version, 1, names(), connection.output());
-            connection.call(UNSUBACK, |_| Ok(())).await?;
-            wire::subscribe(version, 2, names(), 0, connection.output());
-            connection.call(SUBACK, |_| Ok(())).await?;
+            request::unsubscribe(version, id, &filters, connection.output())?;
+            let answer = connection.receive().await?.packet()?;
+            ensure!(matches!(answer, Packet::UnsubAck(_)), Error::unexpected(&answer));
+            request::subscribe(version, id.next(), &filters, QoS::AtMostOnce, connection.output())?;
+            connection.receive().await?.suback()?;
             changes += 2 * filters.len();
         }
         Ok(changes)
@@ -314,8 +314,8 @@ async fn receive(connections: &mut [Connection], wanted: usize) -> Result<usize>
             let mut is_ready = false;
             for connection in connections.iter_mut() {
                 let polled = connection.poll_frames(cx, |frame, _| {
-                    arrived += usize::from(frame.is_publish());
-                    Ok(())
+                    arrived += usize::from(matches!(frame.packet()?, Packet::Publish(_)));
+                    anyhow::Ok(())
                 });
                 match polled {
                     std::task::Poll::Ready(Ok(())) => is_ready = true,

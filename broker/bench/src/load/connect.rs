@@ -1,11 +1,12 @@
 //! The connections of a group, opened and subscribed.
 
 use anyhow::{Context, Result, ensure};
+use mqtt_client::{Options, PacketId, Session, request};
 
 use super::Settings;
 use super::plan::Plan;
-use crate::connection::{Connection, Scratch};
-use crate::wire::{self, FAILURE, PublishTemplate, SUBACK, SessionKeeping};
+use crate::target::Connection;
+use crate::template::PublishTemplate;
 
 /// The place of a connection in the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,45 +43,47 @@ fn client_id(n: usize) -> String {
 }
 
 /// Ends the session that a subscriber of a durable load has left.
-pub(super) async fn discard(settings: &Settings, place: Place, scratch: Scratch) -> Result<()> {
-    let lasting = (0, SessionKeeping::Clean);
+pub(super) async fn discard(settings: &Settings, place: Place) -> Result<()> {
     let target = settings.target_of(place.group, true);
-    target.connect(place.n, &client_id(place.n), lasting, &scratch).await?;
+    target.connect(place.n, Options::new(&client_id(place.n))).await?;
     Ok(())
 }
 
 /// A connection that stands.
 pub(super) struct Opened {
     pub(super) group: usize,
-    /// The publisher's number in its group and its message; `None`: a subscriber.
-    pub(super) publisher: Option<(usize, PublishTemplate)>,
+    /// The publisher's number in its group; `None`: a subscriber.
+    pub(super) publisher: Option<usize>,
+    /// The group's message.
+    pub(super) template: PublishTemplate,
     pub(super) connection: Connection,
     pub(super) receive_maximum: u16,
 }
 
-pub(super) async fn open(settings: &Settings, place: Place, scratch: Scratch) -> Result<Opened> {
+pub(super) async fn open(settings: &Settings, place: Place) -> Result<Opened> {
     let Place { group, publisher, n } = place;
-    let keeping = match publisher {
-        None if settings.is_durable => SessionKeeping::Kept { seconds: KEPT_SECONDS },
-        _ => SessionKeeping::Clean,
+    let session = match publisher {
+        None if settings.is_durable => Session::Kept { seconds: KEPT_SECONDS },
+        _ => Session::Clean,
     };
     let client_id = client_id(n);
     let target = settings.target_of(group, publisher.is_none());
-    let (mut connection, accepted) = target.connect(n, &client_id, (0, keeping), &scratch).await?;
+    let (mut connection, accepted) =
+        target.connect(n, Options::new(&client_id).session(session)).await?;
     let topic = format!("{}/load/{group}", settings.topic);
-    let version = settings.target.version;
+    let template = settings.template(&topic)?;
     if publisher.is_none() {
-        wire::subscribe(version, 1, [topic.as_str()], settings.qos, connection.output());
-        let code = connection
-            .call(SUBACK, move |frame| {
-                frame.suback_codes(version)?.first().copied().context("an empty SUBACK")
-            })
-            .await
-            .with_context(|| format!("subscribe to {topic}"))?;
-        ensure!(code < FAILURE, "the broker refused to subscribe to {topic} with code {code:#04x}");
+        let (version, qos) = (connection.version(), template.qos());
+        request::subscribe(version, PacketId::MIN, &[&topic], qos, connection.output())?;
+        let codes = connection.receive().await.and_then(|frame| frame.suback());
+        let codes = codes.with_context(|| format!("subscribe to {topic}"))?;
+        let reason = codes.iter().next().context("an empty SUBACK")?;
+        let code = reason.as_u8();
+        ensure!(
+            !reason.is_error(),
+            "the broker refused to subscribe to {topic} with code {code:#04x}"
+        );
         ensure!(code == settings.qos, "the broker granted {topic} only QoS {code}");
     }
-    let template = || PublishTemplate::new(version, &topic, settings.qos, settings.payload_bytes);
-    let publisher = publisher.map(|publisher| (publisher, template()));
-    Ok(Opened { group, publisher, connection, receive_maximum: accepted.receive_maximum })
+    Ok(Opened { group, publisher, template, connection, receive_maximum: accepted.receive_maximum })
 }

@@ -23,14 +23,14 @@ pub use plan::{Plan, Topology};
 pub use receiver::{Receiver, Windows};
 pub use report::{BrokerCost, Report};
 pub use sender::Sender;
+pub(crate) use sender::check_puback;
 
 use crate::output::OutputArgs;
 use crate::process::{allow_connections, usage};
-use crate::stamp::Stamp;
 use crate::tally::Tally;
 use crate::target::{Target, TargetArgs};
+use crate::template::{PublishTemplate, qos_of};
 use crate::window::Window;
-use crate::wire::PublishTemplate;
 use shared::{Phase, Shared};
 
 /// The largest window: brokers take 1,024 unacknowledged messages or more unless they say less.
@@ -161,7 +161,7 @@ pub struct Settings {
     pub qos: u8,
     /// Whether the subscribers' sessions outlive their connections.
     pub is_durable: bool,
-    /// Bytes of each payload, at least [`Stamp::BYTES`].
+    /// Bytes of each payload, at least [`crate::stamp::Stamp::BYTES`].
     pub payload_bytes: usize,
     /// Messages on their way per publisher; `None`: [`Plan::window`].
     pub window: Option<u32>,
@@ -188,11 +188,14 @@ impl Settings {
     /// Messages on their way per publisher.
     #[must_use]
     pub fn window_size(&self) -> u32 {
-        let packet = || {
-            let payload_bytes = self.payload_bytes.max(Stamp::BYTES);
-            PublishTemplate::new(self.target.version, &self.topic, self.qos, payload_bytes)
-        };
-        self.window.unwrap_or_else(|| self.plan.window(packet().packet_bytes()))
+        // A message that can't be encoded fails the run when its connections open.
+        let bytes = || self.template(&self.topic).map_or(self.payload_bytes, |t| t.packet_bytes());
+        self.window.unwrap_or_else(|| self.plan.window(bytes()))
+    }
+
+    fn template(&self, topic: &str) -> Result<PublishTemplate> {
+        let version = self.target.version.into();
+        PublishTemplate::new(version, topic, qos_of(self.qos)?, self.payload_bytes)
     }
 
     fn windows(&self) -> Windows {

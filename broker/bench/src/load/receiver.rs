@@ -4,14 +4,12 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use anyhow::Result;
+use mqtt_client::{Ack, AckKind, Error, Frame, Packet};
 
-use crate::connection::unexpected;
 use crate::stamp::Stamp;
 use crate::tally::Tally;
+use crate::template::{Delivery, PublishTemplate};
 use crate::window::Window;
-use crate::wire::{
-    Delivery, Frame, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, Version, acknowledge,
-};
 
 /// The windows of a group's publishers, in the order of their numbers.
 pub type Windows = Rc<[RefCell<Window>]>;
@@ -19,17 +17,17 @@ pub type Windows = Rc<[RefCell<Window>]>;
 /// A subscriber's state.
 #[derive(Debug)]
 pub struct Receiver {
-    version: Version,
+    template: PublishTemplate,
     windows: Windows,
     /// The sequence number that each publisher's next message has.
     expected: Vec<u64>,
 }
 
 impl Receiver {
-    /// A subscriber of a group.
+    /// A subscriber of a group whose publishers send `template`.
     #[must_use]
-    pub fn new(version: Version, windows: Windows) -> Self {
-        Self { version, expected: vec![0; windows.len()], windows }
+    pub fn new(template: PublishTemplate, windows: Windows) -> Self {
+        Self { template, expected: vec![0; windows.len()], windows }
     }
 
     /// Takes what the broker sent, and returns how many messages of this run it was: 0 or 1. The latency is recorded when
@@ -45,21 +43,26 @@ impl Receiver {
         tally: &mut Tally,
         out: &mut Vec<u8>,
     ) -> Result<u64> {
-        if frame.is_publish() {
-            let delivery = frame.delivery(self.version)?;
-            match delivery.qos {
-                0 => {}
-                1 => acknowledge(PUBACK, delivery.packet_id, out),
-                _ => acknowledge(PUBREC, delivery.packet_id, out),
+        let delivery = if let Some(delivery) = self.template.recognize(frame.bytes()) {
+            delivery
+        } else if let Ok(Ack { kind: AckKind::PubRel, packet_id, .. }) = frame.ack() {
+            Ack::new(AckKind::PubComp, packet_id).encode(out);
+            return Ok(0);
+        } else {
+            match frame.packet()? {
+                Packet::Publish(publish) => Delivery {
+                    qos: publish.qos,
+                    packet_id: publish.packet_id,
+                    payload: publish.payload,
+                },
+                Packet::PingResp => return Ok(0),
+                other => return Err(Error::unexpected(&other).into()),
             }
-            return Ok(self.count(delivery, now, tally));
+        };
+        if let Some(ack) = Ack::for_publish(delivery.qos, delivery.packet_id) {
+            ack.encode(out);
         }
-        match frame.first {
-            PUBREL => acknowledge(PUBCOMP, frame.acknowledgement()?.0, out),
-            PINGRESP => {}
-            _ => return unexpected(frame),
-        }
-        Ok(0)
+        Ok(self.count(delivery, now, tally))
     }
 
     #[inline]

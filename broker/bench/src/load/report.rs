@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::plan::Topology;
 use super::{Measured, Settings};
 use crate::tally::{Latency, Tally};
-use crate::wire::Version;
+use crate::target::Version;
 
 /// What a load measured.
 #[derive(Clone, Debug, Serialize)]

@@ -1,21 +1,18 @@
 //! One publisher: fills its window, and answers the acknowledgements. Pure.
 
 use anyhow::{Result, bail, ensure};
+use mqtt_client::{Ack, AckKind, Frame, Packet, PacketId, QoS};
 
-use crate::connection::unexpected;
 use crate::stamp::Stamp;
+use crate::template::PublishTemplate;
 use crate::window::Window;
-use crate::wire::{
-    FAILURE, Frame, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, PublishTemplate, acknowledge,
-};
 
 /// A publisher's state.
 #[derive(Debug)]
 pub struct Sender {
     template: PublishTemplate,
-    qos: u8,
     publisher: u32,
-    packet_id: u16,
+    next_id: PacketId,
     unacknowledged: u64,
     unacknowledged_max: u64,
 }
@@ -23,9 +20,10 @@ pub struct Sender {
 impl Sender {
     /// Publisher number `publisher` of its group; it keeps to the broker's Receive Maximum.
     #[must_use]
-    pub fn new(template: PublishTemplate, qos: u8, publisher: u32, receive_maximum: u16) -> Self {
-        let unacknowledged_max = if qos == 0 { u64::MAX } else { receive_maximum.into() };
-        Self { template, qos, publisher, packet_id: 0, unacknowledged: 0, unacknowledged_max }
+    pub fn new(template: PublishTemplate, publisher: u32, receive_maximum: u16) -> Self {
+        let unacknowledged_max =
+            if template.qos() == QoS::AtMostOnce { u64::MAX } else { receive_maximum.into() };
+        Self { template, publisher, next_id: PacketId::MIN, unacknowledged: 0, unacknowledged_max }
     }
 
     /// Messages whose acknowledgement is still due.
@@ -39,12 +37,12 @@ impl Sender {
         let count = window.room().min(self.unacknowledged_max - self.unacknowledged);
         for _ in 0..count {
             let (sequence, sent_nanos) = window.send(now);
-            if self.qos > 0 {
-                self.packet_id = self.packet_id.checked_add(1).unwrap_or(1);
-                self.unacknowledged += 1;
-            }
             let stamp = Stamp { sent_nanos, sequence, publisher: self.publisher };
-            self.template.append(self.packet_id, stamp, out);
+            self.template.append(self.next_id, stamp, out);
+            self.next_id = self.next_id.next();
+        }
+        if self.template.qos() != QoS::AtMostOnce {
+            self.unacknowledged += count;
         }
         count
     }
@@ -54,24 +52,35 @@ impl Sender {
     /// # Errors
     /// It refused a message, or sent what is not due.
     pub fn handle(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<()> {
-        match (frame.first, self.qos) {
-            (PUBACK, 1) | (PUBCOMP, 2) => {
-                accepted(frame)?;
+        let ack = match frame.ack() {
+            Err(_) if matches!(frame.packet(), Ok(Packet::PingResp)) => return Ok(()),
+            ack => ack?,
+        };
+        check_accepted(ack)?;
+        match (ack.kind, self.template.qos()) {
+            (AckKind::PubAck, QoS::AtLeastOnce) | (AckKind::PubComp, QoS::ExactlyOnce) => {
                 ensure!(self.unacknowledged > 0, "an acknowledgement too many");
                 self.unacknowledged -= 1;
             }
-            (PUBREC, 2) => acknowledge(PUBREL, accepted(frame)?, out),
-            (PINGRESP, _) => {}
-            _ => return unexpected(frame),
+            (AckKind::PubRec, QoS::ExactlyOnce) => {
+                Ack::new(AckKind::PubRel, ack.packet_id).encode(out)
+            }
+            _ => bail!("the broker sent an unexpected {ack:?}"),
         }
         Ok(())
     }
 }
 
-fn accepted(frame: Frame<'_>) -> Result<u16> {
-    let (packet_id, code) = frame.acknowledgement()?;
-    if code >= FAILURE {
-        bail!("the broker refused a message with reason {code:#04x}");
-    }
-    Ok(packet_id)
+/// Fails unless the packet is a PUBACK that accepts its message.
+pub(crate) fn check_puback(frame: Frame<'_>) -> Result<()> {
+    let ack = frame.ack()?;
+    ensure!(ack.kind == AckKind::PubAck, "the broker sent an unexpected {ack:?}");
+    check_accepted(ack)
+}
+
+#[inline]
+fn check_accepted(ack: Ack) -> Result<()> {
+    let code = ack.reason.as_u8();
+    ensure!(!ack.reason.is_error(), "the broker refused a message with reason {code:#04x}");
+    Ok(())
 }

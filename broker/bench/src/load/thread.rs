@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use futures::{StreamExt, TryStreamExt};
+use mqtt_client::request::PINGREQ;
 use tokio::task::{JoinSet, LocalSet};
 
 use super::connect::{Opened, discard, open};
@@ -18,11 +19,10 @@ use super::receiver::{Receiver, Windows};
 use super::sender::Sender;
 use super::shared::{Phase, Shared};
 use super::{Settings, connect};
-use crate::connection::{Connection, scratch};
 use crate::process::runtime;
 use crate::tally::Tally;
+use crate::target::Connection;
 use crate::window::Window;
-use crate::wire::PINGREQ;
 
 /// Connections that are opened at a time.
 const OPENING_MAX: usize = 32;
@@ -65,7 +65,7 @@ pub(super) fn run(
         let mut tasks = JoinSet::new();
         for opened in opened {
             let windows = Rc::clone(&windows[opened.group - groups.start]);
-            spawn(&mut tasks, settings, opened, windows, shared.clone(), Rc::clone(&tally));
+            spawn(&mut tasks, opened, windows, shared.clone(), Rc::clone(&tally));
         }
         let pace = settings
             .rate
@@ -87,9 +87,8 @@ pub(super) fn run(
 }
 
 async fn open_all(settings: &Settings, groups: &Range<usize>) -> Result<Vec<Opened>> {
-    let scratch = scratch();
     let places = groups.clone().flat_map(|group| connect::places(&settings.plan, group));
-    futures::stream::iter(places.map(|place| open(settings, place, scratch.clone())))
+    futures::stream::iter(places.map(|place| open(settings, place)))
         .buffer_unordered(OPENING_MAX)
         .try_collect()
         .await
@@ -97,10 +96,9 @@ async fn open_all(settings: &Settings, groups: &Range<usize>) -> Result<Vec<Open
 
 /// Ends what the subscribers' sessions would be kept for.
 async fn discard_all(settings: &Settings, groups: &Range<usize>) -> Result<()> {
-    let scratch = scratch();
     let places = groups.clone().flat_map(|group| connect::places(&settings.plan, group));
     let subscribers = places.filter(connect::Place::is_subscriber);
-    futures::stream::iter(subscribers.map(|place| discard(settings, place, scratch.clone())))
+    futures::stream::iter(subscribers.map(|place| discard(settings, place)))
         .buffer_unordered(OPENING_MAX)
         .try_collect()
         .await
@@ -108,7 +106,6 @@ async fn discard_all(settings: &Settings, groups: &Range<usize>) -> Result<()> {
 
 fn spawn(
     tasks: &mut JoinSet<Result<()>>,
-    settings: &Settings,
     opened: Opened,
     windows: Windows,
     shared: Shared,
@@ -116,12 +113,11 @@ fn spawn(
 ) {
     match opened.publisher {
         None => {
-            let receiver = Receiver::new(settings.target.version, windows);
+            let receiver = Receiver::new(opened.template, windows);
             tasks.spawn_local(receive(opened.connection, receiver, shared, tally));
         }
-        Some((publisher, template)) => {
-            let sender =
-                Sender::new(template, settings.qos, publisher as u32, opened.receive_maximum);
+        Some(publisher) => {
+            let sender = Sender::new(opened.template, publisher as u32, opened.receive_maximum);
             tasks.spawn_local(publish(opened.connection, sender, windows, publisher, shared));
         }
     }
@@ -173,7 +169,7 @@ async fn receive(
                 let now = *read_at.get_or_insert_with(|| shared.nanos());
                 let measured = (shared.phase() == Phase::Measure).then_some(now);
                 count += receiver.handle(frame, measured, &mut tally.borrow_mut(), out)?;
-                Ok(())
+                anyhow::Ok(())
             });
             shared.count(count);
             if let Some(now) = read_at {

@@ -8,16 +8,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt};
+use mqtt_client::{Message, Options, PacketId, QoS, Session, request};
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
-use crate::connection::{Scratch, scratch, unexpected};
+use crate::load::check_puback;
 use crate::output::OutputArgs;
 use crate::process::{allow_connections, runtime, settled, usage};
 use crate::stamp::Stamp;
 use crate::tally::median;
 use crate::target::{Target, TargetArgs};
-use crate::wire::{self, FAILURE, PUBACK, PublishTemplate, SessionKeeping};
 use device::Return;
 
 /// How long a device waits for everything that is due to it.
@@ -27,11 +27,9 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 /// Keep Alive of the devices, in seconds.
 const KEEP_ALIVE: u16 = 60;
 /// How long their sessions outlive the connection, in seconds; MQTT 3.1.1 has no such number.
-const KEPT: SessionKeeping = SessionKeeping::Resumed { seconds: 3600 };
+const KEPT: Session = Session::Resumed { seconds: 3600 };
 /// Messages on their way to the broker at a time.
 const WINDOW: usize = 100;
-/// DISCONNECT, whole.
-const DISCONNECT: [u8; 2] = [wire::DISCONNECT, 0];
 
 /// Makes sessions that are kept, has their devices come back, and reports what each of them cost.
 ///
@@ -121,7 +119,6 @@ pub fn main(args: &ReturningArgs) -> Result<()> {
 pub struct Fleet {
     settings: Settings,
     runtime: Runtime,
-    scratch: Scratch,
     /// Connections so far: a port that was used is not free again at once, so each has a number of its own.
     connections: usize,
     /// How often they have come.
@@ -136,8 +133,8 @@ impl Fleet {
     pub fn new(settings: Settings) -> Result<Self> {
         ensure!(!settings.targets.is_empty(), "devices need a broker to come back to");
         allow_connections(settings.at_once)?;
-        let (runtime, scratch) = (runtime()?, scratch());
-        let mut fleet = Self { settings, runtime, scratch, connections: 0, visits: 0 };
+        let runtime = runtime()?;
+        let mut fleet = Self { settings, runtime, connections: 0, visits: 0 };
         fleet.visit(false).context("make the sessions")?;
         Ok(fleet)
     }
@@ -191,19 +188,20 @@ impl Fleet {
         let targets = &self.settings.targets;
         let target = &targets[(device + self.visits) % targets.len()];
         let name = client_id(device);
-        let mut awaited = Return::new(target.version, topic(device), awaits_message);
+        let mut awaited = Return::new(target.version.into(), topic(device), awaits_message);
         let visit = async {
-            let mut connection = target.open(self.connections + device, &self.scratch).await?;
-            let (login, lasting) = (target.login.as_ref(), (KEEP_ALIVE, KEPT));
-            wire::connect(target.version, &name, login, lasting, connection.output());
+            let mut connection = target.open(self.connections + device).await?;
+            let options = Options::new(&name).keep_alive(KEEP_ALIVE).session(KEPT);
+            target.with_login(options).encode(connection.version(), connection.output())?;
             while !awaited.is_done() {
-                poll_fn(|cx| connection.poll_flush(cx)).await?;
+                connection.flush().await?;
                 poll_fn(|cx| connection.poll_frames(cx, |f, out| awaited.handle(f, out))).await?;
             }
             if says_goodbye(device) {
-                connection.output().extend(DISCONNECT);
+                connection.output().extend(request::DISCONNECT);
             }
-            poll_fn(|cx| connection.poll_flush(cx)).await
+            connection.flush().await?;
+            anyhow::Ok(())
         };
         let ended = tokio::time::timeout(RETURNS_WITHIN, visit).await;
         match ended {
@@ -215,35 +213,20 @@ impl Fleet {
     /// A message of QoS 1 for every second device.
     async fn publish(&self) -> Result<()> {
         let target = &self.settings.targets[0];
-        let (name, lasting) = (format!("{}-publisher", client_id(0)), (0, SessionKeeping::Clean));
-        let connecting = target.connect(self.connections, &name, lasting, &self.scratch);
-        let (mut connection, accepted) = connecting.await?;
+        let name = format!("{}-publisher", client_id(0));
+        let (mut connection, accepted) =
+            target.connect(self.connections, Options::new(&name)).await?;
         let devices: Vec<usize> =
             (0..self.settings.devices).filter(|device| has_message(*device)).collect();
         for some in devices.chunks(WINDOW.min(accepted.receive_maximum.into())) {
-            for (packet_id, device) in (1..).zip(some) {
-                let stamp = Stamp { sent_nanos: 0, sequence: 0, publisher: 0 };
-                PublishTemplate::new(target.version, &topic(*device), 1, Stamp::BYTES).append(
-                    packet_id,
-                    stamp,
-                    connection.output(),
-                );
+            let mut packet_id = PacketId::MIN;
+            for topic in some.iter().copied().map(topic) {
+                let message = Message::new(&topic, &[0; Stamp::BYTES], QoS::AtLeastOnce);
+                request::publish(connection.version(), packet_id, message, connection.output())?;
+                packet_id = packet_id.next();
             }
-            let mut left = some.len();
-            while left > 0 {
-                poll_fn(|cx| connection.poll_flush(cx)).await?;
-                poll_fn(|cx| {
-                    connection.poll_frames(cx, |frame, _| {
-                        if frame.first != PUBACK {
-                            return unexpected(frame);
-                        }
-                        let (_, code) = frame.acknowledgement()?;
-                        ensure!(code < FAILURE, "the broker refused with code {code:#04x}");
-                        left -= 1;
-                        Ok(())
-                    })
-                })
-                .await?;
+            for _ in some {
+                check_puback(connection.receive().await?)?;
             }
         }
         Ok(())

@@ -6,7 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use mqtt_bench::wire::{Frame, PUBACK, acknowledge, next_frame};
+use broker_core::codec::packet::{ConnAck, Publish, ReasonCodes, SubAck, Subscribe};
+use broker_core::codec::{DecodeLimits, Decoded, UserProperties, decode};
+use mqtt_client::{Ack, Packet, ProtocolVersion, ReasonCode};
 
 /// How it behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,8 +24,8 @@ pub(crate) enum Behaviour {
 
 struct State {
     behaviour: Behaviour,
-    subscribers: Mutex<HashMap<Vec<u8>, Vec<TcpStream>>>,
-    kept: Mutex<HashMap<Vec<u8>, Vec<u8>>>,
+    subscribers: Mutex<HashMap<String, Vec<TcpStream>>>,
+    kept: Mutex<HashMap<String, Vec<u8>>>,
     connects: AtomicUsize,
     messages: AtomicUsize,
 }
@@ -73,77 +75,75 @@ impl Broker {
     /// Every filter that was subscribed to, as often as it was.
     pub(crate) fn filters(&self) -> Vec<String> {
         let subscribers = self.state.subscribers.lock().unwrap();
-        let text = |bytes: &Vec<u8>| String::from_utf8(bytes.clone()).unwrap();
-        subscribers.iter().flat_map(|(filter, to)| to.iter().map(|_| text(filter))).collect()
+        subscribers.iter().flat_map(|(filter, to)| to.iter().map(|_| filter.clone())).collect()
     }
 }
 
 fn serve(mut stream: TcpStream, state: &State) -> Option<()> {
     let (mut unread, mut buffer) = (Vec::new(), vec![0; 64 << 10]);
-    let mut is_v5 = false;
+    let (mut version, limits) = (None, DecodeLimits::default());
     loop {
         let bytes = stream.read(&mut buffer).ok().filter(|bytes| *bytes > 0)?;
         unread.extend_from_slice(&buffer[..bytes]);
         let mut out = Vec::new();
-        while let Some((frame, length)) = next_frame(&unread).unwrap() {
-            match frame.first {
-                0x10 => {
-                    is_v5 = frame.body[6] == 5;
+        while let Decoded::Packet { packet, consumed } = decode(&unread, version, &limits).unwrap()
+        {
+            match packet {
+                Packet::Connect(connect) => {
+                    version = Some(connect.version);
                     state.connects.fetch_add(1, Ordering::Relaxed);
-                    let code = u8::from(state.behaviour == Behaviour::RefusesConnect) * 5;
-                    out.extend(if is_v5 {
-                        vec![0x20, 3, 0, code, 0]
-                    } else {
-                        vec![0x20, 2, 0, code]
-                    });
+                    let connack = match state.behaviour {
+                        Behaviour::RefusesConnect => ConnAck::refusal(ReasonCode::NotAuthorized),
+                        _ => ConnAck::default(),
+                    };
+                    connack.encode(connect.version, &mut out).unwrap();
                 }
-                0x82 => subscribe(frame, is_v5, &stream, state, &mut out),
-                first if first & 0xF0 == 0x30 => {
-                    publish(frame, &unread[..length], state, &mut out)?
-                }
+                Packet::Subscribe(asked) => subscribe(&asked, version?, &stream, state, &mut out),
+                Packet::Publish(sent) => publish(&sent, &unread[..consumed], state, &mut out)?,
                 _ => {}
             }
-            unread.drain(..length);
+            unread.drain(..consumed);
         }
         stream.write_all(&out).ok()?;
     }
 }
 
-fn subscribe(frame: Frame<'_>, is_v5: bool, to: &TcpStream, state: &State, out: &mut Vec<u8>) {
-    let mut suback = frame.body[..2].to_vec();
-    let mut rest = &frame.body[2..];
-    if is_v5 {
-        suback.push(0);
-        rest = &rest[1..];
-    }
+fn subscribe(
+    asked: &Subscribe<'_>,
+    version: ProtocolVersion,
+    to: &TcpStream,
+    state: &State,
+    out: &mut Vec<u8>,
+) {
     let mut subscribers = state.subscribers.lock().unwrap();
-    let mut waited = Vec::new();
-    while !rest.is_empty() {
-        let end = 2 + usize::from(u16::from_be_bytes([rest[0], rest[1]]));
-        let filter = rest[2..end].to_vec();
-        waited.extend(state.kept.lock().unwrap().remove(&filter).unwrap_or_default());
-        subscribers.entry(filter).or_default().push(to.try_clone().unwrap());
-        let refuses = state.behaviour == Behaviour::RefusesSubscribe;
-        suback.push(if refuses { 0x80 } else { rest[end] });
-        rest = &rest[end + 1..];
+    let (mut codes, mut waited) = (Vec::new(), Vec::new());
+    for entry in asked.filters.iter() {
+        waited.extend(state.kept.lock().unwrap().remove(entry.filter).unwrap_or_default());
+        subscribers.entry(entry.filter.to_owned()).or_default().push(to.try_clone().unwrap());
+        codes.push(match state.behaviour {
+            Behaviour::RefusesSubscribe => ReasonCode::UnspecifiedError,
+            _ => ReasonCode::granted(entry.options.qos),
+        });
     }
-    assert!(suback.len() < 128, "one byte of Remaining Length");
-    out.extend([0x90, suback.len() as u8]);
-    out.extend(suback);
+    let suback = SubAck {
+        packet_id: asked.packet_id,
+        reason_string: None,
+        user_properties: UserProperties::NONE,
+        reason_codes: ReasonCodes::from_slice(&codes),
+    };
+    suback.encode(version, out).unwrap();
     out.extend(waited);
 }
 
-fn publish(frame: Frame<'_>, packet: &[u8], state: &State, out: &mut Vec<u8>) -> Option<()> {
+fn publish(sent: &Publish<'_>, packet: &[u8], state: &State, out: &mut Vec<u8>) -> Option<()> {
     if state.behaviour == Behaviour::ClosesOnPublish {
         return None;
     }
-    let topic = 2 + usize::from(u16::from_be_bytes([frame.body[0], frame.body[1]]));
-    if frame.first & 6 != 0 {
-        let id = u16::from_be_bytes([frame.body[topic], frame.body[topic + 1]]);
-        acknowledge(PUBACK, id, out);
+    if let Some(ack) = Ack::for_publish(sent.qos, sent.packet_id) {
+        ack.encode(out);
     }
     if state.behaviour == Behaviour::KeepsForSubscribers {
-        state.kept.lock().unwrap().insert(frame.body[2..topic].to_vec(), packet.to_vec());
+        state.kept.lock().unwrap().insert(sent.topic.to_owned(), packet.to_vec());
         return Some(());
     }
     let n = state.messages.fetch_add(1, Ordering::Relaxed);
@@ -151,7 +151,7 @@ fn publish(frame: Frame<'_>, packet: &[u8], state: &State, out: &mut Vec<u8>) ->
         return Some(());
     }
     let mut subscribers = state.subscribers.lock().unwrap();
-    if let Some(to) = subscribers.get_mut(&frame.body[2..topic]) {
+    if let Some(to) = subscribers.get_mut(sent.topic) {
         to.retain_mut(|stream| stream.write_all(packet).is_ok());
     }
     Some(())

@@ -1,15 +1,12 @@
 //! One connection of a client: blocking, over a socket that may go silent at any moment.
 
 use std::collections::VecDeque;
-use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
-use mqtt_bench::connection::unexpected;
-use mqtt_bench::wire::{
-    self, CONNACK, Frame, Login, PINGREQ, PINGRESP, SessionKeeping, Version, next_frame,
-};
+use anyhow::{Result, ensure};
+use mqtt_bench::target::Login;
+use mqtt_client::{BlockingConnection, Frame, Options, Packet, ProtocolVersion, Session, request};
 
 /// How long a connection may take to stand.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
@@ -21,14 +18,11 @@ const SILENT_MAX: Duration = Duration::from_secs(4);
 const SESSION_SECONDS: u32 = 86_400;
 /// Keep Alive in seconds.
 const KEEP_ALIVE: u16 = 30;
-/// Bytes that are read at a time.
-const READ_BYTES: usize = 64 << 10;
 
 /// A connection that was let in.
 #[derive(Debug)]
 pub(super) struct Link {
-    tcp: TcpStream,
-    input: Vec<u8>,
+    connection: BlockingConnection<TcpStream>,
     heard_at: Instant,
     /// When the pings were written that wait for their answers.
     pings: VecDeque<Instant>,
@@ -44,102 +38,64 @@ impl Link {
         let tcp = TcpStream::connect_timeout(&address, CONNECTS_WITHIN)?;
         tcp.set_nodelay(true)?;
         tcp.set_write_timeout(Some(CONNECTS_WITHIN))?;
-        let now = Instant::now();
-        let mut link = Self {
-            tcp,
-            input: Vec::new(),
-            heard_at: now,
+        tcp.set_read_timeout(Some(SILENT_MAX))?;
+        let mut connection = BlockingConnection::new(tcp, ProtocolVersion::V5);
+        let session = Session::Resumed { seconds: SESSION_SECONDS };
+        let options = Options::new(client_id).keep_alive(KEEP_ALIVE).session(session);
+        let accepted = connection.connect(&login.add_to(options))?;
+        Ok(Self {
+            connection,
+            heard_at: Instant::now(),
             pings: VecDeque::new(),
             answered: None,
-            is_session_present: false,
-        };
-        let lasting = (KEEP_ALIVE, SessionKeeping::Resumed { seconds: SESSION_SECONDS });
-        let mut out = Vec::new();
-        wire::connect(Version::V5, client_id, Some(login), lasting, &mut out);
-        link.write(&out)?;
-        let mut flags = None;
-        link.call(CONNACK, |frame| {
-            let (code, _) = frame.connack(Version::V5)?;
-            ensure!(code == 0, "not let in: {code:#04x}");
-            flags = frame.body.first().copied();
-            Ok(())
-        })?;
-        link.is_session_present = flags == Some(1);
-        Ok(link)
+            is_session_present: accepted.session_present,
+        })
     }
 
-    /// Writes.
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<()> {
-        Ok(self.tcp.write_all(bytes)?)
+    /// The bytes that [`Self::answer`] or [`Self::poll`] writes next.
+    pub(super) const fn output(&mut self) -> &mut Vec<u8> {
+        self.connection.output()
     }
 
-    /// Waits for one packet that begins with `first`; others may come behind it and are kept.
-    pub(super) fn call(
-        &mut self,
-        first: u8,
-        mut read: impl FnMut(Frame<'_>) -> Result<()>,
-    ) -> Result<()> {
-        let deadline = Instant::now() + SILENT_MAX;
-        loop {
-            if let Some((frame, bytes)) = next_frame(&self.input)? {
-                if frame.first != first {
-                    return unexpected(frame);
-                }
-                read(frame)?;
-                self.input.drain(..bytes);
-                return Ok(());
-            }
-            ensure!(Instant::now() < deadline, "no packet {first:#04x} in time");
-            self.read(Duration::from_millis(100))?;
-        }
+    /// Waits for one packet. Packets behind it are kept.
+    pub(super) fn answer(&mut self) -> Result<Frame<'_>> {
+        self.connection.stream().set_read_timeout(Some(SILENT_MAX))?;
+        let frame = self.connection.receive()?;
+        self.heard_at = Instant::now();
+        Ok(frame)
     }
 
     /// Handles what comes within `wait`, and writes the answers; asks whether the broker is there where nothing comes.
     pub(super) fn poll(
         &mut self,
         wait: Duration,
-        mut handle: impl FnMut(Frame<'_>, &mut Vec<u8>) -> Result<()>,
+        mut handle: impl FnMut(&Packet<'_>, &mut Vec<u8>) -> Result<()>,
     ) -> Result<()> {
-        if next_frame(&self.input)?.is_none() {
-            self.read(wait)?;
-        }
-        let (mut out, mut used) = (Vec::new(), 0);
-        while let Some((frame, bytes)) = next_frame(&self.input[used..])? {
-            match frame.first {
-                PINGRESP => self.answered = self.pings.pop_front(),
-                _ => handle(frame, &mut out)?,
+        // A socket refuses a timeout of zero.
+        self.connection.stream().set_read_timeout(Some(wait.max(Duration::from_millis(1))))?;
+        let has_heard = self.connection.handle_frames(|frame, out| match frame.packet()? {
+            Packet::PingResp => {
+                self.answered = self.pings.pop_front();
+                Ok(())
             }
-            used += bytes;
+            packet => handle(&packet, out),
+        })?;
+        if has_heard {
+            self.heard_at = Instant::now();
         }
-        self.input.drain(..used);
         let silent = self.heard_at.elapsed();
         ensure!(silent < SILENT_MAX, "the broker is silent");
         if silent > PING_AFTER && self.pings.is_empty() {
             self.ping()?;
         }
-        if out.is_empty() { Ok(()) } else { self.write(&out) }
+        Ok(())
     }
 
     /// Asks whether the broker is there.
     pub(super) fn ping(&mut self) -> Result<()> {
-        self.write(&PINGREQ)?;
+        self.output().extend(request::PINGREQ);
+        self.connection.flush()?;
         self.pings.push_back(Instant::now());
-        Ok(())
-    }
-
-    fn read(&mut self, wait: Duration) -> Result<()> {
-        // A timeout of nothing would be none.
-        self.tcp.set_read_timeout(Some(wait.max(Duration::from_millis(1))))?;
-        let have = self.input.len();
-        self.input.resize(have + READ_BYTES, 0);
-        let read = self.tcp.read(&mut self.input[have..]);
-        self.input.truncate(have + *read.as_ref().unwrap_or(&0));
-        match read {
-            Ok(0) => bail!("the broker closed the connection"),
-            Ok(_) => self.heard_at = Instant::now(),
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
-            Err(error) => return Err(error.into()),
-        }
         Ok(())
     }
 }

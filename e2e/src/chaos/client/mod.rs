@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::Result;
-use mqtt_bench::wire::Login;
+use mqtt_bench::target::Login;
 
 use super::history::{Event, History};
 use super::random::Random;

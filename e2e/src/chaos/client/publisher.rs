@@ -1,14 +1,11 @@
 //! Sends numbered messages at a pace, and each again until it is answered. Spec: MQTT 5.0 section 4.4.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use mqtt_bench::connection::unexpected;
 use mqtt_bench::stamp::Stamp;
-use mqtt_bench::wire::{
-    FAILURE, Frame, PUBACK, PUBCOMP, PUBREC, PUBREL, PublishTemplate, Version, acknowledge,
-};
+use mqtt_client::ProtocolVersion::V5;
+use mqtt_client::{Ack, Error, Message, Outbox, Outcome, Packet, PacketId, QoS, request};
 
 use super::link::Link;
 use super::{Identity, Shared};
@@ -21,149 +18,111 @@ const WINDOW: usize = 20;
 const PACE: Duration = Duration::from_millis(20);
 /// How long a client waits for packets before it looks at the clock.
 const TURN: Duration = Duration::from_millis(5);
-/// Packet Identifiers of one stream; those of the other follow.
-const IDENTIFIERS: u64 = 30_000;
-/// DUP of a PUBLISH.
-const DUP: u8 = 0x08;
 /// Bytes of a payload.
 const PAYLOAD_BYTES: usize = 128;
 
-/// One topic and QoS.
-struct Stream {
-    id: u32,
-    qos: u8,
-    template: PublishTemplate,
-    next: u64,
-    due: Instant,
-    /// What is not done, and whether PUBREC has come.
-    on_the_way: BTreeMap<u64, bool>,
+/// A message. Its stream has one topic and one QoS.
+#[derive(Clone, Copy)]
+struct Numbered {
+    stream: u32,
+    qos: QoS,
+    number: u64,
 }
 
-impl Stream {
-    fn new(publisher: u32, qos: u8) -> Self {
-        let id = 2 * publisher + u32::from(qos) - 1;
-        let topic = format!("chaos/{id}");
-        Self {
-            id,
-            qos,
-            template: PublishTemplate::new(Version::V5, &topic, qos, PAYLOAD_BYTES),
-            next: 0,
-            due: Instant::now(),
-            on_the_way: BTreeMap::new(),
-        }
+impl Numbered {
+    fn append(self, packet_id: PacketId, dup: bool, out: &mut Vec<u8>) -> Result<()> {
+        let (topic, mut payload) = (format!("chaos/{}", self.stream), [b'x'; PAYLOAD_BYTES]);
+        Stamp { sent_nanos: 0, sequence: self.number, publisher: self.stream }.write(&mut payload);
+        let message = Message { dup, ..Message::new(&topic, &payload, self.qos) };
+        Ok(request::publish(V5, packet_id, message, out)?)
     }
+}
 
-    fn identifier(&self, number: u64) -> u16 {
-        let base = IDENTIFIERS * u64::from(self.qos - 1);
-        (1 + base + number % IDENTIFIERS) as u16
-    }
+/// The next message of a stream, and its time.
+struct Stream {
+    next: Numbered,
+    due: Instant,
+}
 
-    /// The message that has this Packet Identifier.
-    fn number(&self, identifier: u16) -> Option<u64> {
-        self.on_the_way.keys().copied().find(|number| self.identifier(*number) == identifier)
-    }
-
-    fn append(&self, number: u64, is_again: bool, out: &mut Vec<u8>) {
-        let at = out.len();
-        let stamp = Stamp { sent_nanos: 0, sequence: number, publisher: self.id };
-        self.template.append(self.identifier(number), stamp, out);
-        if is_again {
-            out[at] |= DUP;
-        }
-    }
+struct Publisher<'a> {
+    identity: Identity<'a>,
+    streams: [Stream; 2],
+    outbox: Outbox<Numbered>,
 }
 
 /// A publisher, until all it has sent is answered and nothing new is wanted.
 pub(super) fn run(shared: &Shared, random: Random, number: u32) {
-    let mut identity = Identity::new(shared, random, format!("publisher-{number}"));
-    let mut streams = [1, 2].map(|qos| Stream::new(number, qos));
-    while let Some((mut link, _)) = identity.connect() {
+    let identity = Identity::new(shared, random, format!("publisher-{number}"));
+    let streams = [QoS::AtLeastOnce, QoS::ExactlyOnce].map(|qos| {
+        let stream = 2 * number + u32::from(qos.as_u8()) - 1;
+        Stream { next: Numbered { stream, qos, number: 0 }, due: Instant::now() }
+    });
+    let mut publisher = Publisher { identity, streams, outbox: Outbox::default() };
+    while let Some((mut link, _)) = publisher.identity.connect() {
         // Whatever breaks the connection, the next one goes on.
-        if serve(&mut link, identity.node, shared, &mut streams).is_ok() {
+        if publisher.serve(&mut link).is_ok() {
             return;
         }
     }
 }
 
-/// `Ok` when the work is done. The link leads to broker `node`.
-fn serve(link: &mut Link, node: usize, shared: &Shared, streams: &mut [Stream; 2]) -> Result<()> {
-    let mut out = Vec::new();
-    for stream in streams.iter() {
-        for (number, is_received) in &stream.on_the_way {
-            match is_received {
-                true => acknowledge(PUBREL, stream.identifier(*number), &mut out),
-                false => stream.append(*number, true, &mut out),
+impl Publisher<'_> {
+    /// `Ok` when the work is done.
+    fn serve(&mut self, link: &mut Link) -> Result<()> {
+        for sent in self.outbox.iter() {
+            match sent.release() {
+                Some(release) => release.encode(link.output()),
+                None => sent.message.append(sent.packet_id, true, link.output())?,
             }
         }
-    }
-    loop {
-        if !shared.is_healed() {
-            for stream in streams.iter_mut() {
-                fill(stream, node, shared, &mut out);
+        let shared = self.identity.shared;
+        loop {
+            if !shared.is_healed() {
+                self.fill(link.output())?;
+            } else if self.outbox.is_empty() {
+                return Ok(());
             }
-        } else if streams.iter().all(|stream| stream.on_the_way.is_empty()) {
-            return Ok(());
+            if shared.is_stopped() {
+                return Ok(());
+            }
+            link.poll(TURN, |packet, out| self.take(packet, out))?;
         }
-        if shared.is_stopped() {
-            return Ok(());
-        }
-        if !out.is_empty() {
-            link.write(&out)?;
-            out.clear();
-        }
-        link.poll(TURN, |frame, out| take(frame, node, shared, streams, out))?;
     }
-}
 
-fn fill(stream: &mut Stream, node: usize, shared: &Shared, out: &mut Vec<u8>) {
-    let now = Instant::now();
-    if stream.due > now || stream.on_the_way.len() >= WINDOW {
-        return;
-    }
-    // What could not be sent in time is not made up for.
-    stream.due = (stream.due + PACE).max(now);
-    let (id, qos, number) = (stream.id, stream.qos, stream.next);
-    shared.history.record(Event::Sent { stream: id, number, qos, node });
-    stream.append(number, false, out);
-    stream.on_the_way.insert(number, false);
-    stream.next += 1;
-}
-
-fn take(
-    frame: Frame<'_>,
-    node: usize,
-    shared: &Shared,
-    streams: &mut [Stream; 2],
-    out: &mut Vec<u8>,
-) -> Result<()> {
-    if !matches!(frame.first, PUBACK | PUBREC | PUBCOMP) {
-        return unexpected(frame);
-    }
-    let (identifier, code) = frame.acknowledgement()?;
-    let stream =
-        if u64::from(identifier) > IDENTIFIERS { &mut streams[1] } else { &mut streams[0] };
-    // A repeated answer is about what is done.
-    let Some(number) = stream.number(identifier) else { return Ok(()) };
-    let id = stream.id;
-    if code >= FAILURE && frame.first != PUBCOMP {
-        stream.on_the_way.remove(&number);
-        shared.history.record(Event::Refused { stream: id, number, code });
-        return Ok(());
-    }
-    match (frame.first, stream.qos) {
-        (PUBACK, 1) => {
-            stream.on_the_way.remove(&number);
-            shared.history.record(Event::Acknowledged { stream: id, number, node });
-        }
-        (PUBREC, 2) => {
-            if stream.on_the_way.insert(number, true) == Some(false) {
-                shared.history.record(Event::Acknowledged { stream: id, number, node });
+    fn fill(&mut self, out: &mut Vec<u8>) -> Result<()> {
+        let Identity { shared, node, .. } = self.identity;
+        let now = Instant::now();
+        for Stream { next, due } in &mut self.streams {
+            let Numbered { stream, qos, number } = *next;
+            let in_flight = self.outbox.iter().filter(|sent| sent.message.stream == stream);
+            if *due > now || in_flight.count() >= WINDOW {
+                continue;
             }
-            acknowledge(PUBREL, identifier, out);
+            // A stream that is late does not catch up.
+            *due = (*due + PACE).max(now);
+            shared.history.record(Event::Sent { stream, number, qos: qos.as_u8(), node });
+            next.append(self.outbox.push(qos, *next)?, false, out)?;
+            next.number += 1;
         }
-        // With a reason: the broker knew the end already.
-        (PUBCOMP, 2) => drop(stream.on_the_way.remove(&number)),
-        _ => bail!("an answer of another QoS: {frame:?}"),
+        Ok(())
     }
-    Ok(())
+
+    fn take(&mut self, packet: &Packet<'_>, out: &mut Vec<u8>) -> Result<()> {
+        let Identity { shared, node, .. } = self.identity;
+        let ack = Ack::from_packet(packet).ok_or_else(|| Error::unexpected(packet))?;
+        match self.outbox.acknowledge(ack) {
+            Outcome::Accepted(Numbered { stream, number, .. }) => {
+                shared.history.record(Event::Acknowledged { stream, number, node });
+            }
+            Outcome::Refused(Numbered { stream, number, .. }) => {
+                shared.history.record(Event::Refused { stream, number, code: ack.reason.as_u8() });
+            }
+            Outcome::Completed(_) | Outcome::Stale => {}
+            Outcome::Mismatched => bail!("an answer of the wrong kind: {ack:?}"),
+        }
+        if let Some(reply) = ack.reply() {
+            reply.encode(out);
+        }
+        Ok(())
+    }
 }

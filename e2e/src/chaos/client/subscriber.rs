@@ -1,15 +1,12 @@
 //! Receives what a durable session gets, and moves: to another broker while its connection stands, or away for a while.
 
-use std::collections::HashSet;
 use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use mqtt_bench::connection::unexpected;
 use mqtt_bench::stamp::Stamp;
-use mqtt_bench::wire::{
-    self, FAILURE, Frame, PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, Version, acknowledge,
-};
+use mqtt_client::ProtocolVersion::V5;
+use mqtt_client::{Ack, Error, Inbox, Packet, PacketId, QoS, ReasonCode, request};
 
 use super::link::Link;
 use super::{Identity, Shared, TOPICS};
@@ -24,7 +21,7 @@ struct Subscriber<'a> {
     group: Option<String>,
     is_subscribed: bool,
     /// QoS 2 messages that the broker has not released: the client's part of the session.
-    unreleased: HashSet<u16>,
+    inbox: Inbox,
 }
 
 /// A subscriber, until it is to go; tells when it is subscribed.
@@ -36,12 +33,12 @@ pub(super) fn run(
     subscribed: &SyncSender<()>,
 ) {
     let identity = Identity::new(shared, random, format!("subscriber-{number}"));
-    let unreleased = HashSet::new();
-    let mut subscriber = Subscriber { identity, group, is_subscribed: false, unreleased };
+    let inbox = Inbox::default();
+    let mut subscriber = Subscriber { identity, group, is_subscribed: false, inbox };
     let mut next = None;
     while let Some(mut link) = next.take().or_else(|| Some(subscriber.identity.connect()?.0)) {
         if !link.is_session_present {
-            subscriber.unreleased.clear();
+            subscriber.inbox.clear();
         }
         let served = subscriber.serve(&mut link, subscribed);
         let may_move = served.is_ok() && !shared.is_stopped();
@@ -65,8 +62,8 @@ impl Subscriber<'_> {
         let until = Instant::now() + self.identity.random.millis(2_000..12_000);
         let shared = self.identity.shared;
         while !shared.is_stopped() && (shared.is_healed() || Instant::now() < until) {
-            let (client, unreleased) = (&self.identity.client, &mut self.unreleased);
-            link.poll(TURN, |frame, out| take(frame, shared, client, unreleased, out))?;
+            let (client, inbox) = (&self.identity.client, &mut self.inbox);
+            link.poll(TURN, |packet, out| take(packet, shared, client, inbox, out))?;
         }
         Ok(())
     }
@@ -76,14 +73,9 @@ impl Subscriber<'_> {
             Some(group) => format!("$share/{group}/{TOPICS}"),
             None => TOPICS.to_owned(),
         };
-        let mut out = Vec::new();
-        wire::subscribe(Version::V5, 1, [filter.as_str()], 2, &mut out);
-        link.write(&out)?;
-        link.call(SUBACK, |frame| {
-            let codes = frame.suback_codes(Version::V5)?;
-            ensure!(codes == [2], "SUBSCRIBE is answered by {codes:?}");
-            Ok(())
-        })?;
+        request::subscribe(V5, PacketId::MIN, &[filter], QoS::ExactlyOnce, link.output())?;
+        let codes = link.answer()?.suback()?;
+        ensure!(codes.iter().eq([ReasonCode::GrantedQoS2]), "SUBSCRIBE is answered by {codes:?}");
         self.is_subscribed = true;
         let (client, group) = (self.identity.client.clone(), self.group.clone());
         self.identity.shared.history.record(Event::Subscribed { client, group });
@@ -101,29 +93,25 @@ impl Subscriber<'_> {
 }
 
 fn take(
-    frame: Frame<'_>,
+    packet: &Packet<'_>,
     shared: &Shared,
     client: &str,
-    unreleased: &mut HashSet<u16>,
+    inbox: &mut Inbox,
     out: &mut Vec<u8>,
 ) -> Result<()> {
-    if frame.first == PUBREL {
-        let (identifier, _) = frame.acknowledgement()?;
-        unreleased.remove(&identifier);
-        acknowledge(PUBCOMP, identifier, out);
-        return Ok(());
-    }
-    if !frame.is_publish() {
-        return unexpected(frame);
-    }
-    let delivery = frame.delivery(Version::V5)?;
-    let stamp = Stamp::read(delivery.payload).context("a message of another test")?;
-    ensure!(delivery.qos > 0 && delivery.qos < FAILURE, "QoS {}", delivery.qos);
-    if delivery.qos == 1 || unreleased.insert(delivery.packet_id) {
-        let (stream, number) = (stamp.publisher, stamp.sequence);
-        shared.history.record(Event::Received { client: client.to_owned(), stream, number });
-    }
-    let answer = if delivery.qos == 2 { PUBREC } else { PUBACK };
-    acknowledge(answer, delivery.packet_id, out);
+    let ack = match packet {
+        Packet::PubRel(release) => inbox.release(release.packet_id),
+        Packet::Publish(publish) => {
+            let stamp = Stamp::read(publish.payload).context("a message of another test")?;
+            let ack = Ack::for_publish(publish.qos, publish.packet_id).context("QoS 0")?;
+            if inbox.receive(publish.qos, publish.packet_id) {
+                let (client, stream, number) = (client.to_owned(), stamp.publisher, stamp.sequence);
+                shared.history.record(Event::Received { client, stream, number });
+            }
+            ack
+        }
+        _ => return Err(Error::unexpected(packet).into()),
+    };
+    ack.encode(out);
     Ok(())
 }
