@@ -16,13 +16,18 @@ fn target(broker: &Broker, version: Version) -> Target {
     Target { address: broker.address, tls: None, login: Some(login), version }
 }
 
-fn settings(broker: &Broker, topology: Topology, connections: (usize, usize)) -> load::Settings {
+fn settings(
+    broker: &Broker,
+    topology: Topology,
+    publishers: usize,
+    subscribers: usize,
+) -> load::Settings {
     load::Settings {
         target: target(broker, Version::V311),
         spread: None,
         pids: vec![std::process::id()],
         topology,
-        plan: Plan::new(topology, connections.0, connections.1).unwrap(),
+        plan: Plan::new(topology, publishers, subscribers).unwrap(),
         qos: 0,
         is_durable: false,
         payload_bytes: 64,
@@ -38,20 +43,20 @@ fn settings(broker: &Broker, topology: Topology, connections: (usize, usize)) ->
 #[test]
 fn every_topology_delivers_in_both_versions_and_loses_nothing() {
     let broker = Broker::start(Behaviour::Honest);
-    let all = [(Topology::Pairs, (3, 3)), (Topology::FanIn, (4, 2)), (Topology::FanOut, (1, 5))];
-    for (topology, connections) in all {
+    let all = [(Topology::Pairs, 3, 3), (Topology::FanIn, 4, 2), (Topology::FanOut, 1, 5)];
+    for (topology, publishers, subscribers) in all {
         for version in [Version::V311, Version::V5] {
             for qos in [0, 1] {
                 // Packet identifiers of two publishers would meet in one subscriber, as this broker only copies.
                 if qos == 1 && topology == Topology::FanIn {
                     continue;
                 }
-                let mut settings = settings(&broker, topology, connections);
+                let mut settings = settings(&broker, topology, publishers, subscribers);
                 (settings.target.version, settings.qos) = (version, qos);
                 let report = load::run(&settings).unwrap();
                 assert!(report.delivered > 0, "{report:?}");
                 assert_eq!((report.lost, report.duplicates, report.skipped), (0, 0, 0));
-                assert_eq!((report.publishers, report.subscribers), connections);
+                assert_eq!((report.publishers, report.subscribers), (publishers, subscribers));
                 assert!(report.latency_micros.max > 0.0, "{report:?}");
                 assert!(report.latency_micros.samples > report.delivered / 2, "{report:?}");
                 assert!(report.broker.is_some(), "{report:?}");
@@ -63,7 +68,7 @@ fn every_topology_delivers_in_both_versions_and_loses_nothing() {
 #[test]
 fn a_rate_is_kept() {
     let broker = Broker::start(Behaviour::Honest);
-    let mut settings = settings(&broker, Topology::Pairs, (2, 2));
+    let mut settings = settings(&broker, Topology::Pairs, 2, 2);
     settings.rate = Some(500.0);
     let began = Instant::now();
     let report = load::run(&settings).unwrap();
@@ -76,7 +81,7 @@ fn a_rate_is_kept() {
 fn a_broker_that_drops_messages_is_told_of_and_the_run_ends() {
     let broker = Broker::start(Behaviour::DropsNineOfTen);
     // With ten pairs the last message of some is sure to be among the dropped: no later one shows its loss.
-    let report = load::run(&settings(&broker, Topology::Pairs, (10, 10))).unwrap();
+    let report = load::run(&settings(&broker, Topology::Pairs, 10, 10)).unwrap();
     assert!(report.lost > 0 && report.delivered > 0, "{report:?}");
     assert_eq!(report.lost, broker.dropped(), "{report:?}");
 }
@@ -84,10 +89,10 @@ fn a_broker_that_drops_messages_is_told_of_and_the_run_ends() {
 #[test]
 fn refusals_are_errors_that_name_the_code() {
     let refused = Broker::start(Behaviour::RefusesConnect);
-    let error = load::run(&settings(&refused, Topology::Pairs, (2, 2))).unwrap_err();
+    let error = load::run(&settings(&refused, Topology::Pairs, 2, 2)).unwrap_err();
     assert!(format!("{error:#}").contains("code 0x05"), "{error:#}");
     let refused = Broker::start(Behaviour::RefusesSubscribe);
-    let error = load::run(&settings(&refused, Topology::Pairs, (2, 2))).unwrap_err();
+    let error = load::run(&settings(&refused, Topology::Pairs, 2, 2)).unwrap_err();
     assert!(format!("{error:#}").contains("bench/load/"), "{error:#}");
     assert!(format!("{error:#}").contains("code 0x80"), "{error:#}");
     let error = subscribe::run(&filters(&refused, 10)).unwrap_err();
@@ -97,7 +102,7 @@ fn refusals_are_errors_that_name_the_code() {
 #[test]
 fn a_connection_that_breaks_ends_the_run() {
     let broker = Broker::start(Behaviour::ClosesOnPublish);
-    let mut settings = settings(&broker, Topology::Pairs, (2, 2));
+    let mut settings = settings(&broker, Topology::Pairs, 2, 2);
     settings.length = Duration::from_secs(600);
     let error = load::run(&settings).unwrap_err();
     assert!(format!("{error:#}").contains("closed the connection"), "{error:#}");

@@ -52,7 +52,7 @@ fn a_discard_that_a_partition_held_up_does_not_end_the_session_that_was_begun_me
                     network.block(other, id);
                 }
             });
-            hasty.give_up((&cluster, &node), Duration::from_millis(100), random, &numbers).await;
+            hasty.give_up(&cluster, &node, Duration::from_millis(100), random, &numbers).await;
             sleep(PART).await;
             hasty.visit(&cluster, random, &numbers).await;
             sleep(PART).await;

@@ -127,7 +127,7 @@ pub(crate) async fn start(cluster: &Cluster, place: usize) {
     };
     let (to_hub, queue) = mpsc::channel(HUB_QUEUE_MESSAGES_MAX);
     let (gate_handle, gate) = GateHandle::closed("the broker starts");
-    let process = (id, &life, clock);
+    let process = Process { node: id, life: &life, clock };
     let (handles, workers) = start_workers(cluster, process, &meta, &to_hub, &mut random);
     let durability = if cluster.is_in_memory { "memory" } else { "quorum" };
     let configuration = format!("durability = '{durability}'\n{CONFIGURATION}");
@@ -149,14 +149,22 @@ pub(crate) async fn start(cluster: &Cluster, place: usize) {
     spawn(watch(cluster.clone(), place, node));
 }
 
+/// One run of a broker, from its start to its end.
+struct Process<'a> {
+    node: NodeId,
+    life: &'a Life,
+    clock: SimClock,
+}
+
 /// The workers of a process, and where the bytes of their clients go.
 fn start_workers(
     cluster: &Cluster,
-    (node, life, clock): (NodeId, &Life, SimClock),
+    process: Process<'_>,
     meta: &MetaGroup<Simulated>,
     hub: &mpsc::Sender<ToHub>,
     random: &mut Random,
 ) -> (Arc<[WorkerHandle]>, Vec<mpsc::Sender<FromClient>>) {
+    let Process { node, life, clock } = process;
     let (handles, inboxes): (Vec<_>, Vec<_>) = (0..WORKERS)
         .map(|number| {
             let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);

@@ -81,13 +81,13 @@ impl Scene {
     }
 
     /// The refusal names the address, the certificate and the claimed node; the good peer is served.
-    async fn check(&self, kind: RefusalKind, named: (&str, Option<u64>)) -> String {
+    async fn check(&self, kind: RefusalKind, common_name: &str, node_id: Option<u64>) -> String {
         let reason = refused_by(&self.here.links, kind).await;
         let refusals = self.here.links.status().refusals;
         let refusal = refusals.iter().find(|refusal| refusal.kind == kind).unwrap();
         assert!(refusal.address.ip().is_loopback());
-        assert_eq!(refusal.common_name.as_deref(), Some(named.0));
-        assert_eq!(refusal.node_id, named.1.map(NodeId));
+        assert_eq!(refusal.common_name.as_deref(), Some(common_name));
+        assert_eq!(refusal.node_id, node_id.map(NodeId));
         let answer = self.good.links.request(NodeId(2), ECHO, b"x").await.unwrap();
         assert_eq!(answer[..], *b"x");
         assert_eq!(self.here.links.accepted(), [NodeId(3)]);
@@ -103,7 +103,7 @@ async fn a_hello_that_can_not_be_read_is_refused_and_the_certificate_named() {
     let (kind, reason) = stranger.receive().await.unwrap();
     assert_eq!(kind, REFUSED);
     assert!(String::from_utf8(reason).unwrap().contains("no HELLO"));
-    scene.check(RefusalKind::Hello, ("stranger", None)).await;
+    scene.check(RefusalKind::Hello, "stranger", None).await;
 }
 
 #[tokio::test]
@@ -112,7 +112,7 @@ async fn an_over_long_frame_is_refused_and_named_before_and_after_the_handshake(
     let mut stranger = scene.stranger("early").await;
     stranger.send(u32::MAX, HELLO, b"").await;
     stranger.until_closed().await;
-    let reason = scene.check(RefusalKind::Frame, ("early", None)).await;
+    let reason = scene.check(RefusalKind::Frame, "early", None).await;
     assert!(reason.contains(&u32::MAX.to_string()), "{reason}");
 
     let scene = Scene::new().await;
@@ -121,7 +121,7 @@ async fn an_over_long_frame_is_refused_and_named_before_and_after_the_handshake(
     assert_eq!(stranger.receive().await.unwrap().0, HELLO);
     stranger.send(FRAME_BODY_BYTES_MAX as u32 + 11, ECHO, b"").await;
     stranger.until_closed().await;
-    let reason = scene.check(RefusalKind::Frame, ("late", Some(9))).await;
+    let reason = scene.check(RefusalKind::Frame, "late", Some(9)).await;
     assert!(reason.contains("frame of"), "{reason}");
 }
 
@@ -133,7 +133,7 @@ async fn a_frame_of_another_version_than_the_links_is_refused_and_named() {
     assert_eq!(stranger.receive().await.unwrap().0, HELLO);
     stranger.send(11, ECHO, &[3, b'x']).await;
     stranger.until_closed().await;
-    let reason = scene.check(RefusalKind::Frame, ("mixed", Some(9))).await;
+    let reason = scene.check(RefusalKind::Frame, "mixed", Some(9)).await;
     assert!(reason.contains("version 3 on a link of version 2"), "{reason}");
 }
 
@@ -143,14 +143,14 @@ async fn another_brokers_name_or_node_id_or_cluster_is_refused_and_named() {
     let mut stranger = scene.stranger("stranger").await;
     stranger.say_hello(&hello(CLUSTER_ID, 9, "good")).await;
     assert_eq!(stranger.receive().await.unwrap().0, REFUSED);
-    let reason = scene.check(RefusalKind::Name, ("stranger", Some(9))).await;
+    let reason = scene.check(RefusalKind::Name, "stranger", Some(9)).await;
     assert!(reason.contains("calls itself good, its certificate calls it stranger"), "{reason}");
 
     // The good one's, which is linked.
     let mut stranger = scene.stranger("stranger").await;
     stranger.say_hello(&hello(CLUSTER_ID, 3, "stranger")).await;
     assert_eq!(stranger.receive().await.unwrap().0, REFUSED);
-    let reason = scene.check(RefusalKind::NodeId, ("stranger", Some(3))).await;
+    let reason = scene.check(RefusalKind::NodeId, "stranger", Some(3)).await;
     assert!(reason.contains("has the node id of good"), "{reason}");
 
     // A member's, which is not.
@@ -164,6 +164,6 @@ async fn another_brokers_name_or_node_id_or_cluster_is_refused_and_named() {
     let mut stranger = scene.stranger("stranger").await;
     stranger.say_hello(&hello("01KOTHER", 9, "stranger")).await;
     assert_eq!(stranger.receive().await.unwrap().0, REFUSED);
-    let reason = scene.check(RefusalKind::Cluster, ("stranger", Some(9))).await;
+    let reason = scene.check(RefusalKind::Cluster, "stranger", Some(9)).await;
     assert!(reason.contains("is of cluster 01KOTHER, this is cluster 01KTEST"), "{reason}");
 }

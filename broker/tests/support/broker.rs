@@ -85,7 +85,8 @@ impl Broker {
         let folder = Arc::new(tempfile::tempdir().unwrap());
         let pki = Arc::new(Pki::new(folder.path(), size));
         let mut raws: Vec<RawConfig> = (0..size).map(|_| config(&pki)).collect();
-        let peers: Vec<RawStaticPeer> = (0..).zip(&raws).map(peer).collect();
+        let peers: Vec<RawStaticPeer> =
+            (0..).zip(&raws).map(|(ordinal, raw)| peer(ordinal, raw)).collect();
         for (ordinal, raw) in raws.iter_mut().enumerate() {
             change(raw);
             raw.data_dir = folder.path().join(format!("data-{ordinal}"));
@@ -129,8 +130,8 @@ impl Broker {
         pki.issue_peer(ordinal, cluster_id);
         let mut raw = config(&pki);
         raw.cluster.as_mut().unwrap().id = cluster_id.to_owned();
-        let own = (ordinal, &raw);
-        let peers = peers.iter().map(|broker| broker.as_peer()).chain([peer(own)]).collect();
+        let own = peer(ordinal, &raw);
+        let peers = peers.iter().map(|broker| broker.as_peer()).chain([own]).collect();
         raw.peers.as_mut().unwrap().discovery = RawDiscovery::Static(peers);
         Self::spawn(program, &Arc::new(folder), &Arc::new(pki), raw, ordinal)
     }
@@ -266,7 +267,7 @@ impl Broker {
     }
 }
 
-fn peer((ordinal, raw): (usize, &RawConfig)) -> RawStaticPeer {
+fn peer(ordinal: usize, raw: &RawConfig) -> RawStaticPeer {
     RawStaticPeer {
         name: format!("fleet-{ordinal}"),
         address: raw.peers.as_ref().unwrap().listen.to_string(),

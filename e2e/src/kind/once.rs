@@ -62,7 +62,7 @@ impl Once {
         let (c, s, r) = (cluster.clone(), Arc::clone(&seen), Arc::clone(&receiver));
         let subscriber = tokio::spawn(async move {
             loop {
-                s.note(receive(&c, (address, &id), &s, &r).await);
+                s.note(receive(&c, address, &id, &s, &r).await);
                 tokio::time::sleep(PAUSE).await;
             }
         });
@@ -70,7 +70,7 @@ impl Once {
         let publisher = tokio::spawn(async move {
             let mut sender = Sender::default();
             loop {
-                s.note(send(&c, (address, &sender_id), &s, &mut sender).await);
+                s.note(send(&c, address, &sender_id, &s, &mut sender).await);
                 tokio::time::sleep(PAUSE).await;
             }
         });
@@ -136,7 +136,8 @@ async fn open(
 
 async fn receive(
     cluster: &Cluster,
-    (address, id): (SocketAddr, &str),
+    address: SocketAddr,
+    id: &str,
     seen: &Seen,
     receiver: &Mutex<Receiver>,
 ) -> Result<()> {
@@ -153,7 +154,8 @@ async fn receive(
 
 async fn send(
     cluster: &Cluster,
-    (address, id): (SocketAddr, &str),
+    address: SocketAddr,
+    id: &str,
     seen: &Seen,
     sender: &mut Sender,
 ) -> Result<()> {

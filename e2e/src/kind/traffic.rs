@@ -144,7 +144,9 @@ async fn connect(
     cluster: &Cluster,
     address: SocketAddr,
     seen: &Seen,
-    (user, client_id, session_seconds): (&str, &str, u32),
+    user: &str,
+    client_id: &str,
+    session_seconds: u32,
 ) -> Result<Connected> {
     let connected = cluster.device_at(user, client_id, address, session_seconds).await;
     if let Err(error) = &connected
@@ -158,7 +160,7 @@ async fn connect(
 
 async fn listen(cluster: &Cluster, address: SocketAddr, seen: &Seen) -> Result<()> {
     let mut control =
-        connect(cluster, address, seen, ("control-room", "traffic-in", SESSION_SECONDS)).await?;
+        connect(cluster, address, seen, "control-room", "traffic-in", SESSION_SECONDS).await?;
     let answer = control.device.subscribe("fleet/+/telemetry/count").await?;
     if answer == SubscribeReasonCode::NotAuthorized {
         seen.violation(format!("SUBACK {answer:?}"));
@@ -172,7 +174,7 @@ async fn listen(cluster: &Cluster, address: SocketAddr, seen: &Seen) -> Result<(
 }
 
 async fn publish(cluster: &Cluster, address: SocketAddr, seen: &Seen) -> Result<()> {
-    let mut pump = connect(cluster, address, seen, ("pump-17", "traffic-out", 0)).await?;
+    let mut pump = connect(cluster, address, seen, "pump-17", "traffic-out", 0).await?;
     loop {
         let number = seen.acknowledged.load(Ordering::Relaxed) + 1;
         let topic = "fleet/pump-17/telemetry/count";

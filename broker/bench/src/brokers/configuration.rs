@@ -8,14 +8,14 @@ use super::{CLUSTER_ID, CLUSTER_NAME};
 /// Connections, and new ones a second: what a benchmark opens is not what is limited here.
 const CONNECTIONS_MAX: u32 = 1_000_000;
 
-/// The file of the broker at `own`; certificates are in `folder`.
+/// The file of the broker at `place`; certificates are in `folder`.
 pub(super) fn render(
     folder: &Path,
-    own: &(Place, Ports),
+    place: &Place,
+    ports: &Ports,
     all: &[(Place, Ports)],
     workers: u16,
 ) -> String {
-    let (place, ports) = own;
     let (data, folder, address) = (place.data.display(), folder.display(), place.address);
     let peers: String = (0..)
         .zip(all)

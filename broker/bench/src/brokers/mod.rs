@@ -88,11 +88,13 @@ impl Brokers {
             .map(|place| Ok((place.clone(), place.ports()?)))
             .collect::<Result<_>>()?;
         let mut nodes = Vec::new();
-        for (ordinal, own) in places.iter().enumerate() {
-            let (place, ports) = own;
+        for (ordinal, (place, ports)) in places.iter().enumerate() {
             let name = format!("{CLUSTER_NAME}-{ordinal}");
             let configuration = folder.join(format!("{name}.toml"));
-            std::fs::write(&configuration, configuration::render(folder, own, &places, *workers))?;
+            std::fs::write(
+                &configuration,
+                configuration::render(folder, place, ports, &places, *workers),
+            )?;
             let at = |port| (place.address, port).into();
             nodes.push(Node {
                 plain: at(ports.plain),

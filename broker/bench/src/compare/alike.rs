@@ -41,13 +41,14 @@ pub(super) fn start(
     [dunlin]
         .into_iter()
         .chain(mosquitto)
-        .map(|(name, program)| start_one(programs, (name, &program), folder, persistence))
+        .map(|(name, program)| start_one(programs, name, &program, folder, persistence))
         .collect()
 }
 
 fn start_one(
     programs: &Programs,
-    (name, program): (&'static str, &Path),
+    name: &'static str,
+    program: &Path,
     folder: &Path,
     persistence: bool,
 ) -> Result<Broker> {

@@ -48,7 +48,8 @@ impl Hasty {
     /// Asks a broker for a session that ends with the connection, and leaves.
     pub(crate) async fn give_up(
         &self,
-        (cluster, node): (&Cluster, &Node),
+        cluster: &Cluster,
+        node: &Node,
         patience: Duration,
         random: &mut Random,
         numbers: &Numbers,
@@ -74,7 +75,7 @@ pub(crate) async fn hurry(cluster: Cluster, mut random: Random, numbers: Numbers
     loop {
         if let Some(node) = cluster.node(random.place(cluster.size())) {
             let patience = random.millis(1, PATIENCE_MILLIS_MAX);
-            hasty.give_up((&cluster, &node), patience, &mut random, &numbers).await;
+            hasty.give_up(&cluster, &node, patience, &mut random, &numbers).await;
             sleep(LEFT_WITHIN).await;
         }
         hasty.visit(&cluster, &mut random, &numbers).await;
