@@ -150,22 +150,31 @@ fn webpki<'a>(
     builder.build().map(|verifier| verifier as _).map_err(|error| error.to_string())
 }
 
+/// The times that a certificate is judged at, in Unix seconds.
+#[derive(Clone, Copy)]
+struct Times {
+    /// For the dates of certificates. It differs from `now` where those are ignored.
+    dates: i64,
+    /// The real time, for revocation lists.
+    now: i64,
+}
+
 impl Listed {
     /// Judges what webpki has refused; `None`: that stands.
     fn judge(
         &self,
         certificate: &CertificateDer<'_>,
         sent: &[CertificateDer<'_>],
-        now: i64,
+        Times { dates, now }: Times,
     ) -> Option<Result<(), CertificateError>> {
         let is_listed = self.themselves.contains(certificate);
         let facts = Facts::of(certificate)?;
         let is_other_kind = facts.is_version_1 || facts.is_authority();
         (is_listed || is_other_kind).then(|| {
-            if facts.not_before > now {
+            if facts.not_before > dates {
                 return Err(CertificateError::NotValidYet);
             }
-            if facts.not_after < now {
+            if facts.not_after < dates {
                 return Err(CertificateError::Expired);
             }
             if !facts.is_for_clients() {
@@ -174,7 +183,7 @@ impl Listed {
             let issuer = match is_listed {
                 true => facts.clone(),
                 false => {
-                    Paths::new(&self.authorities, sent, now).issuer_of(certificate, &facts, 0)?
+                    Paths::new(&self.authorities, sent, dates).issuer_of(certificate, &facts, 0)?
                 }
             };
             match self.has_lists {
@@ -184,21 +193,25 @@ impl Listed {
         })
     }
 
-    /// Looks a certificate up that webpki has accepted without lists.
+    /// Looks a certificate up that webpki has accepted without lists, or with lists at another time.
     fn look_up(
         &self,
         certificate: &CertificateDer<'_>,
         sent: &[CertificateDer<'_>],
-        now: i64,
+        Times { dates, now }: Times,
     ) -> Result<(), CertificateError> {
-        if !self.looks_up_all {
+        if !self.looks_up_all && (dates == now || !self.has_lists) {
             return Ok(());
         }
         let facts = Facts::of(certificate).ok_or(CertificateError::BadEncoding)?;
         let signer = Paths::new(&self.authorities, sent, now).signer_of(certificate, &facts);
         // Whoever it was is not to be found again: no list is its own.
         let signer = signer.ok_or(CertificateError::UnknownRevocationStatus)?;
-        self.lists.check(&facts, &signer, now)
+        match self.lists.check(&facts, &signer, now) {
+            // webpki has found the certificate's list, of a kind that only webpki reads.
+            Err(CertificateError::UnknownRevocationStatus) if !self.looks_up_all => Ok(()),
+            verdict => verdict,
+        }
     }
 }
 
@@ -222,11 +235,11 @@ impl Verifier {
         sent: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        match self.verify_at(certificate, sent, now) {
+        match self.verify_at(certificate, sent, now, now) {
             Err(error) if self.trusted.ignores_dates && is_about_dates(&error) => {
                 let facts = Facts::of(certificate).ok_or(error)?;
                 let first_day = Duration::from_secs(u64::try_from(facts.not_before).unwrap_or(0));
-                self.verify_at(certificate, sent, UnixTime::since_unix_epoch(first_day))
+                self.verify_at(certificate, sent, UnixTime::since_unix_epoch(first_day), now)
             }
             verdict => verdict,
         }
@@ -236,17 +249,19 @@ impl Verifier {
         &self,
         certificate: &CertificateDer<'_>,
         sent: &[CertificateDer<'_>],
+        dates: UnixTime,
         now: UnixTime,
     ) -> Result<(), Error> {
         let verdict = match &self.trusted.webpki {
             None => Err(CertificateError::UnknownIssuer.into()),
-            Some(webpki) => webpki.verify_client_cert(certificate, sent, now).map(drop),
+            Some(webpki) => webpki.verify_client_cert(certificate, sent, dates).map(drop),
         };
         let Some(listed) = &self.trusted.listed else { return verdict };
-        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        let seconds = |time: UnixTime| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
+        let times = Times { dates: seconds(dates), now: seconds(now) };
         match verdict {
-            Ok(()) => listed.look_up(certificate, sent, now).map_err(Error::from),
-            Err(error) => match listed.judge(certificate, sent, now) {
+            Ok(()) => listed.look_up(certificate, sent, times).map_err(Error::from),
+            Err(error) => match listed.judge(certificate, sent, times) {
                 None => Err(error),
                 Some(verdict) => verdict.map_err(Error::from),
             },
