@@ -176,15 +176,3 @@ fn brokers_that_share_a_folder_keep_their_messages_apart() {
         assert_eq!(client.message_before_ping(), None);
     }
 }
-
-#[test]
-fn a_broker_that_gets_a_folder_of_its_own_says_where_earlier_data_is() {
-    let mut broker = Mosquitto::new();
-    std::fs::create_dir(broker.path("dunlin")).unwrap();
-    let conf =
-        "listener PORT 127.0.0.1\nallow_anonymous true\npersistence true\npersistence_file x.db\n";
-    broker.write("m.conf", conf);
-    broker.start(&["-c", "m.conf"]);
-    broker.log("persistence_file: this broker begins without data");
-    assert_eq!(broker.stop().code(), Some(0));
-}

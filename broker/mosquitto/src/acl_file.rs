@@ -35,7 +35,7 @@ pub struct AclRule {
     /// What it allows or denies.
     pub access: Access,
     /// For which topics; in patterns `%u` and `%c` stand for the names of the client, also within a
-    /// level.
+    /// level. In `topic` lines they are plain text.
     pub topic: String,
 }
 
@@ -48,7 +48,7 @@ pub struct AclFile {
     pub users: BTreeMap<String, Vec<AclRule>>,
     /// For everybody.
     pub patterns: Vec<AclRule>,
-    /// Each line that is left out as nothing could ever match it, and why.
+    /// Each line that is left out, and why. A denial is never among them.
     pub warnings: Vec<Warning>,
 }
 
@@ -68,7 +68,7 @@ enum Current {
 enum Problem {
     /// It can't be held to.
     Refused(String),
-    /// Nothing would ever match it: without it all is as it would be.
+    /// It is unreadable, and leaving it out grants nothing.
     Void(String),
 }
 
@@ -126,6 +126,10 @@ impl AclFile {
                 match current {
                     Current::Anonymous => self.anonymous.push(rule),
                     Current::User(user) => self.users.entry(user.clone()).or_default().push(rule),
+                    // Without this line, a pattern could grant the topic to the intended user.
+                    Current::Nobody if rule.access == Access::Deny => {
+                        return Err(format!("the user of this denial: {UNREADABLE_ADVICE}").into());
+                    }
                     Current::Nobody => {}
                 }
             }
@@ -184,13 +188,11 @@ fn rule(kind: &str, text: &str) -> Result<AclRule, Problem> {
     }
     validate_filter(topic).map_err(|error| format!("{kind} {topic:?}: {error}"))?;
     if topic.contains(UNREADABLE) {
-        return Err(Problem::Void(format!("{kind} {topic:?}: {UNREADABLE_ADVICE}")));
-    }
-    if let Some(name) =
-        ["%u", "%c"].into_iter().find(|name| kind == "topic" && topic.contains(name))
-    {
-        let why = format!("{name} stands for a name in pattern lines only");
-        return Err(Problem::Void(format!("topic {topic:?}: {why}")));
+        let problem = format!("{kind} {topic:?}: {UNREADABLE_ADVICE}");
+        return Err(match access {
+            Access::Deny => Problem::Refused(problem),
+            _ => Problem::Void(problem),
+        });
     }
     Ok(AclRule { access, topic: topic.to_owned() })
 }

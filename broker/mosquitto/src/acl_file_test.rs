@@ -54,12 +54,16 @@ fn every_bad_line_is_named_with_what_to_write() {
 #[test]
 fn a_line_that_nothing_can_match_is_left_out_and_told() {
     let text = "  # f\u{FFFD}r\nuser bob\ntopic f\u{FFFD}r\ntopic read a/%c\ntopic b-%u\ntopic ok\n\
-                user J\u{FFFD}rg\ntopic deny ok\npattern read dev-%c/x%u/b\n";
+                user J\u{FFFD}rg\ntopic read ok\npattern read dev-%c/x%u/b\n";
     let file = AclFile::read("acl", text).unwrap();
     let rule = |access, topic: &str| AclRule { access, topic: topic.to_owned() };
     assert_eq!(
         file.users["bob"],
-        [rule(Access::ReadWrite, "ok")],
+        [
+            rule(Access::Read, "a/%c"),
+            rule(Access::ReadWrite, "b-%u"),
+            rule(Access::ReadWrite, "ok")
+        ],
         "another user's lines are not his"
     );
     assert_eq!(file.users.len(), 1);
@@ -70,8 +74,6 @@ fn a_line_that_nothing_can_match_is_left_out_and_told() {
         warnings,
         [
             format!("acl:3: topic \"f\u{FFFD}r\": {advice}; the line is left out"),
-            "acl:4: topic \"a/%c\": %c stands for a name in pattern lines only; the line is left out".into(),
-            "acl:5: topic \"b-%u\": %u stands for a name in pattern lines only; the line is left out".into(),
             format!("acl:7: user \"J\u{FFFD}rg\" and its topics: {advice}; the line is left out"),
         ]
     );

@@ -11,7 +11,7 @@ use crate::translate::Warning;
 /// Reads the document. An entry that makes no sense is left out and told, as with Mosquitto.
 ///
 /// # Errors
-/// The text is no JSON object.
+/// The text is no JSON object, or a denial would be left out.
 pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
     let at = |line| Position { file: file.path.into(), line };
     let imported = import(file.text).map_err(|error| {
@@ -27,6 +27,12 @@ pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolic
         };
         Faults(vec![Fault::Line { at: at(line), problem }])
     })?;
+    let denials = imported.skipped.iter().filter(|entry| imported.denials.contains(&entry.path));
+    let faults = denials.map(|entry| Fault::Line {
+        at: at(line_of(file.text, &entry.path)),
+        problem: format!("{}: {}; it denies access, so correct it", entry.entry, entry.reason),
+    });
+    Faults(faults.collect()).into_result()?;
     let warnings = imported.skipped.iter().map(|entry| Warning {
         at: Some(at(line_of(file.text, &entry.path))),
         message: format!("{}: {}; this is left out", entry.entry, entry.reason),
@@ -35,11 +41,16 @@ pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolic
     let mut records = imported.records;
     for record in &mut records {
         if let Record::Role(role) = record {
+            role.extends_to_shared = role.acls.iter().any(allows_every_subscription);
             add_dollar_topics(&mut role.acls);
         }
     }
     admit_anonymous(&mut records, texts);
     Ok(ReadPolicy { records, warnings })
+}
+
+fn allows_every_subscription(acl: &Acl) -> bool {
+    acl.allow && acl.acl_type == AclType::SubscribePattern && acl.topic == "#"
 }
 
 /// To the plugin a wildcard at the beginning of a Topic Filter covers topics that begin with `$`,
@@ -53,6 +64,8 @@ fn add_dollar_topics(acls: &mut Vec<Acl>) {
             continue;
         }
         let more = match acl.topic.split_once('/') {
+            // Allowing `$share/#` would open a way around each denial: see `extends_to_shared`.
+            None if allows_every_subscription(acl) => vec!["$SYS/#".to_owned()],
             None if acl.topic == "#" => vec!["$SYS/#".to_owned(), "$share/#".to_owned()],
             Some(("+", rest)) => vec![format!("$SYS/{rest}")],
             _ => Vec::new(),

@@ -39,4 +39,4 @@ pub use model::{Bridge, Listener, MosquittoConfig, Plugin, Security, Setting, Se
 pub use password_file::{PasswordEntry, PasswordFile, StoredPassword, read_password_file};
 pub use policy::{Named, PolicyTexts, ReadPolicy, policy_records};
 pub use text::decode;
-pub use translate::{Options, Translation, Warning, translate};
+pub use translate::{DATA_FOLDER, Options, Translation, Warning, translate};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_policy::record::DefaultAccess;
 use broker_policy::{
     Acl, AclType, Client, Group, PasswordHash, Record, RecordSet, Role, RoleAssignment,
-    ScramCredential, Settings,
+    ScramCredential, Settings, Substitution,
 };
 
 use crate::acl_file::{Access, AclFile, AclRule};
@@ -145,7 +145,8 @@ impl Builder<'_> {
         }
         let Some(acl) = acl else { return };
         self.records.push(Record::Role(role(ANONYMOUS_ROLE.to_owned(), &acl.anonymous)));
-        self.records.push(Record::Role(role(PATTERN_ROLE.to_owned(), &acl.patterns)));
+        let patterns = role(PATTERN_ROLE.to_owned(), &acl.patterns);
+        self.records.push(Record::Role(Role { substitution: Substitution::Anywhere, ..patterns }));
         for (user, rules) in &acl.users {
             self.records.push(Record::Role(role(format!("{OWN_ROLE}{user}"), rules)));
         }
@@ -206,7 +207,7 @@ fn everything() -> Role {
 
 /// What denies comes first: by its place for equal topics, by its priority for others.
 fn role(name: String, rules: &[AclRule]) -> Role {
-    let mut role = Role::new(name);
+    let mut role = Role { substitution: Substitution::Nowhere, ..Role::new(name) };
     let denying = rules.iter().filter(|rule| rule.access == Access::Deny);
     let allowing = rules.iter().filter(|rule| rule.access != Access::Deny);
     for rule in denying.chain(allowing) {

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::realm::RealmSettings;
 use crate::record::{Client, ClientIdPattern, Group, Record, RecordKey, Role, Settings};
-use crate::record::{Quotas, RoleAssignment};
+use crate::record::{Quotas, RoleAssignment, Substitution};
 
 /// How many buckets a policy has.
 pub const BUCKET_COUNT: usize = 256;
@@ -269,6 +269,9 @@ fn hash_role(hasher: &mut FieldHasher, role: &Role) {
         hasher.field(tag, acl.acl_type.as_str().as_bytes());
         hasher.named(tag, &acl.topic, acl.priority);
     }
+    hasher.flag(70, role.substitution == Substitution::Nowhere);
+    hasher.flag(71, role.substitution == Substitution::Anywhere);
+    hasher.flag(72, role.extends_to_shared);
 }
 
 fn hash_settings(hasher: &mut FieldHasher, settings: &Settings) {

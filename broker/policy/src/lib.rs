@@ -40,7 +40,7 @@ pub use digest::{BUCKET_COUNT, BucketIndex, Digest, Revision, bucket_of};
 pub use password::{PasswordError, PasswordHash, VerificationCost};
 pub use record::{
     Acl, AclType, Client, ClientIdPattern, DefaultAccess, Group, GroupMembership, InvalidRecord,
-    Quotas, Record, RecordKey, RecordKind, Role, RoleAssignment, Settings,
+    Quotas, Record, RecordKey, RecordKind, Role, RoleAssignment, Settings, Substitution,
 };
 pub use record_set::RecordSet;
 pub use renewal::Renewal;

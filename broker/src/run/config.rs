@@ -38,6 +38,8 @@ pub struct LoadedConfig {
     pub warnings: Vec<String>,
     /// The data folder, if it goes with the process.
     pub(super) transient: Option<TransientFolder>,
+    /// The folder in which an earlier version has left this broker's data.
+    pub(super) earlier_data_dir: Option<PathBuf>,
 }
 
 /// The configuration can't be used.
@@ -102,6 +104,7 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
         digest: Digest::of(text.as_bytes()).to_string(),
         warnings: Vec::new(),
         transient: None,
+        earlier_data_dir: None,
     })
 }
 
@@ -117,35 +120,20 @@ pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
     let path = args.file().to_owned();
     let config = Config::parse_with(&text, |name| std::env::var(name).ok())
         .map_err(|source| LoadError::Parse { path, source })?;
+    // A folder that the environment names has not changed.
+    let earlier_data_dir =
+        translation.earlier_data_dir.filter(|_| config.data_dir == translation.config.data_dir);
     let is_transient = config.data_dir == place;
     let transient = is_transient.then(|| TransientFolder::create(place)).transpose()?;
     let mut warnings: Vec<String> = translation.warnings.iter().map(ToString::to_string).collect();
-    warnings.extend(earlier_data(&config.data_dir));
     warnings.extend(stays_root);
     Ok(LoadedConfig {
         config,
         digest: Digest::of(text.as_bytes()).to_string(),
         warnings,
         transient,
+        earlier_data_dir,
     })
-}
-
-/// Name of the data folder where `persistence_file` is not set.
-const DEFAULT_FOLDER: &str = "dunlin";
-
-/// What to say where a broker with a `persistence_file` finds nothing of its own, and beside it the
-/// folder that an earlier version would have used.
-fn earlier_data(data_dir: &Path) -> Option<String> {
-    let earlier = data_dir.parent()?.join(DEFAULT_FOLDER);
-    if data_dir.exists() || !earlier.exists() {
-        return None;
-    }
-    Some(format!(
-        "persistence_file: this broker begins without data, in {}. Earlier versions used {} whatever the \
-         name: if that is this broker's, stop it, and move that folder to the new name",
-        data_dir.display(),
-        earlier.display()
-    ))
 }
 
 /// Limits and choices of the engines; the node is not known here.

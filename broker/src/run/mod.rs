@@ -12,6 +12,7 @@ mod alone;
 mod cluster_thread;
 mod config;
 mod daemon;
+mod earlier_data;
 mod error;
 mod limits;
 mod listeners;
@@ -99,9 +100,10 @@ pub fn run(args: &RunArgs, version: &'static str) -> Result<(), RunError> {
 /// [`StartError`]: what is wrong with it, or with the files that say who may connect.
 pub fn test(args: &RunArgs) -> Result<Vec<String>, StartError> {
     let loaded = load_for(args).map_err(|source| StartError::Config { source })?;
-    let records = PolicyFiles::of(&loaded.config).map(|files| files.read()).transpose();
-    records.map_err(|faults| StartError::Alone { source: faults.into() })?;
-    Ok(loaded.warnings)
+    let mut skipped = Vec::new();
+    let records = PolicyFiles::of(&loaded.config).map(|files| files.read_with(&mut skipped));
+    records.transpose().map_err(|faults| StartError::Alone { source: faults.into() })?;
+    Ok(loaded.warnings.into_iter().chain(skipped.iter().map(ToString::to_string)).collect())
 }
 
 fn load_for(args: &RunArgs) -> Result<LoadedConfig, LoadError> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use broker_mosquitto::{Faults, Options, Source, Translation, decode, translate};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-use super::LoadError;
+use super::{LoadError, earlier_data};
 use crate::args::MosquittoArgs;
 
 /// Longest file that is read, in bytes: a million users.
@@ -68,7 +68,7 @@ pub struct Imported {
 pub fn import_mosquitto(conf: &Path) -> Result<Imported, LoadError> {
     let args = MosquittoArgs { conf: Some(conf.to_owned()), ..MosquittoArgs::default() };
     let folder = Path::new("dunlin");
-    let translation = translate_mosquitto(&args, folder)?;
+    let mut translation = translate_mosquitto(&args, folder)?;
     let mut warnings: Vec<String> = translation.warnings.iter().map(ToString::to_string).collect();
     if translation.config.data_dir == folder {
         warnings.push(
@@ -77,9 +77,13 @@ pub fn import_mosquitto(conf: &Path) -> Result<Imported, LoadError> {
                 .to_owned(),
         );
     }
+    if let Some(earlier) = translation.earlier_data_dir {
+        translation.config.data_dir = earlier;
+    }
     Ok(Imported { text: translation.config.render(), warnings })
 }
 
+/// Translates the files. The result names an earlier data folder only if this broker inherits it.
 pub(super) fn translate_mosquitto(
     args: &MosquittoArgs,
     transient_dir: &Path,
@@ -92,7 +96,10 @@ pub(super) fn translate_mosquitto(
         transient_dir,
     };
     let path = args.conf.as_ref().map(|path| path.to_string_lossy());
-    translate(path.as_deref(), &mut Disk, options)
+    let mut translation = translate(path.as_deref(), &mut Disk, options)?;
+    let own = &translation.config.data_dir;
+    translation.earlier_data_dir.take_if(|earlier| !earlier_data::is_inherited(earlier, own));
+    Ok(translation)
 }
 
 /// The machine's files and names.

@@ -53,8 +53,15 @@ impl PolicyFiles {
 
     /// Reads the files; what of them is left out is logged.
     pub(super) fn read(&self) -> Result<RecordSet, Faults> {
+        let mut warnings = Vec::new();
+        let records = self.read_with(&mut warnings);
+        report(&warnings);
+        records
+    }
+
+    /// Reads the files, and adds a warning for each line that is left out.
+    pub(super) fn read_with(&self, warnings: &mut Vec<Warning>) -> Result<RecordSet, Faults> {
         let (mut records, mut realms, mut faults) = (Vec::new(), BTreeMap::new(), Vec::new());
-        let mut warnings: Vec<Warning> = Vec::new();
         for part in &self.parts {
             let read = part.read().map(|ReadPolicy { records, warnings: more }| {
                 warnings.extend(more);
@@ -71,7 +78,6 @@ impl PolicyFiles {
             }
         }
         faults.extend(self.name_clash(&records));
-        report(&warnings);
         Faults(faults).into_result()?;
         add_realms(&mut records, realms);
         RecordSet::from_records(records).map_err(|error| {

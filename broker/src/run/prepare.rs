@@ -4,7 +4,7 @@
 //! Nothing here outlives the future that makes it: a signal may end it at any point.
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use broker_policy::RecordSet;
 use super::pid_file::PidFile;
 use super::policy_files::PolicyFiles;
 use super::rights::Rights;
-use super::{Facts, LoadedConfig, StartError, Watch, config, memory, mend};
+use super::{Facts, LoadedConfig, StartError, Watch, config, earlier_data, memory, mend};
 use crate::identity::Identity;
 use crate::listener::{BindError, BoundListener};
 use crate::storage::{DataDirectory, DataDirectoryError};
@@ -50,13 +50,15 @@ pub(super) async fn prepare(
     rights: &Rights,
 ) -> Result<Prepared, StartError> {
     let budget = memory::budget(loaded.config.limits.memory_bytes_max);
-    let config = Arc::new(config::within(loaded.config, budget));
+    let config = config::within(loaded.config, budget);
     // Before anything is touched: a file that is wrong ends the start at once.
     let policy = PolicyFiles::of(&config);
     let policy = policy.map(|files| files.read().map(|records| (files, records))).transpose();
     let policy = policy.map_err(|faults| StartError::Alone { source: faults.into() })?;
     let files = tls_files(&config, name)?;
-    let directory = patiently(|| open(&config, rights)).await?;
+    let earlier = loaded.earlier_data_dir.as_deref();
+    let directory = patiently(|| open(&config.data_dir, earlier, rights)).await?;
+    let config = Arc::new(Config { data_dir: directory.path().to_owned(), ..config });
     let identity = rights.as_user(|| identify(&config, &directory, name))??;
     let facts = Facts { version, identity, config_digest: loaded.digest };
     facts.announce(name, &config);
@@ -120,13 +122,14 @@ fn is_held(error: &StartError) -> bool {
     }
 }
 
-fn open(config: &Config, rights: &Rights) -> Result<DataDirectory, StartError> {
-    let opened = rights.as_user(|| DataDirectory::open(&config.data_dir))?;
+fn open(own: &Path, earlier: Option<&Path>, rights: &Rights) -> Result<DataDirectory, StartError> {
+    let earlier = earlier.filter(|earlier| earlier_data::is_inherited(earlier, own));
+    let opened = rights.as_user(|| earlier_data::open(own, earlier))?;
     opened.map_err(|source| match (rights.user(), &source) {
         (Some(user), DataDirectoryError::Io { source: error, .. })
             if error.kind() == std::io::ErrorKind::PermissionDenied =>
         {
-            let (user, path) = (user.to_owned(), config.data_dir.clone());
+            let (user, path) = (user.to_owned(), earlier.unwrap_or(own).to_owned());
             StartError::NotTheUsers { user, path, source }
         }
         _ => StartError::DataDirectory { source },

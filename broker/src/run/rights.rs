@@ -48,7 +48,7 @@ pub(super) fn choose_user(translation: &mut Translation) -> Option<String> {
             "user: the broker stays root, as there is no user {DEFAULT_USER} here"
         ));
     };
-    let folder = &translation.config.data_dir;
+    let folder = translation.earlier_data_dir.as_ref().unwrap_or(&translation.config.data_dir);
     if !is_writable(folder, &user) {
         return Some(format!(
             "user: the broker stays root, as {} is not the user {DEFAULT_USER}'s, which Mosquitto would \

@@ -19,7 +19,7 @@ use crate::fault::{Fault, Faults};
 use crate::model::{Built, Listener, MosquittoConfig, PluginKind, Setting};
 
 /// Folder for the broker's files, in Mosquitto's own.
-const DATA_FOLDER: &str = "dunlin";
+pub const DATA_FOLDER: &str = "dunlin";
 /// Mosquitto's name for the file that takes the place of the folder.
 const PERSISTENCE_FILE: &str = "mosquitto.db";
 
@@ -63,6 +63,8 @@ pub struct Translation {
     pub config: RawConfig,
     /// Whether the file says which user the broker becomes; else Mosquitto becomes `mosquitto`.
     pub names_user: bool,
+    /// The data folder of versions that ignored `persistence_file`, if it differs from today's.
+    pub earlier_data_dir: Option<PathBuf>,
     /// What will not be as it was, in the order of the lines.
     pub warnings: Vec<Warning>,
 }
@@ -108,7 +110,9 @@ pub fn translate(
     warnings.sort_by_key(|warning| place(&warning.at));
     Faults(faults).into_result()?;
     let names_user = config.global.get("user").is_some();
-    Ok(Translation { config: raw, names_user, warnings })
+    let earlier_data_dir = Some(persistence_place(&config).0.join(DATA_FOLDER))
+        .filter(|earlier| is_persistent(&config) && *earlier != raw.data_dir);
+    Ok(Translation { config: raw, names_user, earlier_data_dir, warnings })
 }
 
 /// The line that a fault of the whole configuration is about.
@@ -196,8 +200,10 @@ impl Translator<'_> {
             let at = persistence(config).map(|setting| &setting.at);
             let what = "retained messages and sessions are kept in a form of this broker's own; \
                         mosquitto.db is neither read nor written, and to begin without them remove \
-                        the folder `dunlin` beside it";
-            self.warn(at, format!("persistence: {what}"));
+                        the folder";
+            let folder = data_dir(config, true, Path::new(""));
+            let name = folder.file_name().unwrap_or_default().display();
+            self.warn(at, format!("persistence: {what} `{name}` beside it"));
         }
         is_persistent
     }
@@ -242,8 +248,11 @@ fn is_persistent(config: &MosquittoConfig) -> bool {
 /// the name is one below the folder.
 fn persistence_place(config: &MosquittoConfig) -> (&Path, &Path) {
     let folder = Path::new(config.global.text("persistence_location").unwrap_or_default());
-    let file = config.global.text("persistence_file").map(|file| file.trim_start_matches('/'));
-    (folder, Path::new(file.unwrap_or(PERSISTENCE_FILE)))
+    let file = config.global.text("persistence_file").unwrap_or(PERSISTENCE_FILE);
+    match folder.as_os_str().is_empty() {
+        true => (folder, Path::new(file)),
+        false => (folder, Path::new(file.trim_start_matches('/'))),
+    }
 }
 
 fn data_dir(config: &MosquittoConfig, is_persistent: bool, transient_dir: &Path) -> PathBuf {

@@ -3,7 +3,9 @@
 //! neither ranks nor tries.
 
 use super::{Action, Because, Explanation};
-use crate::record::{Acl, AclType, Client, Group, Record, Role, RoleAssignment, Settings};
+use crate::record::{
+    Acl, AclType, Client, Group, Record, Role, RoleAssignment, Settings, Substitution,
+};
 use crate::topic::{covers, matches};
 
 pub(super) struct Naive<'a> {
@@ -32,6 +34,13 @@ impl Naive<'_> {
             }
         }
         if let Some(decided) = roles.iter().find_map(|role| self.ask(role, action, topic)) {
+            return decided;
+        }
+        if action == Action::Subscribe
+            && roles.iter().any(|role| role.extends_to_shared)
+            && let ["$share", _, filter] = topic.splitn(3, '/').collect::<Vec<_>>()[..]
+            && let Some(decided) = roles.iter().find_map(|role| self.ask(role, action, filter))
+        {
             return decided;
         }
         if topic.starts_with("$CONTROL") {
@@ -69,13 +78,13 @@ impl Naive<'_> {
         let exact = literal.and_then(|kind| of_type(kind).into_iter().find(|a| a.topic == topic));
         let is_filter = literal.is_some();
         let hit = exact.or_else(|| {
-            of_type(pattern).into_iter().find(|acl| self.hits(&acl.topic, topic, is_filter))
+            of_type(pattern).into_iter().find(|acl| self.hits(role, &acl.topic, topic, is_filter))
         })?;
         let because = Because::Acl { role: role.name.clone(), acl: hit.clone() };
         Some(Explanation { is_allowed: hit.allow, because })
     }
 
-    fn hits(&self, acl: &str, topic: &str, is_filter: bool) -> bool {
+    fn hits(&self, role: &Role, acl: &str, topic: &str, is_filter: bool) -> bool {
         if acl.starts_with('$') != topic.starts_with('$') {
             return false;
         }
@@ -83,7 +92,12 @@ impl Naive<'_> {
         for level in acl.split('/') {
             let mut level = level.to_owned();
             for (name, own) in [("%u", self.username.unwrap_or_default()), ("%c", self.client_id)] {
-                if !level.contains(name) {
+                let is_name = match role.substitution {
+                    Substitution::Nowhere => false,
+                    Substitution::WholeLevels => level == name,
+                    Substitution::Anywhere => level.contains(name),
+                };
+                if !is_name {
                     continue;
                 }
                 let is_only_separators = own.chars().all(|character| character == '/');

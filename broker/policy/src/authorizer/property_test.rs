@@ -32,8 +32,9 @@ fn filter() -> impl Strategy<Value = String> {
 
 /// Topic names and topic filters alike: an evaluator may be asked about both.
 fn topic() -> impl Strategy<Value = String> {
-    let level =
-        select(&["a", "b", "", "aa", "ab", "ba", "+", "$a", "$SYS", "broker", "a+", "abba"][..]);
+    let level = select(
+        &["a", "b", "", "aa", "ab", "ba", "+", "$a", "$SYS", "broker", "a+", "abba", "%c", "a%u"][..],
+    );
     let first = select(&["a", "b", "", "+", "$SYS", "$CONTROL", "$share", "$a", "$CONTROLx"][..]);
     (first, prop::collection::vec(level, 0..5), 0..4).prop_map(|(first, rest, end)| {
         let mut levels = vec![first];
@@ -52,8 +53,17 @@ fn acl() -> impl Strategy<Value = Acl> {
 
 fn role(name: &'static str) -> impl Strategy<Value = Record> {
     let acls = prop::collection::vec(acl(), 0..12);
-    (acls, prop::bool::weighted(0.8)).prop_map(move |(acls, allow_wildcard_subscriptions)| {
-        Record::Role(Role { acls, allow_wildcard_subscriptions, ..Role::new(name) })
+    let names =
+        select(&[Substitution::Nowhere, Substitution::WholeLevels, Substitution::Anywhere][..]);
+    let parts = (acls, prop::bool::weighted(0.8), names, any::<bool>());
+    parts.prop_map(move |(acls, allow_wildcard_subscriptions, substitution, extends_to_shared)| {
+        Record::Role(Role {
+            acls,
+            allow_wildcard_subscriptions,
+            substitution,
+            extends_to_shared,
+            ..Role::new(name)
+        })
     })
 }
 

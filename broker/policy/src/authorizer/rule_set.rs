@@ -33,6 +33,8 @@ pub(crate) struct RuleSet {
     unsubscribe_literals: HashMap<Box<str>, u32>,
     /// Rank at which the first role that allows no wildcard subscription is asked.
     wildcard_denial: u32,
+    /// Whether a role has [`Role::extends_to_shared`].
+    extends_to_shared: bool,
     /// By action: whether a rule stands for a name.
     names_matter: [bool; Action::ALL.len()],
 }
@@ -97,6 +99,7 @@ impl RuleSet {
             subscribe_literals: HashMap::new(),
             unsubscribe_literals: HashMap::new(),
             wildcard_denial: UNRANKED,
+            extends_to_shared: false,
             names_matter: [false; Action::ALL.len()],
         };
         for index in 0..compiled.roles.len() {
@@ -135,13 +138,15 @@ impl RuleSet {
             let rank = self.push(Rule { role: index, acl: None, allow: false });
             self.wildcard_denial = self.wildcard_denial.min(rank);
         }
+        self.extends_to_shared |= role.extends_to_shared;
+        let names = role.substitution;
         for (position, acl) in role.acls.iter().enumerate() {
             let rank = self.push(Rule { role: index, acl: Some(position), allow: acl.allow });
             match acl.acl_type {
-                AclType::PublishClientSend => self.publish.insert(&acl.topic, rank),
-                AclType::PublishClientReceive => self.receive.insert(&acl.topic, rank),
-                AclType::SubscribePattern => self.subscribe.insert(&acl.topic, rank),
-                AclType::UnsubscribePattern => self.unsubscribe.insert(&acl.topic, rank),
+                AclType::PublishClientSend => self.publish.insert(&acl.topic, rank, names),
+                AclType::PublishClientReceive => self.receive.insert(&acl.topic, rank, names),
+                AclType::SubscribePattern => self.subscribe.insert(&acl.topic, rank, names),
+                AclType::UnsubscribePattern => self.unsubscribe.insert(&acl.topic, rank, names),
                 AclType::SubscribeLiteral => {
                     self.subscribe_literals.entry(acl.topic.as_str().into()).or_insert(rank);
                 }
@@ -171,7 +176,14 @@ impl RuleSet {
         if action == Action::Publish && is_reserved(topic) {
             return Verdict::ReservedTopic;
         }
-        let rank = self.lowest_rank(action, topic, identity);
+        let mut rank = self.lowest_rank(action, topic, identity);
+        if action == Action::Subscribe
+            && rank == UNRANKED
+            && self.extends_to_shared
+            && let Some(filter) = shared_filter(topic)
+        {
+            rank = self.lowest_rank(action, filter, identity);
+        }
         if let Some(rule) = self.rules.get(rank as usize) {
             return Verdict::Rule { rank, allow: rule.allow };
         }
@@ -222,6 +234,12 @@ impl RuleSet {
             _ => Because::WildcardSubscription { role },
         }
     }
+}
+
+/// The `FILTER` of `$share/GROUP/FILTER`.
+fn shared_filter(subscription: &str) -> Option<&str> {
+    let (_group, filter) = subscription.strip_prefix("$share/")?.split_once('/')?;
+    Some(filter)
 }
 
 /// Whether clients may not publish to the topic, whatever their ACLs.

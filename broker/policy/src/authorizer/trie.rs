@@ -1,6 +1,7 @@
 //! Topic filters with ranks, searched by topic level. Pure.
 
 use super::Identity;
+use crate::record::Substitution;
 
 /// The rank of no rule.
 pub(super) const UNRANKED: u32 = u32::MAX;
@@ -64,7 +65,7 @@ impl Default for Trie {
 
 impl Trie {
     /// Adds a valid filter; of equal filters the lowest rank stays.
-    pub(super) fn insert(&mut self, filter: &str, rank: u32) {
+    pub(super) fn insert(&mut self, filter: &str, rank: u32, names: Substitution) {
         let mut at = ROOT;
         self.nodes[at].best = self.nodes[at].best.min(rank);
         for level in filter.split('/') {
@@ -73,7 +74,7 @@ impl Trie {
                 node.multi_level = node.multi_level.min(rank);
                 return;
             }
-            at = self.child(at, level);
+            at = self.child(at, level, names);
             self.nodes[at].best = self.nodes[at].best.min(rank);
         }
         self.nodes[at].end = self.nodes[at].end.min(rank);
@@ -90,14 +91,16 @@ impl Trie {
         })
     }
 
-    fn child(&mut self, at: usize, level: &str) -> usize {
+    fn child(&mut self, at: usize, level: &str, names: Substitution) -> usize {
         let new = self.nodes.len();
         let node = &mut self.nodes[at];
         let slot = match level {
             "+" => &mut node.single_level,
-            USERNAME => &mut node.username,
-            CLIENT_ID => &mut node.client_id,
-            _ if level.contains(USERNAME) || level.contains(CLIENT_ID) => {
+            USERNAME if names != Substitution::Nowhere => &mut node.username,
+            CLIENT_ID if names != Substitution::Nowhere => &mut node.client_id,
+            _ if names == Substitution::Anywhere
+                && (level.contains(USERNAME) || level.contains(CLIENT_ID)) =>
+            {
                 let same = node.composed.iter().position(|(text, _)| **text == *level);
                 let place = same.unwrap_or(node.composed.len());
                 if same.is_none() {

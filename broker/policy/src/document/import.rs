@@ -33,6 +33,8 @@ pub struct Imported {
     pub records: Vec<Record>,
     /// What was left out.
     pub skipped: Vec<SkippedEntry>,
+    /// The paths of all ACLs that deny, and of their roles. Leaving one out may grant access.
+    pub denials: BTreeSet<String>,
 }
 
 /// An entry that was left out, or a part of it.
@@ -59,7 +61,7 @@ pub fn import(json: &str) -> Result<Imported, DocumentError> {
     reader.read_clients(document);
     reader.read_groups(document);
     let settings = reader.read_settings(document);
-    Ok(reader.finish(settings))
+    Ok(Imported { denials: denials(document), ..reader.finish(settings) })
 }
 
 #[derive(Default)]
@@ -111,7 +113,7 @@ impl Reader {
                 self.skip(&path, what, error);
             } else if seen.insert((acl_type, topic.clone())) {
                 let priority = priority(entry, 0);
-                let allow = field(entry, "allow").and_then(Value::as_bool).unwrap_or(false);
+                let allow = allows(entry);
                 acls.push(Acl { acl_type, topic, priority, allow });
             } else {
                 self.skip(&path, what, "the role has another one with this acltype and topic");
@@ -299,7 +301,7 @@ impl Reader {
                 }
             }
         }
-        Imported { records: valid, skipped: self.skipped }
+        Imported { records: valid, skipped: self.skipped, ..Imported::default() }
     }
 }
 
@@ -344,4 +346,22 @@ fn priority(object: &Map<String, Value>, unset: i32) -> i32 {
     // As a float, so that a number too large for an integer is clamped as any other.
     let number = field(object, "priority").and_then(Value::as_f64);
     number.map_or(unset, |number| clamp_priority(number as i64))
+}
+
+/// An ACL without `allow` denies.
+fn allows(acl: &Map<String, Value>) -> bool {
+    field(acl, "allow").and_then(Value::as_bool).unwrap_or(false)
+}
+
+/// See [`Imported::denials`].
+fn denials(document: &Map<String, Value>) -> BTreeSet<String> {
+    let mut paths = BTreeSet::new();
+    for (role, entry) in objects(document, "roles") {
+        for (index, acl) in objects(entry, "acls") {
+            if !allows(acl) {
+                paths.extend([format!("roles/{role}"), format!("roles/{role}/acls/{index}")]);
+            }
+        }
+    }
+    paths
 }

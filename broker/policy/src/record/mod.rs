@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 pub use client::{Client, ClientIdPattern, GroupMembership, Quotas};
 pub use group::{Group, RoleAssignment};
 pub use key::{InvalidKey, RecordKey, RecordKind};
-pub use role::{Acl, AclType, Role};
+pub use role::{Acl, AclType, Role, Substitution};
 pub use settings::{AccessKind, DefaultAccess, Settings};
 pub use validate::{
     ACLS_PER_ROLE_MAX, InvalidRecord, NAME_BYTES_MAX, REFERENCES_MAX, TEXT_BYTES_MAX,

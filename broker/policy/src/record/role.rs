@@ -25,6 +25,30 @@ pub struct Role {
     /// In the order they were added, which decides between equal priorities.
     #[serde(default)]
     pub acls: Vec<Acl>,
+    /// Where `%u` and `%c` stand for names in the ACLs. Only Mosquitto's ACL file sets it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub substitution: Substitution,
+    /// For a client with this role, a subscription to `$share/GROUP/FILTER` that no rule covers is
+    /// decided by the rules for `FILTER`. Only Mosquitto's dynamic-security file sets it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub extends_to_shared: bool,
+}
+
+/// Where `%u` and `%c` stand for a client's names. Elsewhere they are plain text, as in `caf%c3%a9`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Substitution {
+    /// The topic is taken as written.
+    Nowhere,
+    /// As a whole level: `fleet/%c/state`.
+    #[default]
+    WholeLevels,
+    /// Also within a level: `dev-%c/state`.
+    Anywhere,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 const fn yes() -> bool {
@@ -40,6 +64,8 @@ impl Role {
             text_description: String::new(),
             allow_wildcard_subscriptions: true,
             acls: Vec::new(),
+            substitution: Substitution::default(),
+            extends_to_shared: false,
         }
     }
 
