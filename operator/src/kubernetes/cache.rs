@@ -11,7 +11,7 @@ use kube_runtime::watcher::{Config, Event, watcher};
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use super::error::watch_told;
+use super::error::{CRDS_MISSING, is_crd_missing, watch_told};
 
 /// The annotation that kubectl writes, as large as the object itself.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -99,6 +99,9 @@ impl Watches {
                     Ok(event) => {
                         writer.apply_watcher_event(&kept(&event, &mut keep));
                         notify(&event, &on_event);
+                    }
+                    Err(error) if is_crd_missing::<K>(&error) => {
+                        tracing::warn!(kind, "{CRDS_MISSING}");
                     }
                     Err(error) => {
                         let error = watch_told(&error);

@@ -1,7 +1,9 @@
 //! Why a step of a controller failed. Pure.
 
+use kube::Resource;
 use kube::core::Status;
 use kube::runtime::watcher;
+use operator_api::MqttCluster;
 use operator_pki::PkiError;
 
 use crate::error_chain::chain;
@@ -139,6 +141,23 @@ pub(super) fn watch_told(error: &watcher::Error) -> String {
     }
 }
 
+/// The log's line while the API server doesn't know the custom resources.
+pub(super) const CRDS_MISSING: &str = "the CRDs are missing, and the operator waits for them: install them with \
+     `mqtt-operator crds | kubectl apply --server-side -f -`";
+
+/// Whether a watch failed because its kind has no CRD. A known kind is never "not found", even in a namespace that
+/// doesn't exist.
+pub(super) fn is_crd_missing<K: Resource<DynamicType = ()>>(error: &watcher::Error) -> bool {
+    let (watcher::Error::InitialListFailed(kube::Error::Api(status))
+    | watcher::Error::WatchStartFailed(kube::Error::Api(status))
+    | watcher::Error::WatchFailed(kube::Error::Api(status))
+    | watcher::Error::WatchError(status)) = error
+    else {
+        return false;
+    };
+    status.code == 404 && K::group(&()) == MqttCluster::group(&())
+}
+
 fn status_told(status: &Status) -> String {
     if status.message.is_empty() {
         return format!("the API server answered {} {}", status.code, status.reason);
@@ -147,7 +166,7 @@ fn status_told(status: &Status) -> String {
 }
 
 /// Names the object in an error of the API server.
-pub(super) fn kubernetes<K: kube::Resource>(
+pub(super) fn kubernetes<K: Resource>(
     action: &'static str,
     namespace: &str,
     name: &str,
@@ -165,6 +184,17 @@ mod tests {
     use operator_api::MqttUser;
 
     use super::*;
+
+    #[test]
+    fn only_a_custom_resource_that_is_not_found_lacks_its_crd() {
+        let list = |code| {
+            let status = Status::failure("", "").with_code(code).boxed();
+            watcher::Error::InitialListFailed(kube::Error::Api(status))
+        };
+        assert!(is_crd_missing::<MqttUser>(&list(404)));
+        assert!(!is_crd_missing::<MqttUser>(&list(403)));
+        assert!(!is_crd_missing::<k8s_openapi::api::core::v1::Pod>(&list(404)));
+    }
 
     #[test]
     fn an_answer_of_the_api_server_is_told_as_it_was_said_and_once() {
