@@ -272,10 +272,7 @@ impl<'a> Found<'a> {
             NextStep::Halt { reason, message, .. } => {
                 Finding::new(type_, true, reason.as_str(), message.clone())
             }
-            _ if outdated == 0 => {
-                let message = format!("every broker runs {}", wanted.version);
-                Finding::new(type_, false, "UpToDate", message)
-            }
+            _ if outdated == 0 => Finding::new(type_, false, "UpToDate", self.up_to_date()),
             NextStep::Wait { reason, message } => {
                 let message = format!("{outdated} brokers to replace; {message}");
                 Finding::new(type_, true, reason.as_str(), message)
@@ -285,6 +282,17 @@ impl<'a> Found<'a> {
                 Finding::new(type_, true, "RollingOut", message)
             }
         }
+    }
+
+    /// The message while no broker has to be replaced. Only an answer shows that a broker runs.
+    fn up_to_date(&self) -> String {
+        let version = &self.input.wanted.version;
+        let all = self.input.brokers.len().max(usize::from(self.input.cluster.replicas));
+        let answering = self.answers().count();
+        if answering == all {
+            return format!("every broker runs {version}");
+        }
+        format!("no broker has to be replaced for {version}; {answering} of {all} answer")
     }
 
     fn paused(&self) -> Finding {
