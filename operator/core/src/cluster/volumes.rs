@@ -191,14 +191,41 @@ impl Known<'_> {
             .collect();
         let names: Vec<&str> = found.iter().map(|claim| claim.name.as_str()).collect();
         let message = format!(
-            "left from an earlier cluster and of no use to this one, {}: {}; to go on with empty volumes: kubectl -n \
-             {namespace} delete pvc {} --wait=false && kubectl -n {namespace} delete pod {}",
+            "left from an earlier cluster, not from this one, {}: {}; {}to give up their data and go on with empty \
+             volumes: kubectl -n {namespace} delete pvc {} --wait=false && kubectl -n {namespace} delete pod {}",
             self.cluster_id,
             said.join(", "),
+            self.way_to_keep(&found, claims, namespace).unwrap_or_default(),
             names.join(" "),
             brokers.join(" ")
         );
         Some(Obstacles { brokers, message })
+    }
+
+    /// The steps that keep the data of claims without an annotation; `None` if every obstacle has one.
+    fn way_to_keep(&self, found: &[&Claim], claims: &[Claim], namespace: &str) -> Option<String> {
+        let failing = found.iter().find(|claim| claim.cluster_id.is_none())?;
+        let broker = self.names.broker(failing.ordinal);
+        let (mut own, mut unknown) = (Vec::new(), Vec::new());
+        for claim in claims.iter().filter(|claim| !claim.is_terminating) {
+            if self.is_own(claim) {
+                own.push(claim.name.as_str());
+            } else if claim.cluster_id.is_none() {
+                unknown.push(claim.name.as_str());
+            }
+        }
+        // The newest identity wins, so this cluster's own volumes would stand in the way.
+        let with_own = if own.is_empty() {
+            String::new()
+        } else {
+            format!(" and give up its own volumes ({})", own.join(", "))
+        };
+        Some(format!(
+            "to keep their data: read the ID after \"belongs to cluster\" in `kubectl -n {namespace} logs {broker} \
+             --previous`, make sure that storage.whenDeleted is Retain, delete this MqttCluster{with_own}, run \
+             `kubectl -n {namespace} annotate pvc {} {CLUSTER_ID_ANNOTATION}=ID`, and create the MqttCluster again; ",
+            unknown.join(" ")
+        ))
     }
 }
 

@@ -110,6 +110,21 @@ fn volumes_of_an_earlier_cluster_are_named_with_the_command_that_helps_and_no_ot
 }
 
 #[test]
+fn volumes_without_an_annotation_are_named_with_the_way_to_keep_their_data() {
+    let names = ClusterNames::new("fleet");
+    let brokers = [broker(0, None), broker(1, Some("CrashLoopBackOff"))];
+    let known =
+        Known { cluster_id: NEW, set_created: Some(at(200)), brokers: &brokers, names: &names };
+    let said = |claims: &[Claim]| known.obstacles(claims, "iot").unwrap().message;
+    let all = said(&[claim(0, None), claim(1, None), claim(2, Some(OLD))]);
+    assert!(all.contains("logs fleet-1 --previous"), "{all}");
+    assert!(all.contains("pvc data-fleet-0 data-fleet-1 mqtt.dunlin.io/cluster-id=ID"), "{all}");
+    let mixed = said(&[claim(0, Some(NEW)), claim(1, None)]);
+    assert!(mixed.contains("give up its own volumes (data-fleet-0)"), "{mixed}");
+    assert!(!said(&[claim(1, Some(OLD))]).contains("annotate"));
+}
+
+#[test]
 fn a_size_below_what_volumes_have_is_told_and_nothing_more() {
     let wanted = |size: &str| validated(&format!("{{version: 0.1.0, storage: {{size: {size}}}}}"));
     let claims = [claim(0, Some(NEW)), Claim { size: "20Gi".into(), ..claim(1, Some(NEW)) }];
