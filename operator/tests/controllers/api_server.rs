@@ -50,7 +50,7 @@ pub(super) struct World {
     pub(super) client: Client,
     operator: Client,
     pub(super) namespace: String,
-    brokers: Arc<FakeBrokers>,
+    pub(super) brokers: Arc<FakeBrokers>,
     kubelet: JoinHandle<()>,
 }
 
@@ -301,7 +301,7 @@ impl World {
     }
 
     /// Waits until nothing is left but volume claims, the authority where it stays with them, and Kubernetes' own.
-    async fn until_only_volumes_are_left(&self, with_authority: bool) {
+    pub(super) async fn until_only_volumes_are_left(&self, with_authority: bool) {
         let started = tokio::time::Instant::now();
         loop {
             let mut left: Vec<String> = self.snapshot().await.into_keys().collect();

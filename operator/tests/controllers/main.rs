@@ -3,6 +3,9 @@
 
 mod api_server;
 mod api_server_edits;
+mod api_server_rights;
+mod api_server_volumes;
+mod api_server_waits;
 mod certificates;
 mod ending;
 mod peer_discovery;

@@ -1,0 +1,67 @@
+//! Edits and waits that the tests against a real API server share.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube::api::{Api, Patch, PatchParams, PostParams};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::api_server::DEADLINE;
+
+/// Creates an object from its manifest.
+pub(super) async fn create<K>(api: Api<K>, manifest: Value)
+where
+    K: Clone + Debug + Serialize + DeserializeOwned,
+{
+    let object = serde_json::from_value(manifest).expect("a manifest");
+    api.create(&PostParams::default(), &object).await.expect("created");
+}
+
+/// Merges a change into an object.
+pub(super) async fn edit<K>(api: Api<K>, name: &str, change: Value)
+where
+    K: Clone + Debug + DeserializeOwned,
+{
+    api.patch(name, &PatchParams::default(), &Patch::Merge(change)).await.expect("patched");
+}
+
+/// Polls until `holds` accepts the value that `look` finds, and returns that value.
+pub(super) async fn until<T: Debug>(
+    what: &str,
+    look: impl AsyncFn() -> T,
+    holds: impl Fn(&T) -> bool,
+) -> T {
+    let started = tokio::time::Instant::now();
+    loop {
+        let found = look().await;
+        if holds(&found) {
+            return found;
+        }
+        assert!(started.elapsed() < DEADLINE, "waited in vain until {what}: {found:#?}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// As [`until`], for an object. A missing object is `null`.
+pub(super) async fn until_object<K>(
+    what: &str,
+    api: Api<K>,
+    name: &str,
+    holds: impl Fn(&Value) -> bool,
+) -> Value
+where
+    K: Clone + Debug + Serialize + DeserializeOwned,
+{
+    let look = async || serde_json::json!(api.get_opt(name).await.expect("an answer"));
+    until(what, look, holds).await
+}
+
+/// Waits for the clock's next second: Kubernetes and X.509 can't order two moments within one.
+pub(super) async fn until_next_second() {
+    let second = async || Timestamp::now().as_second();
+    let first = second().await;
+    until("the next second begins", second, |now| *now > first).await;
+}
