@@ -25,11 +25,7 @@ impl World {
     async fn create_cluster_of_one(&self, storage: Value) {
         let spec = json!({"version": "0.1.0", "replicas": 1, "storage": storage,
             "rollout": {"minimumStable": "0s"}});
-        create(
-            self.clusters(),
-            json!({"metadata": {"name": "fleet"}, "spec": spec}),
-        )
-        .await;
+        create(self.clusters(), json!({"metadata": {"name": "fleet"}, "spec": spec})).await;
     }
 
     /// Creates the claim of an earlier cluster. Its broker doesn't start.
@@ -57,32 +53,18 @@ async fn on_a_real_api_server_a_foreign_volume_is_named_when_scaling_up_and_left
         return;
     };
     let world = World::new(clients, "foreign").await;
-    world
-        .leave_claim("fleet-1", json!({CLUSTER_ID: EARLIER}))
-        .await;
+    world.leave_claim("fleet-1", json!({CLUSTER_ID: EARLIER})).await;
     world.create_cluster_of_one(json!({})).await;
     let running = world.start();
-    assert_ne!(
-        world.until_reason("Serving").await["status"]["clusterID"],
-        EARLIER
-    );
+    assert_ne!(world.until_reason("Serving").await["status"]["clusterID"], EARLIER);
     edit(world.clusters(), "fleet", json!({"spec": {"replicas": 3}})).await;
     let cluster = world.until_reason("ClusterIDMismatch").await;
     running.stop().await;
     let claim = json!(world.claims().get("data-fleet-1").await.expect("the claim"));
     assert_eq!(claim["metadata"]["annotations"][CLUSTER_ID], EARLIER);
-    let command = format!(
-        "kubectl -n {} delete pvc data-fleet-1 --wait=false",
-        world.namespace
-    );
-    assert!(
-        Conditions::message(&cluster, "Ready").contains(&command),
-        "{cluster:#}"
-    );
-    assert!(
-        !cluster.to_string().contains("set spec.version"),
-        "{cluster:#}"
-    );
+    let command = format!("kubectl -n {} delete pvc data-fleet-1 --wait=false", world.namespace);
+    assert!(Conditions::message(&cluster, "Ready").contains(&command), "{cluster:#}");
+    assert!(!cluster.to_string().contains("set spec.version"), "{cluster:#}");
     world.delete_namespace().await;
 }
 
@@ -98,10 +80,7 @@ async fn on_a_real_api_server_a_volume_without_an_annotation_is_taken_up_as_the_
     let running = world.start();
     let cluster = world.until_reason("NoBrokerServes").await;
     let upgrading = Conditions::message(&cluster, "Upgrading");
-    assert_eq!(
-        upgrading,
-        "no broker has to be replaced for 0.1.0; 0 of 1 answer"
-    );
+    assert_eq!(upgrading, "no broker has to be replaced for 0.1.0; 0 of 1 answer");
 
     let runs = |pod: &Value| pod["status"]["podIP"].is_string();
     until_object("the pod runs", world.api::<Pod>(), "fleet-0", runs).await;
@@ -109,37 +88,20 @@ async fn on_a_real_api_server_a_volume_without_an_annotation_is_taken_up_as_the_
         "image": "broker", "imageID": "", "ready": false, "restartCount": 3,
         "state": {"waiting": {"reason": "CrashLoopBackOff"}}}]}}));
     let params = PatchParams::default();
-    world
-        .api::<Pod>()
-        .patch_status("fleet-0", &params, &crash)
-        .await
-        .expect("patched");
+    world.api::<Pod>().patch_status("fleet-0", &params, &crash).await.expect("patched");
     let message = Conditions::message(&world.until_reason("ClusterIDMismatch").await, "Ready");
-    assert!(
-        message.contains(&format!("annotate pvc data-fleet-0 {CLUSTER_ID}=ID")),
-        "{message}"
-    );
+    assert!(message.contains(&format!("annotate pvc data-fleet-0 {CLUSTER_ID}=ID")), "{message}");
 
-    world
-        .clusters()
-        .delete("fleet", &DeleteParams::default())
-        .await
-        .expect("deleted");
+    world.clusters().delete("fleet", &DeleteParams::default()).await.expect("deleted");
     let annotation = json!({"metadata": {"annotations": {CLUSTER_ID: EARLIER}}});
     edit(world.claims(), "data-fleet-0", annotation).await;
     world.until_only_volumes_are_left(true).await;
     world.brokers.set_up("fleet-0", true);
     world.brokers.restore("fleet-0");
     world.create_cluster_of_one(json!({})).await;
-    assert_eq!(
-        world.until_reason("Serving").await["status"]["clusterID"],
-        EARLIER
-    );
+    assert_eq!(world.until_reason("Serving").await["status"]["clusterID"], EARLIER);
     let changes = world.brokers.changes();
-    assert!(
-        !changes.iter().any(|change| change.starts_with("bootstrap")),
-        "{changes:?}"
-    );
+    assert!(!changes.iter().any(|change| change.starts_with("bootstrap")), "{changes:?}");
     running.stop().await;
     world.delete_namespace().await;
 }
@@ -159,55 +121,21 @@ async fn on_a_real_api_server_a_size_that_the_storage_class_refuses_can_be_taken
         "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "10Gi"},
         "csi": {"driver": "disks.example", "volumeHandle": name}}});
     create(volumes.clone(), volume).await;
-    world
-        .create_cluster_of_one(json!({"className": name}))
-        .await;
+    world.create_cluster_of_one(json!({"className": name})).await;
     let running = world.start();
     world.until_reason("Serving").await;
     let is_bound = |claim: &Value| claim["status"]["phase"] == "Bound";
-    until_object(
-        "the claim is bound",
-        world.claims(),
-        "data-fleet-0",
-        is_bound,
-    )
-    .await;
+    until_object("the claim is bound", world.claims(), "data-fleet-0", is_bound).await;
 
-    edit(
-        world.clusters(),
-        "fleet",
-        json!({"spec": {"storage": {"size": "20Gi"}}}),
-    )
-    .await;
+    edit(world.clusters(), "fleet", json!({"spec": {"storage": {"size": "20Gi"}}})).await;
     let message = Conditions::message(&world.until_reason("VolumeNotGrown").await, "Ready");
-    assert!(
-        message.contains("set spec.storage.size back to 10Gi"),
-        "{message}"
-    );
-    assert_eq!(
-        message.matches("must support resize").count(),
-        1,
-        "{message}"
-    );
-    assert!(
-        !message.contains('{') && !message.contains("Some("),
-        "debug text: {message}"
-    );
-    edit(
-        world.clusters(),
-        "fleet",
-        json!({"spec": {"storage": {"size": "10Gi"}}}),
-    )
-    .await;
+    assert!(message.contains("set spec.storage.size back to 10Gi"), "{message}");
+    assert_eq!(message.matches("must support resize").count(), 1, "{message}");
+    assert!(!message.contains('{') && !message.contains("Some("), "debug text: {message}");
+    edit(world.clusters(), "fleet", json!({"spec": {"storage": {"size": "10Gi"}}})).await;
     world.until_reason("Serving").await;
     running.stop().await;
     world.delete_namespace().await;
-    volumes
-        .delete(name, &DeleteParams::default())
-        .await
-        .expect("deleted");
-    classes
-        .delete(name, &DeleteParams::default())
-        .await
-        .expect("deleted");
+    volumes.delete(name, &DeleteParams::default()).await.expect("deleted");
+    classes.delete(name, &DeleteParams::default()).await.expect("deleted");
 }
