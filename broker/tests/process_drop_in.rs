@@ -3,6 +3,7 @@
 
 mod support;
 
+use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
 use support::client::{SUBACK, subscribe_to};
@@ -233,4 +234,19 @@ fn revocation_lists_hold_at_the_real_time_where_dates_of_certificates_are_ignore
         names.join(" ")
     });
     assert_eq!(admitted, ["good", "good", "good", ""]);
+}
+
+#[test]
+fn readiness_reaches_a_socket_that_only_the_starting_user_may_write() {
+    let broker = Mosquitto::new();
+    let socket = UnixDatagram::bind(broker.path("notify")).unwrap();
+    socket.set_read_timeout(Some(support::DEADLINE)).unwrap();
+    broker.write("m.conf", &format!("{LISTENER}user nobody\n"));
+    let mut command = broker.command(&["-q", "-c", "m.conf"]);
+    let mut child = command.env("NOTIFY_SOCKET", broker.path("notify")).spawn().unwrap();
+    let mut state = [0; 64];
+    let length = socket.recv(&mut state);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert_eq!(&state[..length.unwrap()], b"READY=1");
 }

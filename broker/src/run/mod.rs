@@ -130,6 +130,7 @@ fn run_loaded(
         .enable_all()
         .build()
         .map_err(|source| StartError::Thread { name: "main", source })?;
+    let systemd = Systemd::find();
     let reload = Reload::new(args, &loaded.config);
     let result = runtime.block_on(async {
         let mut signals = Signals::listen().map_err(|source| StartError::Signals { source })?;
@@ -140,7 +141,7 @@ fn run_loaded(
                 return Ok(());
             }
         };
-        serve(prepared, signals, &reload, rights, daemon).await
+        serve(prepared, signals, &reload, rights, daemon, systemd).await
     });
     runtime.shutdown_background();
     result
@@ -170,8 +171,8 @@ async fn serve(
     reload: &Reload<'_>,
     rights: &Rights,
     daemon: Daemon,
+    systemd: Systemd,
 ) -> Result<(), RunError> {
-    let systemd = Systemd::find();
     let (pid_path, pid_file) = (prepared.config.pid_file.clone(), prepared.pid_file.take());
     let (mut broker, mut listening) = start(prepared).await?;
     // Until the end.

@@ -24,7 +24,7 @@ const WATCHDOG: [&str; 2] = ["WATCHDOG_USEC", "WATCHDOG_PID"];
 pub(super) struct Systemd(Option<Arc<(UnixDatagram, SocketAddr)>>);
 
 impl Systemd {
-    /// Looks whether somebody wants to know.
+    /// Looks whether somebody wants to know. Call it before the superuser's rights end.
     pub(super) fn find() -> Self {
         let Some(name) = std::env::var_os(VARIABLE).filter(|name| !name.is_empty()) else {
             return Self(None);
@@ -36,6 +36,8 @@ impl Systemd {
         let open = |address| {
             let socket = UnixDatagram::unbound()?;
             socket.set_write_timeout(Some(TIMEOUT))?;
+            // A connection outlasts those rights. `tell` reports a socket that can't be reached.
+            let _ = socket.connect_addr(&address);
             Ok(Arc::new((socket, address)))
         };
         match address.and_then(open) {
@@ -85,7 +87,10 @@ impl Systemd {
 
     fn tell(&self, state: &str) {
         let Some((socket, address)) = self.0.as_deref() else { return };
-        if let Err(error) = socket.send_to_addr(state.as_bytes(), address) {
+        // The address comes first, since systemd may have made its socket anew.
+        if let Err(error) = socket.send_to_addr(state.as_bytes(), address)
+            && socket.send(state.as_bytes()).is_err()
+        {
             tracing::warn!(state, %error, "systemd can't be told");
         }
     }
