@@ -4,15 +4,21 @@
 //! driver owns sockets and clocks. After each call, or each series of calls, it drains
 //! [`Engine::take_effects`], [`Engine::take_touched`] and [`Engine::take_forward`].
 //!
-//! Steps: `receive` cuts packets, `exchange` asks on who somebody is, `connect`, `assigned_id`, `attach`
-//! and `connack` begin a session's time on a connection, `close` ends it, `handover` moves a session
-//! between engines, `redirect` sends clients elsewhere. `publish` has the way of a message from a client,
-//! `delayed` and `ack` what is beside it; `deliver` and `frames` send messages out, `shared` and
-//! `redispatch` choose members of groups. `subscribe`, `retained` and `newcomers` serve Subscriptions,
-//! `durable` has what concerns sessions that the replicated state keeps, `rate` and `pressure` hold
-//! publishers back, `timeout`, `policy` and `commit` react to what happens elsewhere. `reason` has the
-//! words of refusals, `sys` what the broker tells of itself, `topics` the topics that replace clients'
-//! own, and `listener` what differs between listeners.
+//! | modules | job |
+//! |---|---|
+//! | `receive` | splits input into packets |
+//! | `connect`, `exchange`, `assigned_id` | handle CONNECT and authentication |
+//! | `attach`, `connack`, `close` | attach a session to a connection, and detach it |
+//! | `handover`, `redirect` | move sessions between engines, and clients to other servers |
+//! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements |
+//! | `deliver`, `frames` | send messages to clients |
+//! | `shared`, `redispatch` | choose members of Shared Subscriptions |
+//! | `subscribe`, `retained`, `newcomers` | add Subscriptions and send their retained messages |
+//! | `durable` | serves the sessions in the replicated state |
+//! | `rate`, `pressure` | slow publishers down |
+//! | `timeout`, `policy`, `commit` | react to timers, policy changes and commits |
+//! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
+//! | `topics`, `listener` | apply topic rewrites, automatic Subscriptions and listener options |
 
 mod ack;
 mod assigned_id;
@@ -102,24 +108,24 @@ pub struct Engine {
     delayed: delayed::Delayed,
     handovers: handover::Handovers,
     newcomers: newcomers::Newcomers,
-    /// Answers that wait for an interest change to be known elsewhere.
+    /// Answers that wait for an interest change to be confirmed.
     waiting: BTreeMap<(InterestSeq, u64), subscribe::Waiting>,
     waiting_count: u64,
     /// Connections with acknowledgements that wait for a proposal.
     proposals: HashMap<ProposalId, ConnectionId>,
     proposal_ids: ProposalIds,
-    /// Claims whose connection went before the answer came.
+    /// Claims whose connection closed before the answer came.
     orphaned_claims: HashMap<ConnectionId, ClientId>,
     assigned_ids: u64,
     random: random::Random,
-    /// Quotas of all clients of a listener together, by its number.
+    /// Rate limits shared by a listener's clients, indexed by listener.
     listener_limits: Vec<Option<Box<RateLimit>>>,
     pressure: pressure::PressureState,
-    /// Sessions that the latest policies concern and that have not been looked at yet.
+    /// Sessions that still need a check against the latest policy.
     unchecked: policy::Unchecked,
-    /// Where clients are sent that a drain moves away.
+    /// The Server Reference that clients get during a drain.
     drain_reference: Option<Arc<str>>,
-    /// Where sessions that outlive their connections are kept by the replicated state.
+    /// Access to the durable sessions in the replicated state.
     durable: durable::DurablePart,
     effects: Vec<Effect>,
     counters: Counters,
@@ -173,8 +179,8 @@ impl Engine {
         }
     }
 
-    /// A Network Connection is open that was accepted at `accepted`, handshakes of other layers are
-    /// over: CONNECT must have come, and be answered, within the connect timeout from then on.
+    /// Registers a Network Connection after its TLS or WebSocket handshake. CONNECT must arrive and be
+    /// answered within the connect timeout, counted from `accepted`.
     ///
     /// The engine issues the identifier: its lower 32 bits are a small index that is used again,
     /// so the driver may keep its sockets in a vector by it. The upper bits never repeat.
@@ -199,27 +205,27 @@ impl Engine {
         into.append(&mut self.effects);
     }
 
-    /// What other workers and nodes want to hear has changed.
+    /// Applies changes to the filters of other workers and nodes.
     pub fn set_remote_interest(&mut self, changes: impl IntoIterator<Item = RemoteInterest>) {
         for change in changes {
             self.router.set_remote(change);
         }
     }
 
-    /// The filters that sessions of this engine hold now, those of changes not yet given out
-    /// included: what a new peer or worker is told first. Costs a pass over all filters.
+    /// The current filters of this engine's sessions, including changes not issued yet. A new peer or
+    /// worker gets this list first. Costs a pass over all filters.
     #[must_use]
     pub fn interest(&self) -> Vec<Arc<str>> {
         self.router.local_filters()
     }
 
-    /// The latest interest change given out.
+    /// The number of the latest interest change issued.
     #[must_use]
     pub const fn interest_seq(&self) -> InterestSeq {
         self.router.issued()
     }
 
-    /// The claims of the sessions here: what a new arbiter is told.
+    /// The claims of this engine's sessions, for the report to a new arbiter.
     pub fn claims(&self) -> impl Iterator<Item = (&ClientId, Claim)> {
         let held = self.sessions.iter().filter(|(_, session)| session.given_away().is_none());
         held.map(|(_, session)| (&session.client_id, session.claim))
@@ -231,7 +237,7 @@ impl Engine {
         &self.policy
     }
 
-    /// What the engine has done and holds.
+    /// The engine's counters and gauges.
     #[must_use]
     pub const fn counters(&self) -> &Counters {
         &self.counters

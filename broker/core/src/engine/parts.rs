@@ -1,5 +1,5 @@
-//! Parts of the engine that a step may touch, each a type of its own: what a method can reach stands in
-//! the type that it belongs to.
+//! Borrowed views of the engine. Each view holds the fields that one step needs, so a method's type shows
+//! which state it can change.
 
 use super::frames::Frames;
 use super::listener::Listeners;
@@ -12,7 +12,7 @@ use crate::engine::random::Random;
 use crate::router::Router;
 use crate::session::Sessions;
 
-/// The connections, and what is written to them.
+/// Writes packets to the output buffers of connections.
 pub(super) struct Outbox<'a> {
     pub(super) config: &'a EngineConfig,
     pub(super) connections: &'a mut Connections,
@@ -20,7 +20,7 @@ pub(super) struct Outbox<'a> {
     pub(super) frames: &'a mut Frames,
 }
 
-/// The sessions that this engine keeps itself, and the way to their clients.
+/// Delivers messages to this engine's sessions: sends them at once, or queues them.
 pub(super) struct Deliveries<'a> {
     pub(super) config: &'a EngineConfig,
     pub(super) connections: &'a mut Connections,
@@ -45,14 +45,14 @@ impl Deliveries<'_> {
     }
 }
 
-/// The sessions, and their Subscriptions in the router.
+/// Keeps the session table and the router in step when sessions or Subscriptions change.
 pub(super) struct Registry<'a> {
     pub(super) sessions: &'a mut Sessions,
     pub(super) counters: &'a mut Counters,
     pub(super) router: &'a mut Router,
 }
 
-/// What chooses a member of a group, and gives it a message.
+/// Chooses a member of a Shared Subscription and delivers a message to it.
 pub(super) struct Sharing<'a> {
     pub(super) config: &'a EngineConfig,
     pub(super) connections: &'a mut Connections,
@@ -82,7 +82,7 @@ impl Sharing<'_> {
     }
 }
 
-/// What is proposed to the replicated state, and what is sent of it.
+/// Proposes changes to the replicated state, and sends its messages to clients.
 pub(super) struct Proposals<'a> {
     pub(super) config: &'a EngineConfig,
     pub(super) connections: &'a mut Connections,
