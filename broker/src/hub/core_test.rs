@@ -445,3 +445,30 @@ fn messages_between_hubs_are_read_as_they_were_written() {
     let (kind, _) = wire::PeerMessage::FromArbiter(asked).encode().unwrap();
     assert_eq!(kind, wire::FROM_ARBITER);
 }
+
+#[tokio::test]
+async fn a_session_that_moves_without_its_rest_is_counted() {
+    for (end, expected) in [("answer", 0), ("link down", 1), ("timeout", 1)] {
+        let mut pair = Pair::new();
+        pair.claim(B, 0, 1);
+        pair.granted(B, 0);
+        pair.claim(A, 0, 2);
+        let Some(ToWorker::TakeOver { reply, .. }) = pair.received(B, 0) else {
+            panic!("no take-over")
+        };
+        reply.send(Some(session(0))).unwrap();
+        tokio::task::yield_now().await;
+        pair.carry();
+        let (claim, _) = pair.granted(A, 0);
+        pair.handle_worker(A, ToHub::FetchRest { worker: WorkerId(0), claim });
+        match end {
+            "answer" => pair.handle_worker(B, ToHub::Rest { claim, messages: Vec::new() }),
+            "link down" => lock(&pair.node(A).core).link_down(B),
+            _ => lock(&pair.node(A).core).give_up_rests(Millis::NEVER),
+        }
+        let mut told = std::iter::from_fn(|| pair.received(A, 0));
+        assert!(told.any(|message| matches!(message, ToWorker::RestFetched { .. })), "{end}");
+        let reading = lock(&pair.node(A).core).counters.read();
+        assert_eq!(reading.handovers_incomplete, expected, "{end}");
+    }
+}

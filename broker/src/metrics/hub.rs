@@ -2,6 +2,7 @@
 
 use super::Metrics;
 use super::page::{Kind, Page, Written};
+use crate::hub::HubReading;
 
 impl Metrics {
     pub(super) fn hub(&self, page: &mut Page) -> Written {
@@ -35,12 +36,7 @@ impl Metrics {
             "Times a silent peer was given up.",
             given_up,
         )?;
-        page.single(
-            Kind::Counter,
-            "handover_messages_dropped_total",
-            "Messages that sessions were too large to take along.",
-            hub.dropped_in_handover,
-        )?;
+        handovers(page, &hub)?;
         let malformed = hub.malformed_frames;
         page.single(
             Kind::Counter,
@@ -75,4 +71,19 @@ impl Metrics {
         let help = "1 while this broker moves its clients away.";
         page.single(Kind::Gauge, "draining", help, is_draining)
     }
+}
+
+fn handovers(page: &mut Page, hub: &HubReading) -> Written {
+    page.single(
+        Kind::Counter,
+        "handover_messages_dropped_total",
+        "Messages that sessions were too large to take along.",
+        hub.dropped_in_handover,
+    )?;
+    page.single(
+        Kind::Counter,
+        "handovers_incomplete_total",
+        "Sessions that moved and may have lost messages published meanwhile.",
+        hub.handovers_incomplete,
+    )
 }

@@ -6,10 +6,14 @@ use broker_core::claim::Claim;
 use broker_core::session::RestMessage;
 use broker_core::types::{Millis, NodeId};
 
+use super::super::counters::HubCounters;
 use super::super::wire::{PeerMessage, RESTS_LEVEL, RestFrame};
 use super::Core;
 use crate::cluster::Environment;
+use crate::telemetry::LineLimit;
 use crate::threads::{ToWorker, WorkerId};
+
+static INCOMPLETE: LineLimit = LineLimit::new("more moved sessions may have lost messages");
 
 /// How long it is remembered where a session was taken from, in milliseconds.
 const REMEMBER_MILLIS: u64 = 10_000;
@@ -87,8 +91,26 @@ impl<E: Environment> Core<E> {
                 self.to_peer(node, &PeerMessage::Rest(RestFrame::Fetch { claim }));
             }
             // A broker of an earlier version keeps nothing.
-            _ => self.rest_came(claim, Vec::new()),
+            Some(RestHolder::Node(_)) => {
+                self.give_up_rest(claim, "the previous broker has no link or an earlier version");
+            }
+            None => self.give_up_rest(claim, "the previous place is no longer known"),
         }
+    }
+
+    /// Lets a session continue without its rest. The number of lost messages is unknown.
+    fn give_up_rest(&mut self, claim: Claim, reason: &str) {
+        HubCounters::add(&self.counters.handovers_incomplete, 1);
+        // The limit reads the real clock, which a simulation without a log must not depend on.
+        if tracing::enabled!(tracing::Level::WARN) && INCOMPLETE.allows_one() {
+            let from = self.rests.asking.get(&claim).and_then(|question| question.asked);
+            tracing::warn!(
+                from = from.map(tracing::field::debug),
+                reason,
+                "a moved session may have lost messages that were published during the move"
+            );
+        }
+        self.rest_came(claim, Vec::new());
     }
 
     /// The answer has come.
@@ -105,16 +127,16 @@ impl<E: Environment> Core<E> {
     }
 
     /// Goes on without answers that have not come in time.
-    pub(super) fn give_up_rests(&mut self, now: Millis) {
+    pub(in crate::hub) fn give_up_rests(&mut self, now: Millis) {
         for claim in self.rests.asking(|question| question.due <= now) {
-            self.rest_came(claim, Vec::new());
+            self.give_up_rest(claim, "no answer in time");
         }
     }
 
     /// Goes on without the answers of a node that can't be reached.
     pub(super) fn give_up_rests_of(&mut self, node: NodeId) {
         for claim in self.rests.asking(|question| question.asked == Some(RestHolder::Node(node))) {
-            self.rest_came(claim, Vec::new());
+            self.give_up_rest(claim, "the link to the previous broker ended");
         }
     }
 }
