@@ -142,9 +142,10 @@ impl Worker {
                 self.hub.push(ToHub::Withdraw { worker, connection, client_id });
             }
             Effect::Dropping { client_id } => tell_dropping(&client_id),
-            Effect::Refused { connection, client_id, reason } => {
+            Effect::Refused { connection, client_id, username, reason } => {
                 let address = self.socket(connection).and_then(|socket| socket.address());
-                connection_log::tell_refused(address, client_id.as_ref(), None, &reason);
+                let username = name_of(username.as_deref());
+                connection_log::tell_refused(address, client_id.as_ref(), username, &reason);
             }
             Effect::Denied { connection, client_id, username, action, topic } => {
                 let socket = connection.and_then(|connection| self.socket(connection));

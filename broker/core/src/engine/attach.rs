@@ -47,7 +47,7 @@ impl Engine {
     }
 
     fn end_claim(&mut self, now: Millis, connection: ConnectionId, reason_code: ReasonCode) {
-        self.deliveries().tell_refused(connection, &reason_code.into());
+        self.deliveries().tell_refused(connection, None, &reason_code.into());
         // It waits for its claim no longer.
         self.connections.set_stage(connection, Stage::AwaitConnect);
         self.turn_away(now, connection, reason_code);
@@ -95,7 +95,7 @@ impl Engine {
                 recheck(&self.policy, &pending.policy, &identity, &pending.client_id)
         {
             self.keep_offline(now, pending.client_id, claim, state);
-            self.refuse_connect(now, id, reason_code);
+            self.refuse_user(now, id, identity.username, reason_code);
             return;
         }
         if self.proposals().is_durable(&pending) {
@@ -167,9 +167,9 @@ impl Engine {
         self.set_rate_limit(slot);
         self.registry().set_member_connected(slot, true);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
-            self.begin_auto_subscriptions(slot, pending.session_present);
+            self.begin_auto_subscriptions(now, slot, pending.session_present);
         } else {
-            self.auto_subscribe(slot);
+            self.auto_subscribe(now, slot);
         }
         // Its filters must be heard everywhere before the client is told that it is back.
         let seq = self.router.interest_of(self.sessions.filters_of(slot));

@@ -6,7 +6,7 @@ use super::{Effect, Engine, Profile};
 use crate::codec::packet::{Disconnect, Packet};
 use crate::connection::{Stage, Will, slot_of};
 use crate::engine::parts::Registry;
-use crate::session::{Delivery, OnDemand, Session, SessionSlot};
+use crate::session::{Delivery, Session, SessionSlot};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis};
 
@@ -91,7 +91,6 @@ impl Engine {
             return;
         }
         session.connection = None;
-        session.retained_cursors = OnDemand::default();
         if fate == WillFate::Dropped {
             session.will = None;
         }

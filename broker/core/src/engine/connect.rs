@@ -61,7 +61,10 @@ impl Engine {
                 let request = Box::new(request);
                 self.effects.push(Effect::Authenticate { connection: id, request });
             }
-            Err(reason_code) => self.refuse_connect(now, id, reason_code),
+            Err(reason_code) => {
+                let username = connect.user_name.map(Arc::from).or(certificate_name);
+                self.refuse_user(now, id, username, reason_code);
+            }
         }
     }
 
@@ -129,7 +132,7 @@ impl Engine {
             && let Err(reason_code) =
                 recheck(&self.policy, &pending.policy, &identity, &pending.client_id)
         {
-            self.refuse_connect(now, connection, reason_code);
+            self.refuse_user(now, connection, identity.username, reason_code);
             return;
         }
         pending.identity = Some(identity);
@@ -176,8 +179,19 @@ impl Engine {
         id: ConnectionId,
         fault: impl Into<Fault>,
     ) {
+        self.refuse_user(now, id, None, fault);
+    }
+
+    /// As [`Self::refuse_connect`], for a user that the connection's stage does not hold.
+    pub(super) fn refuse_user(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        username: Option<Arc<str>>,
+        fault: impl Into<Fault>,
+    ) {
         let fault = fault.into();
-        self.deliveries().tell_refused(id, &fault);
+        self.deliveries().tell_refused(id, username, &fault);
         self.turn_away(now, id, fault);
     }
 

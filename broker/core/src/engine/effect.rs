@@ -84,6 +84,8 @@ pub enum Effect {
         connection: ConnectionId,
         /// Its Client Identifier, where it has got that far.
         client_id: Option<ClientId>,
+        /// Its user; before authentication, the name that its CONNECT gives.
+        username: Option<Arc<str>>,
         /// Why, in words.
         reason: Cow<'static, str>,
     },
@@ -115,7 +117,7 @@ pub enum Effect {
     },
     /// A session that came here by [`ClaimOutcome::Granted`] is heard everywhere by now: have the engine
     /// that it was taken from [`give_rest`](super::Engine::give_rest), and answer with
-    /// [`rest_fetched`](super::Engine::rest_fetched), at the latest after a second.
+    /// [`rest_fetched`](super::Engine::rest_fetched), at the latest after three seconds.
     FetchRest {
         /// The claim that the session came under.
         claim: Claim,

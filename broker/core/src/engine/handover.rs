@@ -14,7 +14,7 @@ use super::subscribe::Waiting;
 use super::{Claim, Effect, Engine, EngineConfig};
 use crate::connection::Stage;
 use crate::session::{
-    Delivery, RestMessage, SessionSlot, SessionState, Sessions, SubscriptionState,
+    Delivery, RestMessage, RetainedProgress, SessionSlot, SessionState, Sessions, SubscriptionState,
 };
 use crate::types::{ClientId, Millis, QoS};
 
@@ -149,22 +149,24 @@ impl Engine {
             return;
         };
         let Some(claim) = handover.given else { return };
+        let progress = self.take_retained_progress(now, slot);
         let messages =
             self.registry().remove_session(slot).map(|session| session.queue.into_inner());
-        let messages = messages.into_iter().flat_map(|queue| queue.into_deliveries()).collect();
-        self.hand_out_rest(now, claim, messages);
-    }
-
-    fn hand_out_rest(&mut self, now: Millis, claim: Claim, messages: Vec<Delivery>) {
-        self.handovers.given.remove(&claim);
-        if self.handovers.fetching.contains_key(&claim) {
-            return self.join_rest(now, claim, messages);
-        }
-        let messages = messages.into_iter().map(|delivery| RestMessage {
+        let deliveries = messages.into_iter().flat_map(|queue| queue.into_deliveries());
+        let messages = deliveries.map(|delivery| RestMessage::Delivery {
             number: delivery.number,
             delivery: delivery.into_state(),
         });
-        self.effects.push(Effect::Rest { claim, messages: messages.collect() });
+        let messages = messages.chain(progress.map(RestMessage::Retained)).collect();
+        self.hand_out_rest(now, claim, messages);
+    }
+
+    fn hand_out_rest(&mut self, now: Millis, claim: Claim, messages: Vec<RestMessage>) {
+        self.handovers.given.remove(&claim);
+        if self.handovers.fetching.contains_key(&claim) {
+            return self.rest_fetched(now, claim, messages);
+        }
+        self.effects.push(Effect::Rest { claim, messages });
     }
 
     /// Nobody goes on with the session. What is left of it elsewhere ends by itself.
@@ -188,6 +190,7 @@ impl Engine {
         let at = session.queue.len();
         session.handover.get_or_insert_default().joint = Some(at);
         self.handovers.fetching.insert(claim, (slot, session.serial));
+        self.await_retained_progress(now, slot);
         if self.rest_of(claim).is_some() {
             // It never left this engine: from now on messages come to both.
             return self.rest_is_whole(now, claim);
@@ -202,14 +205,25 @@ impl Engine {
 
     /// Answers [`Effect::FetchRest`]; with no messages where there is nobody to ask any more.
     pub fn rest_fetched(&mut self, now: Millis, claim: Claim, messages: Vec<RestMessage>) {
-        let messages = messages.into_iter().map(|RestMessage { number, delivery }| {
-            let delivery = Delivery::from_state(delivery);
-            Delivery { number, ..delivery }
-        });
-        self.join_rest(now, claim, messages.collect());
+        let (mut rest, mut progress) = (Vec::new(), RetainedProgress::default());
+        for message in messages {
+            match message {
+                RestMessage::Delivery { number, delivery } => {
+                    rest.push(Delivery { number, ..Delivery::from_state(delivery) });
+                }
+                RestMessage::Retained(unfinished) => progress = *unfinished,
+            }
+        }
+        self.join_rest(now, claim, rest, progress);
     }
 
-    fn join_rest(&mut self, now: Millis, claim: Claim, rest: Vec<Delivery>) {
+    fn join_rest(
+        &mut self,
+        now: Millis,
+        claim: Claim,
+        rest: Vec<Delivery>,
+        progress: RetainedProgress,
+    ) {
         let Some((slot, serial)) = self.handovers.fetching.remove(&claim) else { return };
         let session = self.sessions.get_mut(slot).filter(|session| session.serial == serial);
         let Some(session) = session else { return };
@@ -226,10 +240,12 @@ impl Engine {
                 counters.queued_messages + session.queue.len() as u64 - messages;
             counters.queued_bytes = counters.queued_bytes + session.queue.bytes() as u64 - bytes;
         }
+        let connection = session.connection;
+        self.resume_retained(now, slot, progress);
         if given.is_some() {
             return self.end_rest_if_whole(now, slot);
         }
-        let connection = session.connection.and_then(|slot| self.connections.at(slot));
+        let connection = connection.and_then(|slot| self.connections.at(slot));
         match connection.map(|connection| (connection.id, &connection.stage)) {
             Some((id, Stage::Settling(_))) => self.finish_connect(now, id),
             Some(_) => self.pump(now, slot),

@@ -2,8 +2,9 @@
 //!
 //! A message that was published before the Subscription was heard of does not come live, and is not
 //! found either if it is retained only after the search. So for as long as such a message can be under
-//! way the engine looks at what has been retained since, and sends the client what it has not had. What
-//! comes live is remembered meanwhile, so nothing comes twice.
+//! way the engine looks at what has been retained since, and sends the client what it has not had. Live
+//! values are remembered meanwhile, to avoid duplicates. A live message is never held back: its payload
+//! can't tell a late copy from a new publish.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
@@ -11,11 +12,12 @@ use std::sync::Arc;
 
 use super::Engine;
 use super::outgoing::Outgoing;
+use super::parts::Deliveries;
 use super::subscribe::Added;
 use crate::codec::packet::{Publish, PublishProperties, RetainHandling};
 use crate::retained::{RetainedMessage, RetainedNote, payload_digest};
 use crate::router::{OwnMessages, Target};
-use crate::session::{RetainedCursor, SessionSlot, Sessions, Subscription};
+use crate::session::{RetainedCursor, RetainedProgress, SessionSlot, Sessions, Subscription};
 use crate::topic::matches;
 use crate::types::{Millis, QoS};
 
@@ -50,9 +52,13 @@ impl Engine {
     /// The session has new Subscriptions, which are heard from now on, and is to be sent what their
     /// topics retain.
     pub(super) fn welcome(&mut self, now: Millis, slot: SessionSlot, cursors: &[RetainedCursor]) {
-        let Some(session) = self.sessions.get_mut(slot).filter(|_| !cursors.is_empty()) else {
-            return;
-        };
+        if !cursors.is_empty() {
+            self.watch_retained(now, slot, cursors);
+        }
+    }
+
+    fn watch_retained(&mut self, now: Millis, slot: SessionSlot, cursors: &[RetainedCursor]) {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
         let until = now.plus(UNDER_WAY_MILLIS_MAX);
         if let Some(known) = &mut session.new_subscriptions {
             known.until = until;
@@ -74,8 +80,8 @@ impl Engine {
         }
         let (done, known) = (self.newcomers.done, self.newcomers.known);
         match self.retained.changes(done, known) {
-            Some(notes) => self.compare(now, &notes),
-            None => self.search_anew(now),
+            Some(notes) => self.compare(now, &notes, None),
+            None => self.search_anew(now, None),
         }
         self.newcomers.done = known;
         self.newcomers.known = self.retained.latest_change();
@@ -104,15 +110,94 @@ impl Engine {
         }
     }
 
-    /// Finds whom the last value of a topic did not reach.
-    fn compare(&mut self, now: Millis, notes: &[RetainedNote]) {
+    /// A session has moved here. Only its rest tells whether its Subscriptions are new, so changes are
+    /// recorded until then.
+    pub(super) fn await_retained_progress(&mut self, now: Millis, slot: SessionSlot) {
+        if self.sessions.filters_of(slot).next().is_none() {
+            return;
+        }
+        self.watch_retained(now, slot, &[]);
+        if let Some(new) = self.sessions.get_mut(slot).and_then(|s| s.new_subscriptions.as_mut()) {
+            new.arrived = Some(self.retained.latest_change());
+        }
+    }
+
+    /// Queues the values that a departed session has missed so far, and returns the unfinished work.
+    pub(super) fn take_retained_progress(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+    ) -> Option<Box<RetainedProgress>> {
+        if self.sessions.get(slot)?.new_subscriptions.is_some() {
+            self.catch_up(now, slot, self.newcomers.done, self.retained.latest_change());
+        }
+        let session = self.sessions.get_mut(slot)?;
+        let cursors = std::mem::take(&mut session.retained_cursors).into_inner();
+        let searches = cursors.into_iter().map(|cursor| (cursor.filter, cursor.after)).collect();
+        let mut progress = RetainedProgress { searches, ..RetainedProgress::default() };
+        if let Some(new) = session.new_subscriptions.take() {
+            let filters = session.subscriptions.iter().map(|subscription| &subscription.filter);
+            progress.new_filters = filters.filter(|filter| new.includes(filter)).cloned().collect();
+            progress.millis_left = new.until.0.saturating_sub(now.0);
+            progress.live = new.into_live();
+        }
+        let is_done = progress.searches.is_empty() && progress.new_filters.is_empty();
+        (!is_done).then(|| Box::new(progress))
+    }
+
+    /// Continues the work that the session's previous engine left unfinished.
+    pub(super) fn resume_retained(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        progress: RetainedProgress,
+    ) {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        for (filter, after) in progress.searches {
+            let held = session.subscription(&filter).and_then(|at| session.subscriptions.get(at));
+            if let Some(cursor) = held.and_then(|held| Added::again(held.clone()).cursor()) {
+                session.retained_cursors.push_back(RetainedCursor { after, ..cursor });
+            }
+        }
+        let Some(new) = &mut session.new_subscriptions else { return };
+        let Some(arrived) = new.arrived.take() else { return };
+        // Automatic Subscriptions may have been made here meanwhile.
+        if !new.has_searched() {
+            if progress.new_filters.is_empty() {
+                session.new_subscriptions = None;
+                return;
+            }
+            new.until = now.plus(progress.millis_left.min(UNDER_WAY_MILLIS_MAX));
+        }
+        progress.new_filters.iter().for_each(|filter| new.searched(filter, arrived));
+        new.inherit_live(&progress.live);
+        self.catch_up(now, slot, arrived, self.newcomers.done);
+    }
+
+    /// Looks at the changes after `done` up to `known` for one session.
+    fn catch_up(&mut self, now: Millis, slot: SessionSlot, done: u64, known: u64) {
+        if done < known {
+            match self.retained.changes(done, known) {
+                Some(notes) => self.compare(now, &notes, Some(slot)),
+                None => self.search_anew(now, Some(slot)),
+            }
+        }
+    }
+
+    /// Finds the sessions that missed a topic's last value. `only` limits this to one session.
+    fn compare(&mut self, now: Millis, notes: &[RetainedNote], only: Option<SessionSlot>) {
         let mut missing: BTreeMap<(SessionSlot, &str), &RetainedNote> = BTreeMap::new();
         for note in notes {
             let route = self.router.take_route(&note.topic, &self.sessions);
-            for target in &route.targets {
+            let is_meant = |target: &&Target| only.is_none_or(|slot| slot == target.session);
+            for target in route.targets.iter().filter(is_meant) {
                 let Some(session) = self.sessions.get_mut(target.session) else { continue };
                 let is_durable = session.durable.is_some();
                 let Some(new) = &mut session.new_subscriptions else { continue };
+                if new.arrived.is_some() {
+                    // It catches up when its rest has come.
+                    continue;
+                }
                 let had = new.has_had(&note.topic, note.payload);
                 // The replicated state sees to the others.
                 let is_ours = !is_durable || note.qos.min(target.qos) == QoS::AtMostOnce;
@@ -161,9 +246,11 @@ impl Engine {
     }
 
     /// More has changed than is remembered: new Subscriptions are served as at their beginning.
-    fn search_anew(&mut self, now: Millis) {
+    fn search_anew(&mut self, now: Millis, only: Option<SessionSlot>) {
         let change = self.retained.latest_change();
-        let newcomers: Vec<_> = self.newcomers.sessions.iter().copied().collect();
+        let all = self.newcomers.sessions.iter().copied();
+        let newcomers: Vec<_> =
+            all.filter(|(_, slot, _)| only.is_none_or(|only| only == *slot)).collect();
         for (_, slot, serial) in newcomers {
             let Some(session) = self.sessions.get_mut(slot) else { continue };
             let Some(new) = session.new_subscriptions.as_mut().filter(|_| session.serial == serial)
@@ -196,14 +283,22 @@ impl Engine {
     }
 }
 
-impl Sessions {
-    /// A message that is to be retained is about to go to a session; `false` when the session has it.
-    pub(super) fn is_news_to(&mut self, slot: SessionSlot, publish: &Publish<'_>) -> bool {
-        let session = self.get_mut(slot);
-        let new = session.and_then(|session| session.new_subscriptions.as_mut());
-        new.is_none_or(|new| new.takes_live(publish.topic, payload_digest(publish.payload)))
+impl Deliveries<'_> {
+    /// A message that is to be retained is about to go to a session.
+    pub(super) fn note_live(&mut self, target: &Target, publish: &Publish<'_>) {
+        let Some(session) = self.sessions.get_mut(target.session) else { return };
+        let Some(new) = &mut session.new_subscriptions else { return };
+        let connection = session.connection.and_then(|slot| self.connections.at(slot));
+        // QoS 0 reaches open connections only.
+        if connection.is_some_and(|connection| connection.is_open())
+            || publish.qos.min(target.qos) != QoS::AtMostOnce
+        {
+            new.got_live(publish.topic, payload_digest(publish.payload));
+        }
     }
+}
 
+impl Sessions {
     fn note_given(&mut self, slot: SessionSlot, publish: &Publish<'_>) {
         let session = self.get_mut(slot);
         if let Some(new) = session.and_then(|session| session.new_subscriptions.as_mut()) {

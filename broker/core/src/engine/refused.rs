@@ -1,31 +1,38 @@
 //! What the log is told of clients that are not let in, or that a right is missing.
 
+use std::sync::Arc;
+
 use broker_policy::Action;
 
+use super::Effect;
 use super::reason::Fault;
-use super::{Effect, Engine};
 use crate::codec::PacketType;
 use crate::connection::Stage;
 use crate::engine::parts::Deliveries;
 use crate::session::SessionSlot;
 use crate::types::ConnectionId;
 
-impl Engine {}
-
 impl Deliveries<'_> {
     /// A connection is not let in, for a reason that the driver does not know.
-    pub(super) fn tell_refused(&mut self, connection: ConnectionId, fault: &Fault) {
+    pub(super) fn tell_refused(
+        &mut self,
+        connection: ConnectionId,
+        username: Option<Arc<str>>,
+        fault: &Fault,
+    ) {
         let Some(state) = self.connections.get(connection) else { return };
-        let client_id = match &state.stage {
+        let pending = match &state.stage {
             Stage::Authenticating(pending)
             | Stage::Claiming(pending)
             | Stage::Attaching(pending)
-            | Stage::Settling(pending) => Some(pending.client_id.clone()),
+            | Stage::Settling(pending) => Some(pending),
             Stage::AwaitConnect | Stage::Open | Stage::Closing => None,
         };
+        let client_id = pending.map(|pending| pending.client_id.clone());
+        let username = username.or_else(|| pending?.identity.as_ref()?.username.clone());
         let text = fault.text(PacketType::ConnAck, self.config);
         let reason = text.unwrap_or_else(|| format!("{:?}", fault.reason_code()).into());
-        self.effects.push(Effect::Refused { connection, client_id, reason });
+        self.effects.push(Effect::Refused { connection, client_id, username, reason });
     }
 
     /// A client may not do what it tries. Said once, until it tries the same with another topic: devices

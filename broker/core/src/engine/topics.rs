@@ -8,8 +8,9 @@ use broker_policy::realm::name_of;
 use super::subscribe::Added;
 use super::{Engine, EngineConfig, InterestSeq, ListenerOptions};
 use crate::codec::packet::{SubscribeFilter, SubscriptionOptions};
-use crate::session::{SessionSlot, Subscription, SubscriptionState};
+use crate::session::{RetainedCursor, SessionSlot, Subscription, SubscriptionState};
 use crate::topic::{LEVELS_MAX, RewriteAction, TopicFilter, rewrite};
+use crate::types::Millis;
 
 /// A Subscription that every client is given at CONNECT which has the right to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,7 +62,12 @@ impl Engine {
 
     /// A durable session was given its Subscriptions by the state: retained messages follow if it
     /// is a new one.
-    pub(super) fn begin_auto_subscriptions(&mut self, slot: SessionSlot, session_present: bool) {
+    pub(super) fn begin_auto_subscriptions(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        session_present: bool,
+    ) {
         let Some(session) = self.sessions.get(slot).filter(|_| !session_present) else { return };
         let username = session.identity.username.as_deref();
         let options = self.listeners().options_of_session(slot);
@@ -73,13 +79,23 @@ impl Engine {
                 Added { subscription, is_new: true, seq: InterestSeq(0) }.cursor()
             })
             .collect();
+        self.begin_searches(now, slot, cursors);
+    }
+
+    /// Serves automatic Subscriptions with retained messages, including those being committed.
+    fn begin_searches(&mut self, now: Millis, slot: SessionSlot, cursors: Vec<RetainedCursor>) {
+        if cursors.is_empty() {
+            return;
+        }
+        self.welcome(now, slot, &cursors);
+        cursors.iter().for_each(|cursor| self.note_search(slot, cursor));
         if let Some(session) = self.sessions.get_mut(slot) {
             session.retained_cursors.extend(cursors);
         }
     }
 
     /// Makes the Subscriptions that every client is given, but for those that its session has.
-    pub(super) fn auto_subscribe(&mut self, slot: SessionSlot) {
+    pub(super) fn auto_subscribe(&mut self, now: Millis, slot: SessionSlot) {
         for at in 0..self.config.auto_subscriptions.len() {
             let AutoSubscription { options, .. } = self.config.auto_subscriptions[at];
             let Some(session) = self.sessions.get(slot) else { return };
@@ -99,9 +115,7 @@ impl Engine {
                 Ok(added) => added.cursor(),
                 Err(_) => None,
             };
-            if let Some(session) = self.sessions.get_mut(slot) {
-                session.retained_cursors.extend(cursor);
-            }
+            self.begin_searches(now, slot, cursor.into_iter().collect());
         }
     }
 }

@@ -31,7 +31,9 @@ pub(crate) use inbound::InboundQoS2;
 pub(crate) use new_subscriptions::NewSubscriptions;
 pub(crate) use on_demand::OnDemand;
 pub(crate) use queue::{Queue, QueueLimits};
-pub use state::{DeliveryState, InFlightState, RestMessage, SessionState, SubscriptionState};
+pub use state::{
+    DeliveryState, InFlightState, RestMessage, RetainedProgress, SessionState, SubscriptionState,
+};
 pub(crate) use subscriptions::Subscriptions;
 pub(crate) use table::Sessions;
 

@@ -32,12 +32,18 @@ pub(crate) struct NewSubscriptions {
     live: Vec<Value>,
     /// Values that it got as they were retained, before they came live.
     early: Vec<Value>,
+    /// Live values equal to an early one. Each is either its late copy or a new publish, so a commit
+    /// may or may not follow. The topic's next value ends the doubt.
+    repeated: Vec<Value>,
+    /// While a moved session waits for its rest: the latest change when it arrived.
+    pub(crate) arrived: Option<u64>,
 }
 
 impl NewSubscriptions {
     /// The session subscribes to a filter, perhaps anew: what it had before counts no more.
     pub(crate) fn subscribed(&mut self, filter: &str) {
         self.live.retain(|value| !matches(filter, &value.topic));
+        self.repeated.retain(|value| !matches(filter, &value.topic));
     }
 
     /// The search for a filter's retained messages begins.
@@ -65,13 +71,35 @@ impl NewSubscriptions {
         self.others.is_some() || self.filters.iter().any(|(known, _)| **known == *filter)
     }
 
-    /// The session gets a value live; `false` when it has it already.
-    pub(crate) fn takes_live(&mut self, topic: &str, payload: u64) -> bool {
-        if take(&mut self.early, topic, payload) {
-            return false;
+    /// Whether the search of any Subscription has begun.
+    pub(crate) const fn has_searched(&self) -> bool {
+        !self.filters.is_empty()
+    }
+
+    /// The session gets a value live.
+    pub(crate) fn got_live(&mut self, topic: &str, payload: u64) {
+        self.repeated.retain(|value| *value.topic != *topic);
+        match take(&mut self.early, topic, payload) {
+            true => note(&mut self.repeated, topic, payload),
+            false => note(&mut self.live, topic, payload),
         }
-        note(&mut self.live, topic, payload);
-        true
+    }
+
+    /// Topics and digests of the live values that are not retained yet.
+    pub(crate) fn into_live(self) -> Vec<(Box<str>, u64)> {
+        self.live.into_iter().map(|value| (value.topic, value.payload)).collect()
+    }
+
+    /// Adds the live values of the previous engine. A value that reached both engines counts once.
+    pub(crate) fn inherit_live(&mut self, earlier: &[(Box<str>, u64)]) {
+        let mut later = std::mem::take(&mut self.live);
+        for (topic, payload) in earlier {
+            take(&mut later, topic, *payload);
+            note(&mut self.live, topic, *payload);
+        }
+        for value in later {
+            note(&mut self.live, &value.topic, value.payload);
+        }
     }
 
     /// The session gets a value as it is retained now.
@@ -81,7 +109,9 @@ impl NewSubscriptions {
 
     /// A value is retained; whether the session had it live.
     pub(crate) fn has_had(&mut self, topic: &str, payload: u64) -> bool {
-        take(&mut self.live, topic, payload)
+        let had = take(&mut self.live, topic, payload) || take(&mut self.repeated, topic, payload);
+        self.repeated.retain(|value| *value.topic != *topic);
+        had
     }
 
     /// The last value of the topic that the session had live, if that is yet to be retained.

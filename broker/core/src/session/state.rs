@@ -92,13 +92,32 @@ pub struct DeliveryState {
     pub share: Option<Arc<str>>,
 }
 
-/// A message that came to where a session was, while it moved.
+/// A part of the rest that a session's previous engine sends to its new one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct RestMessage {
-    /// Its number, or 0: whoever has one with the same already leaves it out.
-    pub number: u64,
-    /// The message.
-    pub delivery: DeliveryState,
+pub enum RestMessage {
+    /// A message that reached the previous engine during the move.
+    Delivery {
+        /// Its number, or 0. The new engine drops its own copy with the same number.
+        number: u64,
+        /// The message.
+        delivery: DeliveryState,
+    },
+    /// Unfinished work on retained messages. [`SessionState`] can't carry it, because earlier
+    /// versions read that format.
+    Retained(Box<RetainedProgress>),
+}
+
+/// How far a session's Subscriptions have been served with retained messages.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetainedProgress {
+    /// Unfinished searches: the filter, and the last topic visited.
+    pub(crate) searches: Vec<(Arc<str>, Option<Box<str>>)>,
+    /// Filters that may still miss a message which is being committed.
+    pub(crate) new_filters: Vec<Arc<str>>,
+    /// How much longer they may, in milliseconds.
+    pub(crate) millis_left: u64,
+    /// Topics and digests of values that were delivered live and are not retained yet.
+    pub(crate) live: Vec<(Box<str>, u64)>,
 }
 
 /// A message that the client has not completely acknowledged.

@@ -131,8 +131,9 @@ impl Engine {
             return pending;
         }
         self.effects.push(Effect::Release { client_id: client_id.clone(), claim: *claim });
-        if let (Some(_), Some(reason_code)) = (pending, refusal) {
-            self.refuse_connect(now, *connection, reason_code);
+        if let (Some(pending), Some(reason_code)) = (pending, refusal) {
+            let username = pending.identity.and_then(|identity| identity.username);
+            self.refuse_user(now, *connection, username, reason_code);
         }
         None
     }

@@ -223,8 +223,8 @@ impl Deliveries<'_> {
         self.frames.clear();
         let is_retained = outgoing.publish.retain;
         for target in &route.targets {
-            if is_retained && !self.sessions.is_news_to(target.session, outgoing.publish) {
-                continue;
+            if is_retained {
+                self.note_live(target, outgoing.publish);
             }
             if publisher != Some(target.session) || target.own_messages == OwnMessages::Delivered {
                 self.deliver_one(now, outgoing, target);

@@ -38,7 +38,7 @@ fn take_effect<T>(rig: &mut Rig, pick: impl Fn(&Effect) -> Option<T>) -> T {
 }
 
 /// The client `a` has a session in `left` and connects to `right`; gives its new connection.
-fn move_session(left: &mut Rig, right: &mut Rig) -> ConnectionId {
+pub(super) fn move_session(left: &mut Rig, right: &mut Rig) -> ConnectionId {
     right.answers.claim = false;
     right.answers.interest = false;
     let a = right.open();
@@ -53,7 +53,7 @@ fn move_session(left: &mut Rig, right: &mut Rig) -> ConnectionId {
 }
 
 /// Everybody learns what `right` wants; it then asks for the rest.
-fn announce(left: &mut Rig, right: &mut Rig) {
+pub(super) fn announce(left: &mut Rig, right: &mut Rig) {
     let (seq, changes) = take_effect(right, |effect| match effect {
         Effect::Interest { seq, changes } => Some((*seq, changes.clone())),
         _ => None,
@@ -64,7 +64,7 @@ fn announce(left: &mut Rig, right: &mut Rig) {
     right.settle();
 }
 
-fn fetch(left: &mut Rig, right: &mut Rig) {
+pub(super) fn fetch(left: &mut Rig, right: &mut Rig) {
     let claim = take_effect(right, |effect| match effect {
         Effect::FetchRest { claim } => Some(*claim),
         _ => None,

@@ -1,10 +1,12 @@
 //! Retained messages that are under way while a client subscribes.
 
+use super::handover::{announce, fetch, move_session};
 use super::rig::*;
 use super::two_engines::{carry, other};
 use crate::codec::packet::*;
 use crate::engine::*;
-use crate::types::ConnectionId;
+use crate::retained::{RetainedChange, RetainedMessage};
+use crate::types::{ConnectionId, Millis};
 
 /// Longest time that a message may be under way, and more.
 const LONG: u64 = 10_000;
@@ -115,7 +117,7 @@ fn what_comes_live_comes_once() {
 }
 
 #[test]
-fn what_is_retained_before_it_comes_live_from_elsewhere_comes_once() {
+fn a_live_copy_that_arrives_long_after_the_commit_is_delivered_too() {
     let (mut here, mut there) = (rig(), rig());
     here.answers.interest = false;
     there.answers.interest = false;
@@ -131,6 +133,136 @@ fn what_is_retained_before_it_comes_live_from_elsewhere_comes_once() {
     here.wait(1000);
     let batch = there.engine.take_forward(other());
     here.engine.deliver(here.now, &batch);
-    let expected = [r#"PUBLISH t q1 #1 retain "x""#];
+    let expected = [r#"PUBLISH t q1 #1 retain "x""#, r#"PUBLISH t q1 #2 "x""#];
     assert_eq!(messages(&mut here, a), expected);
+}
+
+fn payloads(rig: &mut Rig, at: ConnectionId) -> Vec<String> {
+    let payload = |packet: &String| packet.split('"').nth(1).unwrap().to_owned();
+    messages(rig, at).iter().map(payload).collect()
+}
+
+/// Commits a retained message without a live copy.
+fn store(rig: &Rig, topic: &str, payload: &str) {
+    let publish = Publish { retain: true, ..publish(topic, AtLeastOnce, 1, payload) };
+    let message = RetainedMessage::new(&publish, Millis::NEVER).ok();
+    rig.retained.commit(RetainedChange { topic: topic.into(), message });
+}
+
+#[test]
+fn a_publish_that_repeats_a_missed_value_is_delivered() {
+    let mut rig = rig();
+    let (p, a) = (rig.client("p"), rig.client("a"));
+    retain(&mut rig, p, "on");
+    subscribe_now(&mut rig, a, "t", AtLeastOnce);
+    commit(&mut rig);
+    rig.wait(200);
+    retain(&mut rig, p, "on");
+    retain(&mut rig, p, "off");
+    commit(&mut rig);
+    assert_eq!(payloads(&mut rig, a), ["on", "on", "off"]);
+}
+
+#[test]
+fn a_late_live_copy_does_not_hide_the_next_missed_value() {
+    let mut rig = rig();
+    let (p, a) = (rig.client("p"), rig.client("a"));
+    subscribe_now(&mut rig, a, "t", AtLeastOnce);
+    store(&rig, "t", "on");
+    rig.wait(200);
+    retain(&mut rig, p, "on");
+    store(&rig, "t", "off");
+    assert_eq!(payloads(&mut rig, a), ["on", "on", "off"]);
+}
+
+#[test]
+fn an_automatic_subscription_gets_a_value_that_is_being_committed() {
+    for (mut rig, client) in [(rig(), connect("a")), (Rig::durable(), returning("a"))] {
+        let auto = AutoSubscription { filter: "t".into(), options: SubscriptionOptions::default() };
+        rig.engine.config.auto_subscriptions = [auto].into();
+        let a = rig.connect(client);
+        store(&rig, "t", "x");
+        assert_eq!(payloads(&mut rig, a), ["x"]);
+    }
+}
+
+#[test]
+fn an_automatic_subscription_gets_a_value_that_was_published_before_connack() {
+    let mut rig = rig();
+    let p = rig.client("p");
+    let auto = AutoSubscription { filter: "t".into(), options: SubscriptionOptions::default() };
+    rig.engine.config.auto_subscriptions = [auto].into();
+    rig.answers.interest = false;
+    let a = rig.connect_returning("a");
+    retain(&mut rig, p, "x");
+    rig.engine.interest_confirmed(rig.now, InterestSeq(1));
+    commit(&mut rig);
+    assert_eq!(payloads(&mut rig, a), ["x"]);
+}
+
+#[test]
+fn an_unfinished_search_continues_on_the_next_connection() {
+    for moves in [false, true] {
+        let (mut left, mut right) = (rig(), rig());
+        right.answers.rest = false;
+        for topic in ["1", "2", "3"] {
+            store(&left, topic, topic);
+            store(&right, topic, topic);
+        }
+        let mut slow = returning("a");
+        slow.properties.receive_maximum = Some(1);
+        let old = left.connect(slow);
+        subscribe_now(&mut left, old, "+", AtLeastOnce);
+        left.lose(old);
+        left.wait(LONG);
+        let received = if moves {
+            let a = move_session(&mut left, &mut right);
+            announce(&mut left, &mut right);
+            fetch(&mut left, &mut right);
+            payloads(&mut right, a)
+        } else {
+            let a = left.connect_returning("a");
+            payloads(&mut left, a)
+        };
+        assert_eq!(received, ["1", "2", "3"], "moves: {moves}");
+    }
+}
+
+#[test]
+fn a_session_that_moves_gets_a_value_that_is_being_committed() {
+    for step in ["before", "during", "after"] {
+        let (mut left, mut right) = (rig(), rig());
+        right.answers.rest = false;
+        let old = left.connect(returning("a"));
+        left.subscribe(old, "t", AtLeastOnce);
+        if step == "before" {
+            store(&left, "t", "x");
+            store(&right, "t", "x");
+        }
+        let a = move_session(&mut left, &mut right);
+        announce(&mut left, &mut right);
+        if step == "during" {
+            store(&right, "t", "x");
+            right.wait(200);
+        }
+        fetch(&mut left, &mut right);
+        if step == "after" {
+            store(&right, "t", "x");
+        }
+        assert_eq!(payloads(&mut right, a), ["x"], "committed {step} the move");
+    }
+}
+
+#[test]
+fn a_client_that_reconnects_gets_only_the_values_that_it_missed() {
+    let mut rig = rig();
+    let (p, old) = (rig.client("p"), rig.connect(returning("a")));
+    // The test store scans from its first topic, so the missed one has to sort first.
+    store(&rig, "seen", "seen");
+    subscribe_now(&mut rig, old, "+", AtMostOnce);
+    retain(&mut rig, p, "live");
+    let a = rig.connect_returning("a");
+    commit(&mut rig);
+    store(&rig, "missed", "missed");
+    assert_eq!(payloads(&mut rig, a), ["missed"]);
 }

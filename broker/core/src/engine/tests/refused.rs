@@ -52,3 +52,22 @@ fn whoever_is_not_let_in_is_told_with_the_reason() {
     assert!(told[0].starts_with("?: ") && told[1].starts_with("a: "), "{told:?}");
     assert!(told.iter().all(|line| line.len() > 10), "{told:?}");
 }
+
+#[test]
+fn a_refusal_names_the_user() {
+    let mut rig = Rig::with(EngineConfig::default(), policy(&["u"], &[]));
+    rig.answers.claim = false;
+    let client = Connect { user_name: Some("u"), ..connect("a") };
+    let id = rig.open();
+    let nameless = Connect { version: V311, client_id: "", clean_start: false, ..client };
+    rig.send(id, &Packet::Connect(nameless));
+    let id = rig.open();
+    rig.send(id, &Packet::Connect(Connect { user_name: Some("u"), ..connect("a") }));
+    rig.engine.claimed(rig.now, id, crate::engine::ClaimOutcome::Unavailable);
+    rig.settle();
+    let users = rig.effects.iter().filter_map(|effect| match effect {
+        Effect::Refused { username, .. } => Some(username.as_deref()),
+        _ => None,
+    });
+    assert_eq!(users.collect::<Vec<_>>(), [Some("u"); 2]);
+}
