@@ -137,8 +137,8 @@ fn a_damaged_authority_is_named_and_what_is_there_serves_on() {
     let Some(mut desk) = Desk::with_brokers() else { return };
     desk.up();
     desk.is_ready_within("60s");
-    let policy = |desk: &Desk| desk.object("mqc", "fleet")["status"]["policy"]["revision"].clone();
-    let before = policy(&desk);
+    let before = desk.object("mqc", "fleet")["status"]["policy"]["revision"].clone();
+    assert!(before.is_string(), "{before}");
     desk.stop();
     let ca = desk.read("secrets/fleet-ca/root.crt");
     std::fs::write(desk.state("secrets/fleet-ca/root.crt"), "nothing").unwrap();
@@ -149,7 +149,11 @@ fn a_damaged_authority_is_named_and_what_is_there_serves_on() {
     });
     desk.until("the brokers to serve", || desk.condition("mqc", "fleet", "Available").0 == "True");
     assert_eq!(desk.read("secrets/fleet-ca/root.crt"), "nothing", "it is not replaced");
-    assert_eq!(policy(&desk), before, "users keep their credentials");
+    // The status has no revision while the restarted brokers differ.
+    desk.until("all brokers to enforce the policy with the users' credentials", || {
+        let status = &desk.object("mqc", "fleet")["status"];
+        status["readyBrokers"] == "3/3" && status["policy"]["revision"] == before
+    });
     desk.stop();
     std::fs::write(desk.state("secrets/fleet-ca/root.crt"), ca).unwrap();
     desk.up();
