@@ -4,11 +4,9 @@
 # With a Rust toolchain `make images` and `make push` do the same from the release build, without a base image.
 ARG RUST_IMAGE=docker.io/library/rust:1.95.0-bookworm
 FROM ${RUST_IMAGE} AS build
-# The version that the broker reports, where it is not Cargo.toml's: the image's tag and spec.version are the same.
-ARG DUNLIN_VERSION
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --workspace --release --bins \
+RUN cargo build --locked --workspace --release --bin mqtt-broker --bin mqtt-operator \
  && images/rootfs.sh target/release/mqtt-broker /rootfs/mqtt-broker \
  && images/rootfs.sh target/release/mqtt-operator /rootfs/mqtt-operator
 
@@ -20,6 +18,9 @@ CMD ["run"]
 
 FROM scratch AS mqtt-broker
 COPY --from=build /rootfs/mqtt-broker /
+# The version that the broker reports, where it is not Cargo.toml's: the image's tag and spec.version are the same.
+ARG DUNLIN_VERSION
+ENV DUNLIN_VERSION=${DUNLIN_VERSION}
 USER 10001:10001
 ENTRYPOINT ["/usr/local/bin/mqtt-broker"]
 CMD ["run", "--config", "/etc/dunlin/broker.toml"]

@@ -3,6 +3,7 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
 use broker::args::{Args, CheckArgs, Command, ImportArgs, RunArgs, ScramArgs};
 use broker::telemetry::{self, Chain};
@@ -13,11 +14,14 @@ use clap::Parser as _;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// What this build reports as its version; a build for another one sets `DUNLIN_VERSION`.
-const VERSION: &str = match option_env!("DUNLIN_VERSION") {
-    Some(version) => version,
-    None => env!("CARGO_PKG_VERSION"),
-};
+/// The version that the broker reports. An image sets `DUNLIN_VERSION` to its tag, so another tag needs
+/// no other build. Without it, the same variable at build time counts, and then `Cargo.toml`.
+static VERSION: LazyLock<String> = LazyLock::new(|| {
+    let of_image = std::env::var("DUNLIN_VERSION").ok();
+    let named = [of_image.as_deref(), option_env!("DUNLIN_VERSION")];
+    let named = named.into_iter().flatten().find(|version| !version.is_empty());
+    named.unwrap_or(env!("CARGO_PKG_VERSION")).to_owned()
+});
 
 /// What Mosquitto ends with where its command line or its configuration is wrong; service managers and
 /// scripts know it.
@@ -31,7 +35,7 @@ fn main() -> ExitCode {
     let is_mosquitto = args.mosquitto.is_given()
         || matches!(&args.command, Some(Command::Run(run)) if run.mosquitto.is_given());
     let result = match args.command {
-        _ if args.version => print(&format!("mqtt-broker {VERSION}")),
+        _ if args.version => print(&format!("mqtt-broker {}", *VERSION)),
         Some(_) if args.mosquitto.is_given() => Err(anyhow::anyhow!(
             "-c, -p, -v, -q, -d and --test-config stand alone, or after run; not before a command"
         )),
@@ -84,7 +88,7 @@ fn run(args: &RunArgs) -> anyhow::Result<()> {
     if args.exit_when_stdin_closes {
         shutdown::stop_when_stdin_closes()?;
     }
-    run::run(args, VERSION).map_err(anyhow::Error::from)
+    run::run(args, &VERSION).map_err(anyhow::Error::from)
 }
 
 fn check(args: &CheckArgs) -> anyhow::Result<()> {
