@@ -7,6 +7,9 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
+# Whether this release installs and upgrades the CRDs. They stay when it is uninstalled.
+installCRDs: true
+
 # One of them leads (by a Lease) at any time; the other takes over within seconds when a node is lost.
 replicas: 2
 

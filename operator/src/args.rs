@@ -45,6 +45,8 @@ pub enum Command {
     /// Run the same manifests on this machine, without Kubernetes.
     #[command(subcommand, after_help = LOCAL_HELP)]
     Local(LocalCommand),
+    /// Print the CustomResourceDefinitions, for `kubectl apply --server-side -f -`.
+    Crds,
 }
 
 const LOCAL_HELP: &str = "\

@@ -1,5 +1,6 @@
 //! `mqtt-operator`: the command line, logging, and the platform that was asked for.
 
+use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -23,9 +24,23 @@ fn main() -> ExitCode {
             telemetry::start(filter, args.log_format.unwrap_or(LogFormat::Text))
                 .and_then(|()| local::main(&command))
         }
+        Command::Crds => print_crds().map(|()| ExitCode::SUCCESS),
     };
     outcome.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
         ExitCode::FAILURE
     })
+}
+
+fn print_crds() -> anyhow::Result<()> {
+    let mut text = String::new();
+    for crd in operator_api::crds() {
+        text.push_str("---\n");
+        text.push_str(&serde_saphyr::to_string(&serde_json::to_value(crd)?)?);
+    }
+    match std::io::stdout().write_all(text.as_bytes()) {
+        // A reader such as `head` has seen enough.
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        written => Ok(written?),
+    }
 }

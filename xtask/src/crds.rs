@@ -5,12 +5,16 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use serde_json::Value;
 
-/// Writes `crds/<plural>.yaml` for each kind, or checks that each is up to date.
+/// The chart has a copy, because Helm packages only the chart's own folder.
+const FOLDERS: [&str; 2] = ["crds", "charts/mqtt-operator/definitions"];
+
+/// Writes `<plural>.yaml` for each kind, or checks that each is up to date.
 pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
     let mut stale = Vec::new();
-    for crd in operator_api::crds() {
-        let path = root.join("crds").join(format!("{}.yaml", crd.spec.names.plural));
-        let wanted = yaml(&serde_json::to_value(&crd)?);
+    let crds = operator_api::crds();
+    for (folder, crd) in crds.iter().flat_map(|crd| FOLDERS.map(|folder| (folder, crd))) {
+        let path = root.join(folder).join(format!("{}.yaml", crd.spec.names.plural));
+        let wanted = yaml(&serde_json::to_value(crd)?);
         if std::fs::read_to_string(&path).is_ok_and(|found| found == wanted) {
             continue;
         }

@@ -22,6 +22,27 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 {{- end -}}
 
+{{/* Not empty unless installCRDs is false. `helm upgrade --reuse-values` from an older chart lacks the value. */}}
+{{- define "mqtt-operator.installsCRDs" -}}
+{{- if ne (toString .Values.installCRDs) "false" }}true{{ end -}}
+{{- end -}}
+
+{{/* Names of the CRDs that kubectl or another release installed. Helm would refuse a release that contains them. */}}
+{{- define "mqtt-operator.foreignCRDs" -}}
+{{- $names := list -}}
+{{- range $path, $_ := .Files.Glob "definitions/*.yaml" -}}
+{{- $name := ($.Files.Get $path | fromYaml).metadata.name -}}
+{{- with lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $name -}}
+{{- $release := dig "metadata" "annotations" "meta.helm.sh/release-name" "" . -}}
+{{- $namespace := dig "metadata" "annotations" "meta.helm.sh/release-namespace" "" . -}}
+{{- if or (ne $release $.Release.Name) (ne $namespace $.Release.Namespace) -}}
+{{- $names = append $names $name -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- join " " $names -}}
+{{- end -}}
+
 {{/* What the operator may do in the namespaces it watches: nothing that a reconcile does not use. */}}
 {{- define "mqtt-operator.rules" -}}
 - apiGroups: [mqtt.dunlin.io]
