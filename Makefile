@@ -14,38 +14,40 @@ SEEDS ?= 1000
 SEED ?= 1
 # How many faults real brokers meet: make chaos FAULTS=300 SEED=7.
 FAULTS ?= 300
-# `make images VERSION=0.1.1` builds a broker that says 0.1.1, as the image's tag does.
-ifeq ($(origin VERSION),command line)
-export DUNLIN_VERSION := $(VERSION)
-endif
+# The two programs that users run.
+PROGRAMS := --bin mqtt-broker --bin mqtt-operator
 
-.PHONY: help build run test sim chaos fuzz e2e bench bench-micro verify fix crds images push clean
+.PHONY: help build run test sim chaos fuzz e2e bench bench-micro verify fix crds images push chart deb install-test clean
 
 help: ## what there is
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 20
 
-build: ## the release binaries
-	$(CARGO) build --workspace --release --bins
+build: ## the release binaries: broker, operator and the tools that test and measure them
+	$(CARGO) build --workspace --release $(PROGRAMS) --bin mqtt-bench --bin broker-sim --bin dunlin-e2e
 
-run: build ## three brokers on this machine from examples/quickstart, until Ctrl-C
-	$(TARGET)/release/mqtt-operator local up -f examples/quickstart/
+run: ## three brokers on this machine from examples/quickstart, until Ctrl-C
+	$(CARGO) build --workspace --profile quick $(PROGRAMS)
+	$(TARGET)/quick/mqtt-operator local up -f examples/quickstart/
 
 test: ## unit, golden and property tests, controllers, real brokers and clients on loopback
 	./e2e/test.sh
 
 sim: ## clusters under virtual time and seeded faults (SEEDS=1000 SEED=1)
-	$(CARGO) build --workspace --release --bins
+	$(CARGO) build --workspace --release --bin broker-sim
 	$(TARGET)/release/broker-sim --seed $(SEED) --seeds $(SEEDS) --jobs $$(nproc)
 
 chaos: ## real brokers, partitions, kills and clients that count (FAULTS=300 SEED=1)
-	$(CARGO) build --workspace --release --bins
+	$(CARGO) build --workspace --release --bin mqtt-broker --bin dunlin-e2e
 	$(TARGET)/release/dunlin-e2e chaos --binaries $(TARGET)/release --faults $(FAULTS) --seed $(SEED)
 
 fuzz: ## every fuzz target for a minute (SECONDS=600), two at a time
 	FUZZ_SECONDS=$(SECONDS) ./broker/fuzz/fuzz.sh
 
-e2e: ## the tests on kind: images, chart, upgrade under traffic, node loss
+e2e: ## the tests on kind: images, chart, Debian package, upgrade under traffic, node loss
 	./e2e/kind.sh
+
+install-test: ## install both programs from this repository's last commit, and run a cluster with them
+	./e2e/install/git.sh
 
 bench: build ## the figures: CPU per message beside Mosquitto, a cluster's costs and failover, edit to enforced
 	./e2e/bench.sh
@@ -77,16 +79,26 @@ fix: ## format, and write the generated files anew
 	$(CARGO) xtask crds
 	@if command -v helm >/dev/null; then ./charts/golden.sh; fi
 
-crds: ## write crds/*.yaml from the Rust types
+crds: ## write the CRDs in crds/ and in the chart from the Rust types
 	$(CARGO) xtask crds
 
-images: build ## both images, from the release binaries (VERSION=… for another one)
+images: ## both images, from the release binaries (VERSION=… names another version, and compiles nothing again)
+	$(CARGO) build --workspace --release $(PROGRAMS)
 	./images/build.sh $(TARGET)/release/mqtt-broker $(IMAGE_PREFIX)/mqtt-broker:$(VERSION)
 	./images/build.sh $(TARGET)/release/mqtt-operator $(IMAGE_PREFIX)/mqtt-operator:$(VERSION)
 
 push: images ## push both images to IMAGE_PREFIX
 	docker push $(IMAGE_PREFIX)/mqtt-broker:$(VERSION)
 	docker push $(IMAGE_PREFIX)/mqtt-operator:$(VERSION)
+
+chart: ## the packaged Helm chart, with the CRDs, in dist/
+	helm package charts/mqtt-operator --version $(VERSION) --app-version $(VERSION) --destination dist
+
+deb: ## the broker's Debian package in dist/
+	@$(CARGO) deb --version >/dev/null 2>&1 || { echo "make deb needs cargo-deb: cargo install --locked cargo-deb" >&2; exit 1; }
+	$(CARGO) build --workspace --release --bin mqtt-broker
+	mkdir -p dist
+	$(CARGO) deb --package broker --no-build --output dist/
 
 clean: ## remove what was built
 	$(CARGO) clean

@@ -1,4 +1,4 @@
-//! CRDs, chart, manifests; then: are the objects what the documentation promises?
+//! Installs chart and manifests, and compares the objects with the documentation.
 
 use std::time::{Duration, Instant};
 
@@ -9,15 +9,14 @@ use super::cluster::{Cluster, NAME, OPERATOR_NAMESPACE};
 use crate::program::{self, eventually};
 
 /// Installs everything and waits until all is Ready.
-pub(super) async fn run(cluster: &Cluster) -> Result<()> {
-    program::run("kubectl", &["apply", "--server-side", "-f", "crds/"])?;
+pub(super) async fn run(cluster: &Cluster, chart: &str) -> Result<()> {
     program::run(
         "helm",
         &[
             "upgrade",
             "--install",
             "mqtt-operator",
-            "charts/mqtt-operator",
+            chart,
             "--namespace",
             OPERATOR_NAMESPACE,
             "--create-namespace",

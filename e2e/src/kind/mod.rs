@@ -27,6 +27,9 @@ const ABSENT_VERSION: &str = "0.1.0-absent";
 /// What the scenarios need to know.
 #[derive(Clone, Debug, clap::Args)]
 pub struct KindArgs {
+    /// The chart to install: a package or a folder.
+    #[arg(long, default_value = "charts/mqtt-operator")]
+    pub chart: String,
     /// The version to install.
     #[arg(long)]
     pub version: String,
@@ -59,7 +62,7 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     let edits_take = Duration::from_secs(120 + 5 * args.edits as u64);
 
     let name = "chart and manifests give a ready cluster";
-    r.required(name, minutes(8), install::run(c)).await;
+    r.required(name, minutes(8), install::run(c, &args.chart)).await;
     r.scenario("objects are as promised", minutes(2), install::objects(c)).await;
     r.scenario("mqtt over tls from outside", minutes(3), policy::traffic(c)).await;
     r.scenario("passwords are in secrets only", minutes(2), install::secrets(c)).await;
