@@ -1,28 +1,38 @@
-//! Notices that something in the folder of manifests changed. IO.
+//! Notices changes in the folder of manifests. IO.
 //!
-//! The kernel tells; where it can't (some network and container file systems), and in case it missed something, a look every two
-//! seconds does.
+//! The kernel reports most changes. A look every two seconds finds the others: those on some network and container
+//! file systems, behind symbolic links, and in a folder that has replaced the watched one.
 
-use std::path::Path;
-use std::time::Duration;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
-use notify::{RecursiveMode, Watcher as _};
+use notify::{RecommendedWatcher, RecursiveMode, Watcher as _};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
-/// Changes told but not yet looked at; more say nothing new.
+/// Reports that wait; more would say nothing new.
 const CHANGES_MAX: usize = 1;
 /// How long after a change its neighbours are waited for: editors write in several steps.
 const SETTLE: Duration = Duration::from_millis(10);
-/// How often it is looked without having been told.
+/// The time between two looks.
 const LOOK: Duration = Duration::from_secs(2);
+
+/// Path, modification time and size of each file.
+type Listing = BTreeSet<(PathBuf, Option<SystemTime>, u64)>;
 
 /// Watches one folder.
 #[derive(Debug)]
 pub(crate) struct FolderWatch {
+    folder: PathBuf,
     told: mpsc::Receiver<()>,
-    /// A change was told and its neighbours are waited for.
+    /// A change was noticed and its neighbours are waited for.
     is_settling: bool,
-    _watcher: Option<notify::RecommendedWatcher>,
+    /// A field, because callers cancel their wait more often than a look is due.
+    look_at: Instant,
+    /// The folder at the last change.
+    seen: Listing,
+    watcher: Option<RecommendedWatcher>,
 }
 
 impl FolderWatch {
@@ -45,23 +55,39 @@ impl FolderWatch {
                 "the system does not tell of changes in this folder; it is looked at every two seconds"
             );
         }
-        Self { told, is_settling: false, _watcher: watcher }
+        let (folder, look_at) = (folder.to_owned(), Instant::now() + LOOK);
+        Self { folder, told, is_settling: false, look_at, seen: Listing::new(), watcher }
     }
 
-    /// Ends when the folder should be read again. Cancel-safe: a change that was told is not forgotten.
+    /// Ends when the folder should be read again. Cancel-safe: a noticed change is not forgotten.
     pub(crate) async fn changed(&mut self) {
-        if !self.is_settling {
-            match tokio::time::timeout(LOOK, self.told.recv()).await {
-                Ok(Some(())) => self.is_settling = true,
-                // The watcher is gone, so the sender is.
-                Ok(None) => return tokio::time::sleep(LOOK).await,
-                Err(_) => return,
+        while !self.is_settling {
+            tokio::select! {
+                Some(()) = self.told.recv() => self.is_settling = true,
+                () = tokio::time::sleep_until(self.look_at) => {
+                    self.look_at = Instant::now() + LOOK;
+                    self.is_settling = listing(&self.folder) != self.seen;
+                }
             }
         }
         tokio::time::sleep(SETTLE).await;
+        if let Some(watcher) = &mut self.watcher {
+            // The path may name another folder now. If it names none, a later look finds the new one.
+            let _ = watcher.watch(&self.folder, RecursiveMode::NonRecursive);
+        }
         while self.told.try_recv().is_ok() {}
+        self.seen = listing(&self.folder);
         self.is_settling = false;
     }
+}
+
+fn listing(folder: &Path) -> Listing {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let files = entries.filter_map(|entry| {
+        let file = std::fs::metadata(entry.path()).ok().filter(std::fs::Metadata::is_file)?;
+        Some((entry.path(), file.modified().ok(), file.len()))
+    });
+    files.collect()
 }
 
 #[cfg(test)]
@@ -81,5 +107,31 @@ mod tests {
         }
         watch.changed().await;
         assert!(!watch.is_settling);
+    }
+
+    /// Waits as `local up` does, which cancels the wait ten times a second.
+    async fn notices_a_change(watch: &mut FolderWatch) -> bool {
+        for _ in 0..100 {
+            if tokio::time::timeout(Duration::from_millis(100), watch.changed()).await.is_ok() {
+                return true;
+            }
+        }
+        false
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_folder_that_replaces_the_watched_one_is_followed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (project, folder) = (dir.path().join("project"), dir.path().join("project/manifests"));
+        std::fs::create_dir_all(&folder).unwrap();
+        let mut watch = FolderWatch::new(&folder);
+        assert!(!notices_a_change(&mut watch).await, "nothing has changed");
+        // The kernel reports nothing of a parent that moves.
+        std::fs::rename(&project, dir.path().join("earlier")).unwrap();
+        std::fs::create_dir_all(&folder).unwrap();
+        std::fs::write(folder.join("users.yaml"), "x").unwrap();
+        assert!(notices_a_change(&mut watch).await, "the new folder");
+        std::fs::remove_file(folder.join("users.yaml")).unwrap();
+        assert!(notices_a_change(&mut watch).await, "a deletion in it");
     }
 }
