@@ -27,7 +27,7 @@ pub(super) struct Facts {
     /// Whether a leader is heard, or this node leads with a quorum.
     pub(super) hears_leader: bool,
     pub(super) is_draining: bool,
-    /// Whether every worker enforces a policy.
+    /// Whether every worker enforces the newest policy that this node has applied.
     pub(super) is_policy_enforced: bool,
     /// Whether it is known what the sessions of all other members want to hear.
     pub(super) is_interest_known: bool,
@@ -94,7 +94,8 @@ impl Readiness {
         if facts.is_draining {
             return closed("the broker is being drained", false);
         }
-        if !facts.is_policy_enforced {
+        // A broker that has just caught up must not admit clients by the rules that it started with.
+        if !self.is_open && !facts.is_policy_enforced {
             return closed("not every worker enforces the policy yet", false);
         }
         if !self.is_open && !facts.is_state_current {
@@ -188,6 +189,15 @@ mod tests {
     };
     const BEHIND: Facts = Facts { phase: MetaPhase::Joining, ..SERVING };
     const LOST: Facts = Facts { hears_leader: false, ..BEHIND };
+
+    #[test]
+    fn a_policy_on_its_way_to_the_workers_delays_the_opening_and_closes_nothing() {
+        let mut readiness = Readiness::new(PartitionPolicy::Fence);
+        let on_its_way = Facts { is_policy_enforced: false, ..SERVING };
+        assert_ne!(readiness.judge(Millis(0), on_its_way).gate, GateState::Open);
+        assert_eq!(readiness.judge(Millis(1), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.judge(Millis(2), on_its_way).gate, GateState::Open);
+    }
 
     fn reason(verdict: &Verdict) -> &str {
         match &verdict.gate {

@@ -200,12 +200,13 @@ impl<E: Environment> HubTask<E> {
             core.set_members(members.clone().collect());
             (core.has_heard(members), core.has_arbiter())
         };
+        let applied = self.meta.policy().borrow().policy.revision();
         let facts = Facts {
             phase: status.phase,
             role: status.role,
             hears_leader: status.hears_leader,
             is_draining: self.drain.borrow_and_update().is_some(),
-            is_policy_enforced: self.enforced.borrow_and_update().is_some(),
+            is_policy_enforced: *self.enforced.borrow_and_update() == Some(applied),
             is_interest_known,
             has_arbiter,
             is_state_current: self.currency.is_current(),
