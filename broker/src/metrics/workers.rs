@@ -81,6 +81,12 @@ impl Metrics {
             "Messages of Shared Subscriptions given to another member as theirs had left.",
             sum(|r| r.engine.shared_redispatched),
         )?;
+        page.single(
+            Kind::Counter,
+            "subscriptions_denied_total",
+            "Topic Filters that a client had no right to subscribe to.",
+            sum(|r| r.engine.subscriptions_denied),
+        )?;
         page.family(
             Kind::Gauge,
             "delayed",

@@ -14,6 +14,13 @@ use crate::telemetry::LineLimit;
 static REFUSED: LineLimit = LineLimit::new("more clients were refused");
 static DENIED: LineLimit = LineLimit::new("more clients lacked a right");
 
+/// A client chooses its names, before any login, and must not fill the log with them.
+const NAME_BYTES_MAX: usize = 512;
+
+fn shortened(name: &str) -> &str {
+    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+}
+
 /// Says who is not let in, and why.
 pub(super) fn tell_refused(
     address: Option<SocketAddr>,
@@ -24,8 +31,8 @@ pub(super) fn tell_refused(
     if REFUSED.allows_one() {
         tracing::info!(
             address = address.map(tracing::field::display),
-            client_id = client_id.map(ClientId::as_str),
-            username,
+            client_id = client_id.map(ClientId::as_str).map(shortened),
+            username = username.map(shortened),
             reason,
             "client refused"
         );
@@ -41,13 +48,14 @@ pub(super) fn tell_denied(
     topic: &str,
 ) {
     if DENIED.allows_one() {
-        let (client_id, username) = (client_id.as_str(), name_of(username));
+        let (client_id, username) =
+            (shortened(client_id.as_str()), name_of(username).map(shortened));
         let what = match action {
             Action::Publish => "client may not publish to this topic",
             _ => "client may not subscribe to this topic filter",
         };
         let address = address.map(tracing::field::display);
-        tracing::info!(address, client_id, username, topic, "{what}");
+        tracing::info!(address, client_id, username, topic = shortened(topic), "{what}");
     }
 }
 
@@ -97,6 +105,12 @@ mod tests {
     use broker_policy::Policy;
 
     use super::*;
+
+    #[test]
+    fn a_long_name_is_cut_between_two_characters() {
+        assert_eq!(shortened("pump"), "pump");
+        assert_eq!(shortened(&"€".repeat(7000)), "€".repeat(170));
+    }
 
     #[test]
     fn a_new_client_is_told_as_mosquitto_tells_it() {

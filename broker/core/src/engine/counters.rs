@@ -42,6 +42,8 @@ pub struct Counters {
     pub connects_accepted: u64,
     /// CONNECT packets refused.
     pub connects_refused: u64,
+    /// Topic Filters of SUBSCRIBE packets that their clients had no right to.
+    pub subscriptions_denied: u64,
     /// Network Connections now, before CONNECT included.
     pub connections: u64,
     /// Sessions now, those of offline clients included.

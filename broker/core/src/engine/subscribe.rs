@@ -277,6 +277,7 @@ impl Deliveries<'_> {
             .map_err(|_| ReasonCode::TopicFilterInvalid)?;
         // With its `$share/name/`, as Mosquitto does: `#` is no right to share a Subscription.
         if !self.sessions.may_subscribe(slot, text) {
+            self.counters.subscriptions_denied += 1;
             self.tell_denied(slot, Action::Subscribe, filter.filter);
             return Err(ReasonCode::NotAuthorized);
         }

@@ -45,6 +45,7 @@ fn a_list_of_filters_is_answered_once_in_its_order() {
         [("t/2", ExactlyOnce), ("no/x", AtLeastOnce), ("t/1", AtLeastOnce), ("keep", AtMostOnce)];
     rig.send(a, &subscribe_all(11, &filters));
     assert_eq!(rig.received(a), ["SUBACK #11 0x02 0x87 0x01 0x00"]);
+    assert_eq!(rig.engine.counters().subscriptions_denied, 1);
     for topic in ["t/1", "no/x", "t/2", "keep"] {
         rig.send(b, &Packet::Publish(publish(topic, AtMostOnce, 0, "x")));
     }
