@@ -70,6 +70,7 @@ pub struct MosquittoArgs {
         long = "mosquitto-conf",
         short = 'c',
         visible_alias = "config-file",
+        overrides_with = "conf",
         value_name = "FILE"
     )]
     pub conf: Option<PathBuf>,

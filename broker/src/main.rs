@@ -72,7 +72,7 @@ fn usage(error: &clap::Error) -> ExitCode {
     let _ = error.print();
     let program = std::env::args_os().next().map(PathBuf::from);
     let name = program.as_deref().and_then(Path::file_stem);
-    match name.is_some_and(|name| name == "mosquitto") {
+    match error.use_stderr() && name.is_some_and(|name| name == "mosquitto") {
         true => MOSQUITTO_INVALID.into(),
         false => ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(1)),
     }

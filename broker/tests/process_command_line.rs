@@ -70,7 +70,7 @@ fn what_mosquitto_would_not_take_ends_with_mosquittos_code() {
     assert_eq!(code, Some(3));
     assert!(err.contains(&format!("\nError: Unable to open config file '{conf}'.\n")), "{err}");
     std::fs::write(&path, "allow_anonymous falst\n").unwrap();
-    let (code, _, err) = run(&["-c", conf]);
+    let (code, _, err) = run(&["-c", "the-last-one-counts.conf", "-c", conf]);
     let words = "\nError: Invalid allow_anonymous value (falst).\nError found at ";
     assert!(code == Some(3) && err.contains(words), "{err}");
     assert_eq!(run(&["-c", conf, "--test-config"]).0, Some(3));
@@ -81,5 +81,6 @@ fn what_mosquitto_would_not_take_ends_with_mosquittos_code() {
         std::process::Command::new(name).arg(argument).output().unwrap().status.code()
     };
     assert_eq!(code(&name, "--unknown"), Some(3));
+    assert_eq!(code(&name, "-h"), Some(0));
     assert_eq!(code(env!("CARGO_BIN_EXE_mqtt-broker").as_ref(), "--unknown"), Some(2));
 }
