@@ -10,7 +10,7 @@ use broker_core::types::NodeId;
 use crate::count::Count;
 use crate::history::History;
 use crate::network::Network;
-use crate::node::{Node, Place};
+use crate::node::{Host, Node};
 use crate::random::Random;
 
 /// Voters of a cluster that has as many brokers.
@@ -32,7 +32,7 @@ struct Placement {
 pub(crate) struct Cluster {
     pub(crate) network: Network,
     pub(crate) history: History,
-    places: Arc<Mutex<Vec<Place>>>,
+    places: Arc<Mutex<Vec<Host>>>,
     placement: Arc<Mutex<Placement>>,
     /// Whether sessions live in the workers' memory alone.
     pub(crate) is_in_memory: bool,
@@ -51,8 +51,8 @@ impl Cluster {
         is_in_memory: bool,
         random: &mut Random,
     ) -> Self {
-        let place = |number| Place::new(number, Random::new(random.number(), "place"));
-        let places: Vec<Place> = (0..brokers).map(place).collect();
+        let place = |number| Host::new(number, Random::new(random.number(), "place"));
+        let places: Vec<Host> = (0..brokers).map(place).collect();
         let voters = (0..brokers.min(VOTERS)).collect();
         let placement = Placement { voters, out: BTreeSet::new() };
         let cluster = Self {
@@ -70,7 +70,7 @@ impl Cluster {
         cluster
     }
 
-    fn with<T>(&self, act: impl FnOnce(&mut Vec<Place>) -> T) -> T {
+    fn with<T>(&self, act: impl FnOnce(&mut Vec<Host>) -> T) -> T {
         act(&mut self.places.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -99,7 +99,7 @@ impl Cluster {
     }
 
     /// Changes a place.
-    pub(crate) fn place<T>(&self, place: usize, change: impl FnOnce(&mut Place) -> T) -> T {
+    pub(crate) fn place<T>(&self, place: usize, change: impl FnOnce(&mut Host) -> T) -> T {
         self.with(|places| change(&mut places[place]))
     }
 

@@ -71,7 +71,7 @@ fn lose_disk(cluster: &Cluster, random: &mut Random, place: usize) {
     let pause = random.millis(200, 4000);
     cluster.history.count(Count::DiskLost);
     crash(cluster, place, random.percent(70), "its disk is lost", pause);
-    cluster.place(place, crate::node::Place::lose_disk);
+    cluster.place(place, crate::node::Host::lose_disk);
 }
 
 /// Mends directions after a while.

@@ -41,7 +41,7 @@ const CONFIGURATION: &str = "data_dir = '/simulated'\n[policy]\n[[listeners]]\nn
 
 /// A broker's place in the cluster: what stays when its process ends.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Host {
     pub(crate) name: String,
     pub(crate) id: NodeId,
     pub(crate) disk: Disk,
@@ -73,7 +73,7 @@ impl std::fmt::Debug for Node {
     }
 }
 
-impl Place {
+impl Host {
     /// An empty disk, a new node id, a clock that is off by up to five seconds.
     pub(crate) fn new(number: usize, mut random: Random) -> Self {
         Self {
@@ -260,7 +260,7 @@ async fn watch(cluster: Cluster, place: usize, node: Arc<Node>) {
 pub(crate) async fn keep_running(cluster: Cluster) {
     loop {
         for place in 0..cluster.size() {
-            let is_due = |place: &mut Place| place.node.is_none() && place.starts_at <= elapsed();
+            let is_due = |place: &mut Host| place.node.is_none() && place.starts_at <= elapsed();
             if cluster.place(place, is_due) {
                 start(&cluster, place).await;
             }

@@ -10,7 +10,7 @@ use crate::template::PublishTemplate;
 
 /// The place of a connection in the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Seat {
     group: usize,
     /// The publisher's number in its group; `None`: a subscriber.
     publisher: Option<usize>,
@@ -18,17 +18,17 @@ pub(super) struct Place {
     n: usize,
 }
 
-impl Place {
+impl Seat {
     pub(super) const fn is_subscriber(&self) -> bool {
         self.publisher.is_none()
     }
 }
 
 /// The places of one group.
-pub(super) fn places(plan: &Plan, group: usize) -> impl Iterator<Item = Place> + use<> {
+pub(super) fn places(plan: &Plan, group: usize) -> impl Iterator<Item = Seat> + use<> {
     let (subscribers, publishers) = (plan.subscribers, plan.publishers);
     let first = group * (subscribers + publishers);
-    (0..subscribers + publishers).map(move |at| Place {
+    (0..subscribers + publishers).map(move |at| Seat {
         group,
         publisher: at.checked_sub(subscribers),
         n: first + at,
@@ -43,7 +43,7 @@ fn client_id(n: usize) -> String {
 }
 
 /// Ends the session that a subscriber of a durable load has left.
-pub(super) async fn discard(settings: &Settings, place: Place) -> Result<()> {
+pub(super) async fn discard(settings: &Settings, place: Seat) -> Result<()> {
     let target = settings.target_of(place.group, true);
     target.connect(place.n, Options::new(&client_id(place.n))).await?;
     Ok(())
@@ -60,8 +60,8 @@ pub(super) struct Opened {
     pub(super) receive_maximum: u16,
 }
 
-pub(super) async fn open(settings: &Settings, place: Place) -> Result<Opened> {
-    let Place { group, publisher, n } = place;
+pub(super) async fn open(settings: &Settings, place: Seat) -> Result<Opened> {
+    let Seat { group, publisher, n } = place;
     let session = match publisher {
         None if settings.is_durable => Session::Kept { seconds: KEPT_SECONDS },
         _ => Session::Clean,
