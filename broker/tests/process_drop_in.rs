@@ -134,11 +134,12 @@ fn with_roles(acls: &[(&str, &str, bool)]) -> Mosquitto {
 }
 
 #[test]
-fn an_unusable_acl_of_dynamic_security_is_refused_if_it_denies_and_else_named() {
+fn an_unusable_acl_of_dynamic_security_is_named_with_a_warning_if_it_denies() {
     for (kind, topic) in [("subscribePattern", "secret#"), ("subscribe", "secret/#")] {
         for allow in [false, true] {
             let (code, output) = test_config(&with_roles(&[(kind, topic, allow)]), PLUGIN);
-            assert_eq!(code == 0, allow, "{output}");
+            assert_eq!(code, 0, "{output}");
+            assert_eq!(output.contains("although it denies access"), !allow, "{output}");
             assert!(output.contains("rights:1: "), "{output}");
         }
     }

@@ -11,7 +11,7 @@ use crate::translate::Warning;
 /// Reads the document. An entry that makes no sense is left out and told, as with Mosquitto.
 ///
 /// # Errors
-/// The text is no JSON object, or a denial would be left out.
+/// The text is no JSON object.
 pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
     let at = |line| Position { file: file.path.into(), line };
     let imported = import(file.text).map_err(|error| {
@@ -27,15 +27,16 @@ pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolic
         };
         Faults(vec![Fault::Line { at: at(line), problem }])
     })?;
-    let denials = imported.skipped.iter().filter(|entry| imported.denials.contains(&entry.path));
-    let faults = denials.map(|entry| Fault::Line {
-        at: at(line_of(file.text, &entry.path)),
-        problem: format!("{}: {}; it denies access, so correct it", entry.entry, entry.reason),
-    });
-    Faults(faults.collect()).into_result()?;
-    let warnings = imported.skipped.iter().map(|entry| Warning {
-        at: Some(at(line_of(file.text, &entry.path))),
-        message: format!("{}: {}; this is left out", entry.entry, entry.reason),
+    let warnings = imported.skipped.iter().map(|entry| {
+        let danger = if imported.denials.contains(&entry.path) {
+            ", although it denies access: correct it"
+        } else {
+            ""
+        };
+        Warning {
+            at: Some(at(line_of(file.text, &entry.path))),
+            message: format!("{}: {}; this is left out{danger}", entry.entry, entry.reason),
+        }
     });
     let warnings = warnings.collect();
     let mut records = imported.records;
