@@ -5,6 +5,7 @@
 //! is matched once. What matching a topic gave is kept until a Subscription or a right changes.
 
 mod changes;
+mod durability;
 mod entry;
 mod message;
 mod route;
@@ -20,6 +21,8 @@ mod shared_test;
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
+pub(crate) use durability::DurabilityRules;
+pub use durability::{AcknowledgeWhen, DurabilityRule};
 pub(crate) use entry::Subscriber;
 pub use message::Message;
 pub(crate) use message::{FRAME_LIMITS, encode_at_rest};
@@ -33,7 +36,6 @@ use entry::{FilterEntry, Wanted};
 use route_cache::RouteCache;
 use shared::{Groups, RemoteMembers};
 
-use crate::engine::DurabilityRules;
 use crate::interest::{Destination, InterestChange, InterestSeq, RemoteInterest, SharedMembers};
 use crate::session::{SessionSlot, Sessions};
 use crate::topic::{FilterTrie, is_shared};

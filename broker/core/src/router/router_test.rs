@@ -8,8 +8,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::codec::packet::SubscriptionOptions;
+use crate::connection::AuthProof;
 use crate::connection::Identity;
-use crate::engine::AuthProof;
 use crate::session::{OnDemand, Session};
 use crate::topic::matches;
 use crate::types::{Claim, ClientId, Millis, QoS, SubscriptionId};
