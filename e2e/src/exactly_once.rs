@@ -10,8 +10,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{
-    Ack, Connection, Error, Frame, Inbox, Message, Options, Outbox, Outcome, Packet, PacketId, QoS,
-    ReasonCode, Session, request,
+    Ack, Connection, Error, Frame, InFlightMessages, Inbox, Message, Options, Outcome, Packet,
+    PacketId, QoS, ReasonCode, Session, request,
 };
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -64,7 +64,7 @@ pub struct Sender {
     /// Messages whose exchange has ended.
     completed: u64,
     /// The next message, once it is sent.
-    outbox: Outbox<u64>,
+    outbox: InFlightMessages<u64>,
     /// Whether the broker has known the session.
     has_session: bool,
 }

@@ -29,7 +29,7 @@ pub enum Error {
     /// The broker sent a valid packet at the wrong time.
     #[error("the broker sent an unexpected {0}")]
     Unexpected(PacketType),
-    /// The [`Outbox`](crate::Outbox) is full.
+    /// The [`InFlightMessages`](crate::InFlightMessages) is full.
     #[error("every packet identifier is in use: wait for an acknowledgement")]
     OutboxFull,
 }

@@ -1,7 +1,7 @@
 //! A small MQTT 3.1.1 and 5.0 client on the broker's codec.
 //!
 //! The protocol needs no IO. [`Options`] and [`request`] encode packets, [`Input`] cuts bytes into
-//! [`Frame`]s, and [`Outbox`] and [`Inbox`] hold the client's half of a session. [`Connection`] and
+//! [`Frame`]s, and [`InFlightMessages`] and [`Inbox`] hold the client's half of a session. [`Connection`] and
 //! [`BlockingConnection`] carry the packets over any stream.
 //!
 //! The caller dials, sets timeouts, pings and reconnects. It also decides when to acknowledge a
@@ -21,4 +21,4 @@ pub use protocol::ack::{Ack, AckKind};
 pub use protocol::frame::{Accepted, Frame, Input};
 pub use protocol::options::{Options, Session};
 pub use protocol::request::{self, Message};
-pub use protocol::session::{InFlight, Inbox, Outbox, Outcome};
+pub use protocol::session::{InFlight, InFlightMessages, Inbox, Outcome};

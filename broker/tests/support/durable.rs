@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{
-    Ack, BlockingConnection, Frame, Inbox, Message, Outbox, Outcome, Packet, PacketId, QoS,
-    ReasonCode, request,
+    Ack, BlockingConnection, Frame, InFlightMessages, Inbox, Message, Outcome, Packet, PacketId,
+    QoS, ReasonCode, request,
 };
 
 use super::client::{connect, connect_tcp, subscribe_to};
@@ -89,7 +89,7 @@ struct Sending {
     topic: &'static str,
     qos: QoS,
     next: u64,
-    on_the_way: Outbox<u64>,
+    on_the_way: InFlightMessages<u64>,
     acknowledged: Arc<AtomicU64>,
     last: Arc<AtomicU64>,
 }
@@ -112,7 +112,7 @@ impl Publisher {
             topic,
             qos: QoS::from_u8(qos).unwrap(),
             next: 1,
-            on_the_way: Outbox::default(),
+            on_the_way: InFlightMessages::default(),
             acknowledged: Arc::clone(&acknowledged),
             last,
         };

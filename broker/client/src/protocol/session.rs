@@ -43,19 +43,19 @@ pub enum Outcome<M> {
 ///
 /// Look-ups are linear, which suits a window of some dozen messages.
 #[derive(Debug)]
-pub struct Outbox<M> {
+pub struct InFlightMessages<M> {
     in_flight: VecDeque<InFlight<M>>,
     next_id: PacketId,
     ids: u16,
 }
 
-impl<M> Default for Outbox<M> {
+impl<M> Default for InFlightMessages<M> {
     fn default() -> Self {
         Self::with_packet_ids(u16::MAX)
     }
 }
 
-impl<M> Outbox<M> {
+impl<M> InFlightMessages<M> {
     /// An outbox that uses the identifiers 1 to `ids` in turn, and so holds at most `ids` messages.
     #[must_use]
     pub const fn with_packet_ids(ids: u16) -> Self {

@@ -2,13 +2,13 @@
 
 use mqtt_client::AckKind::{PubAck, PubComp, PubRec, PubRel};
 use mqtt_client::QoS::{AtLeastOnce, ExactlyOnce};
-use mqtt_client::{Ack, Error, InFlight, Inbox, Outbox, Outcome, ReasonCode};
+use mqtt_client::{Ack, Error, InFlight, InFlightMessages, Inbox, Outcome, ReasonCode};
 
 use crate::id;
 
 #[test]
 fn a_message_of_qos_2_is_accepted_once_and_stays_until_pubcomp() {
-    let mut outbox = Outbox::default();
+    let mut outbox = InFlightMessages::default();
     let packet_id = outbox.push(ExactlyOnce, "a").unwrap();
     let ack = |kind| Ack::new(kind, packet_id);
     assert_eq!(outbox.acknowledge(ack(PubAck)), Outcome::Mismatched);
@@ -24,7 +24,7 @@ fn a_message_of_qos_2_is_accepted_once_and_stays_until_pubcomp() {
 #[test]
 fn a_refusal_ends_the_exchange() {
     for (qos, kind) in [(AtLeastOnce, PubAck), (ExactlyOnce, PubRec)] {
-        let mut outbox = Outbox::default();
+        let mut outbox = InFlightMessages::default();
         let packet_id = outbox.push(qos, "a").unwrap();
         let refusal = Ack { kind, packet_id, reason: ReasonCode::NotAuthorized };
         assert_eq!(outbox.acknowledge(refusal), Outcome::Refused("a"));
@@ -34,7 +34,7 @@ fn a_refusal_ends_the_exchange() {
 
 #[test]
 fn a_new_connection_repeats_pubrel_only_for_received_messages() {
-    let mut outbox = Outbox::default();
+    let mut outbox = InFlightMessages::default();
     for qos in [ExactlyOnce, AtLeastOnce, ExactlyOnce] {
         outbox.push(qos, ()).unwrap();
     }
@@ -45,7 +45,7 @@ fn a_new_connection_repeats_pubrel_only_for_received_messages() {
 
 #[test]
 fn identifiers_wrap_around_and_skip_those_in_use() {
-    let mut outbox = Outbox::with_packet_ids(3);
+    let mut outbox = InFlightMessages::with_packet_ids(3);
     for number in 1..=3 {
         assert_eq!(outbox.push(AtLeastOnce, number).unwrap(), id(number));
     }

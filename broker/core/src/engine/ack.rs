@@ -46,7 +46,7 @@ impl Engine {
         {
             return Ok(());
         }
-        self.outbox().send_ack(slot, AckPacket::Rel, ack.packet_id, reason_code);
+        self.outputs().send_ack(slot, AckPacket::Rel, ack.packet_id, reason_code);
         Ok(())
     }
 
@@ -101,7 +101,7 @@ impl Proposals<'_> {
             true => ReasonCode::Success,
             false => self.config.unknown_packet_id(),
         };
-        self.outbox().send_ack(slot, AckPacket::Comp, ack.packet_id, reason_code);
+        self.outputs().send_ack(slot, AckPacket::Comp, ack.packet_id, reason_code);
     }
 }
 

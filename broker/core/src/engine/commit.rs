@@ -42,7 +42,7 @@ impl Deliveries<'_> {
             if ack.kind == AckKind::PubRec && ack.reason_code.is_error() {
                 self.forget_qos2(id, ack);
             }
-            self.outbox().send_publish_ack(slot_of(id), ack);
+            self.outputs().send_publish_ack(slot_of(id), ack);
         }
     }
 

@@ -71,7 +71,7 @@ impl Deliveries<'_> {
         let packet = ConnAck { session_present, reason_code: ReasonCode::Success, properties };
         shorter_each_time(packet)
             .into_iter()
-            .any(|packet| self.outbox().send(slot_of(id), &Packet::ConnAck(packet)))
+            .any(|packet| self.outputs().send(slot_of(id), &Packet::ConnAck(packet)))
     }
 }
 

@@ -9,7 +9,7 @@ use super::sys::is_of_broker;
 use super::{DropReason, Effect, Engine, EngineConfig, Profile};
 use crate::codec::{PublishHeader, ReasonCode, ReceiverProperties};
 use crate::connection::{ConnectionSlot, Outlet};
-use crate::engine::parts::{Deliveries, Outbox};
+use crate::engine::parts::{Deliveries, Outputs};
 use crate::router::Target;
 use crate::session::{Delivery, QueueLimits, Resend, SessionSlot, Sessions};
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
@@ -32,10 +32,10 @@ impl Engine {
             return;
         }
         self.pump_durable(now, slot, connection);
-        while self.outbox().has_room(connection)
+        while self.outputs().has_room(connection)
             && self.deliveries().resend_one(now, slot, connection)
         {}
-        while self.outbox().has_room(connection) && self.send_queued(now, slot, connection) {}
+        while self.outputs().has_room(connection) && self.send_queued(now, slot, connection) {}
         self.sessions.end_recheck(slot);
         self.send_retained(now, slot);
     }
@@ -110,7 +110,7 @@ impl Deliveries<'_> {
             if is_behind {
                 self.drop_message(target.session, DropReason::SlowConsumer);
             } else {
-                self.outbox().send_publish(now, slot, outgoing, header, ids);
+                self.outputs().send_publish(now, slot, outgoing, header, ids);
             }
             return;
         }
@@ -134,7 +134,7 @@ impl Deliveries<'_> {
         let packet_id = session.in_flight.push(qos, delivery);
         self.count_in_flight(target.session);
         let header = PublishHeader { packet_id: Some(packet_id), ..header };
-        if self.outbox().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge {
+        if self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge {
             self.take_back(target.session, packet_id);
             self.count_in_flight(target.session);
         }
@@ -229,12 +229,12 @@ impl Deliveries<'_> {
         let (packet_id, delivery) = match resend {
             None => return false,
             Some((packet_id, None)) => {
-                self.outbox().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
+                self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
                 return true;
             }
             Some((packet_id, Some(delivery))) => (packet_id, delivery),
         };
-        if self.outbox().send_delivery(now, connection, &delivery, Some(packet_id), true)
+        if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), true)
             == Sent::TooLarge
             && let Some(session) = self.sessions.get_mut(slot)
         {
@@ -254,13 +254,13 @@ impl Deliveries<'_> {
     ) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if delivery.qos == QoS::AtMostOnce {
-            self.outbox().send_delivery(now, connection, &delivery, None, false);
+            self.outputs().send_delivery(now, connection, &delivery, None, false);
             return;
         }
         let is_kept = session.is_persistent() || delivery.share.is_some();
         let kept = is_kept.then(|| delivery.clone());
         let packet_id = session.in_flight.push(delivery.qos, kept);
-        if self.outbox().send_delivery(now, connection, &delivery, Some(packet_id), false)
+        if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), false)
             == Sent::TooLarge
         {
             self.take_back(slot, packet_id);
@@ -277,7 +277,7 @@ impl Deliveries<'_> {
     }
 }
 
-impl Outbox<'_> {
+impl Outputs<'_> {
     /// Appends a PUBLISH to a connection's output.
     fn send_publish(
         &mut self,

@@ -160,7 +160,7 @@ impl Engine {
             authentication_data: Some(Sensitive(data)),
             ..Auth::default()
         });
-        if !self.outbox().send(slot_of(id), &packet) {
+        if !self.outputs().send(slot_of(id), &packet) {
             self.close(now, id, None, WillFate::Published);
         }
     }

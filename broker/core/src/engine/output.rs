@@ -4,7 +4,7 @@ use super::{Engine, EngineConfig};
 use crate::codec::packet::Packet;
 use crate::codec::{ReasonCode, encode};
 use crate::connection::{ConnectionSlot, Connections, Outlet};
-use crate::engine::parts::Outbox;
+use crate::engine::parts::Outputs;
 use crate::types::{ConnectionId, Millis, PacketId, ProtocolVersion};
 
 /// Factor by which a connection's output may exceed its soft maximum before its input is paused:
@@ -65,7 +65,7 @@ impl Engine {
     }
 }
 
-impl Outbox<'_> {
+impl Outputs<'_> {
     /// Appends a packet. One that is larger than the client accepts is left out: `false`.
     pub(super) fn send(&mut self, slot: ConnectionSlot, packet: &Packet<'_>) -> bool {
         let Some(Outlet { version, packet_bytes_max, out, .. }) = self.connections.outlet(slot)

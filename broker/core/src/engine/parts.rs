@@ -13,7 +13,7 @@ use crate::router::Router;
 use crate::session::Sessions;
 
 /// Writes packets to the output buffers of connections.
-pub(super) struct Outbox<'a> {
+pub(super) struct Outputs<'a> {
     pub(super) config: &'a EngineConfig,
     pub(super) connections: &'a mut Connections,
     pub(super) counters: &'a mut Counters,
@@ -31,8 +31,8 @@ pub(super) struct Deliveries<'a> {
 }
 
 impl Deliveries<'_> {
-    pub(super) fn outbox(&mut self) -> Outbox<'_> {
-        Outbox {
+    pub(super) fn outputs(&mut self) -> Outputs<'_> {
+        Outputs {
             config: self.config,
             connections: self.connections,
             counters: self.counters,
@@ -96,8 +96,8 @@ pub(super) struct Proposals<'a> {
 }
 
 impl Proposals<'_> {
-    pub(super) fn outbox(&mut self) -> Outbox<'_> {
-        Outbox {
+    pub(super) fn outputs(&mut self) -> Outputs<'_> {
+        Outputs {
             config: self.config,
             connections: self.connections,
             counters: self.counters,
@@ -173,8 +173,8 @@ impl Engine {
         }
     }
 
-    pub(super) fn outbox(&mut self) -> Outbox<'_> {
-        Outbox {
+    pub(super) fn outputs(&mut self) -> Outputs<'_> {
+        Outputs {
             config: &self.config,
             connections: &mut self.connections,
             counters: &mut self.counters,

@@ -9,7 +9,7 @@ use super::{Engine, EngineConfig, Profile};
 use crate::codec::packet::Packet;
 use crate::codec::{DecodeError, PacketType, ReasonCode};
 use crate::connection::ConnectionSlot;
-use crate::engine::parts::Outbox;
+use crate::engine::parts::Outputs;
 
 /// Why a connection ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -196,7 +196,7 @@ impl EngineConfig {
     }
 }
 
-impl Outbox<'_> {
+impl Outputs<'_> {
     /// Sends a CONNACK or DISCONNECT that says why the connection ends.
     pub(super) fn send_fault(&mut self, slot: ConnectionSlot, packet: Packet<'_>, fault: &Fault) {
         if !self.wants_reason(slot) {

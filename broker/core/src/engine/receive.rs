@@ -126,7 +126,7 @@ impl Engine {
             Packet::Subscribe(subscribe) => self.handle_subscribe(now, id, subscribe)?,
             Packet::Unsubscribe(unsubscribe) => self.handle_unsubscribe(now, id, unsubscribe),
             Packet::PingReq => {
-                self.outbox().send(slot, &Packet::PingResp);
+                self.outputs().send(slot, &Packet::PingResp);
             }
             Packet::Disconnect(disconnect) => self.handle_disconnect(now, id, disconnect)?,
             Packet::Auth(auth) => self.handle_auth(id, auth)?,

@@ -34,11 +34,11 @@ impl Engine {
         let reference = reference.filter(|_| fault.reason_code() == ReasonCode::UseAnotherServer);
         if let Some(reference) = reference {
             let packet = with_server_reference(packet, &reference);
-            if self.outbox().send(slot, &packet) {
+            if self.outputs().send(slot, &packet) {
                 return;
             }
         }
-        self.outbox().send_fault(slot, packet, fault);
+        self.outputs().send_fault(slot, packet, fault);
     }
 }
 

@@ -10,7 +10,7 @@ use super::durable::Wait;
 use super::publish::expiry;
 use super::{Effect, Engine};
 use crate::codec::packet::Publish;
-use crate::engine::parts::{Deliveries, Outbox, Proposals};
+use crate::engine::parts::{Deliveries, Outputs, Proposals};
 use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch, payload_digest};
 use crate::router::Message;
 use crate::session::{Delivery, OnDemand, RetainedCursor, SessionSlot};
@@ -162,7 +162,7 @@ impl Proposals<'_> {
         let message = match publish.payload {
             [] => None,
             _ => {
-                let expires_at = self.outbox().retained_expiry(now, publish);
+                let expires_at = self.outputs().retained_expiry(now, publish);
                 Some(Message::new(publish, expires_at).ok()?)
             }
         };
@@ -190,7 +190,7 @@ impl Proposals<'_> {
         let Some(window) = self.connections.at(connection).map(|state| state.send_window) else {
             return true;
         };
-        if !self.outbox().has_room(connection)
+        if !self.outputs().has_room(connection)
             || qos != QoS::AtMostOnce
                 && !self.deliveries().has_window(slot, window, message.bytes())
         {
@@ -220,7 +220,7 @@ impl Deliveries<'_> {
             return None;
         }
         let connection = session.connection?;
-        if !self.outbox().has_room(connection) {
+        if !self.outputs().has_room(connection) {
             return None;
         }
         self.sessions.get_mut(slot)?.retained_cursors.pop_front()
@@ -249,7 +249,7 @@ impl Deliveries<'_> {
     }
 }
 
-impl Outbox<'_> {
+impl Outputs<'_> {
     /// When a retained message goes: by its own interval, or the broker's.
     pub(super) fn retained_expiry(&mut self, now: Millis, publish: &Publish<'_>) -> Millis {
         let asked = expiry(now, publish);

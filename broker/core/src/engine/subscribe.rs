@@ -12,7 +12,7 @@ use crate::codec::packet::{
 };
 use crate::codec::{ReasonCode, UserProperties};
 use crate::connection::slot_of;
-use crate::engine::parts::{Deliveries, Outbox, Registry};
+use crate::engine::parts::{Deliveries, Outputs, Registry};
 use crate::router::Subscriber;
 use crate::session::{RetainedCursor, SessionSlot, Sessions, Subscription};
 use crate::topic::{TopicFilter, is_shared};
@@ -160,7 +160,7 @@ impl Engine {
             user_properties: UserProperties::NONE,
             reason_codes: ReasonCodes::from_slice(&reason_codes),
         };
-        self.outbox().send_refusal(slot_of(id), Packet::SubAck(packet), &reason_codes);
+        self.outputs().send_refusal(slot_of(id), Packet::SubAck(packet), &reason_codes);
         let Some(slot) = session else { return };
         cursors.iter().for_each(|cursor| self.note_search(slot, cursor));
         if let Some(session) = self.sessions.get_mut(slot) {
@@ -197,7 +197,7 @@ impl Engine {
                 false => ReasonCode::ImplementationSpecificError,
             });
         }
-        self.outbox().answer_unsubscribe(id, unsubscribe.packet_id, &reason_codes);
+        self.outputs().answer_unsubscribe(id, unsubscribe.packet_id, &reason_codes);
     }
 
     fn unsubscribe_one(&mut self, now: Millis, slot: SessionSlot, filter: &str) -> ReasonCode {
@@ -299,7 +299,7 @@ impl Deliveries<'_> {
     }
 }
 
-impl Outbox<'_> {
+impl Outputs<'_> {
     pub(super) fn answer_unsubscribe(
         &mut self,
         id: ConnectionId,

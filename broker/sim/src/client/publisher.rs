@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::types::{PacketId, QoS};
-use mqtt_client::{Outbox, Outcome};
+use mqtt_client::{InFlightMessages, Outcome};
 
 use super::connection::{Connection, FOREVER_SECONDS, Identity, Numbers, Outgoing};
 use super::packet::Incoming;
@@ -56,7 +56,7 @@ struct Publisher {
     cluster: Cluster,
     plan: PublisherPlan,
     random: Random,
-    under_way: Outbox<Unacknowledged>,
+    under_way: InFlightMessages<Unacknowledged>,
     /// Messages so far, by topic.
     counts: Vec<u64>,
     had_session: bool,
@@ -76,7 +76,7 @@ pub(crate) async fn publish(
         counts: vec![0; plan.topics.len()],
         plan,
         random,
-        under_way: Outbox::with_packet_ids(PACKET_IDS),
+        under_way: InFlightMessages::with_packet_ids(PACKET_IDS),
         had_session: false,
     };
     publisher.cluster.publisher_begins();

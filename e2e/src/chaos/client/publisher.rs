@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use mqtt_bench::stamp::Stamp;
 use mqtt_client::ProtocolVersion::V5;
-use mqtt_client::{Ack, Error, Message, Outbox, Outcome, Packet, PacketId, QoS, request};
+use mqtt_client::{Ack, Error, InFlightMessages, Message, Outcome, Packet, PacketId, QoS, request};
 
 use super::link::Link;
 use super::{Identity, Shared};
@@ -47,7 +47,7 @@ struct Stream {
 struct Publisher<'a> {
     identity: Identity<'a>,
     streams: [Stream; 2],
-    outbox: Outbox<Numbered>,
+    outbox: InFlightMessages<Numbered>,
 }
 
 /// A publisher, until all it has sent is answered and nothing new is wanted.
@@ -57,7 +57,7 @@ pub(super) fn run(shared: &Shared, random: Random, number: u32) {
         let stream = 2 * number + u32::from(qos.as_u8()) - 1;
         Stream { next: Numbered { stream, qos, number: 0 }, due: Instant::now() }
     });
-    let mut publisher = Publisher { identity, streams, outbox: Outbox::default() };
+    let mut publisher = Publisher { identity, streams, outbox: InFlightMessages::default() };
     while let Some((mut link, _)) = publisher.identity.connect() {
         // Whatever breaks the connection, the next one goes on.
         if publisher.serve(&mut link).is_ok() {

@@ -95,7 +95,7 @@ impl Proposals<'_> {
         }
         // One message is retained and queued: the lesser time holds for both.
         let expires_at = match is_retained {
-            true => self.outbox().retained_expiry(now, publish),
+            true => self.outputs().retained_expiry(now, publish),
             false => expiry(now, publish),
         };
         let message = match kept {
@@ -182,7 +182,7 @@ impl Deliveries<'_> {
             if let Some(session) = session.and_then(|slot| self.sessions.get_mut(slot)) {
                 session.inbound_qos2.remove(packet_id);
             }
-            self.outbox().send_ack(slot_of(id), AckPacket::Comp, packet_id, ReasonCode::Success);
+            self.outputs().send_ack(slot_of(id), AckPacket::Comp, packet_id, ReasonCode::Success);
         }
     }
 }

@@ -57,7 +57,7 @@ impl Engine {
         slot: SessionSlot,
         connection: ConnectionSlot,
     ) {
-        while self.sessions.has_durable(slot) && self.outbox().has_room(connection) {
+        while self.sessions.has_durable(slot) && self.outputs().has_room(connection) {
             let Some(window) = self.connections.at(connection).map(|state| state.send_window)
             else {
                 return;
@@ -144,7 +144,7 @@ impl Proposals<'_> {
         let session = self.sessions.get_mut(slot)?;
         let Some(message) = message else {
             session.in_flight.push_received(packet_id);
-            self.outbox().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
+            self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
             return None;
         };
         let dup = session.durable.as_ref().is_some_and(|view| seq <= view.sent_to);
@@ -164,7 +164,7 @@ impl Proposals<'_> {
         }
         session.in_flight.push_at(packet_id, qos);
         let delivery = Delivery { message, qos, retain, subscription_ids, share: None, number: 0 };
-        let sent = self.outbox().send_delivery(now, connection, &delivery, Some(packet_id), dup);
+        let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
             if let Some(session) = self.sessions.get_mut(slot) {
                 session.in_flight.withdraw(packet_id);

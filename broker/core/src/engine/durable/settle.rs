@@ -132,7 +132,7 @@ impl Engine {
                 if self.goes_on(now, connection, verdict) {
                     for packet_id in packet_ids {
                         let slot = slot_of(connection);
-                        self.outbox().send_ack(
+                        self.outputs().send_ack(
                             slot,
                             AckPacket::Rel,
                             packet_id,

@@ -142,7 +142,7 @@ impl Engine {
                 }
             });
         }
-        self.outbox().answer_unsubscribe(id, unsubscribe.packet_id, &reason_codes);
+        self.outputs().answer_unsubscribe(id, unsubscribe.packet_id, &reason_codes);
     }
 }
 

@@ -8,7 +8,7 @@ use super::Outcome;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Packet, Publish, PublishAck};
 use crate::connection::{AckKind, ConnectionSlot, PendingAck, slot_of};
-use crate::engine::parts::Outbox;
+use crate::engine::parts::Outputs;
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, PacketId, QoS};
 
@@ -40,11 +40,11 @@ impl Engine {
         if let Some(proposal) = proposal {
             self.proposals.insert(proposal, id);
         }
-        self.outbox().answer(slot, PendingAck { kind, packet_id, reason_code, proposal });
+        self.outputs().answer(slot, PendingAck { kind, packet_id, reason_code, proposal });
     }
 }
 
-impl Outbox<'_> {
+impl Outputs<'_> {
     /// A QoS 2 message came again: its PUBREC may have been lost. The new one waits for those of the
     /// messages before it. Spec: MQTT 5.0 section 4.6 [MQTT-4.6.0-3].
     pub(super) fn repeat_pubrec(&mut self, slot: ConnectionSlot, packet_id: PacketId) {

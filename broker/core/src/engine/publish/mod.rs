@@ -73,7 +73,7 @@ impl Engine {
                 Outcome { reason_code, proposal: None, is_awaited: true }
             }
             Verdict::Repeated(packet_id) => {
-                self.outbox().repeat_pubrec(slot, packet_id);
+                self.outputs().repeat_pubrec(slot, packet_id);
                 return Ok(());
             }
         };
