@@ -94,7 +94,7 @@ push: images ## push both images to IMAGE_PREFIX
 chart: ## the packaged Helm chart, with the CRDs, in dist/
 	helm package charts/mqtt-operator --version $(VERSION) --app-version $(VERSION) --destination dist
 
-deb: ## the broker's Debian package in dist/
+deb: ## the broker's Debian package in dist/, with Cargo.toml's version
 	@$(CARGO) deb --version >/dev/null 2>&1 || { echo "make deb needs cargo-deb: cargo install --locked cargo-deb" >&2; exit 1; }
 	$(CARGO) build --workspace --release --bin mqtt-broker
 	mkdir -p dist

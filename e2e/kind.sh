@@ -38,14 +38,15 @@ cluster=$(sed -n 's/^name: *//p' kind-config.yaml)
 export KUBECONFIG=$target/e2e-kubeconfig
 # What an interrupted run left may not run any more.
 [ "${E2E_KEEP:-0}" = 1 ] || kind delete cluster --name "$cluster"
+[ "${E2E_KEEP:-0}" = 1 ] || trap 'kind delete cluster --name "$cluster"' EXIT
 if ! kind get clusters 2>/dev/null | grep -qx "$cluster"; then
 	kind create cluster --config kind-config.yaml ${KIND_NODE_IMAGE:+--image "$KIND_NODE_IMAGE"} --wait 180s
 	./e2e/install/chart.sh "$chart" "$operator"
 	./e2e/install/deb.sh dist/dunlin-broker_"$version"-*.deb "$cluster-control-plane"
 else
+	echo "== the cluster was kept: the tests of e2e/install need a new one, and are left out"
 	kind export kubeconfig --name "$cluster"
 fi
-[ "${E2E_KEEP:-0}" = 1 ] || trap 'kind delete cluster --name "$cluster"' EXIT
 kind load docker-image --name "$cluster" "$prefix/mqtt-broker:$version" "$prefix/mqtt-broker:$next" "$prefix/mqtt-broker:$broken" "$prefix/mqtt-operator:$version"
 
 "$target/release/dunlin-e2e" kind --chart "$chart" --version "$version" --next-version "$next" --broken-version "$broken" --edits "${E2E_EDITS:-100}" --only "${E2E_ONLY:-}"

@@ -30,7 +30,7 @@ expect "installCRDs=false installs none" 0 "$(installed)"
 release one "$older"
 expect "the chart installs the CRDs" 3 "$(installed)"
 outdated=$(schemas)
-[ "$outdated" != "$current" ]
+expect_other "the older chart has other schemas" "$current" "$outdated"
 release one "$chart"
 expect "the chart upgrades them" "$current" "$(schemas)"
 release two "$older"

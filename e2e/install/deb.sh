@@ -40,8 +40,8 @@ eventually retained valve
 expect "a reload under Mosquitto's name admits a new user without a restart" "$first" "$(unit MainPID)"
 
 there dpkg --install /root/broker.deb >/dev/null
-[ "$(unit MainPID)" != "$first" ]
-expect "an upgrade restarts the broker, and keeps its messages" 3.2 "$(retained pump)"
+expect_other "an upgrade restarts the broker" "$first" "$(unit MainPID)"
+expect "an upgrade keeps the messages" 3.2 "$(retained pump)"
 
 there dpkg --purge dunlin-broker >/dev/null 2>&1
 expect "removal stops the broker" inactive "$(unit ActiveState)"

@@ -6,6 +6,12 @@ expect() {
 	echo "ok   $1"
 }
 
+# expect_other BEHAVIOUR UNWANTED FOUND
+expect_other() {
+	[ "$2" != "$3" ] || { echo "FAILED $1: both are '$2'" >&2; exit 1; }
+	echo "ok   $1"
+}
+
 # Runs a command until it succeeds, for at most 30 seconds.
 eventually() {
 	local deadline=$((SECONDS + 30))
