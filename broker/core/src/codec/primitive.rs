@@ -108,6 +108,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A UTF-8 Encoded String whose further checks, U+0000 included, are the caller's.
+    #[inline]
     pub(super) fn text_with_null(&mut self, field: &'static str) -> Result<&'a str, DecodeError> {
         let bytes = self.binary(field)?;
         std::str::from_utf8(bytes).map_err(|_| DecodeError::Utf8 { field })
@@ -199,7 +200,9 @@ impl<'o> Writer<'o> {
     pub(super) fn begin_block_of(&mut self, bytes: usize) -> BlockStart {
         let (zeros, length_bytes) = variable_byte_integer(bytes.min(VARIABLE_BYTE_INTEGER_MAX));
         let at = self.out.len();
-        self.out.extend_from_slice(&zeros[..length_bytes]);
+        // A copy of a fixed length needs no call.
+        self.out.extend_from_slice(&zeros);
+        self.out.truncate(at + length_bytes);
         BlockStart { at, length_bytes }
     }
 
@@ -207,6 +210,10 @@ impl<'o> Writer<'o> {
     pub(super) fn end_block(&mut self, block: BlockStart) -> usize {
         let body = block.at + block.length_bytes;
         let len = self.out.len() - body;
+        if block.length_bytes == 1 && len < 0x80 {
+            self.out[block.at] = len as u8;
+            return len;
+        }
         if len > VARIABLE_BYTE_INTEGER_MAX {
             self.fail(EncodeError::PacketTooLarge { bytes: len });
             return len;

@@ -142,7 +142,10 @@ impl PublishFrame {
         let (length, length_bytes) = variable_byte_integer(remaining_length);
         self.start = HEADER_BYTES_MAX - length_bytes - 1;
         self.bytes[self.start] = publish.header().first_byte();
-        self.bytes[self.start + 1..HEADER_BYTES_MAX].copy_from_slice(&length[..length_bytes]);
+        match &mut self.bytes[self.start + 1..HEADER_BYTES_MAX] {
+            [only] => *only = length[0],
+            all => all.copy_from_slice(&length[..length_bytes]),
+        }
         self.packet_id_at = if has_packet_id { after_topic - self.start } else { 0 };
         Ok(())
     }

@@ -85,16 +85,12 @@ impl Deliveries<'_> {
         let ids = target.subscription_ids.as_deref().unwrap_or_default();
         let Some(session) = self.sessions.get_mut(target.session) else { return };
         if session.durable.is_some() {
-            // The state has what was published with more than QoS 0.
-            qos = outgoing.publish.qos.min(target.qos);
-        }
-        if session.durable.is_some() && is_of_broker(outgoing.publish.topic) {
-            // What the broker says of itself is not kept: it says it again.
+            // The replicated state delivers QoS 1 and 2, except the broker's own values, which it repeats.
+            let is_kept = outgoing.publish.qos.min(target.qos) != QoS::AtMostOnce;
+            if is_kept && !is_of_broker(outgoing.publish.topic) {
+                return;
+            }
             qos = QoS::AtMostOnce;
-        }
-        if session.durable.is_some() && qos != QoS::AtMostOnce {
-            // The state has it.
-            return;
         }
         let connection = session.connection.and_then(|slot| self.connections.at(slot));
         let Some(connection) = connection.filter(|connection| connection.is_open()) else {

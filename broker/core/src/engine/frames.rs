@@ -41,6 +41,7 @@ impl Frames {
     }
 
     /// The message in this encoding; `None` if it can't be encoded so.
+    #[inline]
     pub(super) fn frame(
         &mut self,
         now: Millis,
@@ -58,11 +59,20 @@ impl Frames {
             index += 4;
         }
         if !self.is_ready[index] {
-            let mut publish = Publish { qos, ..*publish };
-            publish.topic = publish.topic.get(mount_bytes..)?;
-            publish.properties.topic_alias = None;
-            publish.properties.message_expiry_seconds = seconds_left(now, expires_at);
-            self.frames[index].encode(&publish, version).ok()?;
+            let expiry_seconds = seconds_left(now, expires_at);
+            let is_as_published = qos == publish.qos
+                && mount_bytes == 0
+                && publish.properties.topic_alias.is_none()
+                && publish.properties.message_expiry_seconds == expiry_seconds;
+            if is_as_published {
+                self.frames[index].encode(publish, version).ok()?;
+            } else {
+                let mut publish = Publish { qos, ..*publish };
+                publish.topic = publish.topic.get(mount_bytes..)?;
+                publish.properties.topic_alias = None;
+                publish.properties.message_expiry_seconds = expiry_seconds;
+                self.frames[index].encode(&publish, version).ok()?;
+            }
             self.is_ready[index] = true;
         }
         Some(&self.frames[index])

@@ -175,22 +175,23 @@ impl<'a> Listeners<'a> {
             && publish.payload.len() > self.options_of(slot).payload_bytes_max
     }
 
-    /// The topic of a PUBLISH as it is here; `Err`: the client may not send it.
+    /// The topic that a PUBLISH has `named`, behind its mount point; `Err`: the client may not send it.
     pub(super) fn topic_on_listener<'p>(
         self,
         slot: ConnectionSlot,
-        publish: &Publish<'p>,
+        publish: &Publish<'_>,
+        named: &'p str,
     ) -> Result<Cow<'p, str>, ReasonCode> {
         let options = self.options_of(slot);
         options.check_message(publish.qos, publish.retain)?;
         let levels_max = self.config.topic_levels_max;
-        match delayed::parse(publish.topic).filter(|_| self.config.is_delayed(publish.topic)) {
+        match delayed::parse(named).filter(|_| self.config.is_delayed(named)) {
             Some((_, topic)) if options.mount_point.is_some() => {
-                let delay = &publish.topic[..publish.topic.len() - topic.len()];
+                let delay = &named[..named.len() - topic.len()];
                 let topic = options.mounted(topic, levels_max)?;
                 Ok(format!("{delay}{topic}").into())
             }
-            _ => options.mounted(publish.topic, levels_max),
+            _ => options.mounted(named, levels_max),
         }
     }
 }

@@ -16,7 +16,7 @@ pub(super) struct Outgoing<'a> {
     /// The Shared Subscription for one member of which it is now.
     pub(super) share: Option<Arc<str>>,
     /// Tells it from others where a session that moves gets it at both places; 0: nothing does.
-    number: u64,
+    pub(super) number: u64,
     /// Made when the first session has to keep it.
     kept: Option<Arc<Message>>,
     /// What the replicated state is to do with it.

@@ -9,7 +9,7 @@ use serde::ser::Serializer;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::packet::{Packet, Publish};
-use crate::codec::{DecodeLimits, Decoded, EncodeError, Sender, decode, encode};
+use crate::codec::{DecodeLimits, Decoded, EncodeError, Sender, decode};
 use crate::types::{Millis, ProtocolVersion, QoS};
 
 /// Limits for frames that this broker or a peer has encoded from a packet it accepted.
@@ -147,7 +147,7 @@ pub(crate) fn encode_at_rest(publish: &Publish<'_>, out: &mut Vec<u8>) -> Result
     publish.properties.topic_alias = None;
     publish.properties.message_expiry_seconds = None;
     publish.properties.subscription_ids = Default::default();
-    encode(&Packet::Publish(publish), ProtocolVersion::V5, out)
+    publish.encode(ProtocolVersion::V5, out)
 }
 
 /// Reads what [`encode_at_rest`] wrote; `None` for anything else.

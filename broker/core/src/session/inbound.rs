@@ -29,7 +29,8 @@ impl InboundQoS2 {
     }
 
     pub(crate) fn contains(&self, id: PacketId) -> bool {
-        self.ids.contains(&id)
+        // Nearly every identifier is new. Without an early exit the compiler compares many at once.
+        self.ids.iter().fold(false, |is_found, other| is_found | (*other == id))
     }
 
     /// Adds an identifier that is not contained.

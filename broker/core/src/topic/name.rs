@@ -2,11 +2,12 @@
 
 use super::TopicError;
 
-const SEPARATOR: u8 = 1;
-const INVALID: u8 = 2;
+const SEPARATOR: u32 = 1;
+/// More than all separators of a name, so that one sum counts both.
+const INVALID: u32 = 1 << 16;
 
 /// What each byte means in a Topic Name.
-static CLASSES: [u8; 256] = {
+static CLASSES: [u32; 256] = {
     let mut classes = [0; 256];
     classes[b'/' as usize] = SEPARATOR;
     classes[b'+' as usize] = INVALID;
@@ -34,13 +35,8 @@ impl<'a> TopicName<'a> {
             return Err(TopicError::TooLong);
         }
         // No early exit and no branches: nearly all names are valid.
-        let (mut levels, mut classes) = (1, 0);
-        for byte in text.bytes() {
-            let class = CLASSES[usize::from(byte)];
-            levels += usize::from(class & SEPARATOR);
-            classes |= class;
-        }
-        if classes & INVALID != 0 {
+        let sum: u32 = text.bytes().map(|byte| CLASSES[usize::from(byte)]).sum();
+        if sum >= INVALID {
             let is_null = text.contains('\0') && !text.contains(['+', '#']);
             return Err(if is_null {
                 TopicError::NullCharacter
@@ -48,6 +44,7 @@ impl<'a> TopicName<'a> {
                 TopicError::WildcardInName
             });
         }
+        let levels = sum as usize + 1;
         if levels > levels_max {
             return Err(TopicError::TooManyLevels { levels_max });
         }

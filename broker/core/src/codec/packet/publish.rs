@@ -186,12 +186,17 @@ impl<'a> PublishProperties<'a> {
         writer.u16_property(PropertyId::TopicAlias, self.topic_alias);
         writer.text_property(PropertyId::ResponseTopic, self.response_topic);
         writer.binary_property(PropertyId::CorrelationData, self.correlation_data);
-        self.user_properties.write(writer);
-        self.subscription_ids.write(writer);
+        if !self.user_properties.is_empty() {
+            self.user_properties.write(writer);
+        }
+        if !self.subscription_ids.is_empty() {
+            self.subscription_ids.write(writer);
+        }
         writer.text_property(PropertyId::ContentType, self.content_type);
     }
 }
 
+#[inline]
 pub(super) fn check_topic(
     topic: &str,
     field: &'static str,

@@ -53,15 +53,32 @@ impl Proposals<'_> {
     /// Proposes a message for the durable sessions and groups that are the state's to serve, or for the
     /// memory of the durable session that publishes it. No proposal when the state has nothing to do
     /// with it.
+    #[inline]
     pub(in crate::engine) fn propose_publish(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
         published: Published,
-        mut for_state: ForState,
+        for_state: &mut ForState,
     ) -> Proposed {
-        let durable = self.durable.get().filter(|_| publish.qos != QoS::AtMostOnce);
-        let Some(durable) = durable else { return Proposed { proposal: None, is_full: false } };
+        let may_matter =
+            !for_state.is_empty() || published.is_retained || published.packet_id.is_some();
+        if publish.qos == QoS::AtMostOnce || !may_matter {
+            return Proposed { proposal: None, is_full: false };
+        }
+        self.propose_to_keep(now, publish, published, for_state)
+    }
+
+    fn propose_to_keep(
+        &mut self,
+        now: Millis,
+        publish: &Publish<'_>,
+        published: Published,
+        for_state: &mut ForState,
+    ) -> Proposed {
+        let Some(durable) = self.durable.get() else {
+            return Proposed { proposal: None, is_full: false };
+        };
         let is_wanted = !for_state.is_empty();
         // What takes a message away is let through where nothing else is.
         let is_let_by = publish.payload.is_empty() && durable.store.is_disk_low();
@@ -83,7 +100,7 @@ impl Proposals<'_> {
         let mut is_retained = published.is_retained;
         if is_full {
             self.counters.dropped.count(DropReason::QueueFull);
-            (for_state, is_retained) = (ForState::NONE, false);
+            (*for_state, is_retained) = (ForState::NONE, false);
             // The PUBREC that refuses ends the exchange. 3.1.1 knows none.
             is_remembered &= slot.is_some_and(|slot| !self.deliveries().is_v5_session(slot));
         }
@@ -112,7 +129,7 @@ impl Proposals<'_> {
             true => Wait::Ack(proposal),
             false => Wait::Nothing,
         };
-        self.durable.push_publish(&message, publisher, &for_state, is_retained, wait);
+        self.durable.push_publish(&message, publisher, for_state, is_retained, wait);
         Proposed { proposal: Some(proposal), is_full }
     }
 
@@ -190,6 +207,7 @@ impl Deliveries<'_> {
 impl DurablePart {
     /// What the state is to do with a message of which this node may not know everybody who wants it;
     /// `None`: it does.
+    #[inline]
     pub(in crate::engine) fn for_unknown_sessions(
         &self,
         now: Millis,

@@ -30,8 +30,23 @@ pub(super) enum Verdict {
     Repeated(PacketId),
 }
 
+/// The topic and the Message Expiry Interval that replace a packet's own.
+pub(super) struct Amendment<'a> {
+    topic: &'a str,
+    expiry_seconds: Option<u32>,
+}
+
+impl<'a> Amendment<'a> {
+    pub(super) const fn applied_to(self, publish: &Publish<'a>) -> Publish<'a> {
+        let mut publish = Publish { topic: self.topic, ..*publish };
+        publish.properties.message_expiry_seconds = self.expiry_seconds;
+        publish
+    }
+}
+
 impl Engine {
     /// Decides whether the message goes on.
+    #[inline]
     pub(super) fn admit_publish(
         &mut self,
         slot: ConnectionSlot,
@@ -93,6 +108,7 @@ impl Engine {
 impl Deliveries<'_> {
     /// Takes the connection's aliases out if the packet names its topic by one of them alone. They go
     /// back when the message is dealt with.
+    #[inline]
     pub(super) fn resolve_alias(
         &mut self,
         slot: ConnectionSlot,
@@ -110,45 +126,47 @@ impl Deliveries<'_> {
         result.map(|()| None).map_err(Fault::from)
     }
 
-    /// The message as it is here: under its whole topic, as the configuration has it, and with no
-    /// longer a Message Expiry Interval than there may be. `own` holds a topic that was made for it.
-    pub(super) fn as_published<'a>(
+    /// Applies the Topic Alias, the mount point, rewrites and the longest Message Expiry Interval.
+    /// `None`: they change nothing, so the packet needs no copy. `own` holds a topic that is made for it.
+    #[inline]
+    pub(super) fn amend<'a>(
         &mut self,
         slot: ConnectionSlot,
         publish: &Publish<'a>,
         aliases: Option<&'a TopicAliases>,
         own: &'a mut String,
-    ) -> Result<Publish<'a>, Fault> {
-        let mut publish = *publish;
+    ) -> Result<Option<Amendment<'a>>, Fault> {
+        let mut named = publish.topic;
         if let (Some(aliases), Some(alias)) = (aliases, publish.properties.topic_alias) {
             let topic = aliases.topic(alias, self.listeners().topic_alias_maximum(slot));
-            publish.topic = topic.map_err(|reason_code| match reason_code {
+            named = topic.map_err(|reason_code| match reason_code {
                 ReasonCode::ProtocolError => Fault::State(reason::ALIAS_UNSET),
                 reason_code => reason_code.into(),
             })?;
         }
-        let mut topic = Cow::Borrowed(publish.topic);
+        let mut topic = Cow::Borrowed(named);
         if !self.config.listeners.is_empty() {
-            topic = self.listeners().topic_on_listener(slot, &publish)?;
+            topic = self.listeners().topic_on_listener(slot, publish, named)?;
         }
         if !self.config.rewrites.is_empty()
             && let Some(rewritten) = self.config.rewritten_topic(&topic)
         {
             topic = rewritten.into();
         }
-        publish.topic = match topic {
-            Cow::Borrowed(topic) => topic,
+        let (topic, mut is_amended) = match topic {
+            Cow::Borrowed(topic) => (topic, aliases.is_some()),
             Cow::Owned(topic) => {
                 *own = topic;
-                own
+                (own.as_str(), true)
             }
         };
+        let mut expiry_seconds = publish.properties.message_expiry_seconds;
         let max = self.config.message_expiry_seconds_max;
-        if publish.properties.message_expiry_seconds.unwrap_or(u32::MAX) > max {
+        if expiry_seconds.unwrap_or(u32::MAX) > max {
             self.counters.limits.message_expiry += 1;
-            publish.properties.message_expiry_seconds = Some(max);
+            (expiry_seconds, is_amended) = (Some(max), true);
         }
-        Ok(publish)
+        Ok(is_amended.then_some(Amendment { topic, expiry_seconds }))
     }
 
     /// Spec: MQTT 5.0 section 3.3.4 [MQTT-3.3.4-7].

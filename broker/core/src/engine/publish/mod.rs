@@ -40,10 +40,12 @@ impl Engine {
         let slot = slot_of(id);
         let aliases = self.deliveries().resolve_alias(slot, publish)?;
         let mut own_topic = String::new();
-        let result = self
-            .deliveries()
-            .as_published(slot, publish, aliases.as_deref(), &mut own_topic)
-            .and_then(|publish| self.take_publish(now, id, &publish));
+        let result =
+            match self.deliveries().amend(slot, publish, aliases.as_deref(), &mut own_topic) {
+                Ok(None) => self.take_publish(now, id, publish),
+                Ok(Some(amendment)) => self.take_publish(now, id, &amendment.applied_to(publish)),
+                Err(fault) => Err(fault),
+            };
         if aliases.is_some()
             && let Some(connection) = self.connections.get_mut(id)
         {
@@ -62,7 +64,10 @@ impl Engine {
         let Some(session) = self.connections.at(slot).and_then(|state| state.session) else {
             return Err(ReasonCode::ProtocolError.into());
         };
-        let before = self.connections.output_bytes(slot);
+        // Mosquitto sends a message on after PUBREL, so a client that receives its own expects PUBREC first.
+        let is_pubrec_first =
+            publish.qos == QoS::ExactlyOnce && self.config.profile == Profile::Mosquitto;
+        let before = is_pubrec_first.then(|| self.connections.output_bytes(slot));
         let outcome = match self.admit_publish(slot, session, publish)? {
             Verdict::Accept(route) => self.route_publish(now, session, publish, route),
             Verdict::Delay => {
@@ -77,14 +82,12 @@ impl Engine {
                 return Ok(());
             }
         };
-        let after = self.connections.output_bytes(slot);
+        let own_copy = before.map(|before| (before, self.connections.output_bytes(slot)));
         self.acknowledge_publish(id, session, publish, outcome);
-        if publish.qos == QoS::ExactlyOnce
+        if let Some((before, after)) = own_copy
             && after > before
-            && self.config.profile == Profile::Mosquitto
             && let Some(connection) = self.connections.at_mut(slot)
         {
-            // Mosquitto sends a message on when PUBREL has come: who gets its own is used to PUBREC first.
             connection.output.move_up(after, before);
         }
         Ok(())

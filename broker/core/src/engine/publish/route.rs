@@ -26,13 +26,6 @@ pub(in crate::engine) enum Publisher {
     Gone(u64),
 }
 
-/// A message on its way along a route.
-struct Routed<'a> {
-    publisher: Publisher,
-    scope: Scope<'a>,
-    for_state: ForState,
-}
-
 /// Whom a message is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::engine) enum Scope<'a> {
@@ -92,6 +85,7 @@ impl Engine {
     }
 
     /// Gives an admitted message to everybody who wants it, and has it retained if it asks for that.
+    #[inline]
     pub(super) fn route_publish(
         &mut self,
         now: Millis,
@@ -104,13 +98,13 @@ impl Engine {
         let is_awaited = !route.is_acknowledged_at_once;
         let unknown = self.durable.for_unknown_sessions(now, publish.qos);
         let is_known = unknown.is_none();
-        let for_state = unknown.unwrap_or_else(|| ForState::of_shards(route.durable.shards));
-        let message = Routed { publisher, scope: Scope::All, for_state };
-        let (is_wanted, for_state) = self.follow_route(now, publish, message, &route);
+        let mut outgoing = Outgoing::new(publish, expiry(now, publish));
+        outgoing.for_state = unknown.unwrap_or_else(|| ForState::of_shards(route.durable.shards));
+        let is_wanted = self.follow_route(now, &mut outgoing, publisher, Scope::All, &route);
         let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
         let published = Published { publisher, packet_id, is_retained: publish.retain, is_awaited };
         let Proposed { mut proposal, is_full } =
-            self.proposals().propose_publish(now, publish, published, for_state);
+            self.proposals().propose_publish(now, publish, published, &mut outgoing.for_state);
         let reason_code = match is_wanted || !is_known {
             _ if is_full => ReasonCode::QuotaExceeded,
             true => ReasonCode::Success,
@@ -133,15 +127,15 @@ impl Engine {
     ) {
         let mut route = self.router.take_route(publish.topic, &self.sessions);
         self.durable.refresh_durable(&mut route, publish.qos);
-        let for_state = match scope {
+        let mut outgoing = Outgoing::new(publish, expiry(now, publish));
+        outgoing.for_state = match scope {
             Scope::All => ForState::of_shards(route.durable.shards),
             Scope::Live(_) => ForState::NONE,
         };
-        let message = Routed { publisher, scope, for_state };
-        let (_, for_state) = self.follow_route(now, publish, message, &route);
+        self.follow_route(now, &mut outgoing, publisher, scope, &route);
         let published =
             Published { publisher, packet_id: None, is_retained: false, is_awaited: true };
-        self.proposals().propose_publish(now, publish, published, for_state);
+        self.proposals().propose_publish(now, publish, published, &mut outgoing.for_state);
         self.router.put_route(route);
     }
 
@@ -176,21 +170,21 @@ impl Engine {
         }
     }
 
-    /// Sends a message along its route. Gives whether anybody wants it, and what is left to the
-    /// replicated state.
+    /// Sends a message along its route. Returns whether anybody wants it. The message's `for_state` then
+    /// names the receivers that are left to the replicated state.
     fn follow_route(
         &mut self,
         now: Millis,
-        publish: &Publish<'_>,
-        message: Routed<'_>,
+        outgoing: &mut Outgoing<'_>,
+        publisher: Publisher,
+        scope: Scope<'_>,
         route: &Route,
-    ) -> (bool, ForState) {
-        let Routed { publisher, scope, for_state } = message;
+    ) -> bool {
+        let publish = outgoing.publish;
         let number = self.handovers.number_of(publish.qos);
-        let mut outgoing = Outgoing::new(publish, expiry(now, publish)).numbered(number);
-        outgoing.for_state = for_state;
+        outgoing.number = number;
         if !route.targets.is_empty() || route.denied > 0 {
-            self.deliveries().deliver_to_all(now, &mut outgoing, publisher.session(), route);
+            self.deliveries().deliver_to_all(now, outgoing, publisher.session(), route);
         }
         let remote = route.remote_for(publish.qos);
         if remote != 0 {
@@ -201,9 +195,9 @@ impl Engine {
             || remote != 0
             || self.durable.is_wanted_by_state(route, publish.qos);
         if !route.groups.is_empty() || !route.durable.groups.is_empty() {
-            is_wanted |= self.sharing().share(now, &mut outgoing, publisher, scope, route);
+            is_wanted |= self.sharing().share(now, outgoing, publisher, scope, route);
         }
-        (is_wanted, outgoing.for_state)
+        is_wanted
     }
 }
 
