@@ -17,7 +17,7 @@ FAULTS ?= 300
 # The two programs that users run.
 PROGRAMS := --bin mqtt-broker --bin mqtt-operator
 
-.PHONY: help build run test sim chaos fuzz e2e bench bench-micro verify fix crds images push chart deb install-test clean
+.PHONY: help build run test test-long sim chaos fuzz e2e bench bench-micro verify fix crds images push chart deb install-test clean
 
 help: ## what there is
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 20
@@ -31,6 +31,11 @@ run: ## three brokers on this machine from examples/quickstart, until Ctrl-C
 
 test: ## unit, golden and property tests, controllers, real brokers and clients on loopback
 	./e2e/test.sh
+
+test-long: ## the tests that CI has no time for: fuzzing, installation from git, chaos
+	$(MAKE) fuzz
+	$(MAKE) install-test
+	$(MAKE) chaos FAULTS=30
 
 sim: ## clusters under virtual time and seeded faults (SEEDS=1000 SEED=1)
 	$(CARGO) build --workspace --release --bin broker-sim
