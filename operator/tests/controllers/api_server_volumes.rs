@@ -78,9 +78,11 @@ async fn on_a_real_api_server_a_volume_without_an_annotation_is_taken_up_as_the_
     until_next_second().await;
     world.create_cluster_of_one(json!({})).await;
     let running = world.start();
-    let cluster = world.until_reason("NoBrokerServes").await;
-    let upgrading = Conditions::message(&cluster, "Upgrading");
-    assert_eq!(upgrading, "no broker has to be replaced for 0.1.0; 0 of 1 answer");
+    world.until_reason("NoBrokerServes").await;
+    // The pod counts as outdated until the StatefulSet's status names its revision.
+    let settled = "no broker has to be replaced for 0.1.0; 0 of 1 answer";
+    let is_settled = |cluster: &Value| Conditions::message(cluster, "Upgrading") == settled;
+    until_object(settled, world.clusters(), "fleet", is_settled).await;
 
     let runs = |pod: &Value| pod["status"]["podIP"].is_string();
     until_object("the pod runs", world.api::<Pod>(), "fleet-0", runs).await;
