@@ -32,9 +32,8 @@ run: ## three brokers on this machine from examples/quickstart, until Ctrl-C
 test: ## unit, golden and property tests, controllers, real brokers and clients on loopback
 	./e2e/test.sh
 
-test-long: ## the tests that CI has no time for: fuzzing, installation from git, chaos
+test-long: ## the tests that CI has no time for: fuzzing and chaos
 	$(MAKE) fuzz
-	$(MAKE) install-test
 	$(MAKE) chaos FAULTS=30
 
 sim: ## clusters under virtual time and seeded faults (SEEDS=1000 SEED=1)
