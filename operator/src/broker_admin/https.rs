@@ -1,27 +1,28 @@
 //! The admin API over HTTPS with mutual TLS, on connections that are kept.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DrainRequest, DrainStatus,
-    ErrorBody, MembershipChanged, PolicyChangeApplied, PromoteRequest, RemoveRequest,
-    TransferAccepted, TransferRequest, path,
+    MembershipChanged, PolicyChangeApplied, PromoteRequest, RemoveRequest, TransferAccepted,
+    TransferRequest, path,
 };
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests};
 use bytes::Bytes;
-use http::{Method, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, Limited};
+use http::{Method, StatusCode};
+use http_body_util::Full;
+use hyper::body::Body;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use rustls_pki_types::ServerName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::{AdminError, AdminIdentity, Answer, BrokerAdmin, BrokerEndpoint};
+use super::question::Question;
+use super::{AdminError, AdminIdentity, Answer, BrokerAdmin, BrokerEndpoint, Dial, Tcp};
 
 /// From the first packet to the end of the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,154 +30,130 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// For a change: it waits for a commit, and for an election when the leader has just gone.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Largest answer that is read, in bytes: a bucket's keys of a policy with millions of records.
-const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Connections kept to one broker while nothing is asked.
 const IDLE_CONNECTIONS_MAX: usize = 2;
 /// Brokers to which connections are kept.
 const BROKERS_MAX: usize = 256;
 
 type Connection = SendRequest<Full<Bytes>>;
+type Outcome = Result<(StatusCode, Bytes), AdminError>;
 
 /// Speaks to brokers over HTTPS.
 #[derive(Debug)]
 pub struct HttpsAdmin {
     identity: AdminIdentity,
+    dial: Arc<dyn Dial>,
     idle: Mutex<HashMap<BrokerEndpoint, Vec<Connection>>>,
-}
-
-/// One question, before it is sent.
-struct Question<'a> {
-    broker: &'a BrokerEndpoint,
-    method: Method,
-    path: String,
-    body: Bytes,
-    timeout: Duration,
 }
 
 impl HttpsAdmin {
     /// A client with this certificate. Make a new one when the certificate was renewed.
     #[must_use]
     pub fn new(identity: AdminIdentity) -> Self {
-        Self { identity, idle: Mutex::new(HashMap::new()) }
+        Self::with_dial(identity, Arc::new(Tcp))
     }
 
-    async fn get<T: DeserializeOwned>(
+    /// A client whose connections `dial` opens.
+    #[must_use]
+    pub fn with_dial(identity: AdminIdentity, dial: Arc<dyn Dial>) -> Self {
+        Self { identity, dial, idle: Mutex::new(HashMap::new()) }
+    }
+
+    /// The answer to a `GET` of one of the [`path`]s.
+    ///
+    /// # Errors
+    /// [`AdminError`]: the broker can't be reached, or it refuses.
+    pub async fn get<T: DeserializeOwned>(
         &self,
         broker: &BrokerEndpoint,
         path: impl Into<String>,
     ) -> Result<T, AdminError> {
-        let (method, path) = (Method::GET, path.into());
-        let question = Question { broker, method, path, body: Bytes::new(), timeout: READ_TIMEOUT };
-        self.ask(&question).await
+        let question = Question::new(broker, Method::GET, path, READ_TIMEOUT + self.dial.detour());
+        let (status, answer) = self.ask(&question, Bytes::new()).await?;
+        question.decode(status, &answer)
     }
 
-    async fn post<B: Serialize + Sync, T: DeserializeOwned>(
+    /// The answer to a `POST` to one of the [`path`]s.
+    ///
+    /// # Errors
+    /// [`AdminError`]: the broker can't be reached, or it refuses.
+    pub async fn post<B: Serialize + Sync, T: DeserializeOwned>(
         &self,
         broker: &BrokerEndpoint,
         path: &str,
         body: &B,
     ) -> Result<T, AdminError> {
-        let body = serde_json::to_vec(body).map_err(|error| AdminError::Request {
-            broker: broker.name.clone(),
-            path: path.to_owned(),
-            problem: error.to_string(),
-        })?;
-        let question = Question {
-            broker,
-            method: Method::POST,
-            path: path.to_owned(),
-            body: body.into(),
-            timeout: CHANGE_TIMEOUT,
-        };
-        self.ask(&question).await
+        let timeout = CHANGE_TIMEOUT + self.dial.detour();
+        let question = Question::new(broker, Method::POST, path, timeout);
+        let body =
+            serde_json::to_vec(body).map_err(|error| question.malformed(error.to_string()))?;
+        let (status, answer) = self.ask(&question, body.into()).await?;
+        question.decode(status, &answer)
     }
 
-    async fn ask<T: DeserializeOwned>(&self, question: &Question<'_>) -> Result<T, AdminError> {
-        let answered = tokio::time::timeout(question.timeout, self.exchange(question)).await;
-        let (status, body) = answered.map_err(|_| AdminError::TimedOut {
-            broker: question.broker.name.clone(),
-            path: question.path.clone(),
-            seconds: question.timeout.as_secs(),
-        })??;
-        if status.is_success() {
-            return serde_json::from_slice(&body)
-                .map_err(|error| unexpected(question, error.to_string()));
+    /// The broker's metrics in the Prometheus text format.
+    ///
+    /// # Errors
+    /// [`AdminError`]: the broker can't be reached, or it refuses.
+    pub async fn metrics(&self, broker: &BrokerEndpoint) -> Result<String, AdminError> {
+        let timeout = READ_TIMEOUT + self.dial.detour();
+        let question = Question::new(broker, Method::GET, path::METRICS, timeout);
+        let (status, answer) = self.ask(&question, Bytes::new()).await?;
+        if !status.is_success() {
+            return Err(question.refused(status, &answer));
         }
-        match serde_json::from_slice::<ErrorBody>(&body) {
-            Ok(refusal) => Err(AdminError::Refused {
-                broker: question.broker.name.clone(),
-                path: question.path.clone(),
-                body: Box::new(refusal),
-            }),
-            Err(_) => Err(unexpected(question, format!("HTTP status {status}"))),
-        }
+        Ok(String::from_utf8_lossy(&answer).into_owned())
+    }
+
+    async fn ask(&self, question: &Question, body: Bytes) -> Outcome {
+        let answered = tokio::time::timeout(question.timeout, self.exchange(question, body)).await;
+        answered.map_err(|_| question.timed_out())?
     }
 
     /// Sends on a kept connection, or on a new one when there is none or the kept one was closed meanwhile.
-    async fn exchange(&self, question: &Question<'_>) -> Result<(StatusCode, Bytes), AdminError> {
-        if let Some(mut connection) = self.take_idle(question.broker) {
-            match self.send(&mut connection, question).await {
+    async fn exchange(&self, question: &Question, body: Bytes) -> Outcome {
+        if let Some(mut connection) = self.take_idle(&question.broker) {
+            match send(&mut connection, question, body.clone()).await {
                 // Nothing was sent on it: the broker had closed it.
                 Err(AdminError::Http { source, .. }) if is_unsent(&source, &question.method) => {}
                 outcome => {
-                    self.keep(question.broker, connection, outcome.is_ok());
+                    self.keep(&question.broker, connection, outcome.is_ok());
                     return outcome;
                 }
             }
         }
-        let mut connection = self.connect(question.broker).await?;
-        let outcome = self.send(&mut connection, question).await;
-        self.keep(question.broker, connection, outcome.is_ok());
+        let mut connection = self.connect(&question.broker).await?;
+        let outcome = send(&mut connection, question, body).await;
+        self.keep(&question.broker, connection, outcome.is_ok());
         outcome
     }
 
-    async fn send(
+    pub(super) async fn connect<B>(
         &self,
-        connection: &mut Connection,
-        question: &Question<'_>,
-    ) -> Result<(StatusCode, Bytes), AdminError> {
-        let broken = |source| AdminError::Http { broker: question.broker.name.clone(), source };
-        let request = Request::builder()
-            .method(question.method.clone())
-            .uri(&question.path)
-            .header(header::HOST, &question.broker.server_name)
-            .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::new(question.body.clone()))
-            .map_err(|error| AdminError::Request {
-                broker: question.broker.name.clone(),
-                path: question.path.clone(),
-                problem: error.to_string(),
-            })?;
-        connection.ready().await.map_err(broken)?;
-        let response = connection.send_request(request).await.map_err(broken)?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
-            .collect()
-            .await
-            .map_err(|error| unexpected(question, error.to_string()))?;
-        Ok((status, body.to_bytes()))
-    }
-
-    async fn connect(&self, broker: &BrokerEndpoint) -> Result<Connection, AdminError> {
-        let timed_out =
-            |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "no answer within 2 s");
-        let refused = |source| AdminError::Connect { broker: broker.name.clone(), source };
-        let stream = TcpStream::connect((broker.host.as_str(), broker.port));
-        let stream = tokio::time::timeout(CONNECT_TIMEOUT, stream)
+        broker: &BrokerEndpoint,
+    ) -> Result<SendRequest<B>, AdminError>
+    where
+        B: Body<Data = Bytes> + Send + 'static,
+        B::Error: std::error::Error + Send + Sync + 'static,
+    {
+        let within = CONNECT_TIMEOUT + self.dial.detour();
+        let timed_out = |_| {
+            let message = format!("no answer within {} s", within.as_secs());
+            std::io::Error::new(std::io::ErrorKind::TimedOut, message)
+        };
+        let stream = tokio::time::timeout(within, self.dial.dial(broker))
             .await
             .map_err(timed_out)
-            .and_then(|connected| connected)
-            .map_err(refused)?;
-        stream.set_nodelay(true).map_err(refused)?;
+            .and_then(std::convert::identity)
+            .map_err(|source| AdminError::Connect { broker: broker.name.clone(), source })?;
         let failed = |source| AdminError::Handshake { broker: broker.name.clone(), source };
         let name = ServerName::try_from(broker.server_name.clone())
             .map_err(|error| failed(std::io::Error::other(error)))?;
         let handshake = TlsConnector::from(self.identity.config()).connect(name, stream);
-        let stream = tokio::time::timeout(CONNECT_TIMEOUT, handshake)
+        let stream = tokio::time::timeout(within, handshake)
             .await
             .map_err(timed_out)
-            .and_then(|connected| connected)
+            .and_then(std::convert::identity)
             .map_err(failed)?;
         let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
@@ -213,12 +190,9 @@ fn is_unsent(error: &hyper::Error, method: &Method) -> bool {
     error.is_canceled() || error.is_closed() || *method == Method::GET
 }
 
-fn unexpected(question: &Question<'_>, problem: String) -> AdminError {
-    AdminError::Unexpected {
-        broker: question.broker.name.clone(),
-        path: question.path.clone(),
-        problem,
-    }
+async fn send(connection: &mut Connection, question: &Question, body: Bytes) -> Outcome {
+    let request = question.request("application/json", Full::new(body))?;
+    question.read(question.send(connection, request).await?).await
 }
 
 impl BrokerAdmin for HttpsAdmin {

@@ -3,11 +3,14 @@
 //! [`BrokerAdmin`] is what the controllers and the local platform are written against; [`HttpsAdmin`] speaks to real brokers,
 //! in tests, brokers in memory answer. IO; decides nothing.
 
+mod dial;
 mod error;
 mod https;
 #[cfg(test)]
 mod https_test;
 mod identity;
+mod question;
+mod transfer;
 
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DrainRequest, DrainStatus,
@@ -17,12 +20,14 @@ use broker_admin_api::{
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests};
 use futures::future::BoxFuture;
 
+pub use dial::{Dial, Tcp, Wire};
 pub use error::AdminError;
 pub use https::HttpsAdmin;
 pub use identity::{AdminIdentity, IdentityError};
+pub use transfer::BackupStream;
 
 /// Where one broker's admin API is, and who must answer there.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct BrokerEndpoint {
     /// The broker's name; only for messages.
     pub name: String,

@@ -1,0 +1,109 @@
+//! One call of the admin API: its request, its answer, and the errors that name it.
+
+use std::time::Duration;
+
+use broker_admin_api::ErrorBody;
+use bytes::Bytes;
+use http::{Method, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::{Body, Incoming};
+use hyper::client::conn::http1::SendRequest;
+use serde::de::DeserializeOwned;
+
+use super::{AdminError, BrokerEndpoint};
+
+/// Largest answer that is read, in bytes: a bucket's keys of a policy with millions of records.
+const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// One question, without its body.
+pub(super) struct Question {
+    pub(super) broker: BrokerEndpoint,
+    pub(super) method: Method,
+    path: String,
+    pub(super) timeout: Duration,
+}
+
+impl Question {
+    pub(super) fn new(
+        broker: &BrokerEndpoint,
+        method: Method,
+        path: impl Into<String>,
+        timeout: Duration,
+    ) -> Self {
+        Self { broker: broker.clone(), method, path: path.into(), timeout }
+    }
+
+    pub(super) fn request<B>(&self, content_type: &str, body: B) -> Result<Request<B>, AdminError> {
+        Request::builder()
+            .method(self.method.clone())
+            .uri(&self.path)
+            .header(header::HOST, &self.broker.server_name)
+            .header(header::CONTENT_TYPE, content_type)
+            .body(body)
+            .map_err(|error| self.malformed(error.to_string()))
+    }
+
+    pub(super) async fn send<B: Body + 'static>(
+        &self,
+        connection: &mut SendRequest<B>,
+        request: Request<B>,
+    ) -> Result<Response<Incoming>, AdminError> {
+        connection.ready().await.map_err(|error| self.broken(error))?;
+        connection.send_request(request).await.map_err(|error| self.broken(error))
+    }
+
+    pub(super) async fn read(
+        &self,
+        response: Response<Incoming>,
+    ) -> Result<(StatusCode, Bytes), AdminError> {
+        let status = response.status();
+        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
+            .collect()
+            .await
+            .map_err(|error| self.unexpected(error.to_string()))?;
+        Ok((status, body.to_bytes()))
+    }
+
+    pub(super) fn decode<T: DeserializeOwned>(
+        &self,
+        status: StatusCode,
+        body: &[u8],
+    ) -> Result<T, AdminError> {
+        if !status.is_success() {
+            return Err(self.refused(status, body));
+        }
+        serde_json::from_slice(body).map_err(|error| self.unexpected(error.to_string()))
+    }
+
+    pub(super) fn refused(&self, status: StatusCode, body: &[u8]) -> AdminError {
+        match serde_json::from_slice::<ErrorBody>(body) {
+            Ok(refusal) => AdminError::Refused {
+                broker: self.broker.name.clone(),
+                path: self.path.clone(),
+                body: Box::new(refusal),
+            },
+            Err(_) => self.unexpected(format!("HTTP status {status}")),
+        }
+    }
+
+    pub(super) fn timed_out(&self) -> AdminError {
+        AdminError::TimedOut {
+            broker: self.broker.name.clone(),
+            path: self.path.clone(),
+            seconds: self.timeout.as_secs(),
+        }
+    }
+
+    pub(super) fn broken(&self, source: hyper::Error) -> AdminError {
+        AdminError::Http { broker: self.broker.name.clone(), source }
+    }
+
+    pub(super) fn malformed(&self, problem: String) -> AdminError {
+        AdminError::Request { broker: self.broker.name.clone(), path: self.path.clone(), problem }
+    }
+
+    fn unexpected(&self, problem: String) -> AdminError {
+        let (broker, path) = (self.broker.name.clone(), self.path.clone());
+        AdminError::Unexpected { broker, path, problem }
+    }
+}

@@ -1,0 +1,93 @@
+//! Backups on their way from and to a broker. Each has a connection of its own, and may take as
+//! long as it makes progress.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_admin_api::{Restored, path};
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt as _};
+use http::Method;
+use http_body_util::{BodyExt as _, Empty, StreamBody};
+use hyper::body::Frame;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::question::Question;
+use super::{AdminError, BrokerEndpoint, HttpsAdmin};
+
+/// Longest wait for the next piece of a backup.
+const BACKUP_STALLED_MAX: Duration = Duration::from_secs(90);
+/// Longest time without progress of a restore. The broker checks and stores the whole state after
+/// the last piece.
+const RESTORE_STALLED_MAX: Duration = Duration::from_secs(600);
+const OCTETS: &str = "application/octet-stream";
+
+/// The pieces of a backup. A backup that was cut short ends with an error.
+pub type BackupStream = BoxStream<'static, Result<Bytes, AdminError>>;
+
+impl HttpsAdmin {
+    /// The cluster's state, as `broker` writes it. It holds secrets.
+    ///
+    /// # Errors
+    /// [`AdminError`]: the broker can't be reached, or it refuses.
+    pub async fn backup(&self, broker: &BrokerEndpoint) -> Result<BackupStream, AdminError> {
+        let question = Question::new(broker, Method::GET, path::BACKUP, BACKUP_STALLED_MAX);
+        let request = question.request(OCTETS, Empty::<Bytes>::new())?;
+        let mut connection = self.connect(broker).await?;
+        let started = async {
+            let response = question.send(&mut connection, request).await?;
+            if response.status().is_success() {
+                return Ok(response.into_body().into_data_stream());
+            }
+            let (status, body) = question.read(response).await?;
+            Err(question.refused(status, &body))
+        };
+        let body = timeout(question.timeout, started).await.map_err(|_| question.timed_out())??;
+        let pieces = futures::stream::try_unfold((body, question), |(mut body, question)| async {
+            match timeout(question.timeout, body.next()).await {
+                Ok(Some(Ok(piece))) => Ok(Some((piece, (body, question)))),
+                Ok(Some(Err(error))) => Err(question.broken(error)),
+                Ok(None) => Ok(None),
+                Err(_) => Err(question.timed_out()),
+            }
+        });
+        Ok(pieces.boxed())
+    }
+
+    /// Founds the cluster on the empty `broker` from a backup. `allow_foreign` accepts the backup
+    /// of another cluster. An error among the pieces breaks the request, and nothing is restored.
+    ///
+    /// # Errors
+    /// [`AdminError`]: the broker can't be reached, or it refuses.
+    pub async fn restore(
+        &self,
+        broker: &BrokerEndpoint,
+        allow_foreign: bool,
+        pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Result<Restored, AdminError> {
+        let path = format!("{}?allow_foreign={allow_foreign}", path::RESTORE);
+        let question = Question::new(broker, Method::POST, path, RESTORE_STALLED_MAX);
+        let progress = Arc::new(Notify::new());
+        let sent = Arc::clone(&progress);
+        let frames = pieces.map(move |piece| {
+            sent.notify_one();
+            piece.map(Frame::data)
+        });
+        let request = question.request(OCTETS, axum::body::Body::new(StreamBody::new(frames)))?;
+        let mut connection = self.connect(broker).await?;
+        let answered = async {
+            let response = question.send(&mut connection, request).await?;
+            let (status, body) = question.read(response).await?;
+            question.decode(status, &body)
+        };
+        let stalled =
+            async { while timeout(question.timeout, progress.notified()).await.is_ok() {} };
+        tokio::select! {
+            answer = answered => answer,
+            () = stalled => Err(question.timed_out()),
+        }
+    }
+}
