@@ -18,7 +18,7 @@ const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// How many objects a list asks for at a time.
 const PAGE: u32 = 500;
 /// How long a watch lasts before the next one goes on from there, in seconds. One that went silent is given up 5 s later.
-const WATCH_SECONDS: u32 = 45;
+const WATCH_SECONDS: u32 = 50;
 
 /// What can be cached.
 pub(super) trait Cached:
@@ -99,6 +99,9 @@ impl Watches {
                     Ok(event) => {
                         writer.apply_watcher_event(&kept(&event, &mut keep));
                         notify(&event, &on_event);
+                    }
+                    Err(error) if is_crd_missing::<K>(&error) && kind == "MqttBackup" => {
+                        tracing::info!(kind, "backups are off until the CRDs are upgraded");
                     }
                     Err(error) if is_crd_missing::<K>(&error) => {
                         tracing::warn!(kind, "{CRDS_MISSING}");

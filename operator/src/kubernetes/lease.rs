@@ -32,6 +32,8 @@ pub struct Election {
     seen: Option<(String, Option<MicroTime>, Instant)>,
     /// When the last attempt began by which this identity held the Lease.
     held: Option<Instant>,
+    /// The Lease as this identity wrote it last. A renewal starts from it and saves a read.
+    written: Option<Lease>,
 }
 
 /// What one attempt came to.
@@ -70,10 +72,10 @@ impl Election {
     #[must_use]
     pub fn new(api: Api<Lease>, name: &str, identity: &str, duration: Duration) -> Self {
         let (name, identity) = (name.to_owned(), identity.to_owned());
-        Self { api, name, identity, duration, seen: None, held: None }
+        Self { api, name, identity, duration, seen: None, held: None, written: None }
     }
 
-    /// How often the Lease is looked at or renewed.
+    /// How often the Lease is renewed.
     fn every(&self) -> Duration {
         self.duration / 5
     }
@@ -87,7 +89,8 @@ impl Election {
     /// somebody else's, `on_other` is called.
     pub async fn acquire(&mut self, on_other: impl Fn()) {
         loop {
-            let next = Instant::now() + self.every();
+            // A standby looks less often than the leader renews: both count among the idle calls.
+            let next = Instant::now() + self.duration / 3;
             match self.attempt_in_time(self.attempt_within()).await {
                 Some(Attempt::Held) => return,
                 Some(Attempt::Other | Attempt::Contended) => on_other(),
@@ -164,21 +167,40 @@ impl Election {
     /// What the API server answered, other than that the Lease was written meanwhile.
     pub async fn attempt(&mut self) -> Result<Attempt, kube::Error> {
         let started = Instant::now();
-        let written = match self.api.get_opt(&self.name).await? {
+        if let Some(lease) = self.written.take() {
+            match self.write(Some(lease), started).await {
+                Ok(Attempt::Contended) => {}
+                Err(kube::Error::Api(status)) if status.code == 404 => {}
+                outcome => return outcome,
+            }
+        }
+        match self.api.get_opt(&self.name).await? {
+            Some(lease) if !self.may_take(&lease) => Ok(Attempt::Other),
+            found => self.write(found, started).await,
+        }
+    }
+
+    /// Writes this identity into the Lease, unless that has changed since it was found.
+    async fn write(
+        &mut self,
+        found: Option<Lease>,
+        started: Instant,
+    ) -> Result<Attempt, kube::Error> {
+        let written = match found {
             None => {
                 let metadata =
                     ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
                 let lease = Lease { metadata, spec: Some(self.spec(None)) };
                 self.api.create(&PostParams::default(), &lease).await
             }
-            Some(lease) if !self.may_take(&lease) => return Ok(Attempt::Other),
             Some(mut lease) => {
                 lease.spec = Some(self.spec(lease.spec.as_ref()));
                 self.api.replace(&self.name, &PostParams::default(), &lease).await
             }
         };
         match written {
-            Ok(_) => {
+            Ok(lease) => {
+                self.written = Some(lease);
                 self.held = Some(started);
                 Ok(Attempt::Held)
             }
