@@ -110,27 +110,62 @@ async fn watch_roll(cluster: &Cluster, to: &str) -> Result<()> {
     Ok(())
 }
 
-/// A version that never becomes ready stops the roll at one broker; the old version set back recovers.
-pub(super) async fn bad_version(cluster: &Cluster, from: &str, bad: &str) -> Result<()> {
-    cluster.patch("mqttcluster", NAME, &json!({"spec": {"version": bad}}))?;
-    eventually("the roll stops with a reason", Duration::from_secs(240), async || {
+/// Waits until a condition has a reason. Returns its message.
+async fn until_reason(cluster: &Cluster, type_: &str, reason: &str) -> Result<String> {
+    eventually(&format!("{type_} says {reason}"), Duration::from_secs(240), async || {
         let object = cluster.get("mqttcluster", NAME)?;
         let conditions = object["status"]["conditions"].as_array().cloned().unwrap_or_default();
-        let upgrading =
-            conditions.iter().find(|c| c["type"] == "Upgrading").cloned().unwrap_or_default();
-        let message = upgrading["message"].as_str().unwrap_or_default();
-        let reason = upgrading["reason"].as_str().unwrap_or_default();
-        ensure!(reason == "BrokerNotReady", "Upgrading: {reason}: {message}");
-        ensure!(message.contains(bad), "the version is named: {message}");
-        println!("     condition: {reason}: {message}");
+        let found = conditions.into_iter().find(|c| c["type"] == type_).unwrap_or_default();
+        ensure!(found["reason"] == reason, "{found}");
+        let message = found["message"].as_str().unwrap_or_default();
+        println!("     {type_}: {reason}: {message}");
+        Ok(message.to_owned())
+    })
+    .await
+}
+
+/// A version that crashes goes back by itself under traffic, and the spec stays as it was written.
+pub(super) async fn revert(cluster: &Cluster, from: &str, bad: &str) -> Result<()> {
+    let traffic = Traffic::start(cluster, listener(cluster).await?).await?;
+    let started = Instant::now();
+    cluster.patch("mqttcluster", NAME, &json!({"spec": {"version": bad}}))?;
+    let message = until_reason(cluster, "Reverted", "BrokerNotReady").await?;
+    ensure!(message.contains(bad) && message.contains("rollout.attempt"), "{message}");
+    eventually("all brokers serve again", Duration::from_secs(120), async || {
+        let (seen, object) = (running(cluster)?, cluster.get("mqttcluster", NAME)?);
+        ensure!(seen == [from; 3] && object["status"]["readyBrokers"] == "3/3", "{seen:?}");
+        ensure!(object["spec"]["version"] == bad, "the spec was edited");
         Ok(())
     })
     .await?;
+    let seconds = started.elapsed().as_secs_f64();
+    println!("     figure: from a bad version to everything serving again: {seconds:.1} s");
+    traffic.flowing(Duration::from_secs(30)).await?;
+    traffic.stop().await?;
+    cluster.patch("mqttcluster", NAME, &json!({"spec": {"version": from}}))?;
+    cluster.wait_all_ready(Duration::from_secs(60)).await
+}
+
+/// A closed window holds a version back and shows its plan. With `Stop`, the version then stops the
+/// roll at one broker, and the old version set back recovers.
+pub(super) async fn stop(cluster: &Cluster, from: &str, bad: &str) -> Result<()> {
+    let edit = |spec| cluster.patch("mqttcluster", NAME, &json!({"spec": spec}));
+    let leap_day = json!([{"schedule": "0 0 29 2 *", "duration": "1m"}]);
+    edit(
+        json!({"version": bad, "rollout": {"onFailure": "Stop", "maintenanceWindows": leap_day}}),
+    )?;
+    until_reason(cluster, "Upgrading", "WindowClosed").await?;
+    let plan = cluster.get("mqttcluster", NAME)?["status"]["plan"].to_string();
+    ensure!(plan.matches("clients: ").count() == 3 && plan.contains(" in all"), "{plan}");
+    ensure!(running(cluster)? == [from; 3], "a broker was restarted outside the window");
+    edit(json!({"rollout": {"maintenanceWindows": null}}))?;
+    let message = until_reason(cluster, "Upgrading", "BrokerNotReady").await?;
+    ensure!(message.contains(bad), "the version is named: {message}");
     let ready = cluster.get("statefulset", NAME)?["status"]["readyReplicas"].as_u64();
     ensure!(ready == Some(2), "the other two serve, not {ready:?}");
     let seen = running(cluster)?;
     ensure!(seen.iter().filter(|v| *v == from).count() == 2, "two run {from}: {seen:?}");
-    cluster.patch("mqttcluster", NAME, &json!({"spec": {"version": from}}))?;
+    edit(json!({"version": from, "rollout": {"onFailure": "Revert"}}))?;
     all_run(cluster, from, Duration::from_secs(240)).await?;
     cluster.wait_all_ready(Duration::from_secs(60)).await
 }

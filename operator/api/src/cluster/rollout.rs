@@ -19,9 +19,37 @@ pub struct Rollout {
     /// How long a replaced broker must be well before the next one.
     #[schemars(schema_with = "schema::duration")]
     pub minimum_stable: String,
-    /// What is done when a replaced broker doesn't become well. No effect yet: Revert, the default,
-    /// also stops the rollout, until spec.version is set to one that works.
+    /// How long a replaced broker may take to become ready, the pull of its image included. A broker
+    /// that crashes, has no image or turns clients away fails after 30 seconds, if that is sooner.
+    #[schemars(schema_with = "schema::duration")]
+    pub progress_deadline: String,
+    /// What is done when a replaced broker fails. Revert restores the version, image, resources,
+    /// podTemplate and brokerConfig that ran before, and leaves the spec as it is. Stop leaves the
+    /// failed broker for you to look at.
     pub on_failure: OnFailure,
+    /// Raise this number to try a reverted or refused version again.
+    #[schemars(range(max = 1_000_000))]
+    pub attempt: u32,
+    /// When brokers may be restarted; default: at any time. Repairs and reverts don't wait.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub maintenance_windows: Vec<MaintenanceWindow>,
+}
+
+/// A recurring time in which brokers may be restarted.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct MaintenanceWindow {
+    /// When the window opens, as a cron schedule: `0 2 * * SAT` is each Saturday at 02:00.
+    #[schemars(length(min = 1, max = 128))]
+    pub schedule: String,
+    /// How long it stays open; at least a minute.
+    #[schemars(schema_with = "schema::duration")]
+    pub duration: String,
+    /// The schedule's time zone, such as Europe/Berlin; default: UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub time_zone: Option<String>,
 }
 
 impl Default for Rollout {
@@ -30,7 +58,10 @@ impl Default for Rollout {
             paused: false,
             clients_moved_per_second: 200,
             minimum_stable: "10s".into(),
+            progress_deadline: "5m".into(),
             on_failure: OnFailure::Revert,
+            attempt: 0,
+            maintenance_windows: Vec::new(),
         }
     }
 }

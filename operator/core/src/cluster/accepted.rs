@@ -7,18 +7,22 @@ use operator_api::cluster::MqttClusterSpec;
 use serde::{Deserialize, Serialize};
 
 use super::build::ACCEPTED;
+use crate::rollout::History;
 
 /// What is kept.
 #[derive(Serialize, Deserialize)]
 struct Accepted {
     generation: Option<i64>,
     spec: MqttClusterSpec,
+    #[serde(default)]
+    history: History,
 }
 
-/// A spec that was validated, as it is kept: JSON.
+/// A spec that was validated and the history of its rollouts, as they are kept: JSON.
 #[must_use]
-pub fn record(cluster: &MqttCluster) -> String {
-    let accepted = Accepted { generation: cluster.metadata.generation, spec: cluster.spec.clone() };
+pub fn record(cluster: &MqttCluster, history: &History) -> String {
+    let (spec, history) = (cluster.spec.clone(), history.clone());
+    let accepted = Accepted { generation: cluster.metadata.generation, spec, history };
     serde_json::to_string(&accepted).unwrap_or_default()
 }
 
@@ -26,17 +30,26 @@ pub fn record(cluster: &MqttCluster) -> String {
 /// is another cluster's or holds none.
 #[must_use]
 pub fn recall(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttCluster> {
+    let accepted = read(cluster, config_map)?;
+    let mut cluster = cluster.clone();
+    cluster.metadata.generation = accepted.generation;
+    cluster.spec = accepted.spec;
+    Some(cluster)
+}
+
+/// The history of the cluster's rollouts; `None` as for [`recall`].
+#[must_use]
+pub fn history(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<History> {
+    Some(read(cluster, config_map)?.history)
+}
+
+fn read(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<Accepted> {
     let uid = cluster.metadata.uid.as_ref()?;
     let owners = config_map.metadata.owner_references.as_ref()?;
     if !owners.iter().any(|owner| owner.uid == *uid) {
         return None;
     }
-    let kept = config_map.data.as_ref()?.get(ACCEPTED)?;
-    let accepted: Accepted = serde_json::from_str(kept).ok()?;
-    let mut cluster = cluster.clone();
-    cluster.metadata.generation = accepted.generation;
-    cluster.spec = accepted.spec;
-    Some(cluster)
+    serde_json::from_str(config_map.data.as_ref()?.get(ACCEPTED)?).ok()
 }
 
 #[cfg(test)]
@@ -52,7 +65,7 @@ mod tests {
             replicas: valid.replicas,
             configuration: render(&valid, &Placement::kubernetes(&valid)).unwrap(),
             trust: build::TrustAnchors::default(),
-            accepted: record(&cluster(spec)),
+            accepted: record(&cluster(spec), &History::default()),
             existing_volume_size: None,
         };
         build::build(&valid, &facts).config_map
@@ -66,7 +79,16 @@ mod tests {
         let recalled = recall(&edited, &config_map(spec)).unwrap();
         assert_eq!(recalled.metadata.generation, Some(1));
         assert_eq!(recalled.spec, cluster(spec).spec);
-        assert_eq!(record(&recalled), record(&cluster(spec)));
+        let history = History::default();
+        assert_eq!(record(&recalled, &history), record(&cluster(spec), &history));
+    }
+
+    #[test]
+    fn the_record_of_an_earlier_operator_has_an_empty_history() {
+        let mut kept = config_map("{version: 0.1.0}");
+        let earlier = r#"{"generation": 1, "spec": {"version": "0.1.0"}}"#;
+        kept.data.as_mut().unwrap().insert(ACCEPTED.into(), earlier.into());
+        assert_eq!(history(&cluster("{version: 0.1.0}"), &kept), Some(History::default()));
     }
 
     #[test]

@@ -115,6 +115,10 @@ impl<'a> Found<'a> {
         if let Some(failing) = failing.next() {
             return because(failing);
         }
+        if self.input.wanted.template.is_empty() && !self.all_current() {
+            let message = "the StatefulSet is being brought up to date";
+            return Finding::new("Ready", false, "BrokerNotSettled", message);
+        }
         Finding::new("Ready", true, "Serving", format!("all {wanted} brokers serve"))
     }
 
@@ -262,25 +266,21 @@ impl<'a> Found<'a> {
     fn upgrading(&self) -> Finding {
         let type_ = "Upgrading";
         let wanted = self.input.wanted;
-        let outdated = self.input.brokers.iter().filter(|broker| {
-            broker.instance.as_ref().is_some_and(|instance| {
-                instance.version != wanted.version || instance.template != wanted.template
-            })
-        });
-        let outdated = outdated.count();
+        let outdated = self.input.brokers.iter().filter_map(|b| b.outdated(wanted)).count();
+        let left = match outdated {
+            1 => "1 broker to replace".to_owned(),
+            _ => format!("{outdated} brokers to replace"),
+        };
         match self.input.rollout {
             NextStep::Halt { reason, message, .. } => {
                 Finding::new(type_, true, reason.as_str(), message.clone())
             }
             _ if outdated == 0 => Finding::new(type_, false, "UpToDate", self.up_to_date()),
             NextStep::Wait { reason, message } => {
-                let message = format!("{outdated} brokers to replace; {message}");
+                let message = format!("{left}; {message}");
                 Finding::new(type_, true, reason.as_str(), message)
             }
-            _ => {
-                let message = format!("{outdated} brokers to replace");
-                Finding::new(type_, true, "RollingOut", message)
-            }
+            _ => Finding::new(type_, true, "RollingOut", left),
         }
     }
 

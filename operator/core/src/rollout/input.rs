@@ -33,6 +33,8 @@ pub struct Settings {
     pub minimum_stable: SignedDuration,
     /// How long a broker may take to become ready before the roll stops.
     pub ready_within: SignedDuration,
+    /// How many clients a drain moves each second.
+    pub clients_per_second: u32,
 }
 
 impl Settings {
@@ -44,8 +46,16 @@ impl Settings {
         Self {
             is_paused: cluster.rollout.paused,
             minimum_stable: minimum_stable.unwrap_or(default.minimum_stable),
-            ..default
+            ready_within: SignedDuration::try_from(cluster.rollout.progress_deadline)
+                .unwrap_or(default.ready_within),
+            clients_per_second: cluster.rollout.clients_moved_per_second,
         }
+    }
+
+    /// How long it takes to move so many clients.
+    pub(super) fn drain_time(&self, clients: u64) -> SignedDuration {
+        let seconds = clients.div_ceil(self.clients_per_second.max(1).into());
+        SignedDuration::from_secs(seconds.try_into().unwrap_or(i64::MAX))
     }
 }
 
@@ -55,6 +65,7 @@ impl Default for Settings {
             is_paused: false,
             minimum_stable: SignedDuration::from_secs(10),
             ready_within: SignedDuration::from_mins(5),
+            clients_per_second: 200,
         }
     }
 }
@@ -120,6 +131,11 @@ impl Observed {
         self.status.as_ref().is_ok_and(|status| status.state == BrokerState::Draining)
     }
 
+    /// How many clients it has; 0 if it doesn't say.
+    pub(super) fn clients(&self) -> u64 {
+        self.status.as_ref().map_or(0, |status| status.connections)
+    }
+
     pub(super) fn is_serving(&self) -> bool {
         self.status
             .as_ref()
@@ -127,7 +143,7 @@ impl Observed {
     }
 
     /// Why it is out of date, if it is.
-    pub(super) fn outdated(&self, wanted: &Wanted) -> Option<super::RestartReason> {
+    pub(crate) fn outdated(&self, wanted: &Wanted) -> Option<super::RestartReason> {
         let instance = self.instance.as_ref()?;
         if instance.version != wanted.version {
             return Some(super::RestartReason::VersionChanged);

@@ -2,7 +2,7 @@
 //! reaches every broker without taking one that the quorum needs. Pure.
 //!
 //! [`next_step`] is asked again after every step and derives everything anew; it remembers nothing.
-//! [`plan`] says for people what is still to come. The rules:
+//! The rules:
 //!
 //! - A broker that is out of date and does not work may be replaced at once: a bad version is healed
 //!   by a good one, whatever state it left behind.
@@ -12,19 +12,41 @@
 //! - The leader last, after it has handed over.
 //! - Its clients are moved to the others before it is restarted, where there are others.
 //! - A broker that was brought up to date and does not become ready stops the roll.
+//!
+//! [`Situation::decide`] stands above the planner and has a [`History`]. It takes a failed release
+//! back, and lets a restart that is not urgent wait for its plan, its window and its turn.
 
+mod compatibility;
 mod drain;
+mod fleet;
+mod gate;
+mod history;
 mod input;
 mod plan;
 mod planner;
+mod spec;
+mod supervisor;
+mod trial;
+mod window;
 
+pub use fleet::Others;
+pub use history::{History, Release};
 pub use input::{Instance, Observed, Readiness, Settings, Wanted};
-pub use plan::plan;
 pub use planner::{HaltReason, NextStep, RestartReason, WaitReason, next_step};
+pub use spec::ValidatedRollout;
+pub use supervisor::{Decision, Situation};
+pub use trial::PULL_FAILURES;
+pub use window::Windows;
 
+#[cfg(test)]
+mod gate_test;
 #[cfg(test)]
 mod planner_test;
 #[cfg(test)]
 mod property_test;
 #[cfg(test)]
 mod simulated;
+#[cfg(test)]
+mod supervised;
+#[cfg(test)]
+mod supervisor_test;

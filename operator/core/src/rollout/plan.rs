@@ -1,43 +1,45 @@
 //! The plan for people: what will be done, to which broker and why, before it is done. Pure.
 
-use jiff::Timestamp;
+use jiff::SignedDuration;
 use operator_api::cluster::PlannedStep;
 
-use super::input::{Observed, Settings, Wanted};
-use super::planner::{NextStep, RestartReason, Roll, next_step};
+use super::history::History;
+use super::input::Observed;
+use super::planner::{NextStep, RestartReason, Roll};
 
-/// All steps that are still to come, the next one first, as `status.plan` shows them; empty when
-/// every broker is up to date.
-///
-/// What the first one waits for stands in its message.
-#[must_use]
-pub fn plan(
-    wanted: &Wanted,
-    observed: &[Observed],
-    settings: &Settings,
-    now: Timestamp,
-) -> Vec<PlannedStep> {
-    let roll = Roll::new(wanted, observed, settings, now);
-    let mut order: Vec<(&Observed, RestartReason)> = roll.broken().collect();
-    for next in roll.in_order() {
-        if !order.iter().any(|(broker, _)| broker.name == next.0.name) {
-            order.push(next);
+/// The assumed time from a broker's stop until it serves again, without the pull of an image.
+const RESTART: SignedDuration = SignedDuration::from_secs(10);
+
+impl Roll<'_> {
+    /// The remaining steps as `status.plan` shows them; empty when every broker is up to date. The
+    /// first says why it waits. The last has the verdict on the versions, and the total time.
+    pub(super) fn plan(&self, next: &NextStep, history: &History) -> Vec<PlannedStep> {
+        let mut order: Vec<(&Observed, RestartReason)> = self.broken().collect();
+        for next in self.in_order() {
+            if !order.iter().any(|(broker, _)| broker.name == next.0.name) {
+                order.push(next);
+            }
         }
-    }
-    let mut steps = Vec::new();
-    for (broker, reason) in order {
-        if broker.is_leader() && roll.heir(broker).is_some() {
-            steps.push(step("TransferLeadership", broker, "LeaderGoesLast", String::new()));
+        let to = self.wanted.version.as_str();
+        let (mut steps, mut total, mut from) = (Vec::new(), SignedDuration::ZERO, to);
+        for (broker, reason) in order {
+            if broker.is_leader() && self.heir(broker).is_some() {
+                steps.push(step("TransferLeadership", broker, "LeaderGoesLast", String::new()));
+            }
+            let why = match reason {
+                RestartReason::VersionChanged => {
+                    from = broker.instance.as_ref().map_or(to, |instance| &instance.version);
+                    format!("from {from} to {to}")
+                }
+                RestartReason::TemplateChanged => "its configuration or pod changed".to_owned(),
+            };
+            let time = self.expected_time(broker);
+            total = total.saturating_add(time);
+            let message = format!("{why}; clients: {}; about {time:#}", broker.clients());
+            steps.push(step("Restart", broker, reason.as_str(), message));
         }
-        let running = broker.instance.as_ref().map(|i| i.version.as_str()).unwrap_or_default();
-        let message = match reason {
-            RestartReason::VersionChanged => format!("from {running} to {}", wanted.version),
-            RestartReason::TemplateChanged => "its configuration or pod changed".to_owned(),
-        };
-        steps.push(step("Restart", broker, reason.as_str(), message));
-    }
-    if let Some(first) = steps.first_mut() {
-        let holds = match next_step(wanted, observed, settings, now) {
+        let Some(first) = steps.first_mut() else { return steps };
+        let holds = match next {
             NextStep::Wait { message, .. } => Some(format!("waits: {message}")),
             NextStep::Halt { message, .. } => Some(format!("stopped: {message}")),
             _ => None,
@@ -48,8 +50,21 @@ pub fn plan(
                 what => format!("{what}; {holds}"),
             };
         }
+        let (reason, verdict) = history.compatibility(from, to);
+        steps.push(PlannedStep {
+            action: "Finish".to_owned(),
+            broker: None,
+            reason: reason.to_owned(),
+            message: format!("{verdict}; about {total:#} in all"),
+        });
+        steps
     }
-    steps
+
+    fn expected_time(&self, broker: &Observed) -> SignedDuration {
+        let moved = if self.observed.len() > 1 { broker.clients() } else { 0 };
+        let settings = self.settings;
+        settings.drain_time(moved).saturating_add(RESTART).saturating_add(settings.minimum_stable)
+    }
 }
 
 fn step(action: &str, broker: &Observed, reason: &str, message: String) -> PlannedStep {

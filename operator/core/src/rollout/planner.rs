@@ -97,13 +97,23 @@ pub enum WaitReason {
     NoLeader,
     /// The next broker still has clients.
     Draining,
+    /// The plan is published before its first step.
+    Planned,
+    /// No maintenance window is open.
+    WindowClosed,
+    /// Other clusters have the turns.
+    OtherClustersFirst,
+    /// The image failed in another cluster.
+    ImageFailedElsewhere,
 }
 
 /// Why a roll stops.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum HaltReason {
     /// A broker that was brought up to date does not become ready.
     BrokerNotReady,
+    /// A broker that was brought up to date turns clients away.
+    ClientsRefused,
     /// The platform can't have the wanted version.
     VersionNotAvailable,
 }
@@ -130,6 +140,10 @@ impl WaitReason {
             Self::QuorumNeedsBroker => "QuorumNeedsBroker",
             Self::NoLeader => "NoLeader",
             Self::Draining => "Draining",
+            Self::Planned => "RollingOut",
+            Self::WindowClosed => "WindowClosed",
+            Self::OtherClustersFirst => "OtherClustersFirst",
+            Self::ImageFailedElsewhere => "ImageFailedElsewhere",
         }
     }
 }
@@ -140,6 +154,7 @@ impl HaltReason {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::BrokerNotReady => "BrokerNotReady",
+            Self::ClientsRefused => "ClientsRefused",
             Self::VersionNotAvailable => "VersionNotAvailable",
         }
     }
@@ -214,7 +229,7 @@ impl<'a> Roll<'a> {
 
     /// A broker that is out of date and does not work: replaced at once, unless the voters that
     /// are alive need it.
-    fn replace_broken(&self) -> Option<NextStep> {
+    pub(super) fn replace_broken(&self) -> Option<NextStep> {
         let (broker, reason) = self.broken().find(|(broker, _)| self.may_go(broker))?;
         Some(NextStep::Restart { broker: broker.name.clone(), reason })
     }

@@ -4,7 +4,7 @@ use broker_admin_api::Role;
 use jiff::{SignedDuration, Timestamp};
 
 use super::simulated::{Roll, seconds};
-use super::{HaltReason, NextStep, Readiness, RestartReason, WaitReason, plan};
+use super::{HaltReason, NextStep, Readiness, RestartReason, WaitReason};
 
 fn restarted(step: &NextStep) -> &str {
     match step {
@@ -116,7 +116,7 @@ fn a_version_that_does_not_start_stops_the_roll_after_one_broker() {
     let NextStep::Halt { broker, reason, message } = roll.next_step() else { panic!() };
     assert_eq!((broker.as_str(), reason), ("b-2", HaltReason::BrokerNotReady));
     assert!(message.contains("ErrImagePull") && message.contains("9.9.9"), "{message}");
-    assert_eq!(plan(&roll.wanted, &roll.observe(), &roll.settings, roll.now).len(), 3);
+    assert_eq!(roll.plan().len(), 4);
 }
 
 #[test]
@@ -302,34 +302,39 @@ fn the_plan_lists_every_step_with_its_reason_and_what_the_first_waits_for() {
     let mut roll = Roll::settled(3);
     roll.want_version("0.2.0");
     roll.settings.is_paused = true;
-    let steps = plan(&roll.wanted, &roll.observe(), &roll.settings, roll.now);
+    roll.cluster.brokers[2].connections = 4_000;
+    let steps = roll.plan();
     let listed: Vec<_> = steps
         .iter()
-        .map(|step| format!("{} {} {}", step.action, step.broker.as_deref().unwrap(), step.reason))
+        .map(|step| {
+            format!("{} {} {}", step.action, step.broker.as_deref().unwrap_or("-"), step.reason)
+        })
         .collect();
     let expected = [
         "Restart b-2 VersionChanged",
         "Restart b-1 VersionChanged",
         "TransferLeadership b-0 LeaderGoesLast",
         "Restart b-0 VersionChanged",
+        "Finish - Compatible",
     ];
     assert_eq!(listed, expected);
-    assert_eq!(steps[0].message, "from 0.1.0 to 0.2.0; waits: spec.rollout.paused is set");
+    let first = "from 0.1.0 to 0.2.0; clients: 4000; about 40s; waits: spec.rollout.paused is set";
+    assert_eq!(steps[0].message, first);
+    assert_eq!(steps[4].message, "0.2.0 can follow 0.1.0; about 1m 20s in all");
 }
 
 #[test]
 fn a_new_version_is_planned_before_its_template_is_known() {
     let mut roll = Roll::settled(3);
     roll.wanted.template = String::new();
-    let planned = |roll: &Roll| plan(&roll.wanted, &roll.observe(), &roll.settings, roll.now);
-    assert!(planned(&roll).is_empty());
+    assert!(roll.plan().is_empty());
     roll.want_version("0.2.0");
-    assert_eq!(planned(&roll).len(), 4);
+    assert_eq!(roll.plan().len(), 5);
 }
 
 #[test]
 fn there_is_no_plan_when_nothing_is_out_of_date() {
     let roll = Roll::settled(3);
-    assert!(plan(&roll.wanted, &roll.observe(), &roll.settings, roll.now).is_empty());
+    assert!(roll.plan().is_empty());
     assert_eq!(roll.observe()[0].status.as_ref().unwrap().raft.role, Role::Leader);
 }

@@ -85,6 +85,11 @@ impl Roll {
         next_step(&self.wanted, &self.observe(), &self.settings, self.now)
     }
 
+    pub(super) fn plan(&self) -> Vec<operator_api::cluster::PlannedStep> {
+        super::planner::Roll::new(&self.wanted, &self.observe(), &self.settings, self.now)
+            .plan(&self.next_step(), &super::History::default())
+    }
+
     pub(super) fn crashes(&mut self, at: usize, failure: &str) {
         self.cluster.brokers[at].is_up = false;
         self.brokers[at].readiness = Readiness::Unready(self.now);

@@ -77,7 +77,7 @@ fn subject(plan: &Plan) -> Option<&str> {
         | Step::TransferLeadership { leader: broker, .. } => return Some(broker),
         Step::RecordFounded | Step::Wait { .. } | Step::Aligned | Step::Refuse { .. } => {}
     }
-    match &plan.rollout {
+    match &plan.rollout.step {
         NextStep::TransferLeadership { broker, .. }
         | NextStep::Drain { broker }
         | NextStep::EndDrain { broker }
@@ -91,7 +91,7 @@ fn is_disruption(plan: &Plan) -> bool {
     match &plan.membership {
         Step::Remove { .. } => true,
         step if step.is_act() => false,
-        _ => matches!(plan.rollout, NextStep::Restart { .. }),
+        _ => matches!(plan.rollout.step, NextStep::Restart { .. }),
     }
 }
 
@@ -115,8 +115,8 @@ async fn replace(
     prepared: &Prepared,
     plan: &Plan,
 ) -> Option<(&'static str, Outcome)> {
-    let name = plan.rollout.as_str();
-    match &plan.rollout {
+    let name = plan.rollout.step.as_str();
+    match &plan.rollout.step {
         NextStep::TransferLeadership { .. }
         | NextStep::Drain { .. }
         | NextStep::EndDrain { .. } => {}
@@ -131,7 +131,7 @@ async fn replace(
     }
     let at = |broker: &str| at(scope, prepared, broker);
     let (admin, cluster) = (&*prepared.admin, &prepared.cluster);
-    let made = membership_change::make_way(admin, at, cluster, &plan.rollout).await;
+    let made = membership_change::make_way(admin, at, cluster, &plan.rollout.step).await;
     Some((name, made.map(|changed| changed.map_or_else(String::new, |changed| note(&changed)))))
 }
 

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttCluster;
-use operator_core::cluster::{ClusterFacts, ClusterNames, Problem, ValidatedCluster};
+use operator_core::cluster::{ClusterFacts, Problem, ValidatedCluster};
 use operator_core::cluster::{accepted, validate};
+use operator_core::rollout::{History, Others};
 
+use super::super::fleet;
 use super::super::scope::{ClusterKey, Scope};
 use super::dereference;
 
@@ -32,22 +33,42 @@ pub(super) fn find(
     cluster_id: String,
 ) -> Result<InForce, Vec<Problem>> {
     let facts = dereference::facts(scope, cluster, cluster_id);
-    let problems = match validate(cluster, &facts) {
-        Ok(validated) => {
-            let record = accepted::record(cluster);
-            return Ok(InForce { cluster: Arc::new(validated), record, problems: Vec::new() });
-        }
-        Err(problems) => problems,
-    };
-    let name = ClusterNames::new(&*key.name).config_map();
-    let at = ObjectRef::new(&name).within(&key.namespace);
-    let kept = scope.caches.config_maps.get(&at).and_then(|kept| accepted::recall(cluster, &kept));
-    // A given authority that is gone since then is told with the certificates.
-    let facts = ClusterFacts { has_authority_secret: true, ..facts };
-    match kept.as_ref().map(|kept| (validate(kept, &facts), accepted::record(kept))) {
-        Some((Ok(validated), record)) => {
-            Ok(InForce { cluster: Arc::new(validated), record, problems })
-        }
-        _ => Err(problems),
+    let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
+    let newest = validate(cluster, &facts);
+    scope.settings.fleet.with(key, uid, |history, others| {
+        let newest = newest.and_then(|validated| {
+            history.check(cluster).map_err(|problem| vec![problem])?;
+            history.accept(&cluster.spec);
+            with_release(cluster, validated, &facts, history, others)
+        });
+        newest.or_else(|problems| {
+            let kept = fleet::config_map(&scope.caches, key);
+            // A given authority that is gone since then is told with the certificates.
+            let facts = ClusterFacts { has_authority_secret: true, ..facts };
+            let in_force = kept.and_then(|kept| {
+                let kept = accepted::recall(cluster, &kept)?;
+                with_release(&kept, validate(&kept, &facts).ok()?, &facts, history, others).ok()
+            });
+            match in_force {
+                Some(in_force) => Ok(InForce { problems, ..in_force }),
+                None => Err(problems),
+            }
+        })
+    })
+}
+
+/// Puts an accepted spec in force. It gets the old release if its own failed here or elsewhere.
+fn with_release(
+    cluster: &MqttCluster,
+    mut validated: ValidatedCluster,
+    facts: &ClusterFacts,
+    history: &History,
+    others: &Others<'_>,
+) -> Result<InForce, Vec<Problem>> {
+    let withheld = others.withhold(history, &cluster.spec);
+    if history.is_reverted() || withheld.is_some() {
+        validated = validate(&history.with_proven(cluster), facts)?;
     }
+    let record = accepted::record(cluster, history);
+    Ok(InForce { cluster: Arc::new(validated), record, problems: Vec::from_iter(withheld) })
 }

@@ -7,23 +7,16 @@ use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::names::{REPLICAS_MAX, VERSION_ANNOTATION};
-use operator_core::rollout::{Instance, Observed, Readiness};
+use operator_core::rollout::{Instance, Observed, PULL_FAILURES, Readiness};
 
 use super::super::scope::{ClusterKey, Scope};
 use super::brokers::{Prepared, endpoint};
 
 /// The label by which a StatefulSet tells its revisions apart.
 const REVISION_LABEL: &str = "controller-revision-hash";
-/// What keeps a container from starting, as the kubelet calls it.
-const FAILURES: [&str; 7] = [
-    "ErrImagePull",
-    "ImagePullBackOff",
-    "ErrImageNeverPull",
-    "InvalidImageName",
-    "CrashLoopBackOff",
-    "CreateContainerConfigError",
-    "CreateContainerError",
-];
+/// The kubelet's reasons for a container that has its image and doesn't start.
+const FAILURES: [&str; 3] =
+    ["CrashLoopBackOff", "CreateContainerConfigError", "CreateContainerError"];
 
 /// Every broker that runs or should run, by ordinal.
 pub(super) async fn observe(scope: &Scope, key: &ClusterKey, prepared: &Prepared) -> Vec<Observed> {
@@ -81,13 +74,14 @@ fn instance(pod: &Pod) -> Instance {
 }
 
 /// Why a pod can't start, when the platform knows.
-fn failure(pod: &Pod) -> Option<String> {
+pub(crate) fn failure(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let containers: &[ContainerStatus] = status.container_statuses.as_deref().unwrap_or_default();
     let waiting = containers.iter().find_map(|container| {
         let waiting = container.state.as_ref()?.waiting.as_ref()?;
         let reason = waiting.reason.as_deref()?;
-        FAILURES.contains(&reason).then(|| match waiting.message.as_deref() {
+        let is_failure = FAILURES.contains(&reason) || PULL_FAILURES.contains(&reason);
+        is_failure.then(|| match waiting.message.as_deref() {
             Some(message) => format!("{reason}: {message}"),
             None => reason.to_owned(),
         })
@@ -100,5 +94,12 @@ fn failure(pod: &Pod) -> Option<String> {
             format!("{}: {message}", scheduled.reason.as_deref().unwrap_or("Unschedulable"))
         })
     };
-    waiting.or_else(unscheduled)
+    waiting.or_else(|| containers.iter().find_map(crashing)).or_else(unscheduled)
+}
+
+/// The kubelet shows a crashing container as terminated for much of its back-off.
+fn crashing(container: &ContainerStatus) -> Option<String> {
+    let code = container.state.as_ref()?.terminated.as_ref()?.exit_code;
+    (container.restart_count > 1 && code != 0)
+        .then(|| format!("CrashLoopBackOff: {} ends with exit code {code}", container.name))
 }

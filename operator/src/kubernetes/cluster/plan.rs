@@ -2,12 +2,11 @@
 
 use jiff::Timestamp;
 use operator_api::MqttClusterStatus;
-use operator_api::cluster::PlannedStep;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::{self, PolicyState, StatusInput, kubernetes_endpoints};
 use operator_core::cluster::volumes::{Obstacles, larger_than_wanted};
 use operator_core::membership::{self, Desired};
-use operator_core::rollout::{self, NextStep, Observed, Settings, WaitReason, Wanted};
+use operator_core::rollout::{Decision, NextStep, Observed, Situation, WaitReason, Wanted};
 
 use super::super::scope::{ClusterKey, Scope};
 use super::observe::wanted_template;
@@ -18,8 +17,7 @@ pub(super) struct Plan {
     pub(super) brokers: Vec<Observed>,
     pub(super) wanted: Wanted,
     pub(super) membership: membership::Step,
-    pub(super) rollout: NextStep,
-    pub(super) steps: Vec<PlannedStep>,
+    pub(super) rollout: Decision,
     policy: PolicyState,
     /// Volumes that keep brokers from starting.
     pub(super) obstacles: Option<Obstacles>,
@@ -28,15 +26,17 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Asks the planners.
+    /// Asks the planners. `None`: the rollout's history has changed, and the next pass stores it before
+    /// anything is done. `is_applied` says that the cached StatefulSet is that of this spec.
     pub(super) fn make(
         scope: &Scope,
         key: &ClusterKey,
         cluster: &ValidatedCluster,
         before: &MqttClusterStatus,
         brokers: Vec<Observed>,
-        now: Timestamp,
-    ) -> Self {
+        is_applied: bool,
+    ) -> Option<Self> {
+        let now = Timestamp::now();
         let desired = Desired {
             cluster_id: cluster.cluster_id.clone(),
             brokers: (0..cluster.replicas).map(|ordinal| cluster.names.broker(ordinal)).collect(),
@@ -48,7 +48,7 @@ impl Plan {
         let obstacles = volumes::obstacles(scope, key, cluster, &brokers);
         let mut membership = membership::next_step(&desired, &asked);
         let policy = scope.rights.policy_state(key);
-        let template = wanted_template(scope, cluster);
+        let template = wanted_template(scope, cluster).filter(|_| is_applied);
         let wanted = Wanted {
             brokers: usize::from(cluster.replicas),
             version: cluster.version.clone(),
@@ -56,29 +56,40 @@ impl Plan {
             policy_revision: policy.wanted_revision.clone(),
             is_membership_aligned: membership == membership::Step::Aligned,
         };
-        let settings = Settings::of(cluster);
         // Right after a start the policy is not compiled yet, and nobody could be seen enforcing it.
-        let mut rollout = if template.is_some() && policy.is_known() {
-            rollout::next_step(&wanted, &brokers, &settings, now)
-        } else {
-            let message = "the StatefulSet or the policy is being brought up to date".to_owned();
-            NextStep::Wait { reason: WaitReason::BrokerNotSettled, message }
-        };
+        let can_roll = template.is_some() && policy.is_known();
+        let mut rollout = scope.settings.fleet.with(key, &cluster.uid, |history, others| {
+            let (wanted, observed, is_obstructed) = (&wanted, &*brokers, obstacles.is_some());
+            let situation =
+                Situation { cluster, before, wanted, observed, others, is_obstructed, now };
+            if !can_roll {
+                let message = "the StatefulSet or the policy is being brought up to date".into();
+                let wait = NextStep::Wait { reason: WaitReason::BrokerNotSettled, message };
+                return Some(situation.suspend(history.clone(), wait));
+            }
+            let decision = situation.decide(history.clone());
+            if decision.history == *history {
+                return Some(decision);
+            }
+            *history = decision.history;
+            None
+        })?;
         if let Some(obstacles) = &obstacles {
             membership = obstacles.explain_membership(membership);
-            rollout = obstacles.explain_rollout(rollout);
+            rollout.step = obstacles.explain_rollout(rollout.step);
         }
-        let steps = match policy.is_known() {
-            true => rollout::plan(&wanted, &brokers, &settings, now),
-            false => Vec::new(),
-        };
         let larger_volumes = larger_than_wanted(&volumes::claims(scope, key), &cluster.storage);
-        Self { brokers, wanted, membership, rollout, steps, policy, obstacles, larger_volumes }
+        Some(Self { brokers, wanted, membership, rollout, policy, obstacles, larger_volumes })
     }
 
     /// Whether nothing is under way with the brokers.
     pub(super) fn is_settled(&self) -> bool {
-        self.membership == membership::Step::Aligned && self.rollout == NextStep::Done
+        self.membership == membership::Step::Aligned && self.rollout.step == NextStep::Done
+    }
+
+    /// Whether only a long wait of the rollout keeps the cluster from being ready.
+    pub(super) fn is_held(&self) -> bool {
+        self.membership == membership::Step::Aligned && self.rollout.is_held()
     }
 
     /// The status that says all this.
@@ -89,18 +100,20 @@ impl Plan {
         certificate_problems: &[String],
         now: Timestamp,
     ) -> MqttClusterStatus {
-        status::build(&StatusInput {
+        let mut status = status::build(&StatusInput {
             cluster,
             before,
             brokers: &self.brokers,
             wanted: &self.wanted,
             membership: &self.membership,
-            rollout: &self.rollout,
-            plan: &self.steps,
+            rollout: &self.rollout.step,
+            plan: &self.rollout.plan,
             policy: &self.policy,
             certificate_problems,
             endpoints: &kubernetes_endpoints(cluster),
             now,
-        })
+        });
+        self.rollout.report(&mut status, now);
+        status
     }
 }

@@ -185,9 +185,10 @@ impl Brokers {
     /// Asks one broker to stop; it is started again when it has.
     pub(super) fn restart(&mut self, name: &str) {
         let broker = self.all.iter_mut().find(|broker| broker.configured.name == name);
-        if let Some(broker) = broker
-            && let Some(process) = &mut broker.process
-        {
+        let Some(broker) = broker else { return };
+        // A crashed broker need not sit out its pause: it has other settings now.
+        broker.retry_at = None;
+        if let Some(process) = &mut broker.process {
             broker.is_stopping = true;
             process.request_stop();
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use operator_core::cluster::new_cluster_id;
+use operator_core::rollout::History;
 use serde::{Deserialize, Serialize};
 
 use super::super::ports::BrokerPorts;
@@ -10,7 +11,7 @@ use super::super::state::{StateDir, StateError, write_private};
 use crate::random;
 
 /// The record of one cluster, in `clusters/<cluster>/cluster.json`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ClusterRecord {
     /// Issued once.
@@ -23,6 +24,9 @@ pub(crate) struct ClusterRecord {
     /// By broker.
     #[serde(default)]
     pub(crate) ports: BTreeMap<String, BrokerPorts>,
+    /// The memory of its rollouts.
+    #[serde(default)]
+    pub(crate) history: History,
 }
 
 impl ClusterRecord {
@@ -37,7 +41,13 @@ impl ClusterRecord {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 let cluster_id =
                     new_cluster_id(jiff::Timestamp::now().as_millisecond(), random::bytes());
-                return Ok(Self { cluster_id, founded: false, replicas, ports: BTreeMap::new() });
+                return Ok(Self {
+                    cluster_id,
+                    founded: false,
+                    replicas,
+                    ports: BTreeMap::new(),
+                    history: History::default(),
+                });
             }
             Err(error) => return Err(format!("{} can't be read: {error}", path.display())),
         };

@@ -1,0 +1,87 @@
+//! Which versions can follow the running one. Pure.
+
+use operator_api::MqttCluster;
+
+use super::history::{Attempt, History, Release};
+use crate::cluster::{Problem, ProblemReason};
+
+/// Major, minor and patch. A suffix says nothing about compatibility.
+fn numbers(version: &str) -> Option<(u64, u64, u64)> {
+    let version = semver::Version::parse(version.split('-').next()?).ok()?;
+    Some((version.major, version.minor, version.patch))
+}
+
+/// A minor version between two versions, as `0.2`; `None` if they are neighbours.
+fn skipped(from: &str, to: &str) -> Option<String> {
+    let (from, to) = (numbers(from)?, numbers(to)?);
+    let (low, high) = (from.min(to), from.max(to));
+    match high.0 - low.0 {
+        0 if high.1 - low.1 <= 1 => None,
+        0 if from < to => Some(format!("{}.{}", low.0, low.1 + 1)),
+        0 => Some(format!("{}.{}", high.0, high.1 - 1)),
+        1 if high.1 == 0 => None,
+        _ => Some(format!("{}.0", low.0 + 1)),
+    }
+}
+
+impl History {
+    /// Notes the image that the newest spec asks for, and checks its version.
+    ///
+    /// # Errors
+    /// The version can't read the cluster's data, or can't form a cluster with the running one.
+    pub fn check(&mut self, cluster: &MqttCluster) -> Result<(), Problem> {
+        let spec = &cluster.spec;
+        let (image, number) = (Release::of(spec).image(), spec.rollout.attempt);
+        self.asked.take_if(|asked| asked.image != image || asked.number > number);
+        let insists = self.asked.get_or_insert(Attempt { image, number }).number < number;
+        let status = cluster.status.as_ref().filter(|status| status.founded);
+        let Some(from) = status.and_then(|status| status.version.as_deref()) else { return Ok(()) };
+        let to = spec.version.as_str();
+        if let Some(level) = self.level_at_most(to).filter(|level| *level < self.level) {
+            let message = format!(
+                "version {to} reads feature level {level} at most, and the cluster has written \
+                 level {}: set spec.version back to {from}, or restore an older backup into a new \
+                 cluster",
+                self.level
+            );
+            return Err(Problem::new(ProblemReason::DowngradeRefused, message));
+        }
+        let is_alone = spec.replicas == 1 && status.is_some_and(|status| status.brokers.len() <= 1);
+        let is_near = self.proven_version().is_some_and(|proven| skipped(proven, to).is_none());
+        match skipped(from, to).filter(|_| !insists && !is_alone && !is_near) {
+            None => Ok(()),
+            Some(between) => {
+                let message = format!(
+                    "only successive minor versions form one cluster, and {to} is further from \
+                     {from}: go by way of {between}. If the changelog allows the skip, set \
+                     spec.rollout.attempt to {}",
+                    number.saturating_add(1)
+                );
+                Err(Problem::new(ProblemReason::VersionSkipRefused, message))
+            }
+        }
+    }
+
+    /// The highest feature level that a version can read. No version reads more than a later one.
+    fn level_at_most(&self, version: &str) -> Option<u32> {
+        self.levels.get(version).copied().or_else(|| {
+            let own = numbers(version)?;
+            let later = self.levels.iter().filter(|(other, _)| numbers(other) > Some(own));
+            later.map(|(_, level)| *level).min()
+        })
+    }
+
+    /// The plan's verdict on a change of version that was not refused: a reason, and a sentence.
+    pub(super) fn compatibility(&self, from: &str, to: &str) -> (&'static str, String) {
+        if from == to {
+            ("Compatible", format!("the version stays {to}"))
+        } else if let Some(between) = skipped(from, to) {
+            ("CompatibilityUnknown", format!("{from} to {to} skips {between}"))
+        } else if numbers(to) < numbers(from) && !self.levels.contains_key(to) {
+            let level = self.level;
+            ("CompatibilityUnknown", format!("{to} is older and must read feature level {level}"))
+        } else {
+            ("Compatible", format!("{to} can follow {from}"))
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The conditions for a restart that is not urgent: a published plan, an open window and a turn among
+//! the clusters. Pure.
+
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::history::{History, Turn};
+use super::input::Observed;
+use super::planner::{NextStep, Roll, WaitReason};
+use super::supervisor::Situation;
+
+/// A turn allows this much for one broker, beside its drain, deadline and stable time.
+const TURN_MARGIN: SignedDuration = SignedDuration::from_mins(2);
+/// No setting lets a cluster hold the others up for longer without progress.
+const TURN_MAX: SignedDuration = SignedDuration::from_hours(1);
+/// After its turn ran out, a cluster stands back for some passes of the waiting ones.
+const STAND_BACK: SignedDuration = SignedDuration::from_secs(30);
+/// A certificate expires soon in the last tenth of its life, and at most this long before its end.
+const EXPIRES_SOON: Duration = Duration::from_hours(24);
+
+impl Situation<'_> {
+    /// Lets a step pass, or says why it waits. A step that passes takes a turn.
+    pub(super) fn gate(&self, roll: &Roll<'_>, history: &mut History, step: NextStep) -> NextStep {
+        let (NextStep::Drain { broker }
+        | NextStep::TransferLeadership { broker, .. }
+        | NextStep::Restart { broker, .. }) = &step
+        else {
+            return step;
+        };
+        let is_begun = |one: &Observed| one.name == *broker && one.is_drained_by_operator();
+        if roll.replace_broken().is_some() || self.observed.iter().any(is_begun) {
+            return step;
+        }
+        let is_urgent = roll.outdated().any(|(broker, _)| self.expires_soon(broker));
+        if !is_urgent && let Some((reason, message)) = self.hold(history) {
+            return NextStep::Wait { reason, message };
+        }
+        history.turn.get_or_insert_with(|| self.turn(roll));
+        let is_published = self.before.observed_generation >= self.cluster.generation
+            && self.before.plan.iter().any(|planned| planned.broker.as_ref() == Some(broker));
+        if is_published {
+            return step;
+        }
+        NextStep::Wait { reason: WaitReason::Planned, message: "the rollout begins".to_owned() }
+    }
+
+    fn hold(&self, history: &mut History) -> Option<(WaitReason, String)> {
+        let rollout = &self.cluster.rollout;
+        if let Some(message) = self.others.warning(history, &self.cluster.image, rollout.attempt) {
+            return Some((WaitReason::ImageFailedElsewhere, message));
+        }
+        if let Some(opens) = rollout.windows.closed_until(self.now) {
+            let message = format!("the next maintenance window opens at {opens}");
+            return Some((WaitReason::WindowClosed, message));
+        }
+        history.turn.take_if(|turn| self.now.duration_since(turn.until) >= STAND_BACK);
+        let message = match history.turn {
+            Some(turn) if turn.until > self.now => return None,
+            Some(_) => "its turn ran out without progress, so other clusters go first".to_owned(),
+            None => self.others.occupied(self.now)?,
+        };
+        Some((WaitReason::OtherClustersFirst, message))
+    }
+
+    /// Extends the turn after each replaced broker, and gives it up when it is of no use.
+    pub(super) fn tend_turn(&self, roll: &Roll<'_>, history: &mut History, step: &NextStep) {
+        use WaitReason::{ImageFailedElsewhere, Paused, WindowClosed};
+        history.turn = match step {
+            NextStep::Done
+            | NextStep::Wait { reason: Paused | WindowClosed | ImageFailedElsewhere, .. } => None,
+            _ => history.turn.map(|turn| {
+                let goes_on = turn.until > self.now && turn.outdated != roll.outdated().count();
+                if goes_on { self.turn(roll) } else { turn }
+            }),
+        };
+    }
+
+    fn turn(&self, roll: &Roll<'_>) -> Turn {
+        let clients = self.observed.iter().map(Observed::clients).fold(0, u64::saturating_add);
+        let settings = roll.settings;
+        let parts = [settings.drain_time(clients), settings.ready_within, settings.minimum_stable];
+        let length = parts.into_iter().fold(TURN_MARGIN, SignedDuration::saturating_add);
+        let until = self.now.checked_add(length.min(TURN_MAX)).unwrap_or(Timestamp::MAX);
+        Turn { outdated: roll.outdated().count(), until }
+    }
+
+    /// Whether a broker has missed the renewal of a certificate.
+    fn expires_soon(&self, broker: &Observed) -> bool {
+        let Ok(status) = &broker.status else { return false };
+        let margin = (self.cluster.leaf_lifetime / 10).min(EXPIRES_SOON);
+        let soon = self.now.as_second().saturating_add_unsigned(margin.as_secs());
+        let certificates = &status.certificates;
+        certificates.server.iter().chain(&certificates.peer).any(|served| served.not_after < soon)
+    }
+}

@@ -1,0 +1,159 @@
+//! The facts about a cluster's rollouts that its brokers can't tell. A platform stores them before it
+//! acts on them. Pure.
+
+use std::collections::BTreeMap;
+
+use broker_admin_api::Connects;
+use jiff::Timestamp;
+use operator_api::MqttCluster;
+use operator_api::cluster::{Image, MqttClusterSpec, Resources};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::input::Observed;
+use super::trial::{Failure, Suspect};
+
+/// How many versions' feature levels are kept. The lowest level goes first.
+const LEVELS_MAX: usize = 16;
+
+/// The fields of a spec that go back together: an old version may refuse the new one's settings.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Release {
+    pub(super) version: String,
+    image: Image,
+    resources: Resources,
+    pod_template: Map<String, Value>,
+    broker_config: Map<String, Value>,
+}
+
+impl Release {
+    /// The release that a spec asks for.
+    #[must_use]
+    pub fn of(spec: &MqttClusterSpec) -> Self {
+        Self {
+            version: spec.version.clone(),
+            image: spec.image.clone(),
+            resources: spec.resources.clone(),
+            pod_template: spec.pod_template.clone(),
+            broker_config: spec.broker_config.clone(),
+        }
+    }
+
+    pub(super) fn image(&self) -> String {
+        self.image.reference(&self.version)
+    }
+}
+
+/// The last release that all brokers ran well.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Proven {
+    pub(super) release: Release,
+    /// The highest feature level that it reads.
+    pub(super) level: u32,
+}
+
+/// A release that was taken back.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Reverted {
+    pub(super) release: Release,
+    pub(super) attempt: u32,
+    pub(super) failure: Failure,
+}
+
+/// An image, and `rollout.attempt` at the time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Attempt {
+    pub(super) image: String,
+    pub(super) number: u32,
+}
+
+/// A cluster's permission to restart brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Turn {
+    /// How many brokers were outdated when it was last extended.
+    pub(super) outdated: usize,
+    pub(super) until: Timestamp,
+}
+
+/// The memory of one cluster's rollouts. It doesn't change while the cluster is idle.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct History {
+    pub(super) proven: Option<Proven>,
+    /// Whether a broker got another release since the last rollout ended.
+    pub(super) is_mixed: bool,
+    /// The old brokers' counters when the first new broker appeared.
+    pub(super) baseline: BTreeMap<String, Connects>,
+    pub(super) suspect: Option<Suspect>,
+    pub(super) reverted: Option<Reverted>,
+    /// The image of the newest spec, when it was first asked for.
+    pub(super) asked: Option<Attempt>,
+    /// The last image that failed here. It warns other clusters until it works here.
+    pub(super) failed: Option<Attempt>,
+    pub(super) turn: Option<Turn>,
+    /// The cluster's feature level.
+    pub(super) level: u32,
+    /// The highest feature level of each version that ran here.
+    pub(super) levels: BTreeMap<String, u32>,
+}
+
+impl History {
+    /// Notes the newest valid spec. Another release or attempt ends a revert.
+    pub fn accept(&mut self, spec: &MqttClusterSpec) {
+        self.reverted.take_if(|reverted| {
+            reverted.release != Release::of(spec) || reverted.attempt != spec.rollout.attempt
+        });
+    }
+
+    /// Whether the spec's release was taken back.
+    #[must_use]
+    pub fn is_reverted(&self) -> bool {
+        self.reverted.is_some()
+    }
+
+    /// The last version that all brokers ran well.
+    #[must_use]
+    pub fn proven_version(&self) -> Option<&str> {
+        self.proven.as_ref().map(|proven| proven.release.version.as_str())
+    }
+
+    /// A copy of the cluster with the last release that all brokers ran well, if there is one.
+    #[must_use]
+    pub fn with_proven(&self, cluster: &MqttCluster) -> MqttCluster {
+        let mut cluster = cluster.clone();
+        if let Some(proven) = &self.proven {
+            let spec = &mut cluster.spec;
+            Release {
+                version: spec.version,
+                image: spec.image,
+                resources: spec.resources,
+                pod_template: spec.pod_template,
+                broker_config: spec.broker_config,
+            } = proven.release.clone();
+        }
+        cluster
+    }
+
+    /// Notes the feature levels that the brokers report.
+    pub(super) fn note_levels(&mut self, observed: &[Observed]) {
+        for status in observed.iter().filter_map(|broker| broker.status.as_ref().ok()) {
+            self.level = self.level.max(status.cluster_feature_level);
+            if self.levels.len() >= LEVELS_MAX && !self.levels.contains_key(&status.version) {
+                self.forget_a_level(observed);
+            }
+            let known = self.levels.entry(status.version.clone()).or_default();
+            *known = status.feature_level.max(*known);
+        }
+    }
+
+    fn forget_a_level(&mut self, observed: &[Observed]) {
+        let runs = |version: &str| {
+            observed.iter().any(|broker| broker.status.as_ref().is_ok_and(|s| s.version == version))
+        };
+        let past = self.levels.iter().filter(|(version, _)| !runs(version));
+        if let Some(lowest) = past.min_by_key(|(_, level)| **level).map(|(key, _)| key.clone()) {
+            self.levels.remove(&lowest);
+        }
+    }
+}

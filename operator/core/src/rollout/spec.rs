@@ -1,0 +1,50 @@
+//! `spec.rollout`, validated. Pure.
+
+use std::time::Duration;
+
+use operator_api::cluster::{MqttClusterSpec, OnFailure};
+
+use super::history::Release;
+use super::window::Windows;
+use crate::cluster::validate::Reader;
+
+/// How brokers are replaced.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ValidatedRollout {
+    /// Whether nothing disruptive may be done.
+    pub paused: bool,
+    /// Clients asked to reconnect each second.
+    pub clients_moved_per_second: u32,
+    /// How long a replaced broker must be well.
+    pub minimum_stable: Duration,
+    /// How long it may take to become ready; more than zero.
+    pub progress_deadline: Duration,
+    /// What is done when it doesn't become well.
+    pub on_failure: OnFailure,
+    /// The user's count of attempts.
+    pub attempt: u32,
+    /// When brokers may be restarted.
+    pub windows: Windows,
+    /// The fields that a revert would restore.
+    pub release: Release,
+}
+
+impl ValidatedRollout {
+    pub(crate) fn read(spec: &MqttClusterSpec, read: &mut Reader<'_>) -> Self {
+        let rollout = &spec.rollout;
+        let deadline = read.duration("rollout.progressDeadline", &rollout.progress_deadline);
+        if deadline.is_zero() {
+            read.note("rollout.progressDeadline must be time enough to start, such as 5m".into());
+        }
+        Self {
+            paused: rollout.paused,
+            clients_moved_per_second: rollout.clients_moved_per_second,
+            minimum_stable: read.duration("rollout.minimumStable", &rollout.minimum_stable),
+            progress_deadline: deadline,
+            on_failure: rollout.on_failure,
+            attempt: rollout.attempt,
+            windows: Windows::read(&rollout.maintenance_windows, read.problems),
+            release: Release::of(spec),
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! A whole rollout: the planner's step, the verdict on the new release, and the way back. Pure.
+
+use jiff::Timestamp;
+use operator_api::MqttClusterStatus;
+use operator_api::cluster::{OnFailure, PlannedStep};
+
+use super::fleet::Others;
+use super::history::{Attempt, History, Proven, Release, Reverted};
+use super::input::{Observed, Settings, Wanted};
+use super::planner::{HaltReason, NextStep, Roll, WaitReason, next_step};
+use super::trial::{Failure, Trouble};
+use crate::cluster::ValidatedCluster;
+use crate::condition::{Finding, set_conditions};
+
+const REVERTED: &str = "Reverted";
+
+/// The facts of one pass.
+#[derive(Clone, Copy, Debug)]
+pub struct Situation<'a> {
+    /// The cluster in force: after a revert it has the old release.
+    pub cluster: &'a ValidatedCluster,
+    /// The status that users can read already.
+    pub before: &'a MqttClusterStatus,
+    /// The state that every broker shall reach.
+    pub wanted: &'a Wanted,
+    /// Every broker, by ordinal.
+    pub observed: &'a [Observed],
+    /// The operator's other clusters.
+    pub others: &'a Others<'a>,
+    /// Whether a volume keeps a broker from starting. The release is not to blame then.
+    pub is_obstructed: bool,
+    /// The time.
+    pub now: Timestamp,
+}
+
+/// The outcome of one pass.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Decision {
+    /// The next act. If the history has changed, store that and decide again instead.
+    pub step: NextStep,
+    /// `status.plan`.
+    pub plan: Vec<PlannedStep>,
+    /// The history from now on.
+    pub history: History,
+    /// Why a failed release stays, in words.
+    no_way_back: Option<String>,
+}
+
+impl Situation<'_> {
+    /// Decides the next step of the rollout.
+    #[must_use]
+    pub fn decide(&self, mut history: History) -> Decision {
+        let settings = Settings::of(self.cluster);
+        let roll = Roll::new(self.wanted, self.observed, &settings, self.now);
+        history.note_levels(self.observed);
+        if self.outgrown(&history).is_some() {
+            // The last new broker raised the level just before the revert reached it.
+            history.reverted = None;
+        }
+        let mut step = next_step(self.wanted, self.observed, &settings, self.now);
+        self.prove(&roll, &mut history, &step);
+        let mut no_way_back = None;
+        let trouble = self.try_release(&roll, &mut history);
+        if let Some(trouble) = &trouble {
+            step = hold_for_clients(&roll, trouble).unwrap_or(step);
+        }
+        if history.is_mixed && !self.is_new(&history) {
+            step = replace_failed(&roll, &history, &step).unwrap_or(step);
+        } else {
+            step = self.gate(&roll, &mut history, step);
+        }
+        if let Some(trouble) = trouble.filter(|trouble| trouble.is_final) {
+            no_way_back = self.fail(&roll, &mut history, &trouble);
+            if let NextStep::Wait { reason: WaitReason::BrokerNotSettled, .. } = step {
+                let Failure { broker, reason, message } = trouble.failure;
+                let message = format!("{message}; set spec.version to one that works");
+                step = NextStep::Halt { broker, reason, message };
+            }
+        }
+        self.tend_turn(&roll, &mut history, &step);
+        Decision { plan: roll.plan(&step, &history), step, history, no_way_back }
+    }
+
+    /// The decision while the platform can't roll: its own step, and the plan.
+    #[must_use]
+    pub fn suspend(&self, history: History, step: NextStep) -> Decision {
+        let settings = Settings::of(self.cluster);
+        let roll = Roll::new(self.wanted, self.observed, &settings, self.now);
+        Decision { plan: roll.plan(&step, &history), step, history, no_way_back: None }
+    }
+
+    fn release(&self) -> &Release {
+        &self.cluster.rollout.release
+    }
+
+    fn is_new(&self, history: &History) -> bool {
+        history.proven.as_ref().is_some_and(|proven| proven.release != *self.release())
+    }
+
+    fn is_new_image(&self, history: &History) -> bool {
+        history.proven.as_ref().is_some_and(|proven| proven.release.image() != self.cluster.image)
+    }
+
+    /// Notes a release that all brokers run well. The first one only has to serve.
+    fn prove(&self, roll: &Roll<'_>, history: &mut History, step: &NextStep) {
+        let serves = |broker: &Observed| {
+            let version = broker.instance.as_ref().map(|instance| &instance.version);
+            broker.is_serving() && version == Some(&self.wanted.version)
+        };
+        let is_first = history.proven.is_none() && roll.observed.iter().all(serves);
+        if *step != NextStep::Done && !is_first {
+            return;
+        }
+        let answers = roll.observed.iter().filter_map(|broker| broker.status.as_ref().ok());
+        let Some(level) = answers.map(|status| status.feature_level).min() else { return };
+        history.proven = Some(Proven { release: self.release().clone(), level });
+        history.is_mixed = false;
+        history.failed.take_if(|failed| failed.image == self.cluster.image);
+    }
+
+    fn try_release(&self, roll: &Roll<'_>, history: &mut History) -> Option<Trouble> {
+        let is_on_trial = self.is_new(history) && roll.replaced().next().is_some();
+        history.is_mixed |= is_on_trial;
+        if !is_on_trial || self.is_obstructed {
+            history.baseline.clear();
+            history.suspect = None;
+            return None;
+        }
+        let is_new_image = self.is_new_image(history);
+        roll.judge(history, is_new_image)
+    }
+
+    /// Warns the other clusters, and reverts if the spec says so. Returns why that is not possible.
+    fn fail(&self, roll: &Roll<'_>, history: &mut History, trouble: &Trouble) -> Option<String> {
+        let attempt = self.cluster.rollout.attempt;
+        history.turn = None;
+        if trouble.blames_image {
+            history.failed = Some(Attempt { image: self.cluster.image.clone(), number: attempt });
+        }
+        if self.cluster.rollout.on_failure == OnFailure::Stop {
+            return None;
+        }
+        let failure = trouble.failure.clone();
+        if let Some(why) = self.outgrown(history) {
+            return Some(format!("{}; {why}", failure.message));
+        }
+        if self.is_new_image(history) && !roll.is_level_known() {
+            return Some(format!(
+                "{}; no broker can say whether the new version has raised the feature level: read \
+                 its log, then set spec.version back or to a newer one",
+                failure.message
+            ));
+        }
+        history.reverted = Some(Reverted { release: self.release().clone(), attempt, failure });
+        None
+    }
+
+    /// Says so if the old release can't read the cluster's data any more.
+    fn outgrown(&self, history: &History) -> Option<String> {
+        let proven = history.proven.as_ref().filter(|proven| proven.level < history.level)?;
+        Some(format!(
+            "{} has written feature level {}, which {} can't read: set spec.version to a newer one",
+            self.cluster.name, history.level, proven.release.version
+        ))
+    }
+}
+
+/// While a new broker turns clients away, the old ones keep theirs.
+fn hold_for_clients(roll: &Roll<'_>, trouble: &Trouble) -> Option<NextStep> {
+    let failure = &trouble.failure;
+    if failure.reason != HaltReason::ClientsRefused {
+        return None;
+    }
+    if let Some(drained) = roll.observed.iter().find(|broker| broker.is_drained_by_operator()) {
+        return Some(NextStep::EndDrain { broker: drained.name.clone() });
+    }
+    Some(NextStep::Wait { reason: WaitReason::BrokerNotSettled, message: failure.message.clone() })
+}
+
+/// On the way back, nobody waits for the failed broker to settle.
+fn replace_failed(roll: &Roll<'_>, history: &History, step: &NextStep) -> Option<NextStep> {
+    let NextStep::Wait { reason: WaitReason::BrokerNotSettled, .. } = step else { return None };
+    let failed = &history.reverted.as_ref()?.failure.broker;
+    let (broker, _) = roll.unsettled().filter(|(broker, _)| broker.name == *failed)?;
+    let reason = broker.outdated(roll.wanted)?;
+    let is_safe = roll.observed.iter().any(Observed::is_leader) && roll.may_go(broker);
+    (is_safe && !broker.instance.as_ref()?.is_terminating)
+        .then(|| NextStep::Restart { broker: failed.clone(), reason })
+}
+
+impl Decision {
+    /// Whether the rollout waits for a person, a window or another cluster. That may take days.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        use WaitReason::{ImageFailedElsewhere, OtherClustersFirst, Paused, WindowClosed};
+        match self.step {
+            NextStep::Wait { reason, .. } => {
+                matches!(reason, Paused | WindowClosed | OtherClustersFirst | ImageFailedElsewhere)
+            }
+            NextStep::Done => self.history.is_reverted(),
+            _ => false,
+        }
+    }
+
+    /// Adds the condition `Reverted` to a status. A reverted cluster is not `Ready`, because its spec
+    /// is not in force.
+    pub fn report(&self, status: &mut MqttClusterStatus, now: Timestamp) {
+        let history = &self.history;
+        let reverted = history.reverted.as_ref().zip(history.proven.as_ref());
+        let findings = match (reverted, &self.no_way_back) {
+            (Some((reverted, proven)), _) => {
+                let message = explain(reverted, &proven.release);
+                vec![
+                    Finding::new("Ready", false, REVERTED, message.clone()),
+                    Finding::new(REVERTED, true, reverted.failure.reason.as_str(), message),
+                ]
+            }
+            (None, Some(why)) => vec![Finding::new(REVERTED, false, "NoWayBack", why.clone())],
+            (None, None) => vec![Finding::new(REVERTED, false, "NotReverted", "")],
+        };
+        set_conditions(&mut status.conditions, &findings, status.observed_generation, now);
+    }
+}
+
+fn explain(reverted: &Reverted, old: &Release) -> String {
+    let new = &reverted.release;
+    let (new, old) = if new.version != old.version {
+        (format!("version {}", new.version), old.version.clone())
+    } else if new.image() != old.image() {
+        (format!("the image {}", new.image()), old.image())
+    } else {
+        ("the new settings".to_owned(), "the previous ones".to_owned())
+    };
+    format!(
+        "{new} failed, so the operator went back to {old}: {}. Correct the spec, or set \
+         spec.rollout.attempt to {} to try it again",
+        reverted.failure.message,
+        reverted.attempt.saturating_add(1)
+    )
+}

@@ -1,0 +1,193 @@
+//! Failed releases, and the way back.
+
+use broker_admin_api::Connects;
+use operator_api::MqttClusterStatus;
+
+use super::History;
+use super::supervised::{Supervised, says};
+use crate::cluster::fixture::cluster;
+
+const NEXT: &str = "{version: 0.2.0}";
+
+#[test]
+fn a_crashing_version_goes_back_and_stays_back_until_the_next_attempt() {
+    let mut it = Supervised::begun(3, NEXT);
+    it.roll.crashes(2, "CrashLoopBackOff");
+    assert_eq!(it.after(29), "BrokerNotReady");
+    assert_eq!(it.after(1), "restart b-2");
+    assert_eq!(it.roll.brokers[2].version, "0.1.0");
+    it.roll.becomes_ready(2);
+    it.object.spec.rollout.clients_moved_per_second = 5;
+    assert_eq!([it.after(10), it.after(86_400)], ["Done", "Done"]);
+    says(
+        &it.reverted(),
+        "True BrokerNotReady: version 0.2.0 failed, so the operator went back to 0.1.0",
+    );
+    says(&it.reverted(), "CrashLoopBackOff. Correct the spec, or set spec.rollout.attempt to 1");
+    it.object.spec.rollout.attempt = 1;
+    assert_eq!([it.after(0), it.after(0)], ["RollingOut", "restart b-2"]);
+    says(&it.reverted(), "False NotReverted");
+}
+
+#[test]
+fn a_bad_image_goes_back_together_with_its_settings() {
+    let spec = "{version: 0.1.0, image: {repository: typo}, brokerConfig: {workers: 1}}";
+    let mut it = Supervised::begun(3, spec);
+    it.roll.crashes(2, "ErrImagePull");
+    assert_eq!(it.after(30), "restart b-2");
+    says(&it.reverted(), "the image typo:0.1.0 failed");
+    assert_eq!(it.history.with_proven(&it.object).spec, cluster("{version: 0.1.0}").spec);
+}
+
+#[test]
+fn a_slow_pull_and_a_missing_node_have_the_whole_deadline() {
+    for failure in [None, Some("Unschedulable: no node".to_owned())] {
+        let mut it = Supervised::begun(3, "{version: 0.2.0, rollout: {progressDeadline: 10m}}");
+        it.roll.brokers[2].failure.clone_from(&failure);
+        it.after(599);
+        says(&it.reverted(), "NotReverted");
+        assert_eq!(it.after(1), "restart b-2");
+        assert_eq!(it.history.failed.is_some(), failure.is_none());
+    }
+}
+
+#[test]
+fn stop_leaves_the_broker_warns_others_and_goes_on_if_it_heals() {
+    let mut it = Supervised::begun(3, "{version: 0.2.0, rollout: {onFailure: Stop}}");
+    it.roll.crashes(2, "ErrImagePull");
+    assert_eq!(it.after(30), "BrokerNotReady");
+    assert!(it.history.failed.is_some() && it.history.turn.is_none());
+    it.roll.becomes_ready(2);
+    assert_eq!(it.after(10), "restart b-1");
+    it.roll.run_to_the_end();
+    assert_eq!(it.after(0), "Done");
+    assert_eq!((it.history.proven_version(), &it.history.failed), (Some("0.2.0"), &None));
+}
+
+#[test]
+fn a_later_broker_takes_the_earlier_ones_back_without_a_window_or_a_turn() {
+    let mut it = Supervised::begun(3, NEXT);
+    it.roll.becomes_ready(2);
+    assert_eq!(it.after(10), "restart b-1");
+    it.object = cluster(
+        "{version: 0.2.0, rollout: {maintenanceWindows: [{schedule: '@yearly', duration: 1h}]}}",
+    );
+    it.other = it.history.clone();
+    it.roll.crashes(1, "CrashLoopBackOff");
+    assert_eq!([it.after(0), it.after(30)], ["BrokerNotReady", "restart b-1"]);
+    it.roll.becomes_ready(1);
+    assert_eq!(it.after(10), "restart b-2");
+}
+
+#[test]
+fn a_ready_broker_that_never_catches_up_goes_back() {
+    let mut it = Supervised::begun(3, NEXT);
+    it.roll.becomes_ready(2);
+    it.roll.cluster.brokers[2].matched = 3;
+    assert_eq!([it.after(309), it.after(1)], ["BrokerNotSettled", "restart b-2"]);
+}
+
+#[test]
+fn a_policy_that_no_broker_enforces_is_not_blamed_on_the_version() {
+    let mut it = Supervised::begun(3, NEXT);
+    it.roll.becomes_ready(2);
+    it.roll.wanted.policy_revision = Some("r2".into());
+    it.after(3_600);
+    says(&it.reverted(), "NotReverted");
+}
+
+#[test]
+fn nothing_goes_back_after_the_feature_level_has_risen() {
+    let mut it = Supervised::begun(3, NEXT);
+    it.roll.run_to_the_end();
+    it.roll.cluster.feature_level = 2;
+    it.roll.crashes(0, "CrashLoopBackOff");
+    it.step();
+    assert_eq!(it.after(30), "BrokerNotReady");
+    says(&it.reverted(), "False NoWayBack");
+    says(&it.reverted(), "feature level 2, which 0.1.0 can't read");
+}
+
+#[test]
+fn a_single_broker_goes_back_only_if_the_new_version_never_ran() {
+    for (failure, verdict) in [("CrashLoopBackOff", "False NoWayBack"), ("ErrImagePull", "True")] {
+        let mut it = Supervised::begun(1, NEXT);
+        it.roll.crashes(0, failure);
+        it.after(30);
+        says(&it.reverted(), verdict);
+    }
+}
+
+/// The first new broker is ready. The counters are (accepted, failed), there and at each old broker.
+fn with_clients(new: (u64, u64), old: (u64, u64)) -> Supervised {
+    let mut it = Supervised::begun(3, NEXT);
+    it.roll.becomes_ready(2);
+    it.connects = [old, old, new].map(|(accepted, failed)| Connects { accepted, failed });
+    it
+}
+
+#[test]
+fn a_version_that_turns_clients_away_holds_the_roll_and_goes_back() {
+    let mut it = with_clients((0, 40), (20, 1));
+    assert_eq!([it.after(10), it.after(30)], ["BrokerNotSettled", "restart b-2"]);
+    says(&it.reverted(), "True ClientsRefused");
+}
+
+#[test]
+fn clients_that_stay_away_or_fail_everywhere_revert_nothing() {
+    for (case, new, old) in [
+        ("they stay at the others", (0, 0), (500, 0)),
+        ("health checks and wrong passwords", (0, 40), (20, 35)),
+        ("one bad device, always at this broker", (0, 40), (0, 0)),
+        ("most get in", (100, 40), (100, 0)),
+        ("too few to tell", (0, 9), (20, 0)),
+    ] {
+        assert_eq!(with_clients(new, old).after(10), "restart b-1", "{case}");
+    }
+}
+
+/// The verdict on an edit of a cluster that runs `from`.
+fn checked(history: &mut History, from: &str, spec: &str) -> String {
+    let mut edited = cluster(spec);
+    let version = Some(from.to_owned());
+    edited.status = Some(MqttClusterStatus { founded: true, version, ..Default::default() });
+    match history.check(&edited) {
+        Ok(()) => "accepted".to_owned(),
+        Err(problem) => format!("{}: {problem}", problem.reason.as_str()),
+    }
+}
+
+#[test]
+fn a_skip_is_refused_where_two_versions_would_meet() {
+    let history = &mut History::default();
+    for (from, spec, verdict) in [
+        ("0.1.0", "{version: 0.1.0-next.1}", "accepted"),
+        ("0.1.0-next.1", "{version: 0.1.0}", "accepted"),
+        ("0.1.0", "{version: 0.2.9}", "accepted"),
+        ("0.2.0", "{version: 0.1.0}", "accepted"),
+        ("0.7.0", "{version: 1.0.2}", "accepted"),
+        ("0.7.0", "{version: 1.1.0}", "by way of 1.0"),
+        ("0.4.0", "{version: 0.1.0}", "by way of 0.3"),
+        ("0.1.0", "{version: 0.3.0, replicas: 1}", "accepted"),
+        ("0.1.0", "{version: 0.3.0}", "by way of 0.2"),
+        ("0.1.0", "{version: 0.3.0, rollout: {attempt: 1}}", "accepted"),
+        ("0.1.0", "{version: 0.4.0, rollout: {attempt: 1}}", "attempt to 2"),
+    ] {
+        says(&checked(history, from, spec), verdict);
+    }
+}
+
+#[test]
+fn a_downgrade_is_refused_once_the_data_has_outgrown_it() {
+    let mut it = Supervised::begun(3, NEXT);
+    it.roll.run_to_the_end();
+    it.step();
+    says(&checked(&mut it.history, "0.2.0", "{version: 0.1.0}"), "accepted");
+    it.roll.cluster.feature_level = 2;
+    it.step();
+    for spec in ["{version: 0.1.0}", "{version: 0.0.9}"] {
+        says(&checked(&mut it.history, "0.2.0", spec), "DowngradeRefused");
+    }
+    says(&checked(&mut it.history, "0.2.0", "{version: 0.1.5}"), "accepted");
+    assert_eq!(it.history.compatibility("0.2.0", "0.1.5").0, "CompatibilityUnknown");
+}

@@ -1,0 +1,165 @@
+//! Whether a new release fails on the brokers that have it. Pure.
+
+use std::collections::BTreeMap;
+
+use broker_admin_api::Connects;
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::history::History;
+use super::input::{Observed, Readiness};
+use super::planner::{HaltReason, Roll};
+
+/// How long a clear fault may last. The kubelet tries a pull or a start again within this time.
+const FAULT_GRACE: SignedDuration = SignedDuration::from_secs(30);
+/// Fewer failed connections at a new broker prove nothing.
+const FAILED_MIN: u64 = 10;
+/// So many clients must have got in at the old brokers meanwhile.
+const ACCEPTED_ELSEWHERE_MIN: u64 = 5;
+/// A bad broker has more than so many failures for each client that it accepts, and for each failure
+/// of an old broker.
+const FAILED_FACTOR: u64 = 4;
+
+/// The kubelet's reasons for a container without an image. Such a broker has touched no data.
+pub const PULL_FAILURES: [&str; 4] =
+    ["ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"];
+/// The scheduler's reasons for a pod without a node. An autoscaler may still bring one.
+const NO_NODE: [&str; 3] = ["Unschedulable", "SchedulingGated", "SchedulerError"];
+
+/// A new broker that has not been well since some time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Suspect {
+    broker: String,
+    reason: HaltReason,
+    since: Timestamp,
+}
+
+/// The trouble of a new broker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Failure {
+    pub(super) broker: String,
+    pub(super) reason: HaltReason,
+    pub(super) message: String,
+}
+
+/// The state of a trial in which a broker is not well.
+pub(super) struct Trouble {
+    pub(super) failure: Failure,
+    /// Whether its time is over.
+    pub(super) is_final: bool,
+    /// Whether the image may be the cause.
+    pub(super) blames_image: bool,
+}
+
+impl Observed {
+    fn failure(&self) -> Option<&str> {
+        self.instance.as_ref()?.failure.as_deref()
+    }
+
+    fn fails_with(&self, reasons: &[&str]) -> bool {
+        self.failure().is_some_and(|text| reasons.iter().any(|reason| text.starts_with(reason)))
+    }
+
+    fn connects(&self) -> Option<Connects> {
+        self.status.as_ref().ok()?.connects
+    }
+}
+
+impl<'a> Roll<'a> {
+    /// The brokers that have the wanted release.
+    pub(super) fn replaced(&self) -> impl Iterator<Item = &'a Observed> {
+        self.observed
+            .iter()
+            .filter(|broker| broker.instance.is_some() && broker.outdated(self.wanted).is_none())
+    }
+
+    /// Looks at the replaced brokers. Only a new image is judged by its clients: new settings may
+    /// refuse clients on purpose.
+    pub(super) fn judge(&self, history: &mut History, is_new_image: bool) -> Option<Trouble> {
+        let before = history.suspect.take();
+        if is_new_image && history.baseline.is_empty() {
+            let counters = |(old, _): (&Observed, _)| Some((old.name.clone(), old.connects()?));
+            history.baseline = self.outdated().filter_map(counters).collect();
+        }
+        let troubled = self.replaced().filter_map(|broker| {
+            if self.turns_clients_away(broker, &history.baseline) {
+                let what = "turns away clients that the old brokers accept".to_owned();
+                return Some((broker, HaltReason::ClientsRefused, what));
+            }
+            Some((broker, HaltReason::BrokerNotReady, self.own_trouble(broker)?))
+        });
+        // The suspect stays the same while it is unwell, so that its time runs out.
+        let is_other = |name: &str| before.as_ref().is_none_or(|before| before.broker != name);
+        let (broker, reason, what) = troubled.min_by_key(|(broker, reason, _)| {
+            (*reason != HaltReason::ClientsRefused, is_other(&broker.name))
+        })?;
+        let name = broker.name.clone();
+        let before = before.filter(|before| before.broker == name && before.reason == reason);
+        let since = before.map_or(self.now, |before| before.since);
+        history.suspect = Some(Suspect { broker: name.clone(), reason, since });
+        Some(Trouble {
+            is_final: self.now.duration_since(since) >= self.patience(broker, reason),
+            blames_image: is_new_image && !broker.fails_with(&NO_NODE),
+            failure: Failure { message: format!("broker {name} {what}"), broker: name, reason },
+        })
+    }
+
+    /// How long a broker's trouble may last.
+    fn patience(&self, broker: &Observed, reason: HaltReason) -> SignedDuration {
+        let deadline = self.settings.ready_within;
+        let cannot_start = broker.failure().is_some() && !broker.fails_with(&NO_NODE);
+        if cannot_start || reason == HaltReason::ClientsRefused {
+            return deadline.min(FAULT_GRACE);
+        }
+        match broker.instance.as_ref().map(|instance| instance.readiness) {
+            Some(Readiness::Ready(_)) => deadline.saturating_add(self.settings.minimum_stable),
+            _ => deadline,
+        }
+    }
+
+    /// Why a broker is not settled, unless the whole cluster has that trouble.
+    fn own_trouble(&self, broker: &Observed) -> Option<String> {
+        if broker.is_draining() || broker.instance.as_ref()?.is_terminating {
+            return None;
+        }
+        let what = broker.unsettled(self.wanted, self.settings, self.now)?;
+        let revision = |one: &Observed| {
+            one.status.as_ref().ok().map(|status| status.policy.enforced_revision.clone())
+        };
+        let mut serving = self.observed.iter().filter(|other| other.is_serving());
+        let is_own = if broker.failure().is_some() {
+            true
+        } else if broker.is_serving() && self.wanted.policy_revision.is_some() {
+            serving.any(|other| revision(other) == self.wanted.policy_revision)
+        } else {
+            self.observed.len() == 1 || serving.next().is_some()
+        };
+        is_own.then_some(what)
+    }
+
+    /// Whether clients fail here and get in at the old brokers. Clients that stay away count for
+    /// nothing. Wrong passwords and health checks fail at the old brokers too.
+    fn turns_clients_away(&self, broker: &Observed, baseline: &BTreeMap<String, Connects>) -> bool {
+        let Some(own) = broker.connects() else { return false };
+        let mut old = Connects::default();
+        for (other, _) in self.outdated() {
+            if let Some((now, then)) = other.connects().zip(baseline.get(&other.name)) {
+                let accepted = now.accepted.saturating_sub(then.accepted);
+                old.accepted = old.accepted.saturating_add(accepted);
+                // A counter that fell has begun again with its process.
+                let failed = now.failed.checked_sub(then.failed).unwrap_or(now.failed);
+                old.failed = old.failed.max(failed);
+            }
+        }
+        own.failed >= FAILED_MIN
+            && old.accepted >= ACCEPTED_ELSEWHERE_MIN
+            && own.failed > own.accepted.max(old.failed).saturating_mul(FAILED_FACTOR)
+    }
+
+    /// Whether the feature level can't have risen unseen. It rises only when all brokers have run
+    /// the new image.
+    pub(super) fn is_level_known(&self) -> bool {
+        let tells = |broker: &Observed| broker.is_serving() || broker.fails_with(&PULL_FAILURES);
+        self.outdated().next().is_some() || self.observed.iter().any(tells)
+    }
+}

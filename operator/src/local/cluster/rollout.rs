@@ -1,0 +1,73 @@
+//! Rollouts on this machine. There is one broker program, so only settings can go back. IO: saves the
+//! record.
+
+use operator_api::MqttCluster;
+use operator_core::cluster::ValidatedCluster;
+use operator_core::rollout::{
+    Decision, HaltReason, History, NextStep, Observed, Others, Situation, Wanted,
+};
+
+use super::{ClusterTask, now};
+
+impl ClusterTask {
+    fn history(&self) -> History {
+        let kept = self.record.as_ref().map(|record| &record.history);
+        let is_of_program = |kept: &&History| {
+            kept.proven_version().is_none_or(|version| version == self.platform.version)
+        };
+        kept.filter(is_of_program).cloned().unwrap_or_default()
+    }
+
+    /// Accepts a valid manifest. Returns it with the old settings if its own were reverted.
+    pub(super) fn reverted(&mut self, manifest: &MqttCluster) -> Option<MqttCluster> {
+        let mut history = self.history();
+        history.accept(&manifest.spec);
+        self.save_history(&history);
+        history.is_reverted().then(|| history.with_proven(manifest))
+    }
+
+    /// Decides the rollout's next step.
+    pub(super) fn roll(
+        &self,
+        cluster: &ValidatedCluster,
+        wanted: &Wanted,
+        observed: &[Observed],
+    ) -> Decision {
+        let before = &self.statuses.cluster.clone().unwrap_or_default();
+        let (others, now) = (&Others::NONE, now());
+        let situation =
+            Situation { cluster, before, wanted, observed, others, is_obstructed: false, now };
+        let available = &self.platform.version;
+        if cluster.version == *available {
+            return situation.decide(self.history());
+        }
+        let message = format!(
+            "laptop mode has the version of its broker program only, which is {available}: set \
+             spec.version to that, or start `local up` with --broker-binary"
+        );
+        let reason = HaltReason::VersionNotAvailable;
+        situation.suspend(self.history(), NextStep::Halt { broker: String::new(), reason, message })
+    }
+
+    /// Stores a decision's history. Returns whether a revert changes the settings in force.
+    pub(super) fn remember(&mut self, decision: &Decision) -> bool {
+        let is_changed = self.history().is_reverted() != decision.history.is_reverted();
+        self.save_history(&decision.history);
+        if is_changed {
+            self.is_desired_new = true;
+            self.edits.retain(|edit| edit.kind != "MqttCluster");
+            self.say("the new settings failed: the previous ones are restored");
+        }
+        is_changed
+    }
+
+    fn save_history(&mut self, history: &History) {
+        let Some(record) = self.record.as_mut().filter(|record| record.history != *history) else {
+            return;
+        };
+        record.history.clone_from(history);
+        if let Err(error) = record.save(&self.platform.state, &self.scoped_name) {
+            tracing::error!(%error, "the state of the rollout was not recorded");
+        }
+    }
+}

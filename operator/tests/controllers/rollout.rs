@@ -1,0 +1,159 @@
+//! Plans, reverts and turns, across namespaces and restarts of the operator.
+
+use std::sync::Arc;
+
+use operator::kubernetes::Fleet;
+use operator::test_support::FakeBrokers;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use super::world::{MISSING_VERSION, Running, World, kubelet};
+
+const LAB: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces/lab/mqttclusters/fleet";
+
+async fn ready() -> (World, Running) {
+    let world = World::new();
+    world.apply_quickstart();
+    let running = world.start();
+    world.until("everything is ready", World::is_all_ready).await;
+    (world, running)
+}
+
+fn spec(version: &str, mut rollout: Value) -> Value {
+    rollout["minimumStable"] = json!("0s");
+    json!({"version": version, "rollout": rollout})
+}
+
+async fn until_reason(world: &World, type_: &str, reason: &str) {
+    world.until(reason, |world| World::reason(&world.cluster(), type_) == reason).await;
+}
+
+async fn until_back(world: &World, restarts: usize) {
+    let is_back = |world: &World| {
+        let cluster = world.cluster();
+        world.deleted_pods().len() == restarts
+            && World::reason(&cluster, "Ready") == "Reverted"
+            && cluster["status"]["readyBrokers"] == "3/3"
+    };
+    world.until("the old version serves", is_back).await;
+}
+
+/// The writes of some passes, in which clients come and the clock's second changes.
+async fn writes_of_passes(world: &World, running: &Running) -> Vec<String> {
+    let passes = running.metrics.reconcile_seconds.with_label_values(&["cluster"]);
+    let second = || jiff::Timestamp::now().as_second();
+    let mut before = 0;
+    // The first round lets writes end that are under way.
+    for _ in 0..2 {
+        before = world.writes().len();
+        let (first, began) = (passes.get_sample_count(), second());
+        let have_passed = |world: &World| {
+            world.brokers.set_connections("fleet-1", passes.get_sample_count());
+            world.touch();
+            passes.get_sample_count() > first + 4 && second() > began
+        };
+        world.until("some passes", have_passed).await;
+    }
+    world.brokers.set_connections("fleet-1", 0);
+    world.writes().split_off(before)
+}
+
+#[tokio::test]
+async fn a_revert_leaves_the_spec_survives_a_restart_and_can_be_tried_again() {
+    let (world, running) = ready().await;
+    let bad = spec(MISSING_VERSION, json!({"progressDeadline": "1s"}));
+    world.apply_cluster(bad.clone());
+    until_back(&world, 2).await;
+    assert_eq!(world.cluster()["spec"], bad);
+    assert!(world.cluster_message("Reverted").contains("ImagePullBackOff: no image"));
+    world.until("an Event", |world| world.has_event("Warning Reverted")).await;
+    running.stop().await;
+
+    let running = world.start();
+    assert_eq!(writes_of_passes(&world, &running).await, [""; 0]);
+    assert_eq!(world.deleted_pods(), ["fleet-2"; 2]);
+    world.apply_cluster(spec(MISSING_VERSION, json!({"progressDeadline": "1s", "attempt": 1})));
+    until_back(&world, 4).await;
+    world.apply_cluster(spec("0.2.0", json!({})));
+    world.until("a good version is rolled out", World::is_all_ready).await;
+    assert_eq!(World::reason(&world.cluster(), "Reverted"), "NotReverted");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_paused_plan_can_be_read_and_is_not_written_again_for_each_client() {
+    let (world, running) = ready().await;
+    assert!(!world.cluster_events().concat().contains("to replace"), "it is new");
+    world.brokers.set_connections("fleet-2", 2_000);
+    world.apply_cluster(spec("0.2.0", json!({"paused": true})));
+    until_reason(&world, "Upgrading", "Paused").await;
+    let plan = world.cluster()["status"]["plan"].to_string();
+    assert!(plan.contains("clients: 2000; about 20s") && plan.contains("40s in all"), "{plan}");
+    assert_eq!(writes_of_passes(&world, &running).await, [""; 0]);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_refused_skip_leaves_the_running_cluster_in_force() {
+    let (world, running) = ready().await;
+    world.apply_cluster(spec("0.3.0", json!({})));
+    until_reason(&world, "Ready", "VersionSkipRefused").await;
+    assert_eq!(writes_of_passes(&world, &running).await, [""; 0]);
+    assert_eq!(image(&world, "iot"), "0.1.0");
+    world.edit_rule("still/%u");
+    world.until("rights are kept up to date", |world| world.is_enforced("still/")).await;
+    running.stop().await;
+}
+
+/// The tag of the image that a new pod would get.
+fn image(world: &World, namespace: &str) -> String {
+    let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/fleet");
+    let set = world.server.object(&path).expect("a StatefulSet");
+    let image = set["spec"]["template"]["spec"]["containers"][0]["image"].as_str();
+    image.and_then(|image| image.rsplit(':').next()).expect("a tag").to_owned()
+}
+
+#[tokio::test]
+async fn a_bad_image_reaches_one_cluster_of_two_namespaces_although_the_operator_restarts() {
+    let (world, mut tasks) = (World::new(), JoinSet::new());
+    let brokers = Arc::new(FakeBrokers::new("", &["fleet-0", "fleet-1", "fleet-2"]));
+    tasks.spawn(kubelet(world.server.clone(), Arc::clone(&brokers), "lab"));
+    let start = || {
+        let fleet = Fleet::new(1);
+        fleet.await_scopes(2);
+        [("lab", &brokers), ("iot", &world.brokers)].map(|(namespace, brokers)| {
+            Running::start(world.server.client(), Some(namespace), brokers, fleet.clone())
+        })
+    };
+    let lab = || world.server.object(LAB).unwrap_or_default();
+    let apply_lab = |version| {
+        let spec = spec(version, json!({}));
+        world.server.put(LAB, |cluster| super::world::fill(cluster, "MqttCluster", spec));
+    };
+    world.apply_quickstart();
+    apply_lab("0.1.0");
+    let running = start();
+    world.until("both are ready", |world| world.is_all_ready() && World::is_ready(&lab())).await;
+    world.brokers.set_connections("fleet-2", 1);
+    world.apply_cluster(spec(MISSING_VERSION, json!({"progressDeadline": "1s"})));
+    until_reason(&world, "Upgrading", "Draining").await;
+    futures::future::join_all(running.map(Running::stop)).await;
+
+    apply_lab(MISSING_VERSION);
+    let running = start();
+    let lab_says = async |text: &str| {
+        let says = |world: &World| {
+            world.touch_in("lab");
+            World::message(&lab(), "Ready").contains(text)
+        };
+        world.until(text, says).await;
+    };
+    lab_says("it is the turn of iot/fleet").await;
+    world.brokers.set_connections("fleet-2", 0);
+    lab_says("failed in iot/fleet").await;
+    world.until("new pods get the old image", |world| image(world, "lab") == "0.1.0").await;
+    assert!(!world.writes().concat().contains("DELETE /api/v1/namespaces/lab/pods"));
+    apply_lab("0.2.0");
+    world.until("a good version passes", |_| lab()["status"]["version"] == "0.2.0").await;
+    futures::future::join_all(running.map(Running::stop)).await;
+}
