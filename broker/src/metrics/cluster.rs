@@ -14,12 +14,13 @@ impl Metrics {
         self.log(page)?;
         self.proposals(page)?;
         self.durable_sessions(page)?;
+        self.queue_ages(page)?;
         self.storage(page)?;
         self.policy(page)
     }
 
     fn raft(&self, page: &mut Page) -> Written {
-        let meta = self.0.meta.status();
+        let meta = self.parts.meta.status();
         let is = |role: MetaRole| u64::from(meta.role == role);
         page.family(
             Kind::Gauge,
@@ -51,12 +52,14 @@ impl Metrics {
         )?;
         let applied = index(meta.last_applied_index);
         page.single(Kind::Gauge, "raft_applied_index", "Last entry applied here.", applied)?;
+        let help = "1 while this node hears a leader that a quorum follows.";
+        page.single(Kind::Gauge, "raft_hears_leader", help, u64::from(meta.hears_leader))?;
         let has_leader = u64::from(meta.leader.is_some());
         page.single(Kind::Gauge, "raft_has_leader", "1 while a leader is known.", has_leader)
     }
 
     fn peers(&self, page: &mut Page) -> Written {
-        let links = self.0.links.status();
+        let links = self.parts.links.status();
         page.family(
             Kind::Gauge,
             "peer_links",
@@ -96,12 +99,12 @@ impl Metrics {
             "reason",
             &refused,
         )?;
-        let level = u64::from(*self.0.meta.feature_level().borrow());
+        let level = u64::from(*self.parts.meta.feature_level().borrow());
         page.single(Kind::Gauge, "feature_level", "What the cluster's brokers write.", level)
     }
 
     fn log(&self, page: &mut Page) -> Written {
-        let log = self.0.meta.log_stats();
+        let log = self.parts.meta.log_stats();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         page.single(
             Kind::Counter,
@@ -121,7 +124,7 @@ impl Metrics {
     }
 
     fn proposals(&self, page: &mut Page) -> Written {
-        let stats = self.0.meta.proposal_stats();
+        let stats = self.parts.meta.proposal_stats();
         let help = "From a proposal of this broker until it was committed and applied.";
         page.seconds("proposal_seconds", help, &stats.committed.read())?;
         page.family(
@@ -135,8 +138,8 @@ impl Metrics {
 
     /// The sums over all brokers that are heard: any one of them tells of the whole cluster.
     pub(super) fn cluster_totals(&self, page: &mut Page) -> Written {
-        let all = self.0.totals.cluster();
-        let members = self.0.meta.status().members.len() as u64;
+        let all = self.parts.totals.cluster();
+        let members = self.parts.meta.status().members.len() as u64;
         page.family(
             Kind::Gauge,
             "cluster_nodes",
@@ -146,7 +149,7 @@ impl Metrics {
         )?;
         let clients = all.sum.clients_connected;
         page.single(Kind::Gauge, "cluster_clients_connected", "Clients of all brokers.", clients)?;
-        let away = self.0.meta.sessions().totals().away;
+        let away = self.parts.meta.sessions().totals().away;
         page.single(
             Kind::Gauge,
             "cluster_sessions",
@@ -162,7 +165,7 @@ impl Metrics {
     }
 
     fn durable_sessions(&self, page: &mut Page) -> Written {
-        let totals = self.0.meta.sessions().totals();
+        let totals = self.parts.meta.sessions().totals();
         page.single(
             Kind::Gauge,
             "durable_sessions",
@@ -198,8 +201,8 @@ impl Metrics {
     }
 
     fn policy(&self, page: &mut Page) -> Written {
-        let policy = self.0.meta.policy().borrow().policy.clone();
-        let enforced = *self.0.hub.enforced().borrow();
+        let policy = self.parts.meta.policy().borrow().policy.clone();
+        let enforced = *self.parts.hub.enforced().borrow();
         let counts = policy.counts();
         page.family(
             Kind::Gauge,

@@ -7,7 +7,7 @@ use crate::hub::HubReading;
 impl Metrics {
     pub(super) fn hub(&self, page: &mut Page) -> Written {
         self.draining(page)?;
-        let hub = self.0.hub.read();
+        let hub = self.parts.hub.read();
         page.family(
             Kind::Gauge,
             "claims",
@@ -67,7 +67,7 @@ impl Metrics {
     }
 
     fn draining(&self, page: &mut Page) -> Written {
-        let is_draining = u64::from(self.0.hub.drain().borrow().is_some());
+        let is_draining = u64::from(self.parts.hub.drain().borrow().is_some());
         let help = "1 while this broker moves its clients away.";
         page.single(Kind::Gauge, "draining", help, is_draining)
     }

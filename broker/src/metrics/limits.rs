@@ -19,7 +19,7 @@ impl Metrics {
             "limits_applied_total",
             "Times that a limit refused something or granted less than was asked for.",
             "limit",
-            &applied(&self.0.admission.read(), &limits, sum(|r| r.origins_refused)),
+            &applied(&self.parts.admission.read(), &limits, sum(|r| r.origins_refused)),
         )?;
         page.family(
             Kind::Counter,
@@ -36,10 +36,11 @@ impl Metrics {
     pub(super) fn memory(&self, page: &mut Page) -> Written {
         let readings = self.readings();
         let sum = |get: fn(&WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
-        let memory = self.0.memory.read();
-        let retained = self.0.meta.retained().totals();
-        let durable = self.0.meta.sessions().totals();
-        let durable = self.0.meta.messages().stats().memory_bytes(durable.messages, durable.bytes);
+        let memory = self.parts.memory.read();
+        let retained = self.parts.meta.retained().totals();
+        let durable = self.parts.meta.sessions().totals();
+        let durable =
+            self.parts.meta.messages().stats().memory_bytes(durable.messages, durable.bytes);
         page.family(
             Kind::Gauge,
             "memory_bytes",

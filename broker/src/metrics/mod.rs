@@ -8,10 +8,11 @@ mod cluster;
 mod hub;
 mod limits;
 mod page;
+mod queues;
 mod storage;
 mod workers;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use crate::cluster::Links;
 use crate::cluster::meta::MetaGroup;
@@ -46,13 +47,16 @@ pub struct MetricsParts {
 }
 
 /// The broker's numbers.
-pub struct Metrics(MetricsParts);
+pub struct Metrics {
+    parts: MetricsParts,
+    sampler: Mutex<queues::Sampler>,
+}
 
 impl Metrics {
     /// Numbers of these parts.
     #[must_use]
-    pub const fn new(parts: MetricsParts) -> Self {
-        Self(parts)
+    pub fn new(parts: MetricsParts) -> Self {
+        Self { parts, sampler: Mutex::default() }
     }
 
     /// All of them in Prometheus' text format; a comment that says why where that can't be.
@@ -80,12 +84,12 @@ impl Metrics {
     }
 
     fn build(&self, page: &mut Page) -> Written {
-        let version = self.0.version;
+        let version = self.parts.version;
         page.family(Kind::Gauge, "build_info", "The running binary.", "version", &[(version, 1)])
     }
 
     fn certificates(&self, page: &mut Page) -> Written {
-        let status = self.0.tls.status();
+        let status = self.parts.tls.status();
         let end = |served: Option<&broker_admin_api::ServedCertificate>| {
             served.and_then(|served| u64::try_from(served.not_after).ok()).unwrap_or(0)
         };

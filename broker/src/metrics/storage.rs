@@ -7,7 +7,7 @@ use super::page::{Kind, Page, Written};
 
 impl Metrics {
     pub(super) fn storage(&self, page: &mut Page) -> Written {
-        let meta = &self.0.meta;
+        let meta = &self.parts.meta;
         let spill = meta.messages().stats();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         page.single(

@@ -6,7 +6,7 @@ use crate::threads::WorkerReading;
 
 impl Metrics {
     pub(super) fn readings(&self) -> Vec<WorkerReading> {
-        self.0.workers.iter().map(|worker| worker.counters.read()).collect()
+        self.parts.workers.iter().map(|worker| worker.counters.read()).collect()
     }
 
     pub(super) fn traffic(&self, page: &mut Page) -> Written {
@@ -138,7 +138,7 @@ impl Metrics {
 
     pub(super) fn workers(&self, page: &mut Page) -> Written {
         let readings = self.readings();
-        let names: Vec<String> = self.0.workers.iter().map(|w| w.id.to_string()).collect();
+        let names: Vec<String> = self.parts.workers.iter().map(|w| w.id.to_string()).collect();
         let each = |get: fn(&WorkerReading) -> u64| -> Vec<(&str, u64)> {
             names.iter().map(String::as_str).zip(readings.iter().map(get)).collect()
         };
@@ -206,7 +206,7 @@ impl Metrics {
 
     pub(super) fn listeners(&self, page: &mut Page) -> Written {
         let readings: Vec<_> = self
-            .0
+            .parts
             .listeners
             .iter()
             .map(|(name, counters)| (name.as_str(), counters.read()))

@@ -11,6 +11,7 @@
 //! A session belongs to the shard of its Client Identifier. All shards are carried by one group as
 //! yet; a shard is the unit in which they can be spread over several.
 
+mod ages;
 mod applied;
 mod apply;
 mod attach;
@@ -20,6 +21,7 @@ mod delayed;
 mod expire;
 mod form;
 mod index;
+mod inspect;
 mod leave;
 mod operation;
 mod publish;
@@ -38,6 +40,7 @@ mod property_test;
 #[cfg(test)]
 mod testing;
 
+pub use ages::{OldestQueued, QueueAges};
 pub use applied::{ApplyContext, Drops, LiveAudience, LiveMessage, Ready, SessionBatchResult};
 pub use batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 pub use control::{AwayTotals, SessionTotals};
@@ -47,7 +50,7 @@ pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
 };
 pub use record::Outbound;
-pub use snapshot::SessionsSnapshot;
+pub use snapshot::{PlainSession, SessionsSnapshot};
 pub use store::{SessionStore, SessionView};
 pub use totals::ShardTotals;
 

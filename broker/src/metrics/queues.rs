@@ -1,0 +1,50 @@
+//! The age of durable queues.
+
+use std::sync::PoisonError;
+use std::time::{Duration, Instant};
+
+use broker_core::durable_sessions::{OldestQueued, QueueAges};
+
+use super::Metrics;
+use super::page::{Kind, Page, Written};
+
+/// The least time between two samples. A sample reads every session, so frequent scrapes share one.
+const SAMPLE_EVERY: Duration = Duration::from_secs(5);
+
+/// The samples of earlier scrapes.
+pub(super) struct Sampler {
+    started: Instant,
+    ages: QueueAges,
+    oldest: OldestQueued,
+    next: Duration,
+}
+
+impl Default for Sampler {
+    fn default() -> Self {
+        Self {
+            started: Instant::now(),
+            ages: QueueAges::default(),
+            oldest: OldestQueued::default(),
+            next: Duration::ZERO,
+        }
+    }
+}
+
+impl Metrics {
+    pub(super) fn queue_ages(&self, page: &mut Page) -> Written {
+        let mut sampler = self.sampler.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = sampler.started.elapsed();
+        if now >= sampler.next {
+            sampler.oldest = sampler.ages.sample(&self.parts.meta.sessions(), now);
+            sampler.next = now + SAMPLE_EVERY;
+        }
+        let OldestQueued { connected, away } = sampler.oldest;
+        page.family(
+            Kind::Gauge,
+            "durable_queue_age_seconds",
+            "The oldest message of a durable session has waited at least this long.",
+            "client",
+            &[("connected", connected.as_secs()), ("away", away.as_secs())],
+        )
+    }
+}
