@@ -1,9 +1,11 @@
-//! What the operator counts; `/metrics` prints it. Labels are bounded: controllers, kinds and outcomes, never object names.
+//! What the operator counts; `/metrics` prints it. Labels are bounded: controllers, kinds, outcomes and clusters, never users.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use jiff::Timestamp;
+use operator_api::MqttCluster;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
     TextEncoder,
@@ -33,18 +35,39 @@ pub struct Metrics {
     pub objects: IntGaugeVec,
     /// `mqtt_operator_leader`: 1 while this process leads.
     pub leader: IntGauge,
-    known: Known,
+    counts: Sources<(&'static str, usize)>,
+    clusters: Sources<ClusterSample>,
 }
 
-/// Who knows how many objects there are, asked when the metrics are printed.
-#[derive(Clone, Default)]
-struct Known(Arc<Mutex<Vec<Count>>>);
+/// One cluster at the time of a scrape.
+#[derive(Clone, Debug)]
+pub struct ClusterSample {
+    /// The object with its status.
+    pub cluster: Arc<MqttCluster>,
+    /// When the first certificate of its authority expires; `None` where that is not known.
+    pub authority_not_after: Option<Timestamp>,
+}
 
-type Count = Box<dyn Fn() -> Vec<(&'static str, usize)> + Send>;
+/// Functions that are asked when the metrics are printed.
+#[derive(Clone)]
+struct Sources<T>(Arc<Mutex<Vec<Source<T>>>>);
 
-impl fmt::Debug for Known {
+type Source<T> = Box<dyn Fn() -> Vec<T> + Send>;
+
+impl<T> Sources<T> {
+    fn add(&self, source: Source<T>) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(source);
+    }
+
+    fn read(&self) -> Vec<T> {
+        let sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        sources.iter().flat_map(|source| source()).collect()
+    }
+}
+
+impl<T> fmt::Debug for Sources<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Known").finish_non_exhaustive()
+        f.debug_struct("Sources").finish_non_exhaustive()
     }
 }
 
@@ -87,10 +110,16 @@ impl Metrics {
                 &["kind"],
             )?,
             leader: IntGauge::new("mqtt_operator_leader", "1 while this process leads.")?,
-            known: Known::default(),
+            counts: Sources(Arc::default()),
+            clusters: Sources(Arc::default()),
             registry,
         };
         metrics.register()?;
+        // Prometheus misses the first increase of a counter that it has not seen at zero.
+        metrics.reconcile_errors.with_label_values(&["cluster", "KubernetesError"]);
+        for reason in ["VersionChanged", "TemplateChanged", "Remove"] {
+            metrics.disruptions.with_label_values(&[reason]);
+        }
         Ok(metrics)
     }
 
@@ -104,13 +133,46 @@ impl Metrics {
     /// From now on `mqtt_operator_objects` is the sum of what all who were given here say by kind, asked whenever the metrics
     /// are printed.
     pub fn count_objects(&self, count: impl Fn() -> Vec<(&'static str, usize)> + Send + 'static) {
-        self.known.0.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(count));
+        self.counts.add(Box::new(count));
+    }
+
+    /// Adds a source of clusters, which is asked whenever the metrics are printed.
+    pub fn report_clusters(&self, clusters: impl Fn() -> Vec<ClusterSample> + Send + 'static) {
+        self.clusters.add(Box::new(clusters));
+    }
+
+    /// The series of each cluster. They are built for each scrape, so none outlives its cluster or its reason.
+    ///
+    /// The labels are not `namespace` and `cluster`, because Prometheus sets those itself.
+    fn of_clusters(&self) -> Result<Registry, prometheus::Error> {
+        let conditions = IntGaugeVec::new(
+            Opts::new("mqtt_operator_cluster_condition", "1 for each condition of a cluster."),
+            &["mqtt_namespace", "mqtt_cluster", "condition", "status", "reason"],
+        )?;
+        let ends = IntGaugeVec::new(
+            Opts::new("mqtt_operator_certificate_not_after_seconds", "End of validity, Unix time."),
+            &["mqtt_namespace", "mqtt_cluster", "certificate"],
+        )?;
+        for ClusterSample { cluster, authority_not_after } in self.clusters.read() {
+            let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
+            let name = cluster.metadata.name.as_deref().unwrap_or_default();
+            for found in cluster.status.iter().flat_map(|status| &status.conditions) {
+                let labels = [namespace, name, &found.type_, &found.status, &found.reason];
+                conditions.with_label_values(&labels).set(1);
+            }
+            if let Some(end) = authority_not_after {
+                ends.with_label_values(&[namespace, name, "authority"]).set(end.as_second());
+            }
+        }
+        let registry = Registry::new();
+        registry.register(Box::new(conditions))?;
+        registry.register(Box::new(ends))?;
+        Ok(registry)
     }
 
     fn update_objects(&self) {
         let mut sums: BTreeMap<&'static str, usize> = BTreeMap::new();
-        let known = self.known.0.lock().unwrap_or_else(PoisonError::into_inner);
-        for (kind, count) in known.iter().flat_map(|count| count()) {
+        for (kind, count) in self.counts.read() {
             *sums.entry(kind).or_default() += count;
         }
         for (kind, sum) in sums {
@@ -135,7 +197,9 @@ impl Metrics {
     /// A metric could not be written as text.
     pub fn text(&self) -> Result<String, prometheus::Error> {
         self.update_objects();
-        TextEncoder::new().encode_to_string(&self.registry.gather())
+        let mut families = self.registry.gather();
+        families.extend(self.of_clusters()?.gather());
+        TextEncoder::new().encode_to_string(&families)
     }
 }
 

@@ -1,0 +1,272 @@
+//! Alerting rules. Each has a section in `docs/alerts.md`. Pure.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::rollout::HaltReason;
+
+const MINUTE: u64 = 60;
+const HOUR: u64 = 60 * MINUTE;
+const DAY: u64 = 24 * HOUR;
+/// The shortest lifetime of a certificate that is renewed 30 days before its end.
+const FULL_LIFETIME: u64 = 90 * DAY;
+
+/// Clients are affected, or will be soon.
+const CRITICAL: &str = "critical";
+/// Somebody has to act, but clients are served meanwhile.
+const WARNING: &str = "warning";
+
+/// The reasons of `Upgrading` for a rollout that continues only after a person has acted.
+const HALTED: [HaltReason; 3] =
+    [HaltReason::BrokerNotReady, HaltReason::ClientsRefused, HaltReason::VersionNotAvailable];
+
+/// The cluster that alerts are about.
+#[derive(Clone, Copy, Debug)]
+pub struct Subject<'a> {
+    /// Its namespace.
+    pub namespace: &'a str,
+    /// Its name.
+    pub name: &'a str,
+    /// Whether it has ever had a quorum. A cluster that is still being set up wakes nobody.
+    pub is_founded: bool,
+    /// The lifetime of its brokers' certificates.
+    pub leaf_lifetime: Duration,
+    /// The size of a broker's volume.
+    pub volume_bytes: u64,
+}
+
+/// In `expression`, `$brokers` selects the series of the cluster's brokers, and `$cluster` the
+/// operator's series about the cluster.
+struct Alert {
+    name: &'static str,
+    severity: &'static str,
+    expression: String,
+    pending_seconds: u64,
+    summary: &'static str,
+}
+
+impl Alert {
+    fn rule(&self, about: &str, mut labels: Value, runbook: &str) -> Value {
+        labels["severity"] = self.severity.into();
+        json!({
+            "alert": self.name,
+            "expr": self.expression.split_whitespace().collect::<Vec<_>>().join(" "),
+            "for": format!("{}s", self.pending_seconds),
+            "labels": labels,
+            "annotations": {
+                "summary": self.summary,
+                "description": format!("{about}: {}", self.summary),
+                "runbook_url": format!("{runbook}#{}", self.name.to_lowercase()),
+            },
+        })
+    }
+}
+
+/// The spec of a cluster's PrometheusRule, which is also a rule file for Prometheus.
+#[must_use]
+pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
+    let Subject { namespace, name, .. } = subject;
+    let brokers = format!(r#"namespace="{namespace}",pod=~"{name}-[0-9]+""#);
+    let cluster = format!(r#"mqtt_namespace="{namespace}",mqtt_cluster="{name}""#);
+    let about = format!("MqttCluster {namespace}/{name}")
+        + "{{ with $labels.pod }}, broker {{ . }}{{ end }}"
+        + "{{ with $labels.certificate }}, {{ . }} certificate{{ end }}"
+        + "{{ with $labels.reason }}, reason {{ . }}{{ end }}";
+    let mut alerts = Vec::new();
+    if subject.is_founded {
+        alerts.extend(consensus());
+        alerts.extend(changes());
+    }
+    alerts.extend(certificates(subject.leaf_lifetime));
+    alerts.extend(disk(subject.volume_bytes));
+    alerts.extend(messages());
+    let rules = alerts.into_iter().map(|alert| {
+        let expression =
+            alert.expression.replace("$brokers", &brokers).replace("$cluster", &cluster);
+        let labels = json!({"namespace": namespace, "mqtt_cluster": name});
+        Alert { expression, ..alert }.rule(&about, labels, runbook)
+    });
+    let rules: Vec<Value> = rules.collect();
+    json!({"groups": [{"name": format!("dunlin.{namespace}.{name}"), "rules": rules}]})
+}
+
+/// The same for the operator that runs in `namespace`.
+#[must_use]
+pub fn of_operator(namespace: &str, runbook: &str) -> Value {
+    let alert = Alert {
+        name: "MqttOperatorDown",
+        severity: CRITICAL,
+        expression: format!(r#"absent(mqtt_operator_leader{{namespace="{namespace}"}} == 1)"#),
+        pending_seconds: 5 * MINUTE,
+        summary: "No operator leads, so rights are not updated and certificates are not renewed.",
+    };
+    let about = format!("Namespace {namespace}");
+    let rule = alert.rule(&about, json!({"namespace": namespace}), runbook);
+    json!({"groups": [{"name": "dunlin.operator", "rules": [rule]}]})
+}
+
+fn consensus() -> [Alert; 3] {
+    let members = r#"mqtt_broker_raft_members{$brokers,part="voter"}"#;
+    // Without `vector(0)`, a cluster whose brokers are all gone would have no series and no alert.
+    let voters = format!("(max({members}) or vector(0))");
+    // A voter counts if it has enough links for a majority. One that is cut off doesn't.
+    let present = format!(
+        r#"(count(max by (pod) (mqtt_broker_raft_role{{$brokers,role=~"leader|follower"}}) == 1
+        and max by (pod) (mqtt_broker_peer_links{{$brokers,direction="dialled"}})
+        >= floor(max by (pod) ({members}) / 2)) or vector(0))"#
+    );
+    // The operator's view tells a broken scrape from a broken cluster.
+    let no_quorum = format!(
+        r#"{present} <= {voters} / 2 unless on ()
+        mqtt_operator_cluster_condition{{$cluster,condition="QuorumHealthy",status="True"}}
+        unless on () mqtt_broker_raft_hears_leader{{$brokers}} == 1"#
+    );
+    [
+        Alert {
+            name: "MqttNoQuorum",
+            severity: CRITICAL,
+            expression: no_quorum.clone(),
+            pending_seconds: MINUTE,
+            summary: "Most voters are down or cut off, so nothing can be committed.",
+        },
+        Alert {
+            name: "MqttNoLeader",
+            severity: CRITICAL,
+            // Older brokers have only the second metric.
+            expression: format!(
+                "max(mqtt_broker_raft_hears_leader{{$brokers}}
+                or mqtt_broker_raft_has_leader{{$brokers}}) == 0 unless ({no_quorum})"
+            ),
+            pending_seconds: MINUTE,
+            summary: "No broker leads although enough voters run, so nothing can be committed.",
+        },
+        Alert {
+            name: "MqttVoterMissing",
+            severity: WARNING,
+            expression: format!("{present} < clamp_min({voters}, 1) unless ({no_quorum})"),
+            pending_seconds: 10 * MINUTE,
+            summary: "A voter is down, cut off or not scraped. The next loss may cost the quorum.",
+        },
+    ]
+}
+
+/// Renewal is due when a third of the lifetime is left. So the thresholds shrink with a lifetime
+/// below 90 days, or they would fire for healthy certificates.
+fn certificates(lifetime: Duration) -> [Alert; 3] {
+    let scaled = |seconds: u64| seconds * lifetime.as_secs().min(FULL_LIFETIME) / FULL_LIFETIME;
+    let within = |days: u64| {
+        format!(
+            "(min by (certificate) (mqtt_broker_certificate_not_after_seconds{{$brokers}} > 0)
+            - time() < {} or min by (certificate)
+            (mqtt_operator_certificate_not_after_seconds{{$cluster}}) - time() < {})",
+            scaled(days * DAY),
+            days * DAY,
+        )
+    };
+    [
+        Alert {
+            name: "MqttCertificateNotRenewed",
+            severity: WARNING,
+            expression: format!("{} unless {}", within(30), within(14)),
+            // A renewal at the last moment needs time to reach the pods.
+            pending_seconds: scaled(HOUR).max(5 * MINUTE),
+            summary: "A certificate expires within 30 days, and its renewal is overdue.",
+        },
+        Alert {
+            name: "MqttCertificateExpiring",
+            severity: WARNING,
+            expression: format!("{} unless {}", within(14), within(7)),
+            pending_seconds: MINUTE,
+            summary: "A certificate expires within 14 days.",
+        },
+        Alert {
+            name: "MqttCertificateAboutToExpire",
+            severity: CRITICAL,
+            expression: within(7),
+            pending_seconds: MINUTE,
+            summary: "A certificate expires within 7 days, or has expired.",
+        },
+    ]
+}
+
+fn disk(volume_bytes: u64) -> [Alert; 2] {
+    let free = "mqtt_broker_disk_free_bytes{$brokers}";
+    [
+        Alert {
+            name: "MqttDiskFilling",
+            severity: WARNING,
+            // The log grows until each snapshot, so a trend on a nearly empty volume means nothing.
+            expression: format!(
+                "min by (pod) (predict_linear({free}[1h], {}) < 0 and {free} < {})",
+                12 * HOUR,
+                volume_bytes / 2,
+            ),
+            pending_seconds: 15 * MINUTE,
+            summary: "At the rate of the last hour, the disk will be full within 12 hours.",
+        },
+        Alert {
+            name: "MqttDiskFull",
+            severity: CRITICAL,
+            expression: "max by (pod) (mqtt_broker_disk_low{$brokers}) == 1".into(),
+            pending_seconds: MINUTE,
+            summary: "The disk is nearly full, so durable and retained messages are refused.",
+        },
+    ]
+}
+
+fn messages() -> [Alert; 2] {
+    [
+        Alert {
+            name: "MqttMessagesDropped",
+            severity: WARNING,
+            // One drop of the first sort outlasts the pending time. The others must go on.
+            expression: r#"sum by (reason) (
+                increase(mqtt_broker_messages_dropped_total{$brokers,
+                    reason=~"queue_full|disk_full|forward_malformed"}[15m])
+                or increase(mqtt_broker_messages_dropped_total{$brokers,reason="slow_consumer"}[3m])
+                or increase(mqtt_broker_forward_batches_dropped_total{$brokers}[3m])) > 0"#
+                .into(),
+            pending_seconds: 5 * MINUTE,
+            summary: "Messages are dropped before they reach their subscribers.",
+        },
+        Alert {
+            name: "MqttQueueAging",
+            severity: WARNING,
+            expression:
+                r#"max(mqtt_broker_durable_queue_age_seconds{$brokers,client="connected"}) > 600"#
+                    .into(),
+            pending_seconds: 5 * MINUTE,
+            summary: "A connected client is more than 10 minutes behind its queue.",
+        },
+    ]
+}
+
+fn changes() -> [Alert; 2] {
+    let halted = HALTED.map(HaltReason::as_str).join("|");
+    [
+        Alert {
+            name: "MqttRightsNotEnforced",
+            severity: CRITICAL,
+            // The reason is no label: each change of it would restart the pending time.
+            expression: r#"max(mqtt_operator_cluster_condition{$cluster,condition="PolicyInSync",
+                status="False",reason!="NoBrokerServes"}
+                or (mqtt_broker_policy_behind{$brokers} == 1
+                and mqtt_broker_clients_connected{$brokers} > 0))"#
+                .into(),
+            pending_seconds: 5 * MINUTE,
+            summary: "A broker serves clients without the newest users and rules.",
+        },
+        Alert {
+            name: "MqttRolloutStopped",
+            severity: WARNING,
+            expression: format!(
+                r#"max(mqtt_operator_cluster_condition{{$cluster,condition="Upgrading",
+                reason=~"{halted}"}} or
+                mqtt_operator_cluster_condition{{$cluster,condition="Reverted",status="True"}})"#
+            ),
+            pending_seconds: 5 * MINUTE,
+            summary: "A rollout has stopped or was reverted.",
+        },
+    ]
+}

@@ -1,0 +1,172 @@
+//! Keeps the monitoring objects of all clusters of a scope. IO.
+//!
+//! It runs beside the clusters' controller and writes no status. So a missing CRD, a missing right
+//! or a slow webhook can't delay a cluster or make it unready.
+
+mod kinds;
+mod live;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use operator_api::MqttCluster;
+use operator_core::cluster::ValidatedCluster;
+use operator_core::monitoring::{Installed, Situation, build, dashboard_owner};
+use tokio::time::Instant;
+
+use super::backoff::Backoff;
+use super::cache::Watches;
+use super::error::{Error, told};
+use super::events;
+use super::scope::{ClusterKey, Scope};
+use crate::metrics::ClusterSample;
+use kinds::Kinds;
+use live::{Corrected, Live};
+
+/// How often the caches are compared with the last pass. That costs no call.
+const COMPARE_EVERY: Duration = Duration::from_secs(1);
+/// How often the API server is asked for the CRDs while one is missing or an object is refused.
+const DISCOVER_EVERY: Duration = Duration::from_secs(30);
+/// How often it is asked otherwise, and the longest wait before a refused object is tried again.
+const RARELY: Duration = Duration::from_mins(10);
+/// The label of this controller in metrics.
+const CONTROLLER: &str = "monitoring";
+
+/// Everything that a pass depends on.
+#[derive(PartialEq)]
+struct Inputs {
+    cluster: Arc<ValidatedCluster>,
+    situation: Situation,
+    live: Live,
+}
+
+/// The last pass for a cluster.
+struct Pass {
+    inputs: Inputs,
+    /// When it is repeated although nothing has changed.
+    again_at: Option<Instant>,
+    backoff: Backoff,
+    /// The refusals in words; empty for none.
+    problem: String,
+}
+
+struct Monitors {
+    scope: Arc<Scope>,
+    namespace: Option<String>,
+    /// `None` until the API server has answered once.
+    kinds: Option<Kinds>,
+    passes: HashMap<ClusterKey, Pass>,
+}
+
+/// Runs for ever, for one namespace or for all.
+pub(super) async fn run(scope: Arc<Scope>, namespace: Option<String>) {
+    report_clusters(&scope);
+    let mut monitors = Monitors { scope, namespace, kinds: None, passes: HashMap::new() };
+    loop {
+        monitors.discover().await;
+        let discovered = Instant::now();
+        while discovered.elapsed() < monitors.discovery_interval() {
+            monitors.keep_all().await;
+            tokio::time::sleep(COMPARE_EVERY).await;
+        }
+    }
+}
+
+fn report_clusters(scope: &Arc<Scope>) {
+    // The scope of a deleted namespace must stop reporting.
+    let weak = Arc::downgrade(scope);
+    scope.metrics.report_clusters(move || {
+        let Some(scope) = weak.upgrade() else { return Vec::new() };
+        let sample = |cluster: Arc<MqttCluster>| {
+            let prepared = ClusterKey::of(&cluster).and_then(|key| scope.brokers.get(&key));
+            let authority_not_after = prepared.map(|prepared| prepared.authority.not_after());
+            ClusterSample { cluster, authority_not_after }
+        };
+        scope.caches.clusters.state().into_iter().map(sample).collect()
+    });
+}
+
+impl Monitors {
+    fn installed(&self) -> Option<Installed> {
+        self.kinds.as_ref().map(|kinds| kinds.installed)
+    }
+
+    fn discovery_interval(&self) -> Duration {
+        let is_complete = self.installed().is_some_and(|kinds| kinds.pod_monitors && kinds.rules);
+        let is_refused = self.passes.values().any(|pass| !pass.problem.is_empty());
+        if is_complete && !is_refused { RARELY } else { DISCOVER_EVERY }
+    }
+
+    async fn discover(&mut self) {
+        let client = &self.scope.kube_client;
+        match kinds::discover(client).await {
+            Ok(installed) if Some(installed) == self.installed() => {}
+            Ok(installed) => {
+                let Installed { pod_monitors, rules } = installed;
+                tracing::info!(pod_monitors, rules, "looked for the Prometheus operator's CRDs");
+                let watches = Watches::new(client.clone(), self.namespace.clone());
+                self.kinds = Some(Kinds::watch(watches, installed));
+            }
+            Err(error) => {
+                let error = told(&error);
+                tracing::warn!(error, "could not look for the Prometheus operator's CRDs");
+            }
+        }
+    }
+
+    async fn keep_all(&mut self) {
+        let (scope, Some(kinds)) = (&*self.scope, &self.kinds) else { return };
+        let mut clusters = scope.caches.clusters.state();
+        clusters.retain(|cluster| cluster.metadata.deletion_timestamp.is_none());
+        let owner = dashboard_owner(clusters.iter().map(Arc::as_ref)).and_then(ClusterKey::of);
+        let mut before = std::mem::take(&mut self.passes);
+        for cluster in &clusters {
+            let Some(key) = ClusterKey::of(cluster) else { continue };
+            let Some(prepared) = scope.brokers.get(&key) else { continue };
+            let situation = Situation {
+                spec: cluster.spec.monitoring.clone(),
+                installed: kinds.installed,
+                is_founded: cluster.status.as_ref().is_some_and(|status| status.founded),
+                owns_dashboards: owner.as_ref() == Some(&key),
+                is_namespaced: self.namespace.is_some(),
+            };
+            let live = Live::of(scope, kinds, &key);
+            let inputs = Inputs { cluster: prepared.cluster, situation, live };
+            let pass = match before.remove(&key) {
+                Some(last) if last.holds_for(&inputs) => last,
+                last => Pass::run(scope, cluster, inputs, last).await,
+            };
+            self.passes.insert(key, pass);
+        }
+    }
+}
+
+impl Pass {
+    fn holds_for(&self, inputs: &Inputs) -> bool {
+        self.inputs == *inputs && self.again_at.is_none_or(|at| Instant::now() < at)
+    }
+
+    async fn run(scope: &Scope, cluster: &MqttCluster, inputs: Inputs, last: Option<Self>) -> Self {
+        let (backoff, reported) = last.map(|last| (last.backoff, last.problem)).unwrap_or_default();
+        let timer = scope.metrics.reconcile_seconds.with_label_values(&[CONTROLLER]).start_timer();
+        let wanted = build(&inputs.cluster, &inputs.situation, &scope.settings.monitoring);
+        let outcomes = inputs.live.correct(scope, &inputs.cluster.uid, wanted).await;
+        timer.observe_duration();
+        let errors: Vec<&Error> = outcomes.iter().filter_map(|one| one.as_ref().err()).collect();
+        let problem = errors.iter().map(|error| error.chain()).collect::<Vec<_>>().join("; ");
+        if let Some(first) = errors.first() {
+            scope.metrics.reconcile_errors.with_label_values(&[CONTROLLER, first.as_str()]).inc();
+            tracing::warn!(error = problem, "monitoring objects were not applied");
+            if problem != reported {
+                let note = format!("{problem}. Correct this, or set Never in spec.monitoring");
+                events::warning(scope, cluster, None, "MonitoringNotApplied", &note).await;
+            }
+        }
+        if outcomes.iter().all(|outcome| matches!(outcome, Ok(Corrected::Watched))) {
+            return Self { inputs, again_at: None, backoff: Backoff::default(), problem };
+        }
+        let again_at = Some(Instant::now() + backoff.next_within(CONTROLLER, RARELY));
+        Self { inputs, again_at, backoff, problem }
+    }
+}

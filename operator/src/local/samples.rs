@@ -1,0 +1,32 @@
+//! The clusters of the local platform, for the operator's metrics. IO: reads the state folder.
+
+use kube::ResourceExt as _;
+use operator_api::MqttCluster;
+use operator_core::cluster::ClusterNames;
+use operator_pki::Authority;
+
+use super::manifest::{Kind, ManifestObject};
+use super::store::Store;
+use crate::metrics::{ClusterSample, Metrics};
+
+/// Has each scrape report the statuses that were last written to `store`.
+pub(super) fn report(metrics: &Metrics, store: Store) {
+    // This process holds the lock of the state folder, which stands for the Lease.
+    metrics.leader.set(1);
+    metrics.report_clusters(move || {
+        let samples = store.load_kind(Kind::Cluster).into_values().filter_map(|stored| {
+            let ManifestObject::Cluster(cluster) = stored.object else { return None };
+            let authority_not_after = own_authority(&store, &cluster).map(|own| own.not_after());
+            Some(ClusterSample { cluster, authority_not_after })
+        });
+        samples.collect()
+    });
+}
+
+/// `None` for an authority from the manifests, which the store doesn't keep.
+fn own_authority(store: &Store, cluster: &MqttCluster) -> Option<Authority> {
+    let name = ClusterNames::new(cluster.name_any()).ca_secret();
+    let entries = store.secret(&cluster.namespace()?, &name)?.into_iter();
+    let texts = entries.filter_map(|(key, pem)| Some((key, String::from_utf8(pem).ok()?)));
+    Authority::without_keys(&texts.collect()).ok()
+}
