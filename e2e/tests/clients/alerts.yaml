@@ -1,0 +1,169 @@
+# Cases for `promtool test rules`, which alerts.rs runs.
+#   series         "SOURCES metric{labels} VALUES". The sources are ordinals of brokers, `operator` for its series
+#                  about the cluster, or `replica` for its own. Values are in promtool's notation, one a minute.
+#   minute         when the alerts are checked
+#   fires, quiet   alerts that fire exactly once then, and alerts that don't fire
+#   lifetime_days  tls.leafLifetime, 90 by default. Time begins at 0, and a day has 86400 seconds.
+
+- name: a healthy cluster
+  series:
+    - &three 0,1,2 raft_members{part="voter"} 3x30
+    - &leader 0 raft_role{role="leader"} 1x30
+    - &followers 1,2 raft_role{role="follower"} 1x30
+    - &linked 0,1,2 peer_links{direction="dialled"} 2x30
+    - 0,1,2 raft_hears_leader{} 1x30
+    - replica leader{} 1x30
+  minute: 20
+  quiet: [MqttNoQuorum, MqttNoLeader, MqttVoterMissing, MqttOperatorDown]
+- name: a single broker
+  series: [*leader, '0 raft_members{part="voter"} 1x30', '0 peer_links{direction="dialled"} 0x30']
+  minute: 20
+  quiet: [MqttNoQuorum, MqttVoterMissing]
+- name: all brokers and the operator are gone, and only the cluster fleet-1 is left
+  series: ['1-0 raft_hears_leader{} 1x30']
+  minute: 20
+  fires: [MqttNoQuorum, MqttOperatorDown]
+  quiet: [MqttNoLeader, MqttVoterMissing]
+- name: one voter and two learners are left
+  series: [*three, *leader, *linked, '1,2 raft_role{role="learner"} 1x30', '0,1,2 raft_hears_leader{} 0x30']
+  minute: 2
+  fires: [MqttNoQuorum]
+  quiet: [MqttNoLeader]
+- name: all voters run and none reaches another
+  series: [*three, *leader, *followers, '0,1,2 peer_links{direction="dialled"} 0x30']
+  minute: 2
+  fires: [MqttNoQuorum]
+- name: only the scrape is broken
+  series: ['operator cluster_condition{condition="QuorumHealthy",status="True"} 1x30']
+  minute: 20
+  fires: [MqttVoterMissing]
+  quiet: [MqttNoQuorum]
+- name: a voter stays away
+  series: [*three, *leader, *linked, '1 raft_role{role="follower"} 1x30']
+  minute: 11
+  fires: [MqttVoterMissing]
+  quiet: [MqttNoQuorum]
+- name: a voter restarts
+  series: [*three, *leader, *linked, '1 raft_role{role="follower"} 1x30', '2 raft_role{role="follower"} 1x10 stale']
+  minute: 15
+  quiet: [MqttVoterMissing]
+- name: the known leader is silent
+  series: [*three, *leader, *followers, *linked, '0,1,2 raft_has_leader{} 1x30', '0,1,2 raft_hears_leader{} 0x30']
+  minute: 2
+  fires: [MqttNoLeader]
+  quiet: [MqttNoQuorum]
+- name: older brokers know no leader
+  series: [*three, *followers, *linked, '0,1,2 raft_has_leader{} 0x30']
+  minute: 2
+  fires: [MqttNoLeader]
+- name: an election
+  series: [*three, *followers, *linked, '0,1,2 raft_hears_leader{} 1 1 0']
+  minute: 2
+  quiet: [MqttNoLeader]
+- name: no replica of the operator takes the lease
+  series: ['replica leader{} 0x30']
+  minute: 6
+  fires: [MqttOperatorDown]
+
+- name: 31 days are left, and there is no peer certificate
+  series:
+    - 0 certificate_not_after_seconds{certificate="server"} 2678400x70
+    - 0 certificate_not_after_seconds{certificate="peer"} 0x70
+  minute: 65
+  quiet: &certificates [MqttCertificateNotRenewed, MqttCertificateExpiring, MqttCertificateAboutToExpire]
+- name: 30 days are left
+  series: ['0,1,2 certificate_not_after_seconds{certificate="server"} 2592000x70']
+  minute: 65
+  fires: [MqttCertificateNotRenewed]
+  quiet: [MqttCertificateExpiring, MqttCertificateAboutToExpire]
+- name: 14 days are left
+  series: ['0 certificate_not_after_seconds{certificate="peer"} 1209600x70']
+  minute: 65
+  fires: [MqttCertificateExpiring]
+  quiet: [MqttCertificateNotRenewed, MqttCertificateAboutToExpire]
+- name: 7 days are left
+  series: &week ['0 certificate_not_after_seconds{certificate="server"} 604800x70']
+  minute: 65
+  fires: [MqttCertificateAboutToExpire]
+  quiet: [MqttCertificateNotRenewed, MqttCertificateExpiring]
+- {name: 7 of 18 days are left, lifetime_days: 18, series: *week, minute: 65, quiet: *certificates}
+- {name: 7 of 24 days are left, lifetime_days: 24, series: *week, minute: 65, fires: [MqttCertificateNotRenewed]}
+- name: the authority has 14 days left, however short its leaves live
+  lifetime_days: 1
+  series: ['operator certificate_not_after_seconds{certificate="authority"} 1209600x10']
+  minute: 5
+  fires: [MqttCertificateExpiring]
+
+- name: a volume of 10000 bytes will be full in six hours
+  series: ['0 disk_free_bytes{} 4000-10x60', '0 disk_low{} 0x60']
+  minute: 40
+  fires: [MqttDiskFilling]
+  quiet: [MqttDiskFull]
+- name: one volume fills slowly, one stays as it is, and one is nearly empty
+  series: ['0 disk_free_bytes{} 4000-1x60', '1 disk_free_bytes{} 1000x60', '2 disk_free_bytes{} 9900-20x60']
+  minute: 40
+  quiet: [MqttDiskFilling]
+- {name: a full disk, series: ['0 disk_low{} 1x5'], minute: 2, fires: [MqttDiskFull]}
+
+- name: a queue overflows once
+  series: ['0,1 messages_dropped_total{reason="queue_full"} 0 0 1x30']
+  minute: 8
+  fires: [MqttMessagesDropped]
+- name: a consumer stays too slow
+  series: ['0 messages_dropped_total{reason="slow_consumer"} 0+9x30']
+  minute: 8
+  fires: [MqttMessagesDropped]
+- name: a peer stays too slow
+  series: ['0 forward_batches_dropped_total{reason="slow_peer"} 0+9x30']
+  minute: 8
+  fires: [MqttMessagesDropped]
+- name: intended drops, a burst of QoS 0, and a restart
+  series:
+    - 0 messages_dropped_total{reason="publish_denied"} 0+9x30
+    - 0 messages_dropped_total{reason="expired"} 0+9x30
+    - 0 messages_dropped_total{reason="slow_consumer"} 0 0 9x30
+    - 0 forward_batches_dropped_total{reason="no_link"} 0 0 9x30
+  minute: 8
+  quiet: [MqttMessagesDropped]
+- name: a connected client acknowledges nothing
+  series: ['0,1,2 durable_queue_age_seconds{client="connected"} 0+60x30']
+  minute: 17
+  fires: [MqttQueueAging]
+- name: one device sleeps, and one is a little behind
+  series: ['0 durable_queue_age_seconds{client="away"} 0+60x30', '0 durable_queue_age_seconds{client="connected"} 90x30']
+  minute: 25
+  quiet: [MqttQueueAging]
+
+- name: the policy does not arrive, for changing reasons
+  series:
+    - operator cluster_condition{condition="PolicyInSync",status="False",reason="Propagating"} 1x2 stale
+    - operator cluster_condition{condition="PolicyInSync",status="False",reason="PolicyNotApplied"} _x3 1x9
+  minute: 6
+  fires: [MqttRightsNotEnforced]
+- name: a broker serves clients with an old policy
+  series: ['0 policy_behind{} 1x9', '0 clients_connected{} 4x9']
+  minute: 6
+  fires: [MqttRightsNotEnforced]
+- name: nobody is served with an old policy
+  series:
+    - operator cluster_condition{condition="PolicyInSync",status="False",reason="NoBrokerServes"} 1x9
+    - 0 policy_behind{} 1x9
+    - 0 clients_connected{} 0x9
+  minute: 6
+  quiet: [MqttRightsNotEnforced]
+- name: a restarted broker does not become ready
+  series: ['operator cluster_condition{condition="Upgrading",status="True",reason="BrokerNotReady"} 1x9']
+  minute: 6
+  fires: [MqttRolloutStopped]
+- name: a version was taken back
+  series: ['operator cluster_condition{condition="Reverted",status="True",reason="BrokerNotReady"} 1x9']
+  minute: 6
+  fires: [MqttRolloutStopped]
+- name: rollouts that wait on purpose
+  series:
+    - operator cluster_condition{condition="Upgrading",status="True",reason="Paused"} 1x9
+    - operator cluster_condition{condition="Upgrading",status="True",reason="WindowClosed"} 1x9
+    - operator cluster_condition{condition="Upgrading",status="True",reason="OtherClustersFirst"} 1x9
+    - operator cluster_condition{condition="Reverted",status="False"} 1x9
+  minute: 6
+  quiet: [MqttRolloutStopped]

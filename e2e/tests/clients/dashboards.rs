@@ -1,0 +1,178 @@
+//! A Prometheus scrapes three real brokers and their operator. Every query of the dashboards must
+//! return something, and every metric of the alerts must exist.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use e2e::local::LocalUp;
+use e2e::optional::left_out;
+use e2e::program::{eventually, run};
+use operator_core::monitoring::dashboards::{OF_CLUSTERS, OPERATOR};
+use serde_json::{Value, json};
+
+use crate::alerts::{items, rules, text};
+use crate::backup::admin_port;
+use crate::cluster::{binaries, quickstart, secret_entry, turn, wait_until_ready};
+use crate::rumqttc_checks::{People, telemetry};
+use crate::rumqttc_client::{Options, Version};
+
+const WITHIN: Duration = Duration::from_secs(90);
+/// The values that Grafana would fill in.
+const VARIABLES: [(&str, &str); 4] = [
+    ("namespace", "iot"),
+    ("mqtt_cluster", "fleet"),
+    ("broker", "fleet-1"),
+    ("operator_namespace", "dunlin-system"),
+];
+
+struct Prometheus {
+    child: Child,
+    url: String,
+}
+
+impl Drop for Prometheus {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+impl Prometheus {
+    /// Scrapes as the PodMonitors do: with the public root only, and with the labels of a pod.
+    fn start(folder: &Path, up: &LocalUp, operator: &str) -> Result<Self> {
+        let target = |address: &str, namespace: &str, pod: &str| {
+            let labels = json!({"namespace": namespace, "pod": pod});
+            json!({"targets": [address], "labels": labels})
+        };
+        let mut brokers = Vec::new();
+        for pod in ["fleet-0", "fleet-1", "fleet-2"] {
+            brokers.push(target(&format!("127.0.0.1:{}", admin_port(up, pod)?), "iot", pod));
+        }
+        std::fs::write(folder.join("ca.crt"), secret_entry(up, "fleet-ca-bundle", "ca.crt")?)?;
+        let operator = target(operator, "dunlin-system", "operator");
+        let configuration = json!({"global": {"scrape_interval": "2s"}, "scrape_configs": [
+            {"job_name": "brokers", "scheme": "https", "static_configs": brokers,
+                "tls_config": {"ca_file": "ca.crt", "server_name": "localhost"}},
+            {"job_name": "operator", "static_configs": [operator]},
+        ]});
+        std::fs::write(folder.join("prometheus.json"), configuration.to_string())?;
+        let address = free_address()?;
+        let child = Command::new("prometheus")
+            .current_dir(folder)
+            .args([
+                "--config.file=prometheus.json",
+                "--storage.tsdb.path=tsdb",
+                "--log.level=error",
+            ])
+            .arg(format!("--web.listen-address={address}"))
+            .spawn()?;
+        Ok(Self { child, url: format!("http://{address}") })
+    }
+
+    /// The samples of a query, without those that are no number.
+    fn samples(&self, query: &str) -> Result<Vec<Value>> {
+        let printed = run("promtool", &["query", "instant", "-o", "json", &self.url, query])?;
+        let mut samples: Vec<Value> = serde_json::from_str(&printed)?;
+        samples.retain(|sample| sample["value"][1] != "NaN");
+        Ok(samples)
+    }
+
+    /// The first sample, once there is one.
+    async fn first(&self, query: &str) -> Result<Value> {
+        let first = async || self.samples(query)?.into_iter().next().context("it returns nothing");
+        eventually(query, WITHIN, first).await
+    }
+}
+
+fn free_address() -> Result<String> {
+    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
+}
+
+/// Queues a message for an absent client and edits a rule, so that no histogram is empty.
+async fn use_cluster(up: &LocalUp) -> Result<()> {
+    let people = People::of(up)?;
+    let durable = Options { keeps_session: true, ..people.options(Version::V5, "absent") };
+    let mut absent = people.control_room_with(0, durable).await?;
+    ensure!(absent.subscribe("fleet/#", 1).await?);
+    absent.leave().await;
+    ensure!(people.pump(Version::V5, 1).await?.publish(&telemetry("flow"), "7", 1, false).await?);
+    let acl = up.manifests.join("acl.yaml");
+    Ok(std::fs::write(&acl, std::fs::read_to_string(&acl)?.replace("commands", "orders"))?)
+}
+
+async fn check_dashboard(prometheus: &Prometheus, dashboard: &Value) -> Result<()> {
+    let variables = items(&dashboard["templating"]["list"]);
+    let value = |name: &Value| VARIABLES.iter().find(|known| name == known.0);
+    let filled = |query: &str| {
+        let declared = variables.iter().filter_map(|variable| value(&variable["name"]));
+        declared.fold(query.replace("$__rate_interval", "10m"), |query, (name, value)| {
+            query.replace(&format!("${name}"), value)
+        })
+    };
+    for variable in variables.iter().filter(|variable| variable["type"] == "query") {
+        let call = text(&variable["query"]).trim_start_matches("label_values(");
+        let (series, label) = call.trim_end_matches(')').rsplit_once(", ").context("a label")?;
+        let regex = text(&variable["regex"]).trim_matches('/');
+        let regex = if regex.is_empty() { "(.*)" } else { regex };
+        let query = format!(r#"label_replace({series}, "choice", "$1", "{label}", "{regex}")"#);
+        let (name, wanted) = value(&variable["name"]).context("an unknown variable")?;
+        let choice = format!(r#"label_replace(vector(1), "choice", "{wanted}", "", "")"#);
+        let offered = format!("{} and on (choice) {choice}", filled(&query));
+        prometheus.first(&offered).await.context(*name)?;
+    }
+    for target in items(&dashboard["panels"]).iter().flat_map(|panel| items(&panel["targets"])) {
+        let sample = prometheus.first(&filled(text(&target["expr"]))).await?;
+        let legend = text(&target["legendFormat"]).split("{{");
+        for (label, _) in legend.filter_map(|part| part.split_once("}}")) {
+            ensure!(sample["metric"][label].is_string(), "{target} has no label {label}");
+        }
+    }
+    Ok(())
+}
+
+async fn check_alert(prometheus: &Prometheus, expression: &str) -> Result<()> {
+    for (at, _) in expression.match_indices("mqtt_broker_") {
+        prometheus.first(expression[at..].split_inclusive('}').next().context("labels")?).await?;
+    }
+    // Its selectors name states that a healthy cluster is not in.
+    for (at, _) in expression.match_indices("mqtt_operator_") {
+        prometheus.first(expression[at..].split('{').next().context("a name")?).await?;
+    }
+    eventually(expression, WITHIN, async || {
+        ensure!(prometheus.samples(expression)?.is_empty(), "it fires for a healthy cluster");
+        Ok(())
+    })
+    .await
+}
+
+async fn check(prometheus: &Prometheus, up: &LocalUp) -> Result<()> {
+    prometheus.first("sum(up) == 4").await?;
+    use_cluster(up).await?;
+    for dashboard in OF_CLUSTERS.iter().chain([&OPERATOR]) {
+        let json = serde_json::from_str(&dashboard.text(None))?;
+        check_dashboard(prometheus, &json).await.context(dashboard.name)?;
+    }
+    for rule in rules(90) {
+        check_alert(prometheus, text(&rule["expr"])).await?;
+    }
+    prometheus.first(r#"mqtt_broker_durable_queue_age_seconds{client="away"} > 0"#).await.map(drop)
+}
+
+#[test]
+fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
+    if ["prometheus", "promtool"].iter().any(|program| run(program, &["--version"]).is_err()) {
+        left_out("prometheus and promtool are not installed");
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    let (manifests, state) = (quickstart(folder.path())?, folder.path().join("state"));
+    let _turn = turn();
+    let (operator, address) = (binaries().join("mqtt-operator"), free_address()?);
+    let up = LocalUp::start_with(&operator, &manifests, &state, &["--http-listen", &address])?;
+    wait_until_ready(&up)?;
+    let prometheus = Prometheus::start(folder.path(), &up, &address)?;
+    tokio::runtime::Runtime::new()?.block_on(check(&prometheus, &up))
+}
