@@ -11,18 +11,28 @@
 //! - Every answer with a status of 400 or more holds an [`ErrorBody`].
 //! - Points in time are Unix seconds; digests and fingerprints are lower-case hexadecimal.
 
+mod access;
 mod backup;
+mod client_list;
+mod clients;
 mod cluster;
 mod drain;
 mod error;
 mod node_id;
 mod policy;
 mod status;
+mod usage;
 mod view;
 
 pub mod path;
 
+pub use access::{AccessAction, AccessDecision, AccessRequest};
 pub use backup::{BackupHeader, Restored};
+pub use client_list::{ClientList, ClientPage, ClientQuery};
+pub use clients::{
+    ClientDetail, ClientRequest, ClientSummary, ConnectionDetail, DisconnectRequest, Disconnected,
+    QueuedMessage, SubscriptionDetail,
+};
 pub use cluster::{
     AddLearnerRequest, BootstrapRequest, DemoteRequest, MembershipChanged, PromoteRequest,
     RemoveRequest, TransferAccepted, TransferRequest,
@@ -32,7 +42,8 @@ pub use error::{ErrorBody, LeaderHint, Reason};
 pub use node_id::{NodeId, NodeIdError};
 pub use policy::PolicyChangeApplied;
 pub use status::{
-    BrokerState, BrokerStatus, CertificateStatus, Member, PeerLink, PolicyCounts, PolicyStatus,
-    RaftStatus, ReloadError, Role, ServedCertificate,
+    BrokerState, BrokerStatus, CertificateStatus, Connects, Member, PeerLink, PolicyCounts,
+    PolicyStatus, RaftStatus, ReloadError, Role, ServedCertificate,
 };
+pub use usage::{Fill, Usage};
 pub use view::{ClusterView, MemberView, ShardView, ShardsView};

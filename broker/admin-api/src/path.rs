@@ -35,9 +35,18 @@ pub const DRAIN: &str = "/v1/drain";
 pub const CLUSTER: &str = "/v1/cluster";
 /// `GET`: [`crate::ShardsView`]. On any broker.
 pub const SHARDS: &str = "/v1/shards";
-/// `GET`: the state of the cluster as of one log entry, in the format of `broker/src/backup`. On any
+/// `GET`: the state of the cluster as of one log entry, in the format of `broker/backup`. On any
 /// broker that has caught up. It holds secrets.
 pub const BACKUP: &str = "/v1/backup";
 /// `POST` a backup: [`crate::Restored`]. On an empty broker, which founds the cluster from it. With
 /// `?allow_foreign=true` also from the backup of another cluster.
 pub const RESTORE: &str = "/v1/cluster/restore";
+/// `POST` [`crate::AccessRequest`]: [`crate::AccessDecision`]. On any broker.
+pub const POLICY_EXPLAIN: &str = "/v1/policy/explain";
+/// `POST` [`crate::ClientQuery`]: [`crate::ClientList`]. Each broker lists its own clients.
+pub const CLIENTS_LIST: &str = "/v1/clients/list";
+/// `POST` [`crate::ClientRequest`]: [`crate::ClientDetail`], or `null` if this broker knows no such
+/// session.
+pub const CLIENTS_DESCRIBE: &str = "/v1/clients/describe";
+/// `POST` [`crate::DisconnectRequest`]: [`crate::Disconnected`]. On the client's broker.
+pub const CLIENTS_DISCONNECT: &str = "/v1/clients/disconnect";

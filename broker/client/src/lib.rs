@@ -14,6 +14,7 @@ mod protocol;
 
 pub use blocking::BlockingConnection;
 pub use broker_core::codec::{Packet, ReasonCode};
+pub use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
 pub use broker_core::types::{PacketId, ProtocolVersion, QoS};
 pub use connection::Connection;
 pub use error::Error;

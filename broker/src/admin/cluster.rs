@@ -2,10 +2,9 @@
 
 use axum::Json;
 use axum::extract::State;
-use broker_admin_api::{ClusterView, MemberView, NodeId, Reason, Role, ShardView, ShardsView};
+use broker_admin_api::{ClusterView, MemberView, NodeId, Role, ShardView, ShardsView};
 
 use super::AdminContext;
-use super::refusal::Refusal;
 use super::routes::Answer;
 use crate::cluster::meta::{MetaMember, MetaRole, MetaStatus};
 
@@ -71,7 +70,6 @@ pub(super) async fn shards(State(context): State<AdminContext>) -> Answer<Shards
             })
             .collect()
     });
-    let failed = |error: tokio::task::JoinError| Refusal::new(Reason::Internal, error.to_string());
-    let shards = looked.await.map_err(failed)?;
+    let shards = looked.await?;
     Ok(Json(ShardsView { last_applied_index: meta.last_applied_index, shards }))
 }

@@ -5,7 +5,9 @@
 //! counters); what it changes goes through the meta group's log or the hub. Paths and bodies are
 //! those of `broker_admin_api`.
 
+mod access;
 mod backup;
+mod clients;
 mod cluster;
 mod drain;
 mod membership;
@@ -14,6 +16,7 @@ mod refusal;
 mod routes;
 mod serve;
 mod status;
+mod usage;
 
 use std::io;
 use std::net::SocketAddr;
@@ -40,6 +43,8 @@ pub use serve::ADMIN_CONNECTIONS_MAX;
 
 /// What the admin API is started with.
 pub struct AdminParts {
+    /// The configuration, with the limits that follow from the memory budget.
+    pub config: Arc<broker_config::Config>,
     /// Version of the binary.
     pub version: &'static str,
     /// Who this broker is.
@@ -105,6 +110,7 @@ async fn bind(listen: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
 
 fn context(parts: AdminParts) -> AdminContext {
     let started_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let gauges = Arc::new(usage::Gauges::of(&parts));
     let metrics = Metrics::new(MetricsParts {
         meta: parts.meta.clone(),
         links: parts.links.clone(),
@@ -134,6 +140,7 @@ fn context(parts: AdminParts) -> AdminContext {
         hub: parts.hub,
         tls: parts.tls,
         backups: Arc::new(Semaphore::new(1)),
+        gauges,
         metrics: Arc::new(move || metrics.text()),
     }
 }
@@ -181,4 +188,5 @@ pub struct AdminContext {
     pub backups: Arc<Semaphore>,
     /// `/metrics`.
     pub metrics: MetricsText,
+    gauges: Arc<usage::Gauges>,
 }

@@ -50,6 +50,12 @@ impl From<JsonRejection> for Refusal {
     }
 }
 
+impl From<tokio::task::JoinError> for Refusal {
+    fn from(error: tokio::task::JoinError) -> Self {
+        Self::new(Reason::Internal, error.to_string())
+    }
+}
+
 impl From<MembershipError> for Refusal {
     fn from(error: MembershipError) -> Self {
         let message = error.to_string();

@@ -14,7 +14,7 @@ use broker_core::cluster_state::{Command, Outcome};
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests};
 
 use super::refusal::Refusal;
-use super::{AdminContext, backup, cluster, drain, membership, status};
+use super::{AdminContext, access, backup, clients, cluster, drain, membership, status};
 
 /// Longest body of a policy change: JSON is longer than the log's own form of it.
 const CHANGE_BYTES_MAX: usize = 16 << 20;
@@ -56,6 +56,10 @@ pub(super) fn routes(context: AdminContext) -> Router {
             path::POLICY_CHANGES,
             post(policy_change).layer(DefaultBodyLimit::max(CHANGE_BYTES_MAX)),
         )
+        .route(path::POLICY_EXPLAIN, post(access::explain))
+        .route(path::CLIENTS_LIST, post(clients::list))
+        .route(path::CLIENTS_DESCRIBE, post(clients::describe))
+        .route(path::CLIENTS_DISCONNECT, post(clients::disconnect))
         .route(path::BOOTSTRAP, post(membership::bootstrap))
         .route(path::LEARNERS, post(membership::add_learner))
         .route(path::VOTERS, post(membership::promote))

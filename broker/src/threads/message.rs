@@ -9,6 +9,7 @@
 //! | [`ToWorker`], one per worker | another worker | [`ToWorker::DeliverLocal`] waits in the sender's outbox, which stops the sender's reads. A worker always goes on taking from its own queue, so two full queues never wait for each other |
 //! | [`ToWorker`], one per worker | acceptor | `try_send` of [`ToWorker::Accept`]; the socket is closed, and counted |
 //! | [`ToWorker`], one per worker | watch over memory | `send().await` of [`ToWorker::Pressure`] that changes; `try_send` of one that repeats, which the next one makes good |
+//! | [`ToWorker`], one per worker | admin API | `send().await` of [`ToWorker::Inspect`], one at a time for each request |
 //!
 //! Messages of one sender to one receiver keep their order. All are values: nothing is shared but
 //! counters, policies and payloads behind reference counts.
@@ -31,6 +32,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::admission::ConnectionPermit;
 use super::counters::{ListenerCounters, WorkerCounters};
+use super::inspect::Inspect;
 
 /// Bound of the queue from all workers to the hub.
 pub const HUB_QUEUE_MESSAGES_MAX: usize = 8_192;
@@ -271,6 +273,8 @@ pub enum ToWorker {
     },
     /// How scarce memory is: at each change, and at the end of each interval while it is.
     Pressure(Pressure),
+    /// A question of the admin API about clients.
+    Inspect(Inspect),
     /// Tell every client (0x8B), flush, close, and end the thread.
     Stop,
 }

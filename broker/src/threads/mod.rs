@@ -7,6 +7,7 @@ mod admission;
 mod clock;
 mod counters;
 mod gate;
+mod inspect;
 mod memory;
 mod message;
 
@@ -14,6 +15,7 @@ pub use admission::{Admission, AdmissionLimits, AdmissionReading, ConnectionPerm
 pub use clock::Clock;
 pub use counters::{ListenerCounters, ListenerReading, WorkerCounters, WorkerReading};
 pub use gate::{Gate, GateHandle, GateState};
+pub use inspect::Inspect;
 pub use memory::{MemoryCounters, MemoryReading};
 pub use message::{
     AcceptedSocket, ClientSocket, ConnectionSlot, HUB_QUEUE_MESSAGES_MAX, InterestUpdateId,

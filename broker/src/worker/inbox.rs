@@ -131,6 +131,7 @@ impl Worker {
                 set_pace(self, clients_per_second);
             }
             ToWorker::Pressure(pressure) => engine.set_pressure(now, pressure),
+            ToWorker::Inspect(question) => self.inspect(&mut engine, question),
             ToWorker::Stop => return true,
         }
         false

@@ -14,6 +14,7 @@ mod enforce;
 mod flush;
 mod handshake;
 mod inbox;
+mod inspect;
 mod outbox;
 mod password;
 mod proxy_protocol;

@@ -18,6 +18,7 @@
 //! | `rate`, `pressure` | slow publishers down |
 //! | `timeout`, `policy`, `commit` | react to timers, policy changes and commits |
 //! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
+//! | `inspect` | lists, describes and disconnects clients for an administrator |
 //! | `topics`, `listener` | apply topic rewrites, automatic Subscriptions and listener options |
 
 mod ack;
@@ -37,6 +38,7 @@ mod exchange;
 mod forwarding;
 mod frames;
 mod handover;
+mod inspect;
 mod listener;
 mod newcomers;
 mod outgoing;
@@ -77,6 +79,7 @@ pub use durable::Reach;
 use effect::ProposalIds;
 pub use effect::*;
 pub use forwarding::FORWARD_BATCH_BYTES_MAX;
+pub use inspect::{ClientPortion, ConnectionNames};
 pub use listener::ListenerOptions;
 pub use rate::ListenerRates;
 pub use sys::SysValue;

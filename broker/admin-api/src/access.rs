@@ -1,0 +1,42 @@
+//! The question whether a user may do something with a topic.
+
+use serde::{Deserialize, Serialize};
+
+/// An action that rules allow or deny.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AccessAction {
+    /// Publishing to a Topic Name.
+    Publish,
+    /// Receiving a message with a Topic Name.
+    Receive,
+    /// Subscribing to a Topic Filter.
+    Subscribe,
+    /// Unsubscribing from a Topic Filter.
+    Unsubscribe,
+}
+
+/// Asks the policy in force. It changes nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AccessRequest {
+    /// The user; `None` for an anonymous client.
+    pub username: Option<String>,
+    /// The Client Identifier, which `%c` stands for.
+    pub client_id: String,
+    /// The action.
+    pub action: AccessAction,
+    /// The Topic Name or Topic Filter.
+    pub topic: String,
+}
+
+/// The answer to an [`AccessRequest`]. `E` is `broker_policy::Explanation`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccessDecision<E> {
+    /// The policy revision that was asked.
+    pub revision: String,
+    /// The reason why the client can't connect at all, in words.
+    pub refusal: Option<String>,
+    /// The decision of the rules.
+    pub explanation: E,
+}

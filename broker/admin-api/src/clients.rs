@@ -1,0 +1,130 @@
+//! Clients and their sessions. Client Identifiers are any text, so they travel in bodies and never
+//! in paths.
+
+use serde::{Deserialize, Serialize};
+
+/// One session in a list.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClientSummary {
+    /// The Client Identifier.
+    pub client_id: String,
+    /// The user; `None` for an anonymous client.
+    pub username: Option<String>,
+    /// The broker that has the connection, or the session in its memory.
+    pub broker: Option<String>,
+    /// Whether the client is connected.
+    pub connected: bool,
+    /// The address that the client connects from.
+    pub address: Option<String>,
+    /// Whether the replicated state keeps the session.
+    pub durable: bool,
+    /// The number of Subscriptions.
+    pub subscriptions: u64,
+    /// Messages that wait for the client, or for its acknowledgement.
+    pub queued_messages: u64,
+    /// The bytes that are kept of these messages.
+    pub queued_bytes: u64,
+    /// When the session ends unless its client returns, Unix seconds.
+    pub expires_at: Option<i64>,
+}
+
+/// Asks for one client.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClientRequest {
+    /// The Client Identifier.
+    pub client_id: String,
+}
+
+/// One session in full. It holds no payload.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientDetail {
+    /// The facts that a list has too.
+    #[serde(flatten)]
+    pub summary: ClientSummary,
+    /// The Session Expiry Interval; `u32::MAX` for never.
+    pub session_expiry_seconds: u32,
+    /// The topic of the Will Message.
+    pub will_topic: Option<String>,
+    /// The connection, if the broker that answers has it.
+    pub connection: Option<ConnectionDetail>,
+    /// The Subscriptions, up to [`Self::FILTERS_MAX`] and [`Self::FILTER_BYTES_MAX`].
+    pub filters: Vec<SubscriptionDetail>,
+    /// The oldest queued messages, up to [`Self::QUEUE_MAX`].
+    pub queue: Vec<QueuedMessage>,
+}
+
+impl ClientDetail {
+    /// Most Subscriptions in an answer.
+    pub const FILTERS_MAX: usize = 1_000;
+    /// Most bytes of Topic Filters in an answer.
+    pub const FILTER_BYTES_MAX: usize = 1 << 20;
+    /// Most queued messages in an answer.
+    pub const QUEUE_MAX: usize = 20;
+}
+
+/// A client's Network Connection.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConnectionDetail {
+    /// The version of MQTT: `3.1`, `3.1.1` or `5.0`.
+    pub protocol: String,
+    /// The listener's name.
+    pub listener: Option<String>,
+    /// The client's proof: `password`, `scram`, `certificate` or `none`.
+    pub authentication: String,
+    /// The Keep Alive; 0 for none.
+    pub keep_alive_seconds: u32,
+    /// Seconds since the client's last packet.
+    pub idle_seconds: u64,
+    /// Messages that were sent and are not acknowledged.
+    pub in_flight: u64,
+    /// The most messages that may be in flight.
+    pub in_flight_max: u16,
+    /// Bytes that wait for the socket.
+    pub unsent_bytes: u64,
+}
+
+/// A Subscription.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SubscriptionDetail {
+    /// The Topic Filter.
+    pub filter: String,
+    /// The Maximum QoS.
+    pub qos: u8,
+    /// The option No Local.
+    pub no_local: bool,
+    /// The option Retain As Published.
+    pub retain_as_published: bool,
+}
+
+/// A queued message.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueuedMessage {
+    /// The Topic Name.
+    pub topic: String,
+    /// The QoS of the delivery.
+    pub qos: u8,
+    /// The length of the payload.
+    pub payload_bytes: u64,
+    /// When the message expires, Unix seconds.
+    pub expires_at: Option<i64>,
+}
+
+/// Ends a client's connection with 0x98 (Administrative action). A session with an expiry stays.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DisconnectRequest {
+    /// The Client Identifier.
+    pub client_id: String,
+    /// Whether the Will Message is discarded instead of published.
+    #[serde(default)]
+    pub drop_will: bool,
+}
+
+/// The answer to a [`DisconnectRequest`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Disconnected {
+    /// Whether this broker had the connection.
+    pub disconnected: bool,
+}

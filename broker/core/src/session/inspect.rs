@@ -1,0 +1,42 @@
+//! Parts of a session as the admin API shows them. Pure.
+
+use broker_admin_api::{ClientDetail, QueuedMessage, SubscriptionDetail};
+
+use crate::codec::packet::SubscriptionOptions;
+use crate::router::Message;
+use crate::types::{Millis, QoS};
+
+/// Sessions that one step of a listing visits. Other work has its turn between two steps.
+pub(crate) const PORTION: usize = 512;
+
+/// Unix seconds; `None` for never.
+pub(crate) fn unix_seconds(at: Millis) -> Option<i64> {
+    i64::try_from(at.0 / 1_000).ok().filter(|_| at != Millis::NEVER)
+}
+
+/// As many Subscriptions as an answer holds.
+pub(crate) fn filters<'a>(
+    all: impl Iterator<Item = (&'a str, SubscriptionOptions)>,
+) -> Vec<SubscriptionDetail> {
+    let mut room = ClientDetail::FILTER_BYTES_MAX;
+    let shown = all.take(ClientDetail::FILTERS_MAX).map_while(|(filter, options)| {
+        room = room.checked_sub(filter.len())?;
+        Some(SubscriptionDetail {
+            filter: filter.to_owned(),
+            qos: options.qos.as_u8(),
+            no_local: options.no_local,
+            retain_as_published: options.retain_as_published,
+        })
+    });
+    shown.collect()
+}
+
+/// A message without its payload.
+pub(crate) fn queued(message: &Message, qos: QoS) -> QueuedMessage {
+    QueuedMessage {
+        topic: message.topic().to_owned(),
+        qos: qos.as_u8(),
+        payload_bytes: message.publish().map_or(0, |publish| publish.payload.len() as u64),
+        expires_at: unix_seconds(message.expires_at()),
+    }
+}
