@@ -4,7 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/expect.sh"
 chart=$1 operator=$2 namespace=chart-test
-crds=(mqtt{clusters,users,acls}.mqtt.dunlin.io)
+crds=(mqtt{clusters,users,acls,backups}.mqtt.dunlin.io)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -21,14 +21,14 @@ older=$work/mqtt-operator
 sed -i 's/description: "/&Older: /' "$older"/definitions/*.yaml
 
 "$operator" crds | kubectl apply --server-side -f - >/dev/null
-expect "mqtt-operator crds prints all CRDs" 3 "$(installed)"
+expect "mqtt-operator crds prints all CRDs" ${#crds[@]} "$(installed)"
 current=$(schemas)
 delete_crds
 
 release one "$chart" --set installCRDs=false
 expect "installCRDs=false installs none" 0 "$(installed)"
 release one "$older"
-expect "the chart installs the CRDs" 3 "$(installed)"
+expect "the chart installs the CRDs" ${#crds[@]} "$(installed)"
 outdated=$(schemas)
 expect_other "the older chart has other schemas" "$current" "$outdated"
 release one "$chart"
@@ -36,7 +36,7 @@ expect "the chart upgrades them" "$current" "$(schemas)"
 release two "$older"
 expect "a second release leaves them alone" "$current" "$(schemas)"
 uninstall one two
-expect "they outlive the release" 3 "$(installed)"
+expect "they outlive the release" ${#crds[@]} "$(installed)"
 delete_crds
 
 kubectl apply --server-side -f "$older/definitions" >/dev/null

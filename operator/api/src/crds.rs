@@ -4,12 +4,12 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::CustomResourceExt;
 use serde_json::Value;
 
-use crate::{MqttAcl, MqttCluster, MqttUser};
+use crate::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
 
 /// All CustomResourceDefinitions, in the order in which they are installed.
 #[must_use]
 pub fn crds() -> Vec<CustomResourceDefinition> {
-    vec![crd::<MqttCluster>(), crd::<MqttUser>(), crd::<MqttAcl>()]
+    vec![crd::<MqttCluster>(), crd::<MqttUser>(), crd::<MqttAcl>(), crd::<MqttBackup>()]
 }
 
 /// The CustomResourceDefinition of one kind.

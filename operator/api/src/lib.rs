@@ -1,4 +1,5 @@
-//! The custom resources of group `mqtt.dunlin.io`: [`MqttCluster`], [`MqttUser`] and [`MqttAcl`].
+//! The custom resources of group `mqtt.dunlin.io`: [`MqttCluster`], [`MqttUser`], [`MqttAcl`] and
+//! [`MqttBackup`].
 //!
 //! This crate holds their types, their schemas with CEL rules, and the same admission that the
 //! API server does ([`admit`]), for where there is no API server. It is pure and knows neither a
@@ -6,6 +7,7 @@
 
 pub mod acl;
 pub mod admit;
+pub mod backup;
 pub mod cluster;
 mod crds;
 pub mod measure;
@@ -16,6 +18,7 @@ mod schema_test;
 pub mod user;
 
 pub use acl::{MqttAcl, MqttAclSpec, MqttAclStatus};
+pub use backup::{MqttBackup, MqttBackupSpec, MqttBackupStatus};
 pub use cluster::{MqttCluster, MqttClusterSpec, MqttClusterStatus};
 pub use crds::{crd, crds};
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;

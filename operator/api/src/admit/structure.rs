@@ -40,10 +40,24 @@ impl Walk {
             (Some("number"), Value::Number(number)) => {
                 self.number(schema, number.as_f64().unwrap_or(f64::MAX), path);
             }
+            (None, _) if schema["pattern"].is_string() => self.word_or_object(schema, value, path),
             (Some("boolean"), Value::Bool(_)) | (None, _) => {}
             (Some(wanted), _) => {
                 self.refuse(path, format!("must be {}, not {}", article(wanted), kind_of(value)));
             }
+        }
+    }
+
+    /// A field without a type: a map, or one of the words in a pattern such as `^(A|B)$`.
+    fn word_or_object(&mut self, schema: &Value, value: &Value, path: &str) {
+        if let Value::Object(fields) = value {
+            return self.object(schema, fields, path);
+        }
+        let pattern = schema["pattern"].as_str().unwrap_or_default();
+        let words: Vec<&str> = pattern.trim_matches(['^', '(', ')', '$']).split('|').collect();
+        if !words.iter().any(|word| value == word) {
+            let (words, key) = (words.join(", "), &schema["required"][0]);
+            self.refuse(path, format!("must be one of {words}, or a map with {key}, not {value}"));
         }
     }
 

@@ -76,7 +76,7 @@ impl<'a> View<'a> {
             Some(first) if self.desired.awaits_backup => wait(
                 WaitReason::BackupAwaited,
                 format!(
-                    "spec.foundedFrom is Backup: restore one into {}, or set it to New",
+                    "spec.foundedFrom asks for a backup: restore one into {}, or set it to New",
                     first.name
                 ),
             ),

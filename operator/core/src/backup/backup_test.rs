@@ -1,0 +1,197 @@
+//! Tests of the decisions about backups.
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use operator_api::backup::{ArchiveReport, RUN_ANNOTATION};
+use operator_api::cluster::FoundedFrom;
+use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus, MqttUser};
+
+use super::founding::{Step, next_step};
+use super::job::{Progress, progress};
+use super::status::{advance, finish, obstacle, running};
+use super::{At, Handover, Identities, Reason, Series};
+use crate::cluster::fixture::{cluster, validated};
+use crate::user::SecretData;
+
+fn yaml<T: serde::de::DeserializeOwned>(text: &str) -> T {
+    serde_json::from_value(serde_yaml::from_str(text).unwrap()).unwrap()
+}
+
+fn at(time: &str) -> Timestamp {
+    format!("2026-03-{time}Z").parse().unwrap()
+}
+
+fn backup(more: &str) -> MqttBackup {
+    yaml(&format!(
+        "{{metadata: {{name: nightly, namespace: iot, generation: 1}}, \
+         spec: {{clusterRef: {{name: fleet}}, destination: {{volumeClaim: {{name: b}}}}, {more}}}}}"
+    ))
+}
+
+/// Whether an attempt starts at `time`. It ends at once, with `failure` or with success.
+fn runs(
+    status: &mut MqttBackupStatus,
+    of: &MqttBackup,
+    time: &str,
+    failure: Option<Reason>,
+) -> bool {
+    let now = at(time);
+    advance(status, of, None, now);
+    let has_started = running(status).is_some();
+    if has_started {
+        let archive =
+            ArchiveReport { name: time.into(), at: Time(now), bytes: 1, revision: "r".into() };
+        finish(status, of, failure.map_or(Ok(archive), |reason| Err(reason.because("no"))), now);
+    }
+    has_started
+}
+
+#[test]
+fn a_schedule_fires_on_time_and_missed_times_make_one_backup() {
+    let (backup, status) = (backup("schedule: 0 3 * * *"), &mut MqttBackupStatus::default());
+    let times = ["01T12:00", "02T02:59", "02T03:00", "02T03:01", "09T12:00", "09T12:01"];
+    let ran = times.map(|time| runs(status, &backup, time, None));
+    assert_eq!(ran, [true, false, true, false, true, false]);
+    assert_eq!(status.next, Some(Time(at("10T03:00"))));
+    advance(status, &backup, None, at("10T03:00"));
+    assert_eq!(status.conditions[0].status, "True", "a routine run is no outage");
+}
+
+#[test]
+fn a_backup_without_schedule_runs_once_and_once_for_each_request() {
+    for (spec, runs_by_itself) in [("", true), ("suspended: true, schedule: '@daily'", false)] {
+        let (mut backup, status) = (backup(spec), &mut MqttBackupStatus::default());
+        assert_eq!(runs(status, &backup, "01T12:00", None), runs_by_itself);
+        assert!(!runs(status, &backup, "05T12:00", None));
+        backup.metadata.annotations = Some([(RUN_ANNOTATION.into(), "1".into())].into());
+        assert!(runs(status, &backup, "06T12:00", None));
+        assert!(!runs(status, &backup, "07T12:00", None));
+    }
+}
+
+#[test]
+fn a_failure_is_tried_again_ever_later_and_at_once_after_an_edit() {
+    let (mut backup, status) = (backup(""), &mut MqttBackupStatus::default());
+    let times = ["01T12:00:00", "01T12:00:14", "01T12:00:15", "01T12:00:44", "01T12:00:45"];
+    let ran = times.map(|time| runs(status, &backup, time, Some(Reason::AccessDenied)));
+    assert_eq!(ran, [true, false, true, false, true]);
+    assert_eq!(status.conditions[0].reason, "AccessDenied");
+    backup.metadata.generation = Some(2);
+    advance(status, &backup, None, at("01T12:00:46"));
+    assert_eq!(running(status).unwrap().generation, 2);
+    backup.metadata.generation = Some(3);
+    advance(status, &backup, None, at("01T12:00:47"));
+    assert_eq!(running(status).unwrap().generation, 3, "an edit replaces a hanging attempt");
+}
+
+#[test]
+fn a_cluster_that_is_not_founded_is_not_backed_up() {
+    let (backup, mut status) = (backup(""), MqttBackupStatus::default());
+    let waits = obstacle(&backup, Some(&MqttClusterStatus::default()), None);
+    advance(&mut status, &backup, waits.as_ref(), at("01T12:00"));
+    assert_eq!((running(&status), &*status.conditions[0].reason), (None, "ClusterNotReady"));
+}
+
+fn listing() -> [String; 7] {
+    [
+        "iot_fleet_nightly_20260302T030000Z_AAAAAAAA.backup",
+        "iot_fleet_nightly_20260301T030000Z_AAAAAAAA.backup",
+        "iot_fleet_nightly_20260201T030000Z_AAAAAAAA-copy.backup",
+        "iot_fleet_nightly_20260305T030000Z_AAAAAAAA.backup.partial",
+        "iot_fleet_nightly-2_20260101T030000Z_AAAAAAAA.backup",
+        "lab_fleet_nightly_20260309T030000Z_BBBBBBBB.backup",
+        "notes.txt",
+    ]
+    .map(str::to_owned)
+}
+
+#[test]
+fn retention_removes_only_the_old_archives_of_its_own_series() {
+    let (series, listing) = (Series::of(&backup("")), listing());
+    assert_eq!(series.expired(&listing, 1), [&listing[1]]);
+    assert!(series.expired(&listing, 2).is_empty());
+}
+
+#[test]
+fn an_archive_is_chosen_as_the_latest_by_name_or_by_time() {
+    let (series, listing) = (Series::of(&backup("")), listing());
+    let pick = |text: &str| At::parse(Some(text)).and_then(|at| series.pick(&listing, &at));
+    assert_eq!(pick("latest").unwrap(), listing[0]);
+    assert_eq!(pick("2026-03-02T03:00:00Z").unwrap(), listing[0]);
+    assert_eq!(pick("2026-03-02T03:30:00+01:00").unwrap(), listing[1]);
+    assert_eq!(pick(&listing[1]).unwrap(), listing[1]);
+    for missing in ["2026-02-02T00:00:00Z", "../a.backup"] {
+        assert!(pick(missing).unwrap_err().message.contains(&listing[1]));
+    }
+    assert_eq!(pick("yesterday").unwrap_err().reason, Reason::InvalidSource);
+    assert!(series.pick(&listing[4..], &At::Latest).unwrap_err().message.contains("lab/fleet"));
+}
+
+#[test]
+fn only_the_cluster_and_its_restored_successor_continue_a_series() {
+    let series = Series::of(&backup(""));
+    let next = |id, predecessor| series.next_name(&listing(), id, predecessor, at("01T00:00"));
+    let name = next("01AAAAAAAA", None).unwrap();
+    assert_eq!(name, "iot_fleet_nightly_20260302T030001Z_AAAAAAAA.backup");
+    assert!(next("01CCCCCCCC", Some("01AAAAAAAA")).is_ok());
+    assert_eq!(next("01CCCCCCCC", None).unwrap_err().reason, Reason::ForeignArchive);
+}
+
+#[test]
+fn a_restored_certificate_replaces_a_fresh_one_but_not_its_own_renewal() {
+    let user: MqttUser = yaml(
+        "{metadata: {name: a, creationTimestamp: '2026-03-01T00:10:00Z'}, \
+         spec: {clusterRef: {name: fleet}, authentication: {x509: {}}}}",
+    );
+    let secret = |certificate: &str, since| {
+        let since = ("certificatesSince".into(), at(since).to_string().into_bytes());
+        Some(SecretData::from([("tls.crt".into(), certificate.into()), since]))
+    };
+    let undated = [(&user, SecretData::from([("tls.crt".into(), b"old".to_vec())]))];
+    let all = Identities::collect(String::new(), "", SecretData::new(), undated.into_iter(), 1);
+    assert_eq!(all.secret_of(&user, secret("fresh", "09T00:00")), secret("old", "01T00:00"));
+    assert_eq!(all.secret_of(&user, secret("next", "01T00:00")), secret("next", "01T00:00"));
+
+    let hold = |from: &str, user: &str, acls| {
+        let cluster = validated(&format!("{{version: 0.1.0, foundedFrom: {from}}}"));
+        all.hold(&cluster, [user.to_owned()].into_iter(), acls)
+    };
+    assert!(hold("Backup", "b", 1).unwrap().contains("users (a)"));
+    assert!(hold("Backup", "a", 0).unwrap().contains("1 MqttAcls"));
+    assert_eq!((hold("Backup", "a", 1), hold("New", "b", 0)), (None, None));
+}
+
+#[test]
+fn retained_volumes_and_founded_clusters_are_never_restored_over() {
+    let from: FoundedFrom = yaml("backup: {name: nightly}");
+    let (new, founded) = (yaml("{}"), yaml("founded: true"));
+    assert!(matches!(next_step(&from, &new, None, false), Step::Fetch(_)));
+    assert_eq!(next_step(&from, &new, None, true), Step::Nothing);
+    assert_eq!(next_step(&from, &founded, None, false), Step::Nothing);
+    let other = Handover { source: None, archive: "a".into(), identities: Identities::default() };
+    assert!(matches!(next_step(&from, &new, Some(&other), false), Step::Fetch(_)));
+    assert_eq!(next_step(&FoundedFrom::New, &new, Some(&other), false), Step::Discard);
+}
+
+#[test]
+fn a_wrong_founded_from_can_be_read_and_is_refused() {
+    for wrong in ["3", "Old", "{backup: 3}"] {
+        let from = cluster(&format!("{{version: 0.1.0, foundedFrom: {wrong}}}")).spec.founded_from;
+        assert!(matches!(next_step(&from, &yaml("{}"), None, false), Step::Refuse(_)), "{wrong}");
+    }
+}
+
+#[test]
+fn a_job_that_does_not_start_or_is_killed_says_why() {
+    let job = yaml("metadata: {name: j, creationTimestamp: '2026-03-01T00:00:00Z'}");
+    let of = |pod: &str, time| progress::<()>(&job, Some(&yaml(pod)), at(time));
+    let pending =
+        "status: {conditions: [{type: PodScheduled, status: 'False', message: no claim}]}";
+    assert_eq!(of(pending, "01T00:00:05"), Progress::Running);
+    assert!(
+        matches!(of(pending, "01T00:01"), Progress::Stuck(f) if f.message.contains("no claim"))
+    );
+    let killed =
+        "status: {containerStatuses: [{name: backup, state: {terminated: {reason: OOM}}}]}";
+    assert!(matches!(of(killed, "01T00:01"), Progress::Ended(Err(f)) if f.message.contains("OOM")));
+}

@@ -1,0 +1,71 @@
+//! Why a backup or a restore has not succeeded. Pure.
+
+use serde::{Deserialize, Serialize};
+
+use crate::condition::Finding;
+
+/// The reason of a `Ready` condition that is False. `docs/backup.md` lists them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reason {
+    /// The schedule is malformed or never fires.
+    InvalidSchedule,
+    /// `clusterRef` names no cluster.
+    UnknownCluster,
+    /// The cluster can't give or take a backup now.
+    ClusterNotReady,
+    /// `foundedFrom` can't be read, or names no MqttBackup.
+    InvalidSource,
+    /// The bucket's Secret is missing or incomplete.
+    CredentialsMissing,
+    /// The destination denies access.
+    AccessDenied,
+    /// The destination has no room.
+    DestinationFull,
+    /// The destination is missing, unreachable or broken.
+    DestinationFailed,
+    /// No archive matches.
+    ArchiveMissing,
+    /// The archive is cut short, changed or of an unknown format.
+    ArchiveDamaged,
+    /// The archive belongs to another cluster.
+    ForeignArchive,
+    /// A broker did not give or take the state.
+    BrokerFailed,
+    /// The Job's pod does not start.
+    JobPending,
+    /// The Job could not be made, or ended without a result.
+    JobFailed,
+    /// A restore is under way.
+    Restoring,
+}
+
+/// Why a backup or a restore has not succeeded, and what to do.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub struct Failure {
+    /// The kind of failure.
+    pub reason: Reason,
+    /// The cause and the advice. It holds no secret.
+    pub message: String,
+}
+
+impl Reason {
+    /// A failure of this kind.
+    pub fn because(self, message: impl Into<String>) -> Failure {
+        Failure { reason: self, message: message.into() }
+    }
+}
+
+impl Failure {
+    /// The `Ready` condition that reports it.
+    #[must_use]
+    pub fn finding(&self) -> Finding {
+        Finding::new("Ready", false, format!("{:?}", self.reason), &self.message)
+    }
+
+    /// The same failure, with `context` before its message.
+    #[must_use]
+    pub fn within(self, context: impl std::fmt::Display) -> Self {
+        self.reason.because(format!("{context}: {self}"))
+    }
+}

@@ -1,0 +1,177 @@
+//! The part of a backup that the brokers don't have: the CA and the users' credentials. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+use k8s_openapi::ByteString;
+use operator_api::MqttUser;
+use operator_api::cluster::BackupSource;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::ValidatedCluster;
+use crate::policy::UserCredential;
+use crate::user::SecretData;
+use crate::user::credentials::{
+    CA, CERTIFICATE, CERTIFICATES_SINCE, URI, stored_certificates_since,
+};
+
+/// The number of missing users that a message names.
+const NAMED_MAX: usize = 5;
+/// An entry of the authority that is secret and survives renewals.
+const AUTHORITY_KEY: &str = "client.key";
+
+/// The entries of a Secret, which JSON holds as base64.
+type Entries = BTreeMap<String, ByteString>;
+
+fn entries(data: SecretData) -> Entries {
+    data.into_iter().map(|(key, value)| (key, ByteString(value))).collect()
+}
+
+fn data(entries: &Entries) -> SecretData {
+    entries.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect()
+}
+
+/// The keys and passwords of a cluster. `Debug` shows none of them.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Identities {
+    /// The cluster, as `namespace/name`.
+    pub cluster: String,
+    /// Its clusterID.
+    pub cluster_id: String,
+    authority: Entries,
+    /// By username: the MqttUsers of a second cluster in one namespace have other object names.
+    users: BTreeMap<String, Entries>,
+    /// The number of MqttAcls.
+    acls: usize,
+}
+
+impl std::fmt::Debug for Identities {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Identities of {}", self.cluster)
+    }
+}
+
+impl Identities {
+    /// Collects them from the Secrets of the authority and of the users.
+    pub fn collect<'a>(
+        cluster: String,
+        cluster_id: &str,
+        authority: SecretData,
+        users: impl Iterator<Item = (&'a MqttUser, SecretData)>,
+        acls: usize,
+    ) -> Self {
+        let mut users: Vec<_> =
+            users.filter(|(user, _)| user.metadata.deletion_timestamp.is_none()).collect();
+        // Of two MqttUsers with one username the older is in force, and a map keeps the last.
+        users.sort_by_key(|&(user, _)| (&user.metadata.creation_timestamp, &user.metadata.name));
+        let users = users.into_iter().rev().map(|(user, data)| (user.username(), kept(user, data)));
+        let (cluster_id, authority) = (cluster_id.to_owned(), entries(authority));
+        Self { cluster, cluster_id, authority, users: users.collect(), acls }
+    }
+
+    /// The content of the authority's Secret.
+    #[must_use]
+    pub fn authority(&self) -> SecretData {
+        data(&self.authority)
+    }
+
+    /// Whether `authority` has the same keys. Its certificates may have been renewed.
+    #[must_use]
+    pub fn has_authority(&self, authority: &SecretData) -> bool {
+        let key = self.authority.get(AUTHORITY_KEY);
+        key.is_some_and(|key| Some(&key.0) == authority.get(AUTHORITY_KEY))
+    }
+
+    /// The Secret that a user's credentials are issued from. The archived one replaces an
+    /// `existing` one, unless that holds a renewal of the archived certificate.
+    #[must_use]
+    pub fn secret_of(&self, user: &MqttUser, existing: Option<SecretData>) -> Option<SecretData> {
+        let Some(archived) = self.users.get(&user.username()).map(data) else { return existing };
+        let wants_certificate = user.spec.authentication.x509.is_some();
+        if wants_certificate != archived.contains_key(CERTIFICATE) {
+            return existing;
+        }
+        let is_renewal = |existing: &SecretData| {
+            let since = stored_certificates_since(existing);
+            wants_certificate && since.is_some() && since <= stored_certificates_since(&archived)
+        };
+        existing.filter(is_renewal).or(Some(archived))
+    }
+
+    /// Why the restored rights must stay in force; `None` if the operator may replace them.
+    /// `usernames` are those with an MqttUser and credentials.
+    ///
+    /// A policy without a user ends that user's sessions, and one without a rule ends
+    /// subscriptions. Manifests arrive in any order, so the first push waits for all of them.
+    pub fn hold(
+        &self,
+        cluster: &ValidatedCluster,
+        usernames: impl Iterator<Item = String>,
+        acls: usize,
+    ) -> Option<String> {
+        let present: BTreeSet<String> = usernames.collect();
+        let archived = self.users.keys().map(String::as_str);
+        let missing: Vec<&str> = archived.filter(|name| !present.contains(*name)).collect();
+        let lack = match missing.len() {
+            _ if !cluster.awaits_backup => return None,
+            0 if acls >= self.acls => return None,
+            0 => format!("the backup had {} MqttAcls and this cluster has {acls}", self.acls),
+            count => format!(
+                "an MqttUser with credentials is missing for {count} of the backup's users ({}{})",
+                missing[..count.min(NAMED_MAX)].join(", "),
+                if count > NAMED_MAX { ", …" } else { "" }
+            ),
+        };
+        Some(format!(
+            "the restored rights stay in force and no edit is enforced, because {lack}: apply the \
+             missing objects, or set spec.foundedFrom to New to drop them with their sessions"
+        ))
+    }
+}
+
+/// A user's Secret without the entries that the new cluster derives.
+fn kept(user: &MqttUser, mut data: SecretData) -> Entries {
+    data.remove(URI);
+    if !data.contains_key(CERTIFICATE) {
+        data.remove(CA);
+        return entries(data);
+    }
+    // The date in force depends on the age of the MqttUser, and the restored one is younger.
+    let stored = UserCredential::certificate_since(stored_certificates_since(&data));
+    if let UserCredential::CertificateSince(second) = stored.since_creation_of(user)
+        && let Ok(since) = Timestamp::from_second(second.get().into())
+    {
+        data.insert(CERTIFICATES_SINCE.into(), since.to_string().into_bytes());
+    }
+    entries(data)
+}
+
+/// The identities of a checked archive, on their way into a new cluster.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Handover {
+    /// The `foundedFrom.backup` that chose the archive; `None` for a file.
+    pub source: Option<BackupSource>,
+    /// The archive's name.
+    pub archive: String,
+    /// Its identities.
+    pub identities: Identities,
+}
+
+impl Handover {
+    /// The record that remains after the restore: the origin, without secrets.
+    #[must_use]
+    pub fn receipt(&self) -> Self {
+        let identities = Identities {
+            cluster: self.identities.cluster.clone(),
+            cluster_id: self.identities.cluster_id.clone(),
+            ..Identities::default()
+        };
+        Self { source: self.source.clone(), archive: self.archive.clone(), identities }
+    }
+
+    /// Whether the restore is unfinished: this is no receipt.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        !self.identities.authority.is_empty()
+    }
+}

@@ -1,0 +1,289 @@
+//! The Job that works on a destination, the objects that it needs, and its outcome. Pure.
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use operator_api::backup::Destination;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::{Failure, Reason};
+use crate::cluster::ValidatedCluster;
+use crate::cluster::build::metadata;
+use crate::cluster::names::{ADMIN_PORT, MANAGED_BY_LABEL, MANAGER, NAME_LABEL};
+
+/// The variable that holds a Job's order.
+pub const ORDER_VARIABLE: &str = "DUNLIN_ORDER";
+/// The folder with a Job's mounts.
+pub const MOUNTS: &str = "/mnt";
+/// The mount of the volume or of the bucket's Secret.
+pub const DESTINATION_MOUNT: &str = "destination";
+/// The mount of the certificate for the admin API.
+pub const ADMIN_MOUNT: &str = "admin";
+/// The mount of the packed identities: one file for each part, in the order of their names.
+pub const IDENTITIES_MOUNT: &str = "identities";
+/// The entry of a Secret that holds a part of packed identities.
+pub const PART_ENTRY: &str = "part";
+/// The most Secrets that packed identities are split into.
+pub const PARTS_MAX: usize = 128;
+
+const CLUSTER_LABEL: &str = "mqtt.dunlin.io/cluster";
+const USER_ID: i64 = 10001;
+const DEADLINE_SECONDS: i64 = 2 * 60 * 60;
+/// A failed restore is tried again when Kubernetes has removed its Job.
+const RESTORE_RETRY_SECONDS: i32 = 60;
+/// The time that a pod may take to start before that is reported.
+const STARTS_WITHIN: SignedDuration = SignedDuration::from_secs(30);
+
+/// The Secret with a part of a cluster's handover. No cluster has a dot in its name.
+#[must_use]
+pub fn handover_secret(cluster: &str, part: usize) -> String {
+    format!("{cluster}.restored-{part}")
+}
+
+/// The Secret with a part of the identities for a running backup.
+#[must_use]
+pub fn identities_secret(backup: &str, part: usize) -> String {
+    format!("{backup}.identities-{part}")
+}
+
+/// The ServiceAccount, Role and RoleBinding of the Job that hands identities over.
+#[must_use]
+pub fn account_name(cluster: &str) -> String {
+    format!("{cluster}.restore")
+}
+
+/// The work of a Job. Each gets only the access that its work needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// Writes an archive.
+    BackUp {
+        /// The number of Secrets with the identities.
+        parts: usize,
+    },
+    /// Checks an archive and writes the handover. Only this Job has an API token.
+    Fetch,
+    /// Sends an archive's state to a broker.
+    Restore,
+}
+
+/// The inputs of a Job.
+#[derive(Clone, Debug)]
+pub struct JobRequest<'a> {
+    /// The cluster that is backed up or restored.
+    pub cluster: &'a ValidatedCluster,
+    /// The MqttBackup or the MqttCluster.
+    pub owner: OwnerReference,
+    /// The Job's name.
+    pub name: String,
+    /// Its work.
+    pub work: Work,
+    /// The place of the archives.
+    pub destination: &'a Destination,
+    /// The operator's image.
+    pub image: &'a str,
+    /// The order, as JSON.
+    pub order: String,
+}
+
+fn typed<K: DeserializeOwned + Default>(object: Value) -> K {
+    serde_json::from_value(object).unwrap_or_default()
+}
+
+fn labels(cluster: &str) -> Value {
+    json!({NAME_LABEL: "mqtt-backup", MANAGED_BY_LABEL: MANAGER, CLUSTER_LABEL: cluster})
+}
+
+/// The metadata of a Job or Secret for `cluster`.
+#[must_use]
+pub fn owned(namespace: &str, name: &str, cluster: &str, owner: &OwnerReference) -> ObjectMeta {
+    // Blocking the owner's deletion would need a further right.
+    let owner = OwnerReference { block_owner_deletion: None, ..owner.clone() };
+    let labels = labels(cluster);
+    typed(
+        json!({"name": name, "namespace": namespace, "labels": labels, "ownerReferences": [owner]}),
+    )
+}
+
+/// Builds a Job. Its pod passes the `restricted` standard and may run on the brokers' nodes.
+#[must_use]
+pub fn build(request: &JobRequest<'_>) -> Job {
+    let JobRequest { cluster, work, .. } = *request;
+    let is_backup = matches!(work, Work::BackUp { .. });
+    let volumes = volumes(request);
+    let mounts = volumes.iter().filter_map(|volume| volume["name"].as_str()).map(|name| {
+        json!({"name": name, "mountPath": format!("{MOUNTS}/{name}"), "readOnly": !is_backup})
+    });
+    let container = json!({
+        "name": "backup",
+        "image": request.image,
+        "args": ["backup-job"],
+        "env": [{"name": ORDER_VARIABLE, "value": request.order}],
+        "volumeMounts": mounts.collect::<Vec<_>>(),
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "resources": {
+            "requests": {"cpu": "50m", "memory": "64Mi"},
+            "limits": {"cpu": "1", "memory": "512Mi"},
+        },
+        "securityContext": {
+            "allowPrivilegeEscalation": false,
+            "readOnlyRootFilesystem": true,
+            "capabilities": {"drop": ["ALL"]},
+        },
+    });
+    let brokers = cluster.pod_template.get("spec").unwrap_or(&Value::Null);
+    let pull_secrets: Vec<_> = cluster.pull_secrets.iter().map(|n| json!({"name": n})).collect();
+    let pod = json!({
+        "restartPolicy": "Never",
+        "serviceAccountName": (work == Work::Fetch).then(|| account_name(&cluster.name)),
+        "automountServiceAccountToken": work == Work::Fetch,
+        "enableServiceLinks": false,
+        "terminationGracePeriodSeconds": 1,
+        "imagePullSecrets": pull_secrets,
+        "nodeSelector": brokers["nodeSelector"],
+        "tolerations": brokers["tolerations"],
+        "securityContext": {
+            "runAsNonRoot": true,
+            "runAsUser": USER_ID,
+            "runAsGroup": USER_ID,
+            "fsGroup": USER_ID,
+            "fsGroupChangePolicy": "OnRootMismatch",
+            "seccompProfile": {"type": "RuntimeDefault"},
+        },
+        "containers": [container],
+        "volumes": volumes,
+    });
+    typed(json!({
+        "metadata": owned(&cluster.namespace, &request.name, &cluster.name, &request.owner),
+        "spec": {
+            "backoffLimit": 0,
+            "activeDeadlineSeconds": DEADLINE_SECONDS,
+            "ttlSecondsAfterFinished": (!is_backup).then_some(RESTORE_RETRY_SECONDS),
+            "template": {"metadata": {"labels": labels(&cluster.name)}, "spec": pod},
+        },
+    }))
+}
+
+fn volumes(request: &JobRequest<'_>) -> Vec<Value> {
+    let secrets = |name: &str, secrets: Vec<Value>| {
+        let sources: Vec<_> = secrets.iter().map(|secret| json!({"secret": secret})).collect();
+        json!({"name": name, "projected": {"defaultMode": 0o440, "sources": sources}})
+    };
+    let mut volumes = Vec::new();
+    if let Some(claim) = &request.destination.volume_claim {
+        let claim = json!({"claimName": claim.name});
+        volumes.push(json!({"name": DESTINATION_MOUNT, "persistentVolumeClaim": claim}));
+    } else if let Some(s3) = &request.destination.s3 {
+        // Optional, so that the Job starts and can say that the Secret is missing.
+        let secret = json!({"name": s3.credentials_secret_ref.name, "optional": true});
+        volumes.push(secrets(DESTINATION_MOUNT, vec![secret]));
+    }
+    if request.work != Work::Fetch {
+        let secret = json!({"name": request.cluster.names.admin_secret()});
+        volumes.push(secrets(ADMIN_MOUNT, vec![secret]));
+    }
+    if let Work::BackUp { parts } = request.work {
+        let part = |part| {
+            let item = json!({"key": PART_ENTRY, "path": format!("{part:03}")});
+            json!({"name": identities_secret(&request.owner.name, part), "items": [item]})
+        };
+        volumes.push(secrets(IDENTITIES_MOUNT, (0..parts).map(part).collect()));
+    }
+    volumes
+}
+
+/// Lets the cluster's Jobs reach the admin API of its brokers.
+#[must_use]
+pub fn network_policy(cluster: &ValidatedCluster) -> NetworkPolicy {
+    typed(json!({
+        "metadata": metadata(cluster, format!("{}.backup", cluster.name)),
+        "spec": {
+            "podSelector": {"matchLabels": cluster.names.selector_labels()},
+            "policyTypes": ["Ingress"],
+            "ingress": [{
+                "from": [{"podSelector": {"matchLabels": labels(&cluster.name)}}],
+                "ports": [{"port": ADMIN_PORT, "protocol": "TCP"}],
+            }],
+        },
+    }))
+}
+
+/// An account that may apply the Secrets of the cluster's handover, and do nothing else.
+#[must_use]
+pub fn account(cluster: &ValidatedCluster) -> (ServiceAccount, Role, RoleBinding) {
+    let name = account_name(&cluster.name);
+    let metadata = metadata(cluster, name.clone());
+    let secrets: Vec<_> = (0..PARTS_MAX).map(|part| handover_secret(&cluster.name, part)).collect();
+    let rule = json!({
+        "apiGroups": [""],
+        "resources": ["secrets"],
+        "resourceNames": secrets,
+        "verbs": ["create", "patch"],
+    });
+    let binding = json!({
+        "metadata": metadata,
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": name},
+        "subjects": [{"kind": "ServiceAccount", "name": name, "namespace": cluster.namespace}],
+    });
+    let role = json!({"metadata": metadata, "rules": [rule]});
+    (typed(json!({"metadata": metadata})), typed(role), typed(binding))
+}
+
+/// The state of a Job.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Progress<T> {
+    /// It runs, or will soon.
+    Running,
+    /// It does not start.
+    Stuck(Failure),
+    /// It has ended.
+    Ended(Result<T, Failure>),
+}
+
+/// Reads the state of a Job. Its result is the termination message of its container.
+#[must_use]
+pub fn progress<T: DeserializeOwned>(job: &Job, pod: Option<&Pod>, now: Timestamp) -> Progress<T> {
+    let name = job.metadata.name.as_deref().unwrap_or_default();
+    let failed = |cause: String| {
+        Progress::Ended(Err(
+            Reason::JobFailed.because(format!("Job {name} failed: {}", cause.trim()))
+        ))
+    };
+    let text = |reason: &Option<String>, message: &Option<String>| {
+        reason.iter().chain(message).cloned().collect::<Vec<_>>().join(": ")
+    };
+    let status = pod.and_then(|pod| pod.status.as_ref());
+    let mut containers = status.and_then(|s| s.container_statuses.as_ref()).into_iter().flatten();
+    let state = containers.find(|c| c.name == "backup").and_then(|c| c.state.as_ref());
+    if let Some(ended) = state.and_then(|state| state.terminated.as_ref()) {
+        let result = serde_json::from_str(ended.message.as_deref().unwrap_or_default());
+        return result
+            .map_or_else(|_| failed(text(&ended.reason, &ended.message)), Progress::Ended);
+    }
+    // The pod's result may arrive a moment after the Job's condition.
+    let is_past =
+        |time: Option<Timestamp>| time.is_some_and(|t| now.duration_since(t) > STARTS_WITHIN);
+    let mut conditions = job.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let end =
+        conditions.find(|c| c.status == "True" && ["Failed", "Complete"].contains(&&*c.type_));
+    if let Some(end) = end.filter(|end| is_past(end.last_transition_time.as_ref().map(|t| t.0))) {
+        return failed(format!("its pod left no result ({})", text(&end.reason, &end.message)));
+    }
+    let runs = state.is_some_and(|state| state.running.is_some());
+    if runs || !is_past(job.metadata.creation_timestamp.as_ref().map(|time| time.0)) {
+        return Progress::Running;
+    }
+    let mut conditions = status.and_then(|status| status.conditions.as_ref()).into_iter().flatten();
+    let unscheduled = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False");
+    let cause = match (unscheduled, state.and_then(|state| state.waiting.as_ref())) {
+        (Some(condition), _) => text(&condition.reason, &condition.message),
+        (None, Some(waiting)) => text(&waiting.reason, &waiting.message),
+        (None, None) => "it has no running pod".to_owned(),
+    };
+    Progress::Stuck(Reason::JobPending.because(format!(
+        "Job {name} does not start ({cause}): see the Events of the Job and its pod"
+    )))
+}

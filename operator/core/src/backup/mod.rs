@@ -1,0 +1,19 @@
+//! Decisions about backups and restores, for both platforms. Pure.
+//!
+//! [`status`] says when a backup is due. [`Series`] names, picks and expires archives. [`founding`]
+//! leads a new cluster through a restore, and [`Identities`] keeps its devices' credentials valid.
+//! [`job`] builds the Kubernetes objects that do the work.
+
+mod failure;
+pub mod founding;
+mod identities;
+pub mod job;
+mod series;
+pub mod status;
+
+#[cfg(test)]
+mod backup_test;
+
+pub use failure::{Failure, Reason};
+pub use identities::{Handover, Identities};
+pub use series::{At, Series};

@@ -1,0 +1,189 @@
+//! The status of an MqttBackup, which also decides when a backup starts. Pure.
+//!
+//! A platform stores the result of [`advance`]. It works on the attempt that [`running`] returns,
+//! and reports the outcome with [`finish`].
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use operator_api::backup::{ArchiveReport, Attempt, RUN_ANNOTATION};
+use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus};
+
+use super::{Failure, Handover, Reason};
+use crate::condition::{Finding, set_conditions, whole_seconds};
+use crate::policy::Problem;
+use crate::schedule::Schedule;
+
+/// The pause after the first failure. It doubles with each further one.
+const RETRY_FIRST: SignedDuration = SignedDuration::from_secs(15);
+const RETRY_MAX: SignedDuration = SignedDuration::from_hours(1);
+
+/// Why the cluster of `backup` can't be backed up now. `cluster` is `None` if it does not exist.
+#[must_use]
+pub fn obstacle(
+    backup: &MqttBackup,
+    cluster: Option<&MqttClusterStatus>,
+    handover: Option<&Handover>,
+) -> Option<Failure> {
+    let name = &backup.spec.cluster_ref.name;
+    let Some(cluster) = cluster else {
+        return Some(Reason::UnknownCluster.because(Problem::unknown_cluster(name).message));
+    };
+    let serves = cluster.conditions.iter().any(|c| c.type_ == "Available" && c.status == "True");
+    let until = match handover {
+        Some(handover) if handover.is_open() => "is restored",
+        _ if !cluster.founded || !serves => "serves",
+        _ => return None,
+    };
+    let message = format!("the backup waits until MqttCluster {name} {until}: see its conditions");
+    Some(Reason::ClusterNotReady.because(message))
+}
+
+/// The operator lacks the keys of the cluster's CA, so an archive would be incomplete.
+#[must_use]
+pub fn no_authority() -> Failure {
+    Reason::ClusterNotReady.because("the cluster's CA is not loaded: see its CertificatesValid")
+}
+
+/// The attempt that has not ended.
+#[must_use]
+pub fn running(status: &MqttBackupStatus) -> Option<&Attempt> {
+    status.attempt.as_ref().filter(|attempt| attempt.ended_at.is_none())
+}
+
+/// Brings the status up to `now`, and starts an attempt if one is due.
+pub fn advance(
+    status: &mut MqttBackupStatus,
+    backup: &MqttBackup,
+    obstacle: Option<&Failure>,
+    now: Timestamp,
+) {
+    let now = whole_seconds(now);
+    status.observed_generation = backup.metadata.generation;
+    if let Some(attempt) = running(status) {
+        if Some(attempt.generation) == backup.metadata.generation {
+            return;
+        }
+        // The edit may be the cure for an attempt that hangs.
+        end(status, Err(Reason::JobFailed.because("an edit interrupted the backup")), now);
+    }
+    status.next = None;
+    let due = match schedule(backup) {
+        Ok(schedule) => due(status, backup, schedule.as_ref()),
+        Err(failure) => return say(status, failure.finding(), now),
+    };
+    let is_due = due.is_some_and(|due| due <= now);
+    status.next = due.filter(|_| !is_due).map(Time);
+    match obstacle {
+        _ if backup.spec.suspended && due.is_none() && !has_failed(status, backup) => {
+            say(status, Finding::new("Ready", true, "Suspended", "spec.suspended is set"), now);
+        }
+        Some(obstacle)
+            if is_due || (due.is_some() && obstacle.reason == Reason::UnknownCluster) =>
+        {
+            say(status, obstacle.finding(), now);
+        }
+        None if is_due => start(status, backup, now),
+        _ => say_success(status, backup, now),
+    }
+}
+
+/// Records the outcome of the running attempt.
+pub fn finish(
+    status: &mut MqttBackupStatus,
+    backup: &MqttBackup,
+    outcome: Result<ArchiveReport, Failure>,
+    now: Timestamp,
+) {
+    end(status, outcome, now);
+    say_success(status, backup, now);
+    status.next = due(status, backup, schedule(backup).ok().flatten().as_ref()).map(Time);
+}
+
+/// Sets the `Ready` condition.
+pub fn say(status: &mut MqttBackupStatus, ready: Finding, now: Timestamp) {
+    set_conditions(&mut status.conditions, &[ready], status.observed_generation, now);
+}
+
+fn schedule(backup: &MqttBackup) -> Result<Option<Schedule>, Failure> {
+    let parse = |text| Schedule::parse(text, backup.spec.time_zone.as_deref());
+    let parsed = backup.spec.schedule.as_deref().map(parse).transpose();
+    parsed.map_err(|error| Reason::InvalidSchedule.because(error.to_string()))
+}
+
+fn request(backup: &MqttBackup) -> Option<&String> {
+    backup.metadata.annotations.as_ref()?.get(RUN_ANNOTATION)
+}
+
+/// Whether the newest attempt failed with the current spec.
+fn has_failed(status: &MqttBackupStatus, backup: &MqttBackup) -> bool {
+    let attempt = status.attempt.as_ref();
+    attempt.is_some_and(|a| a.failures > 0 && Some(a.generation) == backup.metadata.generation)
+}
+
+/// The time of the next attempt. Any number of missed times makes one backup due.
+fn due(
+    status: &MqttBackupStatus,
+    backup: &MqttBackup,
+    schedule: Option<&Schedule>,
+) -> Option<Timestamp> {
+    let served = status.attempt.as_ref().and_then(|attempt| attempt.request.as_ref());
+    let is_requested = request(backup).is_some_and(|request| Some(request) != served);
+    if backup.spec.suspended && !is_requested {
+        return None;
+    }
+    let Some(attempt) = &status.attempt else { return Some(Timestamp::UNIX_EPOCH) };
+    let is_edited = attempt.destination != backup.spec.destination.to_string()
+        || (attempt.failures > 0 && !has_failed(status, backup));
+    if is_requested || is_edited {
+        // The second of its start names an attempt.
+        return attempt.started_at.0.checked_add(SignedDuration::from_secs(1)).ok();
+    }
+    let ended = attempt.ended_at.as_ref()?.0;
+    let pause = |doublings: u32| RETRY_MAX.min(RETRY_FIRST * (1 << doublings.min(16)));
+    let retry = attempt.failures.checked_sub(1).and_then(|n| ended.checked_add(pause(n)).ok());
+    let scheduled = schedule.and_then(|schedule| schedule.next_after(attempt.started_at.0));
+    retry.into_iter().chain(scheduled).min()
+}
+
+fn start(status: &mut MqttBackupStatus, backup: &MqttBackup, now: Timestamp) {
+    let destination = backup.spec.destination.to_string();
+    // A routine run leaves the verdict of the previous one in place.
+    if !has_failed(status, backup) {
+        let message = format!("a backup to {destination} is running");
+        let running = Finding::new("Ready", false, "Running", message);
+        let ready = success(status, backup).unwrap_or(running);
+        say(status, ready, now);
+    }
+    status.attempt = Some(Attempt {
+        started_at: Time(now),
+        ended_at: None,
+        generation: backup.metadata.generation.unwrap_or_default(),
+        destination,
+        request: request(backup).cloned(),
+        failures: status.attempt.as_ref().map_or(0, |attempt| attempt.failures),
+    });
+}
+
+fn end(status: &mut MqttBackupStatus, outcome: Result<ArchiveReport, Failure>, now: Timestamp) {
+    let Some(attempt) = &mut status.attempt else { return };
+    attempt.ended_at = Some(Time(whole_seconds(now)));
+    attempt.failures = if outcome.is_ok() { 0 } else { attempt.failures.saturating_add(1) };
+    match outcome {
+        Ok(archive) => status.last = Some(archive),
+        Err(failure) => say(status, failure.finding(), now),
+    }
+}
+
+/// The condition if the newest attempt succeeded, and at the current destination.
+fn success(status: &MqttBackupStatus, backup: &MqttBackup) -> Option<Finding> {
+    let (attempt, last) = (status.attempt.as_ref()?, status.last.as_ref()?);
+    let message = format!("{} was written to {} and read back", last.name, attempt.destination);
+    (attempt.failures == 0 && attempt.destination == backup.spec.destination.to_string())
+        .then(|| Finding::new("Ready", true, "BackedUp", message))
+}
+
+fn say_success(status: &mut MqttBackupStatus, backup: &MqttBackup, now: Timestamp) {
+    if let Some(ready) = success(status, backup) {
+        say(status, ready, now);
+    }
+}
