@@ -55,7 +55,7 @@ pub(super) fn statuses_of(objects: &Objects) -> BTreeMap<Identity, Statuses> {
             ManifestObject::Acl(object) => {
                 statuses.acls.extend(object.status.clone().map(|status| (name, status)));
             }
-            ManifestObject::Secret(_) => {}
+            ManifestObject::Backup(_) | ManifestObject::Secret(_) => {}
         }
     }
     all
@@ -68,6 +68,7 @@ pub(super) fn without_statuses(mut objects: Objects) -> Objects {
             ManifestObject::Cluster(object) => Arc::make_mut(object).status = None,
             ManifestObject::User(object) => Arc::make_mut(object).status = None,
             ManifestObject::Acl(object) => Arc::make_mut(object).status = None,
+            ManifestObject::Backup(object) => Arc::make_mut(object).status = None,
             ManifestObject::Secret(_) => {}
         }
     }

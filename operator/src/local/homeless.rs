@@ -1,8 +1,9 @@
-//! Statuses of users and rules whose cluster does not exist. IO: writes them.
+//! Statuses of users, rules and backups whose cluster does not exist. IO: writes them.
 
 use jiff::Timestamp;
-use operator_api::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttBackup, MqttUser};
 use operator_core::acl_status::{self, AclStatusInput};
+use operator_core::backup::{Reason, status as backup_status};
 use operator_core::policy::{AclFacts, Enforcement, Problem};
 use operator_core::user::status::{self as user_status, UserStatusInput};
 
@@ -47,6 +48,16 @@ pub(super) fn write(
             });
             object.status = Some(status);
             store.write(identity, &object)
+        }
+        ManifestObject::Backup(backup) => {
+            let before = store.read::<MqttBackup>(identity).and_then(|before| before.status);
+            let (mut status, gone) =
+                (before.unwrap_or_default(), Reason::UnknownCluster.because(&problem.message));
+            backup_status::advance(&mut status, backup, Some(&gone), now);
+            if backup_status::running(&status).is_some() {
+                backup_status::finish(&mut status, backup, Err(gone), now);
+            }
+            store.write(identity, &MqttBackup { status: Some(status), ..MqttBackup::clone(backup) })
         }
         _ => Ok(false),
     };

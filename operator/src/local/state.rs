@@ -8,6 +8,8 @@
 //! clusters/<cluster>/          cluster.json (identity, ports), trust anchors, one configuration for each broker
 //! data/<broker>/               what the broker keeps
 //! logs/<broker>.log            what it says
+//! volumes/<claim>/             the archives of MqttBackups with a volume claim
+//! backup-requests/<name>       the newest request to run an MqttBackup now
 //! ```
 
 use std::fs::File;

@@ -162,7 +162,8 @@ impl Store {
     }
 }
 
-fn read_secret(folder: &Path) -> Option<SecretData> {
+/// A Secret that is a folder with one file for each entry.
+pub(crate) fn read_secret(folder: &Path) -> Option<SecretData> {
     if !folder.is_dir() {
         return None;
     }
@@ -181,6 +182,7 @@ fn parse(kind: Kind, text: &[u8]) -> Option<ManifestObject> {
         }
         Kind::User => serde_json::from_slice(text).ok().map(Arc::new).map(ManifestObject::User),
         Kind::Acl => serde_json::from_slice(text).ok().map(Arc::new).map(ManifestObject::Acl),
+        Kind::Backup => serde_json::from_slice(text).ok().map(Arc::new).map(ManifestObject::Backup),
         // Secrets of manifests are not kept: they are read again with the folder.
         Kind::Secret => None,
     }

@@ -58,6 +58,7 @@ pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
     let text = format!("manifests {shown}, state {state}, broker {version}");
     console.step("local up", &text);
     let store = Store::new(&state);
+    super::samples::report(&metrics, Store::new(&state));
     let platform = Platform {
         state,
         store,
@@ -223,6 +224,9 @@ impl Up {
             }
             stays
         });
+        // Any cluster may be founded from an MqttBackup, and no broker enforces one.
+        let (of_backups, edits): (Vec<_>, Vec<_>) =
+            edits.into_iter().partition(|(identity, ..)| identity.kind == Kind::Backup);
         for cluster in &wanted {
             let concerns = |(identity, of, _): &&(Identity, Option<String>, Edit)| {
                 identity.namespace == cluster.namespace
@@ -231,7 +235,7 @@ impl Up {
             let own: Vec<Edit> =
                 edits.iter().filter(concerns).map(|(_, _, edit)| edit.clone()).collect();
             let is_running = self.clusters.contains_key(cluster);
-            if is_running && own.is_empty() {
+            if is_running && own.is_empty() && of_backups.is_empty() {
                 continue;
             }
             let Some(desired) = self.desired(cluster, own, noticed) else { continue };
@@ -277,6 +281,7 @@ impl Up {
             cluster: object.clone(),
             users: Vec::new(),
             acls: Vec::new(),
+            backups: Vec::new(),
             secrets: BTreeMap::new(),
             edits,
             noticed,
@@ -289,6 +294,7 @@ impl Up {
             match &stored.object {
                 ManifestObject::User(user) if is_ours => desired.users.push(user.clone()),
                 ManifestObject::Acl(acl) if is_ours => desired.acls.push(acl.clone()),
+                ManifestObject::Backup(backup) => desired.backups.push(backup.clone()),
                 ManifestObject::Secret(secret) => {
                     desired.secrets.insert(identity.name.clone(), secret.clone());
                 }

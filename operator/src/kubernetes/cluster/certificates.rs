@@ -16,6 +16,7 @@ use operator_pki::{
 };
 
 use super::super::apply::{apply, ensure_controlled_by};
+use super::super::backup::handover;
 use super::super::error::Error;
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
@@ -102,7 +103,7 @@ async fn authority(
     let wanted = AuthorityRequest { cluster_name: cluster.name.clone() };
     let name = cluster.names.ca_secret();
     let kept = KeptAuthority::find(scope, key, cluster, &name).await?;
-    let existing = kept.secret.as_ref().map(data_of);
+    let existing = handover::authority(scope, cluster, kept.secret.as_ref().map(data_of));
     let ensured = ensure_authority(existing.as_ref(), &wanted, now)
         .map_err(|source| Error::Certificate { secret: name.clone(), source })?;
     kept.store(scope, cluster, &name, &ensured.value().secret_data()).await?;

@@ -12,6 +12,7 @@ use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttUser;
 use operator_api::cluster::AuthenticationMethod;
 use operator_api::user::CertificateReport;
+use operator_core::backup::Handover;
 use operator_core::policy::{Problem, UserCredential};
 use operator_core::user::batch::next_batch;
 use operator_core::user::credentials::uri;
@@ -56,6 +57,15 @@ pub(super) struct Inputs {
     given: Option<String>,
     pub(super) uri: Arc<str>,
     root: Arc<str>,
+    /// The archive that they are restored from.
+    archive: Option<Arc<str>>,
+}
+
+impl Inputs {
+    /// Whether the credentials were made with this handover, if there is one.
+    pub(super) fn is_of(&self, handover: Option<&Handover>) -> bool {
+        handover.is_none_or(|handover| self.archive.as_deref() == Some(&handover.archive))
+    }
 }
 
 /// A user whose credentials are to be looked at.
@@ -65,10 +75,13 @@ pub(super) struct Due {
     pub(super) inputs: Inputs,
     /// What its clients prove themselves with until now.
     pub(super) before: Option<UserCredential>,
+    /// The restore that is under way.
+    pub(super) handover: Option<Arc<Handover>>,
 }
 
 /// What the credentials of all users of a cluster depend on.
 struct Common {
+    archive: Option<Arc<str>>,
     root: Arc<str>,
     /// Where clients with a password connect.
     password_uri: Arc<str>,
@@ -106,6 +119,7 @@ impl AllCredentials {
                 given: None,
                 uri: Arc::clone(&none),
                 root: Arc::clone(&none),
+                archive: None,
             };
             let credentials = Credentials {
                 credential: kept(user, None, own.map(|own| data_of(&own)).as_ref()),
@@ -136,10 +150,12 @@ impl AllCredentials {
         scope: &Scope,
         prepared: &Prepared,
         users: &[Arc<MqttUser>],
+        handover: Option<&Arc<Handover>>,
     ) -> Vec<Due> {
         let names: HashSet<&str> = users.iter().map(|user| name(user)).collect();
         self.0.retain(|name, _| names.contains(name.as_str()));
         let common = Common {
+            archive: handover.map(|handover| handover.archive.as_str().into()),
             root: prepared.authority.root_pem().into(),
             password_uri: uri(&prepared.cluster, AuthenticationMethod::Password).into(),
             x509_uri: uri(&prepared.cluster, AuthenticationMethod::X509).into(),
@@ -157,7 +173,7 @@ impl AllCredentials {
             }
             let before = known.filter(|known| known.inputs.uid == inputs.uid);
             let before = before.map(|known| known.credential.clone());
-            Some(Due { user: Arc::clone(user), inputs, before })
+            Some(Due { user: Arc::clone(user), inputs, before, handover: handover.cloned() })
         });
         let is_new = |due: &Due| due.inputs.own.is_none();
         next_batch(due.collect(), |due| &due.user, is_new)
@@ -204,14 +220,14 @@ fn asked(user: &MqttUser) -> u64 {
 }
 
 /// Where the Secret of a user is.
-pub(super) fn own_secret(user: &MqttUser) -> ObjectRef<Secret> {
+pub(crate) fn own_secret(user: &MqttUser) -> ObjectRef<Secret> {
     ObjectRef::new(&user.secret_name()).within(&user.namespace().unwrap_or_default())
 }
 
 fn inputs(scope: &Scope, common: &Common, user: &MqttUser) -> Inputs {
     let version = |secret: Arc<Secret>| secret.resource_version();
     let password = user.spec.authentication.password.as_ref();
-    let given = password.and_then(|password| password.secret_ref.as_ref()).and_then(|given| {
+    let given = password.and_then(|password| password.given()).and_then(|given| {
         let namespace = user.namespace().unwrap_or_default();
         scope.caches.given_secrets.get(&ObjectRef::new(&given.name).within(&namespace))
     });
@@ -225,5 +241,6 @@ fn inputs(scope: &Scope, common: &Common, user: &MqttUser) -> Inputs {
             None => Arc::clone(&common.password_uri),
         },
         root: Arc::clone(&common.root),
+        archive: common.archive.clone(),
     }
 }

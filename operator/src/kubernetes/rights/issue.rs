@@ -104,7 +104,10 @@ async fn issue_from(
         let known = kept(user, None, None);
         return Ok(Credentials { credential: known, ..failed(due, error.chain(), None) });
     }
-    let existing = live.map(data_of);
+    let existing = match &due.handover {
+        Some(handover) => handover.identities.secret_of(user, live.map(data_of)),
+        None => live.map(data_of),
+    };
     let request = IssueRequest {
         user,
         cluster_id: &prepared.cluster.cluster_id,
@@ -187,7 +190,7 @@ async fn create(scope: &Scope, built: &Secret) -> Result<Option<String>, Error> 
 /// The password in the Secret that the user names; `None` when it names none.
 async fn given_password(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Problem> {
     let password = user.spec.authentication.password.as_ref();
-    let Some(reference) = password.and_then(|password| password.secret_ref.as_ref()) else {
+    let Some(reference) = password.and_then(|password| password.given()) else {
         return Ok(None);
     };
     let namespace = user.namespace().unwrap_or_default();

@@ -22,11 +22,14 @@ mod enforce;
 mod events;
 mod finalizer;
 mod issue;
+mod restored;
 mod statuses;
 mod worker;
 
+pub(super) use credentials::own_secret;
 pub(super) use finalizer::FINALIZER;
 use worker::Worker;
+pub(super) use worker::objects;
 
 /// What others tell the workers and learn from them.
 #[derive(Default)]

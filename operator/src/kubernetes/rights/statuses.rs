@@ -25,9 +25,9 @@ const BATCH: usize = 500;
 
 /// The users and rules that name one cluster.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Objects {
-    pub(super) users: Vec<Arc<MqttUser>>,
-    pub(super) acls: Vec<Arc<MqttAcl>>,
+pub(crate) struct Objects {
+    pub(crate) users: Vec<Arc<MqttUser>>,
+    pub(crate) acls: Vec<Arc<MqttAcl>>,
 }
 
 /// Writes statuses and says what changed.

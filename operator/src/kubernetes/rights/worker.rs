@@ -7,7 +7,9 @@ use jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttCluster;
 use operator_core::cluster::status::PolicyState;
-use operator_core::policy::{Problem, ProblemReason, SourceChange, Sources, UserInput};
+use operator_core::policy::{
+    Problem, ProblemReason, SourceChange, Sources, UserCredential, UserInput,
+};
 use operator_core::rights::{Driver, RetrySchedule};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
@@ -20,6 +22,7 @@ use super::credentials::{AllCredentials, Credentials};
 use super::enforce::Reached;
 use super::finalizer;
 use super::issue::issue_all;
+use super::restored::Restored;
 use super::statuses::{Objects, Statuses};
 use crate::policy_sync::{PolicySync, now};
 
@@ -54,6 +57,7 @@ pub(super) struct Worker {
     pub(super) wake: Arc<Notify>,
     permits: Permits,
     credentials: AllCredentials,
+    pub(super) restored: Restored,
     /// Finalizers and Secrets that are being written.
     issuing: Beside<Vec<(String, Credentials)>>,
     pub(super) driver: Driver,
@@ -93,7 +97,7 @@ fn cluster_of(scope: &Scope, key: &ClusterKey) -> Option<Arc<MqttCluster>> {
 
 /// The users and rules that name a cluster; rules by name. Nothing depends on the order of users, and to sort many of them at
 /// each pass is most of its cost.
-fn objects(scope: &Scope, key: &ClusterKey) -> Objects {
+pub(crate) fn objects(scope: &Scope, key: &ClusterKey) -> Objects {
     let is_here = |namespace: &Option<String>| namespace.as_ref() == Some(&key.namespace);
     let users = scope.caches.users.state_filter(|user| {
         user.spec.cluster_ref.name == key.name && is_here(&user.metadata.namespace)
@@ -118,6 +122,7 @@ impl Worker {
             wake,
             permits,
             credentials: AllCredentials::default(),
+            restored: Restored::default(),
             issuing: Beside::default(),
             driver: Driver::new(PUSH_RETRIES),
             sources: Sources::default(),
@@ -174,17 +179,22 @@ impl Worker {
         };
         let is_news = self.issuing.ended().is_some_and(|made| self.credentials.note(made));
         self.compile(&prepared, &objects, is_news).await;
+        self.restored.look(&self.scope, &cluster, &prepared);
         self.issue(&prepared, &objects);
+        self.restored.judge(&prepared, &objects, &self.credentials);
         self.tell_cluster(&objects);
         let looked = started.elapsed();
         let reached = self.enforce(&prepared).await;
+        if reached == Reached::Enforced {
+            self.restored.enforced(&self.scope, &cluster, &prepared).await;
+        }
         self.tell_cluster(&objects);
         let started = Instant::now();
         self.report(&cluster, &objects, reached);
         self.effort = looked + started.elapsed();
         Outcome::Again(match reached {
-            Reached::Enforced => CHECK_EVERY,
-            Reached::OnItsWay | Reached::Interrupted => RETRY,
+            Reached::Enforced if self.restored.handover.is_none() => CHECK_EVERY,
+            Reached::Enforced | Reached::OnItsWay | Reached::Interrupted => RETRY,
             Reached::NotPushed => self.driver.retry_in(now()),
         })
     }
@@ -257,7 +267,8 @@ impl Worker {
         if !self.issuing.is_free() {
             return;
         }
-        let batch = self.credentials.next_batch(&self.scope, prepared, &objects.users);
+        let handover = self.restored.handover.as_ref();
+        let batch = self.credentials.next_batch(&self.scope, prepared, &objects.users, handover);
         if !batch.is_empty() {
             let work = issue_all(Arc::clone(&self.scope), prepared.clone(), batch);
             self.issuing.begin(&self.permits.writes, &self.wake, work);
@@ -283,7 +294,9 @@ impl Worker {
             self.credentials.adopt(&self.scope, &objects.users);
         }
         let users = staying().filter_map(|user| {
-            let credential = self.credentials.in_policy(user)?.since_creation_of(user);
+            // Restored brokers may know a new user already. Without a record its sessions would end.
+            let restored = prepared.cluster.awaits_backup.then_some(UserCredential::Missing);
+            let credential = self.credentials.in_policy(user).or(restored)?.since_creation_of(user);
             Some(UserInput { user, credential })
         });
         let users: Vec<UserInput<'_>> = users.collect();
@@ -295,6 +308,7 @@ impl Worker {
     fn tell_cluster(&self, objects: &Objects) {
         let Some(compiled) = self.driver.compiled() else { return };
         let own = compiled.problems.first().map(|problem| problem.message.clone());
+        let own = self.restored.hold.clone().or(own);
         let state = PolicyState {
             wanted_revision: Some(compiled.revision().to_string()),
             users: objects.users.len(),

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
 use operator_api::user::CertificateReport;
+use operator_core::backup::Handover;
 use operator_core::policy::{Problem, UserCredential};
 use operator_pki::Authority;
 
@@ -44,11 +45,21 @@ pub(super) struct Request<'a> {
 
 /// The credentials of a cluster's users, by the object's name.
 #[derive(Debug, Default)]
-pub(super) struct AllCredentials(HashMap<String, Credentials>);
+pub(super) struct AllCredentials {
+    known: HashMap<String, Credentials>,
+    /// The restore that is under way.
+    pub(super) handover: Option<Arc<Handover>>,
+}
 
 impl AllCredentials {
     pub(super) fn get(&self, name: &str) -> Option<&Credentials> {
-        self.0.get(name)
+        self.known.get(name)
+    }
+
+    /// Starts or ends a restore. All credentials become due.
+    pub(super) fn restore(&mut self, handover: Option<Arc<Handover>>) {
+        self.handover = handover;
+        self.known.values_mut().for_each(|known| known.renew_at = Some(Timestamp::UNIX_EPOCH));
     }
 
     /// Brings them up to date; users for whom nothing changed cost nothing. Returns whether anything changed.
@@ -59,7 +70,7 @@ impl AllCredentials {
         now: Timestamp,
     ) -> bool {
         let mut kept = HashMap::with_capacity(users.len());
-        let mut is_changed = self.0.len() != users.len();
+        let mut is_changed = self.known.len() != users.len();
         for user in users {
             let name = user.name_any();
             let given = given(request, user);
@@ -67,7 +78,7 @@ impl AllCredentials {
                 Some(_) => request.uris.1,
                 None => request.uris.0,
             };
-            let known = self.0.remove(&name).filter(|known| {
+            let known = self.known.remove(&name).filter(|known| {
                 Arc::ptr_eq(&known.user, user)
                     && known.uri == uri
                     && known.given.as_ref().map(Arc::as_ptr) == given.as_ref().map(Arc::as_ptr)
@@ -75,25 +86,25 @@ impl AllCredentials {
             });
             let credentials = known.unwrap_or_else(|| {
                 is_changed = true;
-                make(request, user, given, uri, now)
+                make(request, user, given, uri, self.handover.as_deref(), now)
             });
             kept.insert(name, credentials);
         }
         // What remains belongs to users that are gone, and goes with them.
-        for (_, gone) in self.0.drain() {
+        for (_, gone) in self.known.drain() {
             if !kept.contains_key(&gone.user.name_any()) {
                 request.store.remove_secret(request.namespace, &gone.user.secret_name());
                 is_changed = true;
             }
         }
-        self.0 = kept;
+        self.known = kept;
         is_changed
     }
 }
 
 fn given(request: &Request<'_>, user: &MqttUser) -> Option<GivenSecret> {
     let password = user.spec.authentication.password.as_ref()?;
-    request.secrets.get(&password.secret_ref.as_ref()?.name).cloned()
+    request.secrets.get(&password.given()?.name).cloned()
 }
 
 fn make(
@@ -101,9 +112,14 @@ fn make(
     user: &Arc<MqttUser>,
     given: Option<GivenSecret>,
     uri: &str,
+    handover: Option<&Handover>,
     now: Timestamp,
 ) -> Credentials {
-    let existing = request.store.secret(request.namespace, &user.secret_name());
+    let stored = request.store.secret(request.namespace, &user.secret_name());
+    let existing = match handover {
+        Some(handover) => handover.identities.secret_of(user, stored.clone()),
+        None => stored.clone(),
+    };
     let wanted = IssueRequest {
         user,
         cluster_id: request.cluster_id,
@@ -118,7 +134,7 @@ fn make(
         }
     };
     let issued = issued.and_then(|issued| {
-        if existing.as_ref() != Some(&issued.data) {
+        if stored.as_ref() != Some(&issued.data) {
             let name = user.secret_name();
             let written = request.store.write_secret(request.namespace, &name, &issued.data);
             written.map_err(|error| missing(chain(&error)))?;
@@ -139,7 +155,7 @@ fn given_password<'a>(
     given: Option<&'a GivenSecret>,
 ) -> Result<Option<&'a [u8]>, Problem> {
     let password = user.spec.authentication.password.as_ref();
-    let Some(reference) = password.and_then(|password| password.secret_ref.as_ref()) else {
+    let Some(reference) = password.and_then(|password| password.given()) else {
         return Ok(None);
     };
     let Some(given) = given else {

@@ -35,6 +35,8 @@ pub(super) struct Rights {
     pub(super) credentials: AllCredentials,
     driver: Driver,
     sync: PolicySync,
+    /// Why restored rights must not be replaced yet.
+    hold: Option<String>,
     /// Raised by every compilation.
     compilations: u64,
     /// Users and rules that were compiled.
@@ -58,6 +60,7 @@ impl Rights {
             credentials: AllCredentials::default(),
             driver: Driver::new(PUSH_RETRIES),
             sync: PolicySync::default(),
+            hold: None,
             compilations: 0,
             counts: (0, 0),
             written_for: None,
@@ -80,6 +83,13 @@ impl Rights {
         let acls = desired.acls.iter().map(|acl| &**acl);
         self.driver.compile(cluster, users.collect(), acls.collect());
         self.driver.mark_behind(policy_sync::now());
+        self.hold = self.credentials.handover.as_ref().and_then(|handover| {
+            let complete = desired.users.iter().filter(|user| {
+                self.credentials.get(&user.name_any()).is_some_and(|known| known.problem.is_none())
+            });
+            let usernames = complete.map(|user| user.username());
+            handover.identities.hold(cluster, usernames, desired.acls.len())
+        });
         self.compilations += 1;
         let records =
             self.driver.compiled().into_iter().flat_map(|policy| policy.records.records());
@@ -88,6 +98,11 @@ impl Rights {
             Record::Role(role) => (users, rules + role.acls.len()),
             Record::Group(_) | Record::Settings(_) => (users, rules),
         });
+    }
+
+    /// Whether restored rights stay in force instead of the compiled ones.
+    pub(super) fn is_held(&self) -> bool {
+        self.hold.is_some()
     }
 
     /// How often they were compiled.
@@ -108,7 +123,8 @@ impl Rights {
         if self.driver.learn_level(&survey) && self.driver.compiled().is_some() {
             self.compile(cluster, desired);
         }
-        if brokers.leader().is_none() || survey.applied() == self.driver.revision() {
+        let is_applied = survey.applied() == self.driver.revision();
+        if brokers.leader().is_none() || is_applied || self.is_held() {
             return Pushed::default();
         }
         let endpoints = brokers.endpoints();
@@ -134,7 +150,7 @@ impl Rights {
             wanted_revision: self.driver.revision().map(|revision| revision.to_string()),
             users: self.counts.0,
             rules: self.counts.1,
-            problem: failure.or_else(|| own.map(ToString::to_string)),
+            problem: failure.or(self.hold.clone()).or_else(|| own.map(ToString::to_string)),
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::admit::{Admission, Refusal};
-use operator_api::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
 use operator_core::user::SecretData;
 use serde_json::Value;
 
@@ -35,6 +35,7 @@ pub(crate) struct Admissions {
     cluster: Admission,
     user: Admission,
     acl: Admission,
+    backup: Admission,
 }
 
 impl Admissions {
@@ -43,6 +44,7 @@ impl Admissions {
             cluster: Admission::of::<MqttCluster>(),
             user: Admission::of::<MqttUser>(),
             acl: Admission::of::<MqttAcl>(),
+            backup: Admission::of::<MqttBackup>(),
         }
     }
 
@@ -64,30 +66,30 @@ impl Admissions {
         if let Some(refused) = wrong_api_version(&identity, &value, text) {
             return refused;
         }
-        let old = before(&identity);
+        let old = before(&identity).as_ref().and_then(json_of);
         let outcome = match identity.kind {
             Kind::Cluster => {
-                let old = old.as_ref().and_then(json_of);
                 self.cluster.admit(&value, old.as_ref()).map(|mut object: MqttCluster| {
                     prepare(&mut object.metadata, &identity, source);
                     object.status = None;
                     ManifestObject::Cluster(Arc::new(object))
                 })
             }
-            Kind::User => {
-                let old = old.as_ref().and_then(json_of);
-                self.user.admit(&value, old.as_ref()).map(|mut object: MqttUser| {
+            Kind::User => self.user.admit(&value, old.as_ref()).map(|mut object: MqttUser| {
+                prepare(&mut object.metadata, &identity, source);
+                object.status = None;
+                ManifestObject::User(Arc::new(object))
+            }),
+            Kind::Acl => self.acl.admit(&value, old.as_ref()).map(|mut object: MqttAcl| {
+                prepare(&mut object.metadata, &identity, source);
+                object.status = None;
+                ManifestObject::Acl(Arc::new(object))
+            }),
+            Kind::Backup => {
+                self.backup.admit(&value, old.as_ref()).map(|mut object: MqttBackup| {
                     prepare(&mut object.metadata, &identity, source);
                     object.status = None;
-                    ManifestObject::User(Arc::new(object))
-                })
-            }
-            Kind::Acl => {
-                let old = old.as_ref().and_then(json_of);
-                self.acl.admit(&value, old.as_ref()).map(|mut object: MqttAcl| {
-                    prepare(&mut object.metadata, &identity, source);
-                    object.status = None;
-                    ManifestObject::Acl(Arc::new(object))
+                    ManifestObject::Backup(Arc::new(object))
                 })
             }
             Kind::Secret => secret(&value).map(|(mut metadata, data)| {
@@ -129,7 +131,8 @@ fn identity(value: &Value) -> Result<Identity, Refuse> {
         })
     };
     let Some(kind) = value["kind"].as_str() else {
-        let message = "kind is missing: set it to MqttCluster, MqttUser, MqttAcl or Secret";
+        let message =
+            "kind is missing: set it to MqttCluster, MqttUser, MqttAcl, MqttBackup or Secret";
         return Err(refuse("", message.to_owned()));
     };
     if kind == "List" {
@@ -151,12 +154,14 @@ fn identity(value: &Value) -> Result<Identity, Refuse> {
             }
             // A slip, and no object of somebody else's: what was in force stays.
             None if is_ours(value) => {
-                let message =
-                    format!("kind {kind} is not known: write MqttCluster, MqttUser or MqttAcl");
+                let message = format!(
+                    "kind {kind} is not known: write MqttCluster, MqttUser, MqttAcl or MqttBackup"
+                );
                 return Err(refuse("kind", message));
             }
             None => format!(
-                "kind {kind} has no meaning here: MqttCluster, MqttUser, MqttAcl and Secret have"
+                "kind {kind} has no meaning here: MqttCluster, MqttUser, MqttAcl, MqttBackup and \
+                 Secret have"
             ),
         };
         return Err(Box::new(move |_: &str| Outcome::Skipped { message }));
@@ -244,6 +249,7 @@ fn json_of(object: &ManifestObject) -> Option<Value> {
         ManifestObject::Cluster(object) => serde_json::to_value(&**object).ok(),
         ManifestObject::User(object) => serde_json::to_value(&**object).ok(),
         ManifestObject::Acl(object) => serde_json::to_value(&**object).ok(),
+        ManifestObject::Backup(object) => serde_json::to_value(&**object).ok(),
         ManifestObject::Secret(_) => None,
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use operator_api::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
 use operator_core::user::SecretData;
 
 /// The annotation that says which file an object came from.
@@ -16,11 +16,13 @@ pub(crate) enum Kind {
     Cluster,
     User,
     Acl,
+    Backup,
     Secret,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 4] = [Self::Cluster, Self::User, Self::Acl, Self::Secret];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Cluster, Self::User, Self::Acl, Self::Backup, Self::Secret];
 
     /// As a manifest's `kind`.
     pub(crate) fn as_str(self) -> &'static str {
@@ -28,6 +30,7 @@ impl Kind {
             Self::Cluster => "MqttCluster",
             Self::User => "MqttUser",
             Self::Acl => "MqttAcl",
+            Self::Backup => "MqttBackup",
             Self::Secret => "Secret",
         }
     }
@@ -38,6 +41,7 @@ impl Kind {
             Self::Cluster => "mqttclusters",
             Self::User => "mqttusers",
             Self::Acl => "mqttacls",
+            Self::Backup => "mqttbackups",
             Self::Secret => "secrets",
         }
     }
@@ -76,6 +80,7 @@ pub(crate) enum ManifestObject {
     Cluster(Arc<MqttCluster>),
     User(Arc<MqttUser>),
     Acl(Arc<MqttAcl>),
+    Backup(Arc<MqttBackup>),
     Secret(Arc<(ObjectMeta, SecretData)>),
 }
 
@@ -91,6 +96,7 @@ impl ManifestObject {
             Self::Cluster(_) => Kind::Cluster,
             Self::User(_) => Kind::User,
             Self::Acl(_) => Kind::Acl,
+            Self::Backup(_) => Kind::Backup,
             Self::Secret(_) => Kind::Secret,
         }
     }
@@ -100,6 +106,7 @@ impl ManifestObject {
             Self::Cluster(object) => &object.metadata,
             Self::User(object) => &object.metadata,
             Self::Acl(object) => &object.metadata,
+            Self::Backup(object) => &object.metadata,
             Self::Secret(object) => &object.0,
         }
     }
@@ -109,6 +116,7 @@ impl ManifestObject {
             Self::Cluster(object) => &mut Arc::make_mut(object).metadata,
             Self::User(object) => &mut Arc::make_mut(object).metadata,
             Self::Acl(object) => &mut Arc::make_mut(object).metadata,
+            Self::Backup(object) => &mut Arc::make_mut(object).metadata,
             Self::Secret(object) => &mut Arc::make_mut(object).0,
         }
     }
@@ -118,6 +126,7 @@ impl ManifestObject {
             (Self::Cluster(a), Self::Cluster(b)) => a.spec == b.spec,
             (Self::User(a), Self::User(b)) => a.spec == b.spec,
             (Self::Acl(a), Self::Acl(b)) => a.spec == b.spec,
+            (Self::Backup(a), Self::Backup(b)) => a.spec == b.spec,
             (Self::Secret(a), Self::Secret(b)) => a.1 == b.1,
             _ => false,
         }
@@ -165,6 +174,7 @@ impl ManifestObject {
             (Self::Cluster(a), Self::Cluster(b)) => Arc::ptr_eq(a, b),
             (Self::User(a), Self::User(b)) => Arc::ptr_eq(a, b),
             (Self::Acl(a), Self::Acl(b)) => Arc::ptr_eq(a, b),
+            (Self::Backup(a), Self::Backup(b)) => Arc::ptr_eq(a, b),
             (Self::Secret(a), Self::Secret(b)) => Arc::ptr_eq(a, b),
             _ => false,
         }
@@ -176,6 +186,7 @@ impl ManifestObject {
             Self::Cluster(object) => object.metadata.name.as_deref(),
             Self::User(object) => Some(&object.spec.cluster_ref.name),
             Self::Acl(object) => Some(&object.spec.cluster_ref.name),
+            Self::Backup(object) => Some(&object.spec.cluster_ref.name),
             Self::Secret(_) => None,
         }
     }

@@ -1,0 +1,146 @@
+//! The format of an archive.
+//!
+//! Layout, little endian: `DUNLIN-ARCHIVE`, `[u16 format]`, `[u32 length]`, the identities as
+//! gzipped JSON, SHA-256 of all that. A broker's backup follows unchanged, with its own checksum.
+
+use std::io::{BufReader, BufWriter, Read as _};
+
+use broker_admin_api::BackupHeader;
+use broker_backup::BackupReader;
+use bytes::{Buf as _, Bytes, BytesMut};
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use futures::{StreamExt as _, TryStreamExt as _};
+use operator_core::backup::{Failure, Identities, Reason};
+use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Pieces;
+
+const MAGIC: &[u8] = b"DUNLIN-ARCHIVE";
+const FORMAT: u16 = 1;
+/// The bytes before the identities.
+const FRONT_BYTES: usize = MAGIC.len() + 6;
+const PACKED_BYTES_MAX: usize = 128 << 20;
+const UNPACKED_BYTES_MAX: u64 = 512 << 20;
+
+/// Gzipped JSON.
+pub(crate) fn pack(value: &impl Serialize) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    // Writing into memory does not fail.
+    let _ = serde_json::to_writer(BufWriter::new(&mut encoder), value);
+    encoder.finish().unwrap_or_default()
+}
+
+/// The reverse of [`pack`]; `None` for damaged bytes. Bytes after the end are ignored.
+pub(crate) fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Option<T> {
+    serde_json::from_reader(BufReader::new(GzDecoder::new(packed).take(UNPACKED_BYTES_MAX))).ok()
+}
+
+/// The archive of these identities and of a broker's backup.
+pub(super) fn join(identities: &Identities, state: Pieces) -> Pieces {
+    let packed = pack(identities);
+    let length = u32::try_from(packed.len()).unwrap_or(u32::MAX);
+    let mut front = [MAGIC, &FORMAT.to_le_bytes(), &length.to_le_bytes(), &packed].concat();
+    front.extend_from_slice(digest(&SHA256, &front).as_ref());
+    prepend(front.into(), state)
+}
+
+fn prepend(first: Bytes, rest: Pieces) -> Pieces {
+    futures::stream::iter([Ok(first)]).chain(rest).boxed()
+}
+
+fn damaged(how: &str) -> Failure {
+    let message = format!("the archive is damaged: {how}; take another copy, or an older one");
+    Reason::ArchiveDamaged.because(message)
+}
+
+/// The reverse of [`join`]. A broker's bare backup has no identities.
+pub(crate) async fn split(mut pieces: Pieces) -> Result<(Option<Identities>, Pieces), Failure> {
+    let mut read = BytesMut::new();
+    fill(&mut read, &mut pieces, FRONT_BYTES).await?;
+    let Some(mut numbers) = read.strip_prefix(MAGIC) else {
+        return Ok((None, prepend(read.freeze(), pieces)));
+    };
+    let (format, length) = (numbers.get_u16_le(), numbers.get_u32_le() as usize);
+    if format > FORMAT {
+        return Err(Reason::ArchiveDamaged.because(format!(
+            "the archive has format {format}, and this operator reads up to {FORMAT}: upgrade it"
+        )));
+    }
+    if length > PACKED_BYTES_MAX {
+        return Err(damaged("its identities are too long"));
+    }
+    fill(&mut read, &mut pieces, FRONT_BYTES + length + SHA256_OUTPUT_LEN).await?;
+    let front = read.split_to(FRONT_BYTES + length);
+    if read.split_to(SHA256_OUTPUT_LEN) != digest(&SHA256, &front).as_ref() {
+        return Err(damaged("its checksum is wrong"));
+    }
+    let identities = unpack(&front[FRONT_BYTES..]);
+    let identities = identities.ok_or_else(|| damaged("its identities can't be read"))?;
+    Ok((Some(identities), prepend(read.freeze(), pieces)))
+}
+
+async fn fill(read: &mut BytesMut, pieces: &mut Pieces, bytes: usize) -> Result<(), Failure> {
+    while read.len() < bytes {
+        let piece = pieces.try_next().await?.ok_or_else(|| damaged("its end is missing"))?;
+        read.extend_from_slice(&piece);
+    }
+    Ok(())
+}
+
+/// Reads an archive to its end and verifies both checksums.
+pub(super) async fn check(pieces: Pieces) -> Result<(Option<Identities>, BackupHeader), Failure> {
+    let refused =
+        |error: broker_backup::BackupError| Reason::ArchiveDamaged.because(error.to_string());
+    let (identities, mut state) = split(pieces).await?;
+    let mut reader = BackupReader::checking();
+    while let Some(piece) = state.try_next().await? {
+        reader.push(&piece).map_err(refused)?;
+    }
+    let (header, _) = reader.finish().map_err(refused)?;
+    if identities.as_ref().is_some_and(|identities| identities.cluster_id != header.cluster_id) {
+        return Err(damaged("its identities and its state are of different clusters"));
+    }
+    Ok((identities, header))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    fn pieces(bytes: &[u8]) -> Pieces {
+        let all: Vec<_> = bytes.chunks(7).map(Bytes::copy_from_slice).map(Ok).collect();
+        futures::stream::iter(all).boxed()
+    }
+
+    #[tokio::test]
+    async fn every_cut_and_every_changed_byte_is_noticed() {
+        let header = BackupHeader {
+            cluster_id: String::new(),
+            written_by: "fleet-0".into(),
+            broker_version: "0.1.0".into(),
+            created_at: 1,
+            log_index: 2,
+            log_term: 3,
+            contains_secrets: true,
+        };
+        let mut writer = broker_backup::BackupWriter::new(Vec::new(), &header).unwrap();
+        writer.write_all(b"state").unwrap();
+        let (bare, identities) = (writer.finish().unwrap(), Identities::default());
+        assert_eq!(check(pieces(&bare)).await, Ok((None, header.clone())));
+        let whole: Vec<Bytes> = join(&identities, pieces(&bare)).try_collect().await.unwrap();
+        let whole = whole.concat();
+        assert_eq!(check(pieces(&whole)).await, Ok((Some(identities), header)));
+        for at in 0..whole.len() {
+            let mut changed = whole.clone();
+            changed[at] ^= 0x40;
+            assert!(check(pieces(&changed)).await.is_err(), "changed at {at}");
+            assert!(check(pieces(&whole[..at])).await.is_err(), "cut at {at}");
+        }
+    }
+}

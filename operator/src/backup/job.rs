@@ -1,0 +1,93 @@
+//! `mqtt-operator backup-job`: one task in a Kubernetes Job. IO.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use operator_api::backup::{ArchiveReport, Destination};
+use operator_api::cluster::BackupSource;
+use operator_core::backup::job::{
+    ADMIN_MOUNT, DESTINATION_MOUNT, IDENTITIES_MOUNT, MOUNTS, ORDER_VARIABLE,
+};
+use operator_core::backup::{Failure, Reason, Series};
+use serde::{Deserialize, Serialize};
+
+use super::archive::unpack;
+use super::store::ArchiveStore;
+use super::tasks::{self, BackUp};
+use crate::broker_admin::{AdminIdentity, BrokerEndpoint, HttpsAdmin};
+use crate::error_chain::chain;
+use crate::kubernetes::backup::handover;
+use crate::local::backup::read_secret;
+
+/// `mqtt-operator backup-job`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct JobArgs {
+    /// The task, as the operator writes it.
+    #[arg(long, value_name = "JSON", env = ORDER_VARIABLE)]
+    order: String,
+    /// The folder with the Job's mounts.
+    #[arg(long, value_name = "DIR", default_value = MOUNTS)]
+    mounts: PathBuf,
+    /// The file that takes the result.
+    #[arg(long, value_name = "FILE", default_value = "/dev/termination-log")]
+    result: PathBuf,
+}
+
+/// The operator's instructions for a Job. They hold no secret.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Order {
+    pub(crate) destination: Destination,
+    pub(crate) task: Task,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Task {
+    BackUp(BackUp),
+    Fetch { series: Series, source: BackupSource, namespace: String, cluster: OwnerReference },
+    Restore { archive: String, broker: BrokerEndpoint },
+}
+
+/// Runs the task and writes its result for the operator.
+///
+/// # Errors
+/// The task failed, or its result could not be written.
+pub fn main(args: &JobArgs) -> anyhow::Result<()> {
+    let order = serde_json::from_str(&args.order).context("read the order")?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = runtime.block_on(run(args, order));
+    let written = std::fs::write(&args.result, serde_json::to_vec(&result)?);
+    result?;
+    written.context("write the result")
+}
+
+async fn run(args: &JobArgs, order: Order) -> Result<Option<ArchiveReport>, Failure> {
+    let failed = |cause: String| Reason::JobFailed.because(cause);
+    let mounted = |name: &str| read_secret(&args.mounts.join(name)).unwrap_or_default();
+    let admin = || {
+        let identity = AdminIdentity::from_secret_data(&mounted(ADMIN_MOUNT));
+        identity.map(HttpsAdmin::new).map_err(|error| failed(chain(&error)))
+    };
+    let folder = args.mounts.join(DESTINATION_MOUNT);
+    let store =
+        ArchiveStore::open(&order.destination, folder, |_| Some(mounted(DESTINATION_MOUNT)))?;
+    match order.task {
+        Task::BackUp(backup) => {
+            let packed: Vec<u8> = mounted(IDENTITIES_MOUNT).into_values().flatten().collect();
+            let identities = unpack(&packed);
+            let identities =
+                identities.ok_or_else(|| failed("the identities are unreadable".into()))?;
+            backup.run(&store, &admin()?, &identities).await.map(Some)
+        }
+        Task::Fetch { series, source, namespace, cluster } => {
+            let fetched = tasks::fetch(&store, &series, &source).await?;
+            let client =
+                kube::Client::try_default().await.map_err(|error| failed(chain(&error)))?;
+            handover::write(&client, &namespace, &cluster, &fetched).await.map(|()| None)
+        }
+        Task::Restore { archive, broker } => {
+            tasks::restore(&store, &archive, &admin()?, &broker, Arc::new(drop)).await.map(|_| None)
+        }
+    }
+}

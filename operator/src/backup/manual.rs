@@ -1,0 +1,222 @@
+//! Backups and restores on a person's command, on both platforms. IO.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_admin_api::Restored;
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+use operator_api::backup::ArchiveReport;
+use operator_api::cluster::FoundedFrom;
+use operator_api::{MqttBackup, MqttCluster};
+use operator_core::backup::{Failure, Handover, Identities, Reason, status};
+use operator_core::cluster::ClusterNames;
+use operator_core::user::SecretData;
+use tokio::time::{Instant, sleep};
+
+use super::store::ArchiveStore;
+use super::{archive, folder, tasks};
+use crate::broker_admin::{BrokerEndpoint, HttpsAdmin};
+use crate::kubernetes::backup::remote;
+use crate::local::backup as local;
+
+const LOOK: Duration = Duration::from_millis(250);
+/// The time that the operator gets to react.
+const REACTS_WITHIN: Duration = Duration::from_secs(60);
+
+/// The place of a cluster's objects and Secrets.
+#[derive(Clone)]
+pub enum Platform {
+    /// An API server.
+    Kubernetes(kube::Client),
+    /// The state folder of laptop mode.
+    Local(PathBuf),
+}
+
+/// Hears the number of bytes so far.
+pub type Progress = Arc<dyn Fn(u64) + Send + Sync>;
+
+impl Platform {
+    async fn secret(&self, namespace: &str, name: &str) -> Result<SecretData, Failure> {
+        let found = match self {
+            Self::Kubernetes(client) => remote::secret(client, namespace, name).await?,
+            Self::Local(state) => local::secret(state, namespace, name)?,
+        };
+        Ok(found.unwrap_or_default())
+    }
+
+    async fn backup(&self, namespace: &str, name: &str) -> Result<MqttBackup, Failure> {
+        let found = match self {
+            Self::Kubernetes(client) => remote::get(client, namespace, name).await?,
+            Self::Local(state) => local::backup(state, namespace, name)?,
+        };
+        let missing = format!("namespace {namespace} has no MqttBackup {name}: apply one first");
+        found.ok_or_else(|| Reason::InvalidSource.because(missing))
+    }
+}
+
+fn full_name(cluster: &MqttCluster) -> String {
+    format!("{}/{}", cluster.namespace().unwrap_or_default(), cluster.name_any())
+}
+
+/// A store whose names are paths.
+fn files() -> ArchiveStore {
+    ArchiveStore::Folder(PathBuf::new())
+}
+
+async fn identities(platform: &Platform, cluster: &MqttCluster) -> Result<Identities, Failure> {
+    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let given = cluster.spec.tls.authority.secret_name.clone();
+    let secret = given.unwrap_or_else(|| ClusterNames::new(&*name).ca_secret());
+    let authority = platform.secret(&namespace, &secret).await?;
+    if authority.is_empty() {
+        let message = format!("the CA in Secret {secret} can't be read: see the cluster's status");
+        return Err(Reason::ClusterNotReady.because(message));
+    }
+    let (users, acls) = match platform {
+        Platform::Kubernetes(client) => remote::rights(client, &namespace, &name).await?,
+        Platform::Local(state) => local::rights(state, &namespace, &name)?,
+    };
+    let id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_deref());
+    let users = users.iter().map(|(user, secret)| (user, secret.clone()));
+    Ok(Identities::collect(full_name(cluster), id.unwrap_or_default(), authority, users, acls))
+}
+
+/// Writes an archive of `cluster` to a new file of mode 0600, and reads it back. It holds keys.
+///
+/// # Errors
+/// The file exists or can't be written, or the Secrets or the state can't be read.
+pub async fn save(
+    platform: &Platform,
+    cluster: &MqttCluster,
+    admin: &HttpsAdmin,
+    broker: &BrokerEndpoint,
+    file: &Path,
+    progress: Progress,
+) -> Result<ArchiveReport, Failure> {
+    let name = file.to_string_lossy();
+    if file.exists() {
+        let message = format!("{name} exists already: remove it, or choose another name");
+        return Err(Reason::DestinationFailed.because(message));
+    }
+    let identities = identities(platform, cluster).await?;
+    let (revision, state) = tasks::open_state(admin, std::slice::from_ref(broker)).await?;
+    let pieces = tasks::counted(archive::join(&identities, state), progress);
+    tasks::write(&files(), &name, pieces, revision, Timestamp::now()).await
+}
+
+/// Runs an MqttBackup now and waits for its end.
+///
+/// # Errors
+/// There is no such MqttBackup, or the backup fails or does not start.
+pub async fn run_now(
+    platform: &Platform,
+    namespace: &str,
+    name: &str,
+) -> Result<ArchiveReport, Failure> {
+    platform.backup(namespace, name).await?;
+    let request = Timestamp::now().to_string();
+    match platform {
+        Platform::Kubernetes(client) => remote::request(client, namespace, name, &request).await?,
+        Platform::Local(state) => local::request(state, namespace, name, &request)?,
+    }
+    let mut deadline = Instant::now() + REACTS_WITHIN;
+    loop {
+        sleep(LOOK).await;
+        let found = platform.backup(namespace, name).await?.status.unwrap_or_default();
+        let trouble = found.conditions.iter().find(|ready| ready.status == "False");
+        let cause = trouble.map_or("check that the operator runs", |ready| &ready.message);
+        let is_stuck = trouble.is_some_and(|ready| ready.reason == "JobPending");
+        let own = found.attempt.as_ref().filter(|attempt| {
+            attempt.ended_at.is_some()
+                && attempt.request.as_ref().is_some_and(|r| r.ends_with(&request))
+        });
+        if let Some(attempt) = own {
+            let archive = found.last.clone().filter(|_| attempt.failures == 0);
+            return archive.ok_or_else(|| Reason::JobFailed.because(cause));
+        } else if status::running(&found).is_some() && !is_stuck {
+            deadline = Instant::now() + REACTS_WITHIN;
+        } else if Instant::now() > deadline {
+            return Err(Reason::JobPending.because(cause).within("the backup has not started"));
+        }
+    }
+}
+
+/// Checks all of `file`, hands its identities to the operator, and waits until the operator uses
+/// the archive's CA. A broker's bare backup has no identities and names no cluster.
+///
+/// # Errors
+/// The cluster waits for no file, or the file is damaged, or it is another cluster's archive and
+/// `allow_foreign` is not set. Nothing has changed then.
+pub async fn prepare_restore(
+    platform: &Platform,
+    cluster: &MqttCluster,
+    file: &Path,
+    allow_foreign: bool,
+) -> Result<(), Failure> {
+    let (own, archive) = (full_name(cluster), file.display().to_string());
+    let checked = archive::check(folder::read(file).await?).await;
+    let (identities, _) = checked.map_err(|failure| failure.within(&archive))?;
+    let is_awaited =
+        cluster.status.as_ref().is_some_and(operator_core::backup::founding::is_awaited);
+    if cluster.spec.founded_from != FoundedFrom::Backup || !is_awaited {
+        return Err(Reason::ClusterNotReady.because(format!(
+            "MqttCluster {own} does not wait for a backup, and a restore never replaces data: \
+             create a cluster with foundedFrom: Backup, and wait until it says BackupAwaited"
+        )));
+    }
+    let Some(identities) = identities else { return Ok(()) };
+    if identities.cluster != own && !allow_foreign {
+        return Err(Reason::ForeignArchive.because(format!(
+            "{archive} is an archive of cluster {}, not of {own}: choose another file, or add \
+             --allow-foreign",
+            identities.cluster
+        )));
+    }
+    let handover = Handover { source: None, archive, identities };
+    match platform {
+        Platform::Kubernetes(client) => remote::hand_over(client, cluster, &handover).await?,
+        Platform::Local(state) => local::hand_over(state, cluster, &handover)?,
+    }
+    if cluster.spec.tls.authority.secret_name.is_some() {
+        return Ok(());
+    }
+    until_authority_is_used(platform, cluster, &handover.identities).await
+}
+
+async fn until_authority_is_used(
+    platform: &Platform,
+    cluster: &MqttCluster,
+    identities: &Identities,
+) -> Result<(), Failure> {
+    let namespace = cluster.namespace().unwrap_or_default();
+    let (names, deadline) = (ClusterNames::new(cluster.name_any()), Instant::now() + REACTS_WITHIN);
+    while Instant::now() < deadline {
+        let authority = platform.secret(&namespace, &names.ca_secret()).await?;
+        // The operator writes the bundle after all certificates.
+        let bundle = platform.secret(&namespace, &names.ca_bundle_secret()).await?;
+        let is_whole = operator_pki::given_authority(&authority, Timestamp::now()).is_ok();
+        let is_restored = is_whole && identities.has_authority(&authority);
+        if is_restored && bundle.get("ca.crt") == authority.get("root.crt") {
+            return Ok(());
+        }
+        sleep(LOOK).await;
+    }
+    let message = "the operator has not taken the archive's CA: check that it runs, and try again";
+    Err(Reason::ClusterNotReady.because(message))
+}
+
+/// Sends the state in `file` to the cluster's first broker. Make `admin` after
+/// [`prepare_restore`], which changes the CA.
+///
+/// # Errors
+/// The file can't be read, or the broker does not answer or refuses.
+pub async fn restore(
+    admin: &HttpsAdmin,
+    broker: &BrokerEndpoint,
+    file: &Path,
+    progress: Progress,
+) -> Result<Restored, Failure> {
+    tasks::restore(&files(), &file.to_string_lossy(), admin, broker, progress).await
+}

@@ -1,0 +1,19 @@
+//! Archives on their way between brokers and destinations. IO.
+//!
+//! `tasks` does the work. Kubernetes runs it in a Job ([`job`]), laptop mode in the operator's
+//! process, and [`manual`] for a file. The state is streamed and never held in memory.
+
+pub(crate) mod archive;
+mod folder;
+pub mod job;
+pub mod manual;
+mod s3;
+pub(crate) mod store;
+pub(crate) mod tasks;
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use operator_core::backup::Failure;
+
+/// The bytes of an archive. An error ends them.
+type Pieces = BoxStream<'static, Result<Bytes, Failure>>;

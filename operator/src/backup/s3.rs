@@ -1,0 +1,276 @@
+//! Archives in an S3 bucket. IO.
+//!
+//! Credentials come from the named Secret alone. Redirects are not followed. A signed URL is a
+//! credential, so no message holds one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures::{StreamExt as _, TryStreamExt as _};
+use http::{Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use operator_api::backup::S3;
+use operator_core::backup::{Failure, Reason};
+use operator_core::user::SecretData;
+use rustls::{ClientConfig, RootCertStore};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
+use rusty_s3::{Credentials, S3Action, UrlStyle};
+use tokio::time::timeout;
+
+use super::Pieces;
+use crate::error_chain::chain;
+
+/// The size of an upload's parts. S3 demands at least 5 MiB, and some stores equal sizes.
+const PART_BYTES: usize = 5 << 20;
+const ANSWER_BYTES_MAX: usize = 4 << 20;
+/// The most pages of a listing, each of up to 1,000 names.
+const PAGES_MAX: usize = 1000;
+const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+const ANSWER_WITHIN: Duration = Duration::from_secs(120);
+const SIGNED_FOR: Duration = Duration::from_mins(15);
+/// The pauses before a request is repeated after a broken connection or a server error.
+const RETRIES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
+
+/// A folder in a bucket.
+pub(crate) struct Bucket {
+    spec: S3,
+    signer: rusty_s3::Bucket,
+    credentials: Credentials,
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+}
+
+/// A signed request.
+struct Call {
+    /// The permission that it needs.
+    right: &'static str,
+    method: &'static str,
+    url: String,
+}
+
+fn call<'a, A: S3Action<'a>>(right: &'static str, action: &A) -> Call {
+    Call { right, method: A::METHOD.to_str(), url: action.sign(SIGNED_FOR).into() }
+}
+
+impl Bucket {
+    pub(super) fn open(spec: &S3, secret: &SecretData) -> Result<Self, Failure> {
+        let credentials = credentials(spec, secret)?;
+        let endpoint = spec.endpoint.parse().map_err(|error| broken(spec, error))?;
+        let region = spec.region.as_deref().or(aws_region(&spec.endpoint)).unwrap_or("us-east-1");
+        let (name, region) = (spec.bucket.clone(), region.to_owned());
+        let signer = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name, region)
+            .map_err(|error| broken(spec, error))?;
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_connect_timeout(Some(CONNECT_WITHIN));
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls(spec, secret)?);
+        let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
+        let client = Client::builder(TokioExecutor::new()).build(connector);
+        Ok(Self { spec: spec.clone(), signer, credentials, client })
+    }
+
+    pub(super) async fn list(&self) -> Result<Vec<String>, Failure> {
+        let (folder, mut names) = (self.spec.folder(), Vec::new());
+        let mut action = self.signer.list_objects_v2(Some(&self.credentials));
+        action.with_delimiter("/");
+        if !folder.is_empty() {
+            action.with_prefix(folder.clone());
+        }
+        for _ in 0..PAGES_MAX {
+            let text = self.ask(call("s3:ListBucket", &action), Bytes::new()).await?;
+            let page = ListObjectsV2::parse_response(&text).map_err(|_| self.no_s3())?;
+            let keys = page.contents.iter().filter_map(|object| object.key.strip_prefix(&folder));
+            names.extend(keys.map(str::to_owned));
+            let Some(token) = page.next_continuation_token else { return Ok(names) };
+            action.with_continuation_token(token);
+        }
+        let message = format!("{} holds too many objects: choose another prefix", self.spec);
+        Err(Reason::DestinationFailed.because(message))
+    }
+
+    pub(super) async fn read(&self, name: &str) -> Result<Pieces, Failure> {
+        let key = self.spec.folder() + name;
+        let action = self.signer.get_object(Some(&self.credentials), &key);
+        let response = self.send(call("s3:GetObject", &action), Bytes::new()).await?;
+        let body = response.into_body().into_data_stream();
+        let pieces = futures::stream::try_unfold(body, |mut body| async move {
+            let piece = timeout(ANSWER_WITHIN, body.try_next()).await.map_err(|e| chain(&e))?;
+            Ok(piece.map_err(|error| chain(&error))?.map(|piece| (piece, body)))
+        });
+        let spec = self.spec.clone();
+        Ok(pieces.map_err(move |cause: String| broken(&spec, cause)).boxed())
+    }
+
+    pub(super) async fn write(&self, name: &str, pieces: Pieces) -> Result<(), Failure> {
+        let (key, credentials) = (self.spec.folder() + name, Some(&self.credentials));
+        let action = self.signer.create_multipart_upload(credentials, &key);
+        let text = self.ask(call("s3:PutObject", &action), Bytes::new()).await?;
+        let upload = CreateMultipartUpload::parse_response(&text).map_err(|_| self.no_s3())?;
+        let written = self.upload(&key, upload.upload_id(), pieces).await;
+        if written.is_err() {
+            let action = self.signer.abort_multipart_upload(credentials, &key, upload.upload_id());
+            // The first failure is the one to report.
+            let _ = self.send(call("s3:AbortMultipartUpload", &action), Bytes::new()).await;
+        }
+        written
+    }
+
+    async fn upload(&self, key: &str, id: &str, pieces: Pieces) -> Result<(), Failure> {
+        let credentials = Some(&self.credentials);
+        let (mut pieces, mut pending, mut etags) = (pieces.fuse(), BytesMut::new(), Vec::new());
+        for number in 1..u16::MAX {
+            while pending.len() < PART_BYTES
+                && let Some(piece) = pieces.try_next().await?
+            {
+                pending.extend_from_slice(&piece);
+            }
+            if pending.is_empty() {
+                break;
+            }
+            let part = pending.split_to(pending.len().min(PART_BYTES)).freeze();
+            let action = self.signer.upload_part(credentials, key, number, id);
+            let response = self.send(call("s3:PutObject", &action), part).await?;
+            let etag = response.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok());
+            etags.push(etag.ok_or_else(|| self.no_s3())?.to_owned());
+        }
+        let (complete, body) = {
+            let etags = etags.iter().map(String::as_str);
+            let action = self.signer.complete_multipart_upload(credentials, key, id, etags);
+            (call("s3:PutObject", &action), action.body())
+        };
+        // S3 can report a failure of this request under status 200.
+        let text = self.ask(complete, body.into()).await?;
+        match text.contains("<Error>") {
+            true => Err(self.refusal("s3:PutObject", StatusCode::OK, &text)),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) async fn remove(&self, name: &str) -> Result<(), Failure> {
+        let key = self.spec.folder() + name;
+        let action = self.signer.delete_object(Some(&self.credentials), &key);
+        self.send(call("s3:DeleteObject", &action), Bytes::new()).await.map(drop)
+    }
+
+    async fn ask(&self, call: Call, body: Bytes) -> Result<String, Failure> {
+        self.text(self.send(call, body).await?).await
+    }
+
+    async fn send(&self, call: Call, body: Bytes) -> Result<Response<Incoming>, Failure> {
+        let mut answer = self.send_once(&call, body.clone()).await;
+        for pause in RETRIES {
+            if answer.as_ref().is_ok_and(|response| !response.status().is_server_error()) {
+                break;
+            }
+            tokio::time::sleep(pause).await;
+            answer = self.send_once(&call, body.clone()).await;
+        }
+        let response = answer.map_err(|cause| broken(&self.spec, cause))?;
+        match response.status() {
+            status if status.is_success() => Ok(response),
+            status => Err(self.refusal(call.right, status, &self.text(response).await?)),
+        }
+    }
+
+    async fn send_once(&self, call: &Call, body: Bytes) -> Result<Response<Incoming>, String> {
+        let request = Request::builder().method(call.method).uri(&call.url);
+        let request = request.header(header::CONTENT_LENGTH, body.len()).body(Full::new(body));
+        let answer = self.client.request(request.map_err(|error| chain(&error))?);
+        timeout(ANSWER_WITHIN, answer).await.map_err(|e| chain(&e))?.map_err(|error| chain(&error))
+    }
+
+    async fn text(&self, response: Response<Incoming>) -> Result<String, Failure> {
+        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
+        let body = timeout(ANSWER_WITHIN, body).await.map_err(|error| broken(&self.spec, error))?;
+        let body = body.map_err(|error| broken(&self.spec, error))?.to_bytes();
+        Ok(String::from_utf8_lossy(&body).into_owned())
+    }
+
+    fn no_s3(&self) -> Failure {
+        broken(&self.spec, "the answer is not that of an S3 store")
+    }
+
+    fn refusal(&self, right: &str, status: StatusCode, answer: &str) -> Failure {
+        // The rest of the answer may repeat the signed request.
+        let code = answer.split_once("<Code>").map_or("", |(_, rest)| rest);
+        let code: String = code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect();
+        let secret = &self.spec.credentials_secret_ref.name;
+        let (reason, advice) = match status.as_u16() {
+            number if number == 507 || code.contains("Quota") => {
+                (Reason::DestinationFull, "make room in the bucket, or raise its quota".into())
+            }
+            401 | 403 => (
+                Reason::AccessDenied,
+                format!("check the keys in Secret {secret}, and grant them {right} on the bucket"),
+            ),
+            _ if code == "NoSuchBucket" => {
+                (Reason::DestinationFailed, "create the bucket, or correct its name".into())
+            }
+            _ => (Reason::DestinationFailed, "check the endpoint and the region".into()),
+        };
+        reason.because(format!("{} refused {right} with {status} ({code}): {advice}", self.spec))
+    }
+}
+
+fn broken(spec: &S3, cause: impl std::fmt::Display) -> Failure {
+    Reason::DestinationFailed.because(format!(
+        "could not use {spec}: {cause}: check the endpoint; a private CA goes into Secret {} as \
+         ca.crt",
+        spec.credentials_secret_ref.name
+    ))
+}
+
+fn credentials(spec: &S3, secret: &SecretData) -> Result<Credentials, Failure> {
+    let entry = |name: &str| std::str::from_utf8(secret.get(name)?).ok().map(str::trim);
+    let pair = entry("AWS_ACCESS_KEY_ID").zip(entry("AWS_SECRET_ACCESS_KEY"));
+    match (pair.or(entry("username").zip(entry("password"))), entry("AWS_SESSION_TOKEN")) {
+        (Some((id, key)), Some(token)) => Ok(Credentials::new_with_token(id, key, token)),
+        (Some((id, key)), None) => Ok(Credentials::new(id, key)),
+        (None, _) => Err(Reason::CredentialsMissing.because(format!(
+            "Secret {} is missing or incomplete: create it with AWS_ACCESS_KEY_ID and \
+             AWS_SECRET_ACCESS_KEY",
+            spec.credentials_secret_ref.name
+        ))),
+    }
+}
+
+/// Trusts the Secret's `ca.crt` if there is one, and the system's authorities otherwise.
+fn tls(spec: &S3, secret: &SecretData) -> Result<ClientConfig, Failure> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|error| broken(spec, error))?;
+    let mut roots = RootCertStore::empty();
+    if let Some(pem) = secret.get("ca.crt") {
+        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem).map_while(Result::ok));
+        if roots.is_empty() {
+            return Err(broken(spec, "ca.crt holds no PEM certificate"));
+        }
+    } else if spec.endpoint.starts_with("https:") {
+        let builder = builder.with_native_roots().map_err(|error| broken(spec, error))?;
+        return Ok(builder.with_no_client_auth());
+    }
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// The region in an endpoint such as `https://s3.eu-central-1.amazonaws.com`.
+fn aws_region(endpoint: &str) -> Option<&str> {
+    let (_, region) = endpoint.split_once(".amazonaws.com")?.0.rsplit_once('.')?;
+    region.contains('-').then_some(region)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_region_is_read_from_an_aws_endpoint() {
+        assert_eq!(super::aws_region("https://s3.eu-west-1.amazonaws.com"), Some("eu-west-1"));
+        assert_eq!(super::aws_region("https://s3.amazonaws.com"), None);
+    }
+}

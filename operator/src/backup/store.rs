@@ -1,0 +1,58 @@
+//! A destination of archives. IO.
+
+use std::path::PathBuf;
+
+use operator_api::backup::Destination;
+use operator_core::backup::Failure;
+use operator_core::user::SecretData;
+
+use super::s3::Bucket;
+use super::{Pieces, folder};
+
+/// A flat set of named archives.
+pub(crate) enum ArchiveStore {
+    Folder(PathBuf),
+    Bucket(Box<Bucket>),
+}
+
+impl ArchiveStore {
+    /// Opens a destination. A volume is at `folder`. `secret` reads a bucket's Secret by its name.
+    pub(crate) fn open(
+        destination: &Destination,
+        folder: PathBuf,
+        secret: impl FnOnce(&str) -> Option<SecretData>,
+    ) -> Result<Self, Failure> {
+        let Some(s3) = &destination.s3 else { return Ok(Self::Folder(folder)) };
+        let secret = secret(&s3.credentials_secret_ref.name).unwrap_or_default();
+        Ok(Self::Bucket(Box::new(Bucket::open(s3, &secret)?)))
+    }
+
+    pub(super) async fn list(&self) -> Result<Vec<String>, Failure> {
+        match self {
+            Self::Folder(path) => folder::list(path).await,
+            Self::Bucket(bucket) => bucket.list().await,
+        }
+    }
+
+    pub(super) async fn read(&self, name: &str) -> Result<Pieces, Failure> {
+        match self {
+            Self::Folder(path) => folder::read(&path.join(name)).await,
+            Self::Bucket(bucket) => bucket.read(name).await,
+        }
+    }
+
+    /// Writes an archive, whole or not at all.
+    pub(super) async fn write(&self, name: &str, pieces: Pieces) -> Result<(), Failure> {
+        match self {
+            Self::Folder(path) => folder::write(&path.join(name), pieces).await,
+            Self::Bucket(bucket) => bucket.write(name, pieces).await,
+        }
+    }
+
+    pub(super) async fn remove(&self, name: &str) -> Result<(), Failure> {
+        match self {
+            Self::Folder(path) => folder::remove(&path.join(name)).await,
+            Self::Bucket(bucket) => bucket.remove(name).await,
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! The controller of MqttBackups. It reads the caches at each tick, and calls the API server only
+//! when a backup starts or ends. IO.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use jiff::Timestamp;
+use k8s_openapi::api::batch::v1::Job;
+use kube::runtime::reflector::ObjectRef;
+use kube::{Resource as _, ResourceExt as _};
+use operator_api::{MqttBackup, MqttBackupStatus};
+use operator_core::backup::job::{JobRequest, Progress, Work, identities_secret, owned};
+use operator_core::backup::{Failure, Identities, Reason, Series, status};
+use operator_core::cluster::names::REPLICAS_MAX;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::super::apply::{apply, ensure_controlled_by, write_status};
+use super::super::cluster::brokers::{Prepared, endpoint};
+use super::super::cluster::data_of;
+use super::super::error::{Error, kubernetes};
+use super::super::events;
+use super::super::rights::{objects, own_secret};
+use super::super::scope::{ClusterKey, Scope};
+use super::{handover, jobs};
+use crate::backup::archive::pack;
+use crate::backup::job::{Order, Task};
+use crate::backup::tasks::BackUp;
+
+const TICK: Duration = Duration::from_millis(500);
+/// The pause after the API server refused something.
+const RETRY: Duration = Duration::from_secs(10);
+
+/// The controller's memory of one MqttBackup.
+struct Known {
+    /// The status as it was written last. The cache may be behind it.
+    status: MqttBackupStatus,
+    not_before: Instant,
+}
+
+/// Runs until it is dropped.
+pub(in super::super) async fn run(scope: Arc<Scope>) {
+    let mut all: HashMap<Option<String>, Known> = HashMap::new();
+    loop {
+        tokio::time::sleep(TICK).await;
+        let mut looks = Vec::new();
+        for backup in scope.caches.backups.objects.state() {
+            let known = all.remove(&backup.metadata.uid).unwrap_or_else(|| Known {
+                status: backup.status.clone().unwrap_or_default(),
+                not_before: Instant::now(),
+            });
+            looks.push(look(&scope, backup, known));
+        }
+        let at_once = usize::from(scope.settings.concurrency).max(1);
+        all = futures::stream::iter(looks).buffer_unordered(at_once).collect().await;
+    }
+}
+
+async fn look(scope: &Scope, backup: Arc<MqttBackup>, mut known: Known) -> (Option<String>, Known) {
+    if backup.metadata.deletion_timestamp.is_none()
+        && known.not_before <= Instant::now()
+        && let Err(error) = pass(scope, &backup, &mut known.status).await
+    {
+        scope.metrics.reconcile_errors.with_label_values(&["backup", error.as_str()]).inc();
+        let (namespace, name) = (backup.namespace(), backup.name_any());
+        tracing::warn!(
+            namespace,
+            name,
+            kind = "MqttBackup",
+            error = error.chain(),
+            "reconcile failed"
+        );
+        known.not_before = Instant::now() + RETRY;
+    }
+    (backup.uid(), known)
+}
+
+async fn pass(
+    scope: &Scope,
+    backup: &MqttBackup,
+    written: &mut MqttBackupStatus,
+) -> Result<(), Error> {
+    let (namespace, name) = (backup.namespace().unwrap_or_default(), backup.name_any());
+    let key = ClusterKey { namespace, name: backup.spec.cluster_ref.name.clone() };
+    let prepared = ready_cluster(scope, &key, backup);
+    let (mut after, now) = (written.clone(), Timestamp::now());
+    status::advance(&mut after, backup, prepared.as_ref().err(), now);
+    // An attempt is recorded before its Job exists, so a restarted operator finds the same Job.
+    report(scope, backup, written, &after).await?;
+    let started = status::running(&after).map(|attempt| attempt.started_at.0.as_second());
+    let job = started.map(|second| format!("{name}-backup-{second}"));
+    jobs::remove(scope, &scope.caches.backups.jobs, backup, |other| Some(other) != job.as_deref())
+        .await?;
+    let Some(job) = job else {
+        let uid = backup.uid().unwrap_or_default();
+        let parts = handover::parts(scope, &key.namespace, &uid, |n| identities_secret(&name, n));
+        return handover::remove(scope, &parts).await;
+    };
+    match jobs::progress(scope, backup, &job) {
+        Some(Progress::Running) => {}
+        Some(Progress::Stuck(failure)) => status::say(&mut after, failure.finding(), now),
+        Some(Progress::Ended(outcome)) => status::finish(&mut after, backup, outcome, now),
+        None => {
+            if let Err(failure) = start(scope, &key, backup, prepared, job).await {
+                status::finish(&mut after, backup, Err(failure), now);
+            }
+        }
+    }
+    report(scope, backup, written, &after).await
+}
+
+/// The cluster, if it can be backed up now.
+fn ready_cluster(
+    scope: &Scope,
+    key: &ClusterKey,
+    backup: &MqttBackup,
+) -> Result<Prepared, Failure> {
+    let cluster = scope.caches.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
+    let new = operator_api::MqttClusterStatus::default();
+    let cluster = cluster.as_ref().map(|cluster| cluster.status.as_ref().unwrap_or(&new));
+    let prepared = scope.brokers.get(key);
+    let restoring = prepared.as_ref().and_then(|prepared| handover::for_users(scope, prepared));
+    let obstacle = status::obstacle(backup, cluster, restoring.as_deref());
+    match obstacle.or_else(|| scope.caches.backups.obstacle()) {
+        Some(obstacle) => Err(obstacle),
+        None => prepared.ok_or_else(status::no_authority),
+    }
+}
+
+async fn start(
+    scope: &Scope,
+    key: &ClusterKey,
+    backup: &MqttBackup,
+    prepared: Result<Prepared, Failure>,
+    name: String,
+) -> Result<(), Failure> {
+    let owner = backup.controller_owner_ref(&()).unwrap_or_default();
+    let unseen = scope.api::<Job>(&key.namespace).get_opt(&name).await;
+    if let Some(job) = unseen.map_err(kubernetes::<Job>("read", &key.namespace, &name))? {
+        return Ok(ensure_controlled_by(&job, &owner.uid)?);
+    }
+    let prepared = prepared?;
+    let (cluster, identities) = (&*prepared.cluster, identities(scope, key, &prepared)?);
+    let packed = tokio::task::spawn_blocking(move || pack(&identities)).await;
+    let packed = packed.map_err(|error| Reason::JobFailed.because(error.to_string()))?;
+    let metadata =
+        |part| owned(&key.namespace, &identities_secret(&owner.name, part), &key.name, &owner);
+    let secrets = handover::split(&packed, metadata)?;
+    for secret in &secrets {
+        apply(scope, secret, None).await?;
+    }
+    let task = Task::BackUp(BackUp {
+        series: Series::of(backup),
+        keep: backup.spec.keep,
+        predecessor: handover::find(scope, cluster)
+            .map(|found| found.identities.cluster_id.clone()),
+        brokers: (0..REPLICAS_MAX)
+            .filter_map(|ordinal| endpoint(scope, cluster, ordinal))
+            .collect(),
+    });
+    let (destination, image) = (&backup.spec.destination, &*scope.caches.backups.image);
+    let order = json!(Order { destination: destination.clone(), task }).to_string();
+    let work = Work::BackUp { parts: secrets.len() };
+    let request = JobRequest { cluster, owner, name, work, destination, image, order };
+    Ok(jobs::start(scope, &request).await?)
+}
+
+fn identities(scope: &Scope, key: &ClusterKey, prepared: &Prepared) -> Result<Identities, Failure> {
+    let objects = objects(scope, key);
+    let users = objects.users.iter().filter_map(|user| {
+        let secret = scope.caches.own_secrets.get(&own_secret(user))?;
+        ensure_controlled_by(&*secret, user.metadata.uid.as_ref()?).ok()?;
+        Some((&**user, data_of(&secret)))
+    });
+    let (id, authority) = (&prepared.cluster.cluster_id, prepared.authority.secret_data());
+    let all =
+        Identities::collect(key.to_string(), id, authority.clone(), users, objects.acls.len());
+    // While its Secret is damaged, the authority has no keys.
+    all.has_authority(&authority).then_some(all).ok_or_else(status::no_authority)
+}
+
+/// Writes the status if it differs. The end of an attempt is also an Event.
+async fn report(
+    scope: &Scope,
+    backup: &MqttBackup,
+    written: &mut MqttBackupStatus,
+    after: &MqttBackupStatus,
+) -> Result<(), Error> {
+    if written == after {
+        return Ok(());
+    }
+    write_status(scope, backup, after).await?;
+    let has_ended = status::running(written).is_some() && status::running(after).is_none();
+    written.clone_from(after);
+    match after.conditions.first().filter(|_| has_ended) {
+        Some(ready) if ready.status == "True" => {
+            events::normal(scope, backup, None, &ready.reason, &ready.message).await;
+        }
+        Some(ready) => {
+            scope.metrics.reconcile_errors.with_label_values(&["backup", &*ready.reason]).inc();
+            events::warning(scope, backup, None, &ready.reason, &ready.message).await;
+        }
+        None => {}
+    }
+    Ok(())
+}

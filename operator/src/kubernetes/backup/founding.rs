@@ -1,0 +1,136 @@
+//! The part of a cluster's pass that restores an archive. IO.
+
+use jiff::Timestamp;
+use kube::runtime::reflector::ObjectRef;
+use operator_api::cluster::BackupSource;
+use operator_api::{MqttCluster, MqttClusterStatus};
+use operator_core::backup::founding::{self, Step};
+use operator_core::backup::job::{JobRequest, Progress, Work, account_name};
+use operator_core::backup::{At, Failure};
+use operator_core::cluster::ValidatedCluster;
+use operator_core::cluster::build::owner_reference;
+use operator_core::cluster::volumes::Claim;
+use serde_json::json;
+
+use super::super::apply::digest;
+use super::super::cluster::brokers::endpoint;
+use super::super::error::Error;
+use super::super::scope::{ClusterKey, Scope};
+use super::{handover, jobs};
+use crate::backup::job::{Order, Task};
+
+/// The state of a cluster's restore.
+#[derive(Default)]
+pub(in super::super) struct Founding {
+    /// The rest of the pass must wait, because the CA is not known yet.
+    pub(in super::super) is_blocking: bool,
+    report: Option<Failure>,
+}
+
+impl Founding {
+    /// The status, with the restore in its `Ready` condition.
+    pub(in super::super) fn explain(
+        &self,
+        mut status: MqttClusterStatus,
+        object: &MqttCluster,
+    ) -> MqttClusterStatus {
+        founding::explain(&mut status, self.report.as_ref(), object, Timestamp::now());
+        status
+    }
+
+    /// Takes the next step of a restore. Without one it reads only caches.
+    pub(in super::super) async fn advance(
+        scope: &Scope,
+        object: &MqttCluster,
+        cluster: &ValidatedCluster,
+    ) -> Result<Self, Error> {
+        let Some(status) = &object.status else { return Ok(Self::default()) };
+        let claim = |name: &str| {
+            scope.caches.volume_claims.get(&ObjectRef::new(name).within(&cluster.namespace))
+        };
+        let has_volumes =
+            Claim::all(&cluster.names, claim).iter().any(|claim| !claim.is_terminating);
+        let found = handover::find(scope, cluster);
+        let step =
+            founding::next_step(&object.spec.founded_from, status, found.as_deref(), has_volumes);
+        if !matches!(step, Step::Fetch(_)) {
+            let account = account_name(&cluster.name);
+            jobs::remove(scope, &scope.caches.role_bindings, object, |name| name == account)
+                .await?;
+            jobs::remove(scope, &scope.caches.roles, object, |name| name == account).await?;
+        }
+        let (is_blocking, report) = match step {
+            Step::Refuse(failure) => (true, failure),
+            Step::Fetch(source) => (true, work(scope, object, cluster, source, None).await?),
+            Step::Restore(source, archive) => {
+                (false, work(scope, object, cluster, source, Some(archive)).await?)
+            }
+            Step::Discard | Step::Nothing => {
+                // A broker that is busy with a restore may miss an answer. Its Job must go on.
+                if status.founded || object.spec.founded_from.source().is_none() {
+                    jobs::remove(scope, &scope.caches.backups.jobs, object, |_| true).await?;
+                }
+                if step == Step::Discard || found.as_ref().is_some_and(|found| !found.is_open()) {
+                    let secrets = handover::secrets(scope, cluster);
+                    let receipts = usize::from(step != Step::Discard);
+                    handover::remove(scope, secrets.get(receipts..).unwrap_or_default()).await?;
+                }
+                return Ok(Self::default());
+            }
+        };
+        Ok(Self { is_blocking, report: Some(report) })
+    }
+}
+
+/// Runs the Job that restores `archive`, or without one the Job that fetches. Returns its report.
+async fn work(
+    scope: &Scope,
+    object: &MqttCluster,
+    cluster: &ValidatedCluster,
+    source: &BackupSource,
+    archive: Option<&str>,
+) -> Result<Failure, Error> {
+    let backups = &scope.caches.backups;
+    if let Some(obstacle) = At::parse(source.at.as_deref()).err().or_else(|| backups.obstacle()) {
+        return Ok(obstacle);
+    }
+    let at = ObjectRef::new(&source.name).within(&cluster.namespace);
+    let Some(backup) = backups.objects.get(&at) else {
+        return Ok(founding::backup_missing(source));
+    };
+    let (owner, destination) = (owner_reference(cluster), &backup.spec.destination);
+    let (work, verb, task) = match (archive, endpoint(scope, cluster, 0)) {
+        (None, _) => {
+            let (series, namespace) =
+                (founding::series(source, &backup), cluster.namespace.clone());
+            let task =
+                Task::Fetch { series, source: source.clone(), namespace, cluster: owner.clone() };
+            (Work::Fetch, "fetch", task)
+        }
+        (Some(archive), Some(broker)) => {
+            (Work::Restore, "restore", Task::Restore { archive: archive.to_owned(), broker })
+        }
+        (Some(_), None) => return Ok(founding::under_way(source)),
+    };
+    let order = json!(Order { destination: destination.clone(), task });
+    // Another order has another name, so an edit replaces a failed Job at once.
+    let name = format!("{}-{verb}-{:.8}", cluster.name, digest(&json!([order, cluster.uid])));
+    jobs::remove(scope, &backups.jobs, object, |other| other != name).await?;
+    match jobs::progress::<()>(scope, object, &name) {
+        Some(Progress::Stuck(failure) | Progress::Ended(Err(failure))) => return Ok(failure),
+        Some(Progress::Running | Progress::Ended(Ok(()))) => {}
+        // The Job mounts the admin certificate, which must be of the restored CA.
+        None if work == Work::Restore && !uses_restored_authority(scope, object) => {}
+        None => {
+            let (image, order) = (&*backups.image, order.to_string());
+            let request = JobRequest { cluster, owner, name, work, destination, image, order };
+            jobs::start(scope, &request).await?;
+        }
+    }
+    Ok(founding::under_way(source))
+}
+
+fn uses_restored_authority(scope: &Scope, object: &MqttCluster) -> bool {
+    let prepared = ClusterKey::of(object).and_then(|key| scope.brokers.get(&key));
+    prepared.is_some_and(|prepared| handover::for_users(scope, &prepared).is_some())
+}

@@ -1,0 +1,159 @@
+//! Identities between the operator and its Jobs: packed, and split over Secrets. IO.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use kube::api::{Patch, PatchParams};
+use kube::runtime::reflector::ObjectRef;
+use kube::{Api, Client, ResourceExt as _};
+use operator_api::MqttCluster;
+use operator_core::backup::job::{PART_ENTRY, PARTS_MAX, handover_secret, owned};
+use operator_core::backup::{Failure, Handover, Reason};
+use operator_core::cluster::ValidatedCluster;
+use operator_core::cluster::build::owner_reference;
+use operator_core::cluster::names::MANAGER;
+use operator_core::user::SecretData;
+
+use super::super::apply::{delete, ensure_controlled_by};
+use super::super::cluster::brokers::Prepared;
+use super::super::cluster::data_of;
+use super::super::error::{Error, kubernetes};
+use super::super::events;
+use super::super::scope::Scope;
+use crate::backup::archive::{pack, unpack};
+
+/// A Secret holds at most 1 MiB.
+const PART_BYTES: usize = 768 << 10;
+
+/// A handover, with the version of its first Secret.
+type Versioned = (String, Option<Arc<Handover>>);
+
+/// The handovers that were read, by their first Secret.
+pub(super) type Unpacked = Arc<Mutex<HashMap<ObjectRef<Secret>, Versioned>>>;
+
+/// The Secrets that hold `packed`.
+pub(super) fn split(
+    packed: &[u8],
+    metadata: impl Fn(usize) -> ObjectMeta,
+) -> Result<Vec<Secret>, Failure> {
+    if packed.len() > PARTS_MAX * PART_BYTES {
+        let message = format!("the users' credentials don't fit into {PARTS_MAX} Secrets");
+        return Err(Reason::JobFailed.because(message));
+    }
+    let secret = |(index, part): (usize, &[u8])| Secret {
+        metadata: metadata(index),
+        data: Some([(PART_ENTRY.to_owned(), ByteString(part.to_vec()))].into()),
+        ..Secret::default()
+    };
+    Ok(packed.chunks(PART_BYTES).enumerate().map(secret).collect())
+}
+
+/// The numbered Secrets of the object `uid`, in order.
+pub(super) fn parts(
+    scope: &Scope,
+    namespace: &str,
+    uid: &str,
+    name: impl Fn(usize) -> String,
+) -> Vec<Arc<Secret>> {
+    let part =
+        |index| scope.caches.own_secrets.get(&ObjectRef::new(&name(index)).within(namespace));
+    let is_own = |secret: &Arc<Secret>| ensure_controlled_by(&**secret, uid).is_ok();
+    (0..PARTS_MAX).map_while(part).take_while(is_own).collect()
+}
+
+/// Deletes parts from the last one down, so that an interruption leaves no gap.
+pub(super) async fn remove(scope: &Scope, parts: &[Arc<Secret>]) -> Result<(), Error> {
+    for part in parts.iter().rev() {
+        delete(scope, &**part).await?;
+    }
+    Ok(())
+}
+
+/// The Secrets of a cluster's handover.
+pub(super) fn secrets(scope: &Scope, cluster: &ValidatedCluster) -> Vec<Arc<Secret>> {
+    parts(scope, &cluster.namespace, &cluster.uid, |part| handover_secret(&cluster.name, part))
+}
+
+/// Writes a handover. The first Secret comes last: its change announces all others.
+pub(crate) async fn write(
+    client: &Client,
+    namespace: &str,
+    cluster: &OwnerReference,
+    handover: &Handover,
+) -> Result<(), Failure> {
+    let metadata =
+        |part| owned(namespace, &handover_secret(&cluster.name, part), &cluster.name, cluster);
+    let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
+    for secret in split(&pack(handover), metadata)?.into_iter().rev() {
+        let (name, params) = (secret.name_any(), PatchParams::apply(MANAGER).force());
+        let written = api.patch_metadata(&name, &params, &Patch::Apply(&secret)).await;
+        written.map_err(kubernetes::<Secret>("apply", namespace, &name))?;
+    }
+    Ok(())
+}
+
+/// The handover of a cluster, or its receipt.
+pub(super) fn find(scope: &Scope, cluster: &ValidatedCluster) -> Option<Arc<Handover>> {
+    let first = ObjectRef::new(&handover_secret(&cluster.name, 0)).within(&cluster.namespace);
+    let version = format!("{} {}", cluster.uid, scope.caches.own_secrets.version(&first)?);
+    let mut known = scope.caches.backups.handovers.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, handover)) = known.get(&first).filter(|(read, _)| *read == version) {
+        return handover.clone();
+    }
+    let secrets = secrets(scope, cluster);
+    let parts = secrets.iter().filter_map(|secret| data_of(secret).remove(PART_ENTRY));
+    let handover = unpack(&parts.collect::<Vec<_>>().concat()).map(Arc::new);
+    known.retain(|at, _| scope.caches.own_secrets.version(at).is_some());
+    known.insert(first, (version, handover.clone()));
+    handover
+}
+
+/// The CA of a cluster: the archived one replaces the `existing` one until the cluster is founded.
+pub(in super::super) fn authority(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    existing: Option<SecretData>,
+) -> Option<SecretData> {
+    let object =
+        scope.caches.clusters.get(&ObjectRef::new(&cluster.name).within(&cluster.namespace));
+    let is_founded = object.is_none_or(|object| object.status.as_ref().is_some_and(|s| s.founded));
+    match find(scope, cluster) {
+        Some(handover) if handover.is_open() && cluster.awaits_backup && !is_founded => {
+            let archived = &handover.identities;
+            existing
+                .filter(|own| archived.has_authority(own))
+                .or_else(|| Some(archived.authority()))
+        }
+        _ => existing,
+    }
+}
+
+/// The handover that users take their credentials from. It counts once its CA is in use. So
+/// restored certificates stay valid, and a Secret without the CA's key sets no password.
+pub(in super::super) fn for_users(scope: &Scope, prepared: &Prepared) -> Option<Arc<Handover>> {
+    let cluster = &prepared.cluster;
+    let keeps_own_authority = cluster.awaits_backup && cluster.authority_secret.is_some();
+    find(scope, cluster).filter(|handover| handover.is_open()).filter(|handover| {
+        keeps_own_authority || handover.identities.has_authority(&prepared.authority.secret_data())
+    })
+}
+
+/// Ends a restore: a receipt replaces the copies of the keys.
+pub(in super::super) async fn close(
+    scope: &Scope,
+    object: &MqttCluster,
+    cluster: &ValidatedCluster,
+    handover: &Handover,
+) {
+    let (owner, receipt) = (owner_reference(cluster), handover.receipt());
+    match write(&scope.kube_client, &cluster.namespace, &owner, &receipt).await {
+        Ok(()) => {
+            let note = format!("restored from {}", handover.archive);
+            events::normal(scope, object, None, "Restored", &note).await;
+        }
+        Err(error) => tracing::warn!(%error, "the end of the restore was not recorded"),
+    }
+}

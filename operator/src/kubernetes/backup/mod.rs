@@ -1,0 +1,65 @@
+//! Backups and restores on Kubernetes. Jobs do the work, so the operator mounts no volume and sees
+//! no bucket's keys. IO.
+//!
+//! Nothing else waits for the caches here: their CRD or their rights may not be installed yet.
+
+mod controller;
+pub(super) mod founding;
+pub(crate) mod handover;
+mod jobs;
+pub(crate) mod remote;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use k8s_openapi::api::batch::v1::Job;
+use kube::runtime::reflector::Store;
+use operator_api::MqttBackup;
+use operator_core::backup::{Failure, Reason};
+
+use super::cache::{Change, Watches};
+use super::error::Error;
+pub(super) use controller::run;
+
+/// The chart sets this variable to the operator's image.
+const IMAGE_VARIABLE: &str = "DUNLIN_OPERATOR_IMAGE";
+const IMAGE_DEFAULT: &str = concat!("ghcr.io/dunlin/mqtt-operator:", env!("CARGO_PKG_VERSION"));
+
+/// The caches of backups and restores.
+#[derive(Clone)]
+pub(crate) struct Backups {
+    objects: Store<MqttBackup>,
+    jobs: Store<Job>,
+    are_jobs_listed: Arc<AtomicBool>,
+    handovers: handover::Unpacked,
+    image: String,
+}
+
+impl Backups {
+    /// Starts the watches. `own` selects the operator's objects.
+    pub(super) fn watch(watches: &mut Watches, own: Option<&str>) -> Self {
+        let are_jobs_listed = Arc::new(AtomicBool::new(false));
+        let listed = Arc::clone(&are_jobs_listed);
+        Self {
+            objects: watches.cache(None, |_| {}),
+            jobs: watches.cache(own, move |change| {
+                listed.fetch_or(matches!(change, Change::Relisted), Ordering::Relaxed);
+            }),
+            are_jobs_listed,
+            handovers: handover::Unpacked::default(),
+            image: std::env::var(IMAGE_VARIABLE).unwrap_or_else(|_| IMAGE_DEFAULT.to_owned()),
+        }
+    }
+
+    /// Why no Job can be followed.
+    fn obstacle(&self) -> Option<Failure> {
+        let message = "the operator can't list Jobs: upgrade its chart, which grants the right";
+        (!self.are_jobs_listed.load(Ordering::Relaxed)).then(|| Reason::JobFailed.because(message))
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Reason::JobFailed.because(error.chain())
+    }
+}

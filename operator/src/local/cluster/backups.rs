@@ -1,0 +1,145 @@
+//! The MqttBackups of a cluster on this machine. A task takes the place of a Job. IO.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use kube::ResourceExt as _;
+use operator_api::MqttBackup;
+use operator_api::backup::{ArchiveReport, Attempt, RUN_ANNOTATION};
+use operator_core::backup::{Failure, Identities, Reason, Series, status};
+use operator_core::cluster::ValidatedCluster;
+use tokio::task::JoinSet;
+
+use super::super::backup::{identity, request_path};
+use super::super::manifest::{Kind, scoped};
+use super::super::state::make_private_dir;
+use super::{ClusterTask, now};
+use crate::backup::store::ArchiveStore;
+use crate::backup::tasks::BackUp;
+
+/// Work beside the passes. Dropping it ends the work.
+pub(super) struct Work<T>(JoinSet<Result<T, Failure>>);
+
+impl<T: Send + 'static> Work<T> {
+    pub(super) fn start(work: impl Future<Output = Result<T, Failure>> + Send + 'static) -> Self {
+        Self(JoinSet::from_iter([work]))
+    }
+
+    /// The outcome, once.
+    pub(super) fn ended(&mut self) -> Option<Result<T, Failure>> {
+        let joined = self.0.try_join_next()?;
+        Some(joined.unwrap_or_else(|error| Err(Reason::JobFailed.because(error.to_string()))))
+    }
+}
+
+type Running = (Attempt, Work<ArchiveReport>);
+
+/// The cluster's MqttBackups by name, each with its running attempt.
+pub(super) type Backups = HashMap<String, Option<Running>>;
+
+impl ClusterTask {
+    /// Starts the backups that are due, and reports those that have ended.
+    pub(super) fn back_up(&mut self, cluster: &ValidatedCluster) {
+        let mut before = std::mem::take(&mut self.backups);
+        for backup in self.desired.backups.clone() {
+            if backup.spec.cluster_ref.name == cluster.name {
+                let running = before.remove(&backup.name_any()).flatten();
+                let running = self.tend(cluster, self.with_request(&backup), running);
+                self.backups.insert(backup.name_any(), running);
+            }
+        }
+        // A pass may have written the object again just after its deletion.
+        for deleted in before.keys() {
+            self.platform.store.remove(&identity(Kind::Backup, &self.namespace, deleted));
+        }
+    }
+
+    fn with_request(&self, backup: &MqttBackup) -> MqttBackup {
+        let mut backup = backup.clone();
+        let path = request_path(&self.platform.state, &self.namespace, &backup.name_any());
+        if let Ok(request) = std::fs::read_to_string(path) {
+            backup.annotations_mut().entry(RUN_ANNOTATION.into()).or_default().push_str(&request);
+        }
+        backup
+    }
+
+    fn tend(
+        &self,
+        cluster: &ValidatedCluster,
+        mut backup: MqttBackup,
+        running: Option<Running>,
+    ) -> Option<Running> {
+        let identity = identity(Kind::Backup, &self.namespace, &backup.name_any());
+        let stored = self.platform.store.read::<MqttBackup>(&identity);
+        let before = stored.and_then(|stored| stored.status).unwrap_or_default();
+        let of_cluster = self.statuses.cluster.clone().unwrap_or_default();
+        let obstacle =
+            status::obstacle(&backup, Some(&of_cluster), self.founding.handover.as_deref());
+        let mut after = before.clone();
+        status::advance(&mut after, &backup, obstacle.as_ref(), now());
+        let mut running = status::running(&after).map(|attempt| {
+            let same = running.filter(|(started, _)| started == attempt);
+            same.unwrap_or_else(|| {
+                let failed = |failure| Work::start(std::future::ready(Err(failure)));
+                (attempt.clone(), self.start_backup(cluster, &backup).unwrap_or_else(failed))
+            })
+        });
+        if let Some(outcome) = running.as_mut().and_then(|(_, work)| work.ended()) {
+            status::finish(&mut after, &backup, outcome, now());
+            running = None;
+        }
+        if let Some(ready) =
+            after.conditions.first().filter(|_| after.conditions != before.conditions)
+        {
+            self.say(&format!("{identity}: {}", ready.message));
+        }
+        backup.status = Some(after);
+        if let Err(error) = self.platform.store.write(&identity, &backup) {
+            tracing::error!(%error, object = %identity, "the object's status was not written");
+        }
+        running
+    }
+
+    fn start_backup(
+        &self,
+        cluster: &ValidatedCluster,
+        backup: &MqttBackup,
+    ) -> Result<Work<ArchiveReport>, Failure> {
+        let (Some(certificates), Some(admin)) = (&self.certificates, &self.admin) else {
+            return Err(status::no_authority());
+        };
+        let (store, admin, series) =
+            (self.destination(backup)?, Arc::clone(admin), Series::of(backup));
+        let users = self.desired.users.iter().filter_map(|user| {
+            Some((&**user, self.platform.store.secret(&self.namespace, &user.secret_name())?))
+        });
+        let (authority, acls) = (certificates.authority.secret_data(), self.desired.acls.len());
+        let identities = Identities::collect(
+            series.cluster.clone(),
+            &cluster.cluster_id,
+            authority,
+            users,
+            acls,
+        );
+        let predecessor =
+            self.founding.handover.as_ref().map(|from| from.identities.cluster_id.clone());
+        let task = BackUp {
+            series,
+            keep: backup.spec.keep,
+            predecessor,
+            brokers: self.brokers.endpoints(),
+        };
+        Ok(Work::start(async move { task.run(&store, &admin, &identities).await }))
+    }
+
+    /// Opens the destination of `backup`. A volume claim is a folder in the state folder.
+    pub(super) fn destination(&self, backup: &MqttBackup) -> Result<ArchiveStore, Failure> {
+        let mut folder = self.platform.state.path("volumes");
+        if let Some(claim) = &backup.spec.destination.volume_claim {
+            folder.push(scoped(&self.namespace, &claim.name));
+            make_private_dir(&folder)?;
+        }
+        let secret = |name: &str| self.desired.secrets.get(name).map(|secret| secret.1.clone());
+        ArchiveStore::open(&backup.spec.destination, folder, secret)
+    }
+}

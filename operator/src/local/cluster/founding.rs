@@ -1,0 +1,166 @@
+//! The restore of an archive into a new cluster on this machine. IO.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kube::ResourceExt as _;
+use operator_api::cluster::BackupSource;
+use operator_api::{MqttCluster, MqttClusterStatus};
+use operator_core::backup::founding::{self, Step};
+use operator_core::backup::{Failure, Handover};
+use operator_core::cluster::ValidatedCluster;
+
+use super::super::backup::handover_path;
+use super::super::state::write_private;
+use super::backups::Work;
+use super::{ClusterTask, now};
+use crate::backup::archive::{pack, unpack};
+use crate::backup::tasks;
+
+/// The pause before a step is tried again. An edit ends it.
+const RETRY: Duration = Duration::from_secs(15);
+
+/// The state of a cluster's restore.
+#[derive(Default)]
+pub(super) struct Founding {
+    /// The handover, or its receipt.
+    pub(super) handover: Option<Arc<Handover>>,
+    /// The file's content that `handover` was read from.
+    packed: Vec<u8>,
+    work: Option<Work<()>>,
+    /// The end of the last step.
+    ended: Option<Instant>,
+    /// The time of the manifests that the last step worked with.
+    manifests: Option<Instant>,
+    report: Option<Failure>,
+}
+
+impl ClusterTask {
+    /// Takes the next step of a restore. `true`: the pass must wait, because the CA is not known.
+    pub(super) fn waits_for_archive(&mut self, cluster: &ValidatedCluster) -> bool {
+        let mut status = self.statuses.cluster.clone().unwrap_or_default();
+        status.founded = self.record.as_ref().is_some_and(|record| record.founded);
+        let is_new = self.read_handover(cluster, status.founded);
+        let (object, handover) =
+            (Arc::clone(&self.desired.cluster), self.founding.handover.clone());
+        let step =
+            founding::next_step(&object.spec.founded_from, &status, handover.as_deref(), false);
+        let is_blocking = matches!(step, Step::Fetch(_) | Step::Refuse(_));
+        match step {
+            Step::Fetch(source) => self.work(cluster, source, None),
+            // With a new handover this pass first issues certificates of its CA.
+            Step::Restore(source, archive) if !is_new => self.work(cluster, source, Some(archive)),
+            Step::Refuse(failure) => self.tell_restore(failure),
+            Step::Discard => drop(std::fs::remove_file(self.handover_path())),
+            Step::Restore(..) | Step::Nothing => self.founding.report = None,
+        }
+        if is_blocking {
+            self.explain_restore(&mut status);
+            self.statuses.cluster = Some(status.clone());
+            self.put_cluster(&MqttCluster { status: Some(status), ..MqttCluster::clone(&object) });
+            self.back_up(cluster);
+        }
+        is_blocking
+    }
+
+    /// Reports the restore in the `Ready` condition.
+    pub(super) fn explain_restore(&self, status: &mut MqttClusterStatus) {
+        founding::explain(status, self.founding.report.as_ref(), &self.desired.cluster, now());
+    }
+
+    /// Ends a restore once the manifests are enforced: a receipt replaces the copies of the keys.
+    pub(super) fn close_restore(&self, is_enforced: bool) {
+        let is_founded = self.record.as_ref().is_some_and(|record| record.founded);
+        let open = self.founding.handover.as_ref().filter(|handover| handover.is_open());
+        if let Some(open) = open.filter(|_| is_founded && is_enforced && !self.rights.is_held()) {
+            match write_private(&self.handover_path(), &pack(&open.receipt())) {
+                Ok(()) => self.say(&format!("restored from {}", open.archive)),
+                Err(error) => tracing::error!(%error, "the end of the restore was not recorded"),
+            }
+        }
+    }
+
+    fn handover_path(&self) -> PathBuf {
+        handover_path(&self.platform.state, &self.scoped_name)
+    }
+
+    /// Takes up a handover that has changed; returns whether it has.
+    fn read_handover(&mut self, cluster: &ValidatedCluster, is_founded: bool) -> bool {
+        let packed = std::fs::read(self.handover_path()).unwrap_or_default();
+        if packed == self.founding.packed {
+            return false;
+        }
+        let handover: Option<Arc<Handover>> = unpack(&packed).map(Arc::new);
+        let open = handover.clone().filter(|handover| handover.is_open());
+        let takes_authority =
+            !is_founded && cluster.awaits_backup && cluster.authority_secret.is_none();
+        if let Some(open) = open.as_ref().filter(|_| takes_authority) {
+            let (name, authority) = (cluster.names.ca_secret(), open.identities.authority());
+            if let Err(error) = self.platform.store.write_secret(&self.namespace, &name, &authority)
+            {
+                self.tell_restore(error.into());
+                return false;
+            }
+        }
+        self.rights.credentials.restore(open);
+        self.certificates_at = None;
+        self.founding = Founding { handover, packed, ..Founding::default() };
+        true
+    }
+
+    fn work(&mut self, cluster: &ValidatedCluster, source: &BackupSource, archive: Option<&str>) {
+        let manifests = Some(self.desired.noticed);
+        let is_edited = self.founding.manifests != manifests;
+        let outcome = if let Some(work) = &mut self.founding.work {
+            work.ended()
+        } else if is_edited || self.founding.ended.is_none_or(|at| at.elapsed() >= RETRY) {
+            self.founding.manifests = manifests;
+            if is_edited {
+                self.tell_restore(founding::under_way(source));
+            }
+            let started = self.start_step(cluster, source, archive);
+            started.map(|work| self.founding.work = Some(work)).err().map(Err)
+        } else {
+            None
+        };
+        let Some(outcome) = outcome else { return };
+        (self.founding.work, self.founding.ended) = (None, Some(Instant::now()));
+        if let Err(failure) = outcome {
+            self.tell_restore(failure);
+        }
+    }
+
+    /// Starts to restore `archive`, or without one to fetch.
+    fn start_step(
+        &self,
+        cluster: &ValidatedCluster,
+        source: &BackupSource,
+        archive: Option<&str>,
+    ) -> Result<Work<()>, Failure> {
+        let backup = self.desired.backups.iter().find(|backup| backup.name_any() == source.name);
+        let backup = backup.ok_or_else(|| founding::backup_missing(source))?;
+        let store = self.destination(backup)?;
+        let Some(archive) = archive.map(str::to_owned) else {
+            let (series, source) = (founding::series(source, backup), source.clone());
+            let path = self.handover_path();
+            return Ok(Work::start(async move {
+                let handover = tasks::fetch(&store, &series, &source).await?;
+                Ok(write_private(&path, &pack(&handover))?)
+            }));
+        };
+        let broker = self.brokers.endpoint(&cluster.names.broker(0)).cloned();
+        let (admin, broker) =
+            self.admin.clone().zip(broker).ok_or_else(|| founding::under_way(source))?;
+        Ok(Work::start(async move {
+            tasks::restore(&store, &archive, &admin, &broker, Arc::new(drop)).await.map(drop)
+        }))
+    }
+
+    fn tell_restore(&mut self, report: Failure) {
+        if self.founding.report.as_ref() != Some(&report) {
+            self.say(&report.message);
+            self.founding.report = Some(report);
+        }
+    }
+}
