@@ -1,5 +1,6 @@
 //! The figures: each is measured, printed with what was counted, and never asserted.
 
+mod backup;
 mod edits;
 mod users;
 
@@ -13,7 +14,7 @@ pub struct BenchArgs {
     /// The folder with the release binaries mqtt-operator and mqtt-broker.
     #[arg(long, default_value = "target/release")]
     pub binaries: PathBuf,
-    /// Only the parts whose names contain one of these words (comma-separated): start, edits, users.
+    /// Only the parts whose names contain one of these words (comma-separated): start, edits, users, backup.
     #[arg(long, default_value = "")]
     pub only: String,
     /// How many edits of a rule are timed.
@@ -22,6 +23,9 @@ pub struct BenchArgs {
     /// Numbers of users in the memory runs.
     #[arg(long, value_delimiter = ',', default_values_t = [1000, 10_000])]
     pub users: Vec<usize>,
+    /// The number of queued messages that are backed up and restored.
+    #[arg(long, default_value_t = 1_000_000)]
+    pub queued: usize,
 }
 
 impl BenchArgs {
@@ -46,6 +50,9 @@ pub async fn run(args: BenchArgs) -> Result<bool> {
         for count in &args.users {
             users::run(&args, *count).await?;
         }
+    }
+    if args.wants("backup") {
+        backup::run(&args).await?;
     }
     Ok(true)
 }

@@ -1,4 +1,4 @@
-//! The commands of docs/runbook.md, as they stand there: a cluster is looked at, drained and backed up, and another one is founded
+//! The commands of docs/runbook.md and docs/backup.md, as they stand there: a cluster is looked at, drained and backed up, and another one is founded
 //! from the backup.
 
 use std::path::Path;
@@ -17,7 +17,8 @@ use crate::rumqttc_checks::People;
 
 /// The lines of the runbook that define the command and use it.
 fn commands() -> Result<(String, Vec<String>)> {
-    let runbook = std::fs::read_to_string(root().join("docs/runbook.md"))?;
+    let runbook = std::fs::read_to_string(root().join("docs/runbook.md"))?
+        + &std::fs::read_to_string(root().join("docs/backup.md"))?;
     let define = runbook.lines().find(|line| line.starts_with("admin() {"));
     let uses = runbook.lines().filter(|line| line.starts_with("admin ")).map(str::to_owned);
     Ok((define.context("no admin() in docs/runbook.md")?.to_owned(), uses.collect()))
@@ -32,7 +33,7 @@ fn shell(up: &LocalUp, folder: &Path, define: &str, commands: &[String]) -> Resu
     ] {
         std::fs::write(folder.join(file), secret_entry(up, secret, key)?)?;
     }
-    let port = admin_port(up)?;
+    let port = admin_port(up, "fleet-0")?;
     let folder = folder.display();
     let one = |command: &String| {
         let script = format!("set -e; cd {folder}; port={port}\n{define}\n{command}\n");
@@ -41,9 +42,9 @@ fn shell(up: &LocalUp, folder: &Path, define: &str, commands: &[String]) -> Resu
     commands.iter().map(one).collect()
 }
 
-/// The port of `[admin] listen` in the first broker's configuration.
-fn admin_port(up: &LocalUp) -> Result<u16> {
-    let path = up.state.join("clusters/fleet/fleet-0.toml");
+/// The port of `[admin] listen` in a broker's configuration.
+pub(crate) fn admin_port(up: &LocalUp, broker: &str) -> Result<u16> {
+    let path = up.state.join(format!("clusters/fleet/{broker}.toml"));
     let text = std::fs::read_to_string(path)?;
     let section = text.split("[admin]").nth(1).context("no [admin]")?;
     let listen = section.lines().find(|line| line.starts_with("listen")).context("no listen")?;
@@ -51,7 +52,7 @@ fn admin_port(up: &LocalUp) -> Result<u16> {
     Ok(port.context("no port")?.parse()?)
 }
 
-fn wait_for_backup(up: &LocalUp, runtime: &tokio::runtime::Runtime) -> Result<()> {
+pub(crate) fn wait_for_backup(up: &LocalUp, runtime: &tokio::runtime::Runtime) -> Result<()> {
     runtime.block_on(up.until("the backup is waited for", Duration::from_secs(60), async || {
         let object = up.get("mqttcluster", "fleet")?;
         let conditions = object["status"]["conditions"].as_array().cloned().unwrap_or_default();

@@ -1,0 +1,275 @@
+//! MqttBackup and `foundedFrom.backup` in laptop mode, with real brokers and a real S3 store.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use e2e::archives::{backup_manifest, cluster_manifest};
+use e2e::local::LocalUp;
+use e2e::optional::left_out;
+use e2e::program::{eventually, run};
+use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::cluster::{binaries, quickstart, turn, wait_until_ready};
+use crate::restart::{is_stored, store};
+use crate::rumqttc_checks::{People, telemetry};
+use crate::rumqttc_client::Version;
+
+const WITHIN: Duration = Duration::from_secs(90);
+
+/// A folder with the quickstart's manifests, and state folders beside them.
+struct Site(tempfile::TempDir);
+
+fn at_a_site(test: impl AsyncFnOnce(&Site) -> Result<()>) -> Result<()> {
+    let (_turn, site) = (turn(), Site(tempfile::tempdir()?));
+    quickstart(site.0.path())?;
+    tokio::runtime::Runtime::new()?.block_on(test(&site))
+}
+
+impl Site {
+    fn path(&self, below: &str) -> PathBuf {
+        self.0.path().join(below)
+    }
+
+    fn put(&self, file: &str, manifest: impl ToString) -> Result<()> {
+        std::fs::write(self.path("next"), manifest.to_string())?;
+        Ok(std::fs::rename(self.path("next"), self.path("manifests").join(file))?)
+    }
+
+    fn found(&self, name: &str, from: Value) -> Result<()> {
+        let file = if name == "fleet" { "cluster.yaml" } else { "other.yaml" };
+        self.put(file, cluster_manifest(name, json!({"version": "0.1.0", "foundedFrom": from})))
+    }
+
+    fn up(&self, state: &str) -> Result<LocalUp> {
+        LocalUp::start(
+            &binaries().join("mqtt-operator"),
+            &self.path("manifests"),
+            &self.path(state),
+        )
+    }
+
+    /// A cluster with a retained message and a queue, and the credentials of its devices.
+    async fn original(&self) -> Result<(LocalUp, People)> {
+        let up = self.up("first")?;
+        wait_until_ready(&up)?;
+        let people = People::of(&up)?;
+        store(&people).await?;
+        Ok((up, people))
+    }
+}
+
+/// Waits until the status contains all `words`, and returns it.
+async fn says(up: &LocalUp, kind: &str, name: &str, words: &[&str]) -> Result<Value> {
+    let found = eventually(words[0], WITHIN, async || {
+        let status = up.get(kind, name)?["status"].take();
+        ensure!(words.iter().all(|word| status.to_string().contains(word)), "{status}");
+        Ok(status)
+    });
+    found.await.with_context(|| up.printed())
+}
+
+fn ctl(up: &LocalUp, arguments: &[&str]) -> Result<String> {
+    let state = up.state.to_string_lossy();
+    let all = [&["ctl"], arguments, &["--state", &state]].concat();
+    run(&binaries().join("mqtt-operator").to_string_lossy(), &all)
+}
+
+fn files(folder: &Path) -> Result<Vec<String>> {
+    let entries = std::fs::read_dir(folder)?.flatten();
+    let mut names: Vec<_> = entries.flat_map(|entry| entry.file_name().into_string()).collect();
+    names.sort();
+    Ok(names)
+}
+
+fn cut_short(from: &Path, to: &Path) -> Result<()> {
+    let whole = std::fs::read(from)?;
+    Ok(std::fs::write(to, &whole[..whole.len() - 40])?)
+}
+
+/// `s3s-fs` behind TLS with a certificate of its own.
+struct S3 {
+    endpoint: String,
+    ca: String,
+    _process: tokio::process::Child,
+}
+
+impl S3 {
+    async fn start(root: &Path) -> Result<Self> {
+        let plain = TcpListener::bind("127.0.0.1:0").await?.local_addr()?;
+        let mut command = tokio::process::Command::new("s3s-fs");
+        command.args(["--host", "127.0.0.1", "--port", &plain.port().to_string()]);
+        command.args(["--access-key", "dunlin", "--secret-key", "right"]).arg(root);
+        let process = command.stdout(Stdio::null()).kill_on_drop(true).spawn()?;
+        eventually("s3s-fs listens", WITHIN, async || Ok(TcpStream::connect(plain).await?)).await?;
+        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+        let key = rustls::pki_types::PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+        let config = rustls::ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(vec![made.cert.der().clone()], key.into())?;
+        let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let endpoint = format!("https://{}", listener.local_addr()?);
+        tokio::spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                let client = acceptor.accept(client);
+                tokio::spawn(async move {
+                    let (mut client, mut store) = (client.await?, TcpStream::connect(plain).await?);
+                    tokio::io::copy_bidirectional(&mut client, &mut store).await
+                });
+            }
+        });
+        Ok(Self { endpoint, ca: made.cert.pem(), _process: process })
+    }
+
+    /// An MqttBackup with its Secret.
+    fn manifests(&self, name: &str, bucket: &str, key: Option<&str>, has_ca: bool) -> String {
+        let mut keys = json!({"AWS_ACCESS_KEY_ID": "dunlin"});
+        for (entry, value) in
+            [("AWS_SECRET_ACCESS_KEY", key), ("ca.crt", has_ca.then_some(&*self.ca))]
+        {
+            if let Some(value) = value {
+                keys[entry] = json!(value);
+            }
+        }
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name},
+            "stringData": keys});
+        let s3 = json!({"endpoint": self.endpoint, "bucket": bucket, "prefix": "mqtt/a",
+            "credentialsSecretRef": {"name": name}});
+        let backup = backup_manifest(name, json!({"destination": {"s3": s3}, "keep": 1}));
+        format!("---\n{secret}\n---\n{backup}\n")
+    }
+}
+
+async fn bad_buckets_say_what_to_do(site: &Site, up: &LocalUp, s3: &S3) -> Result<()> {
+    let cases = [
+        ("denied", "backups", Some("wrong"), true, ["AccessDenied", "keys in Secret denied"]),
+        ("keyless", "backups", None, true, ["CredentialsMissing", "AWS_SECRET_ACCESS_KEY"]),
+        ("nowhere", "absent", Some("right"), true, ["DestinationFailed", "create the bucket"]),
+        ("untrusted", "backups", Some("right"), false, ["DestinationFailed", "as ca.crt"]),
+    ];
+    site.put(
+        "bad.yaml",
+        cases.map(|(name, bucket, key, ca, _)| s3.manifests(name, bucket, key, ca)).concat(),
+    )?;
+    for (name, .., words) in cases {
+        ensure!(!says(up, "mqk", name, &words).await?.to_string().contains("X-Amz"));
+    }
+    Ok(std::fs::remove_file(site.path("manifests/bad.yaml"))?)
+}
+
+#[test]
+fn manifests_and_a_bucket_bring_a_lost_cluster_back() -> Result<()> {
+    if run("s3s-fs", &["--help"]).is_err() {
+        left_out("s3s-fs is not installed");
+        return Ok(());
+    }
+    at_a_site(async |site| {
+        std::fs::create_dir_all(site.path("s3/backups"))?;
+        let (s3, bucket) = (S3::start(&site.path("s3")).await?, site.path("s3/backups/mqtt/a"));
+        let (up, people) = site.original().await?;
+        bad_buckets_say_what_to_do(site, &up, &s3).await?;
+        // Enough for an upload of two parts.
+        let (mut pump, large) = (people.pump(Version::V5, 0).await?, "x".repeat(200_000));
+        for n in 0..27 {
+            ensure!(pump.publish(&telemetry(&format!("large/{n}")), &large, 1, true).await?);
+        }
+        site.put("backup.yaml", s3.manifests("nightly", "backups", Some("right"), true))?;
+        let last = says(&up, "mqk", "nightly", &["BackedUp"]).await?["last"].take();
+        let good = files(&bucket)?;
+        ensure!(json!(good) == json!([last["name"]]) && last["bytes"].as_u64() > Some(5 << 20));
+        ensure!(pump.publish(&telemetry("retained"), "after the backup", 1, true).await?);
+        drop((pump, up));
+
+        let empty = site.up("empty")?;
+        says(&empty, "mqk", "nightly", &["ForeignArchive", "foundedFrom"]).await?;
+        ensure!(files(&bucket)? == good, "an empty cluster leaves the archives alone");
+        drop(empty);
+
+        site.found("fleet", json!({"backup": {"name": "nightly", "at": "latest"}}))?;
+        let up = site.up("restored")?;
+        wait_until_ready(&up)?;
+        is_stored(&people.at(&up)?).await?;
+        let continued = files(&bucket)?;
+        ensure!(continued.len() == 1 && continued != good, "the series goes on: {continued:?}");
+        Ok(())
+    })
+}
+
+/// Takes three backups, of which two are kept. Returns their names.
+async fn fill_volume(site: &Site, up: &LocalUp, volume: &Path) -> Result<Vec<String>> {
+    let nightly = |schedule| {
+        let spec =
+            json!({"destination": {"volumeClaim": {"name": "b"}}, "keep": 2, "schedule": schedule});
+        site.put("backup.yaml", backup_manifest("nightly", spec))
+    };
+    nightly("0 3 30 2 *")?;
+    says(up, "mqk", "nightly", &["InvalidSchedule", "never fires"]).await?;
+    nightly("0 3 29 2 *")?;
+    let first = says(up, "mqk", "nightly", &["BackedUp", "-02-29T03:00:00Z"]).await?;
+    let first = first["last"]["name"].as_str().context("a name")?;
+    ensure!(volume.join(first).metadata()?.permissions().mode() & 0o777 == 0o600);
+    std::fs::write(volume.join(format!("{first}.partial")), "left by a crash")?;
+    std::fs::write(volume.join("notes.backup"), "somebody else's")?;
+    ctl(up, &["backup", "--run", "nightly"])?;
+    ctl(up, &["backup", "--run", "nightly"])?;
+    let mut kept = files(volume)?;
+    ensure!(kept.pop().as_deref() == Some("notes.backup"));
+    ensure!(kept.len() == 2 && !kept[0].starts_with(first), "{kept:?}");
+    Ok(kept)
+}
+
+#[test]
+fn an_archive_on_a_volume_founds_a_second_cluster_beside_the_original() -> Result<()> {
+    at_a_site(async |site| {
+        let ((up, people), volume) = (site.original().await?, site.path("first/volumes/b"));
+        let kept = fill_volume(site, &up, &volume).await?;
+        cut_short(&volume.join(&kept[1]), &volume.join(&kept[1]))?;
+        site.found("copy", json!({"backup": {"name": "nightly"}}))?;
+        says(&up, "mqc", "copy", &["ArchiveDamaged", "its end is missing", &kept[0]]).await?;
+        site.found("copy", json!({"backup": {"name": "nightly", "at": kept[0]}}))?;
+        says(&up, "mqc", "copy", &["3/3", "users (control-room, pump-17)"]).await?;
+        // It has no MqttUser yet, and serves with the archive's rights.
+        let at_copy = people.of_cluster(&up, "copy")?;
+        is_stored(&at_copy).await?;
+
+        let user = json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttUser",
+            "metadata": {"name": "copy"}, "spec": {"clusterRef": {"name": "copy"}, "username": "pump-17"}});
+        site.put("user.yaml", user)?;
+        site.found("copy", json!("New"))?;
+        says(&up, "mqu", "copy", &[r#""reason":"Enforced""#]).await?;
+        at_copy.pump(Version::V5, 0).await?;
+        ensure!(at_copy.control_room(Version::V5, 0).await.is_err(), "the missing user is dropped");
+        is_stored(&at_copy.at(&up)?).await
+    })
+}
+
+#[test]
+fn a_file_brings_the_credentials_into_a_cluster_that_has_issued_its_own() -> Result<()> {
+    at_a_site(async |site| {
+        let (up, people) = site.original().await?;
+        let [file, cut] =
+            ["a.backup", "cut.backup"].map(|name| site.path(name).display().to_string());
+        let refuses = |up: &LocalUp, command, file: &str, words: &str| {
+            let error = ctl(up, &[command, "--file", file]).err().context("it is refused")?;
+            ensure!(error.to_string().contains(words), "{error}");
+            Ok(())
+        };
+        ctl(&up, &["backup", "--file", &file])?;
+        refuses(&up, "backup", &file, "exists already")?;
+        refuses(&up, "restore", &file, "never replaces data")?;
+        drop(up);
+        site.found("fleet", json!("Backup"))?;
+        let up = site.up("second")?;
+        says(&up, "mqc", "fleet", &["BackupAwaited"]).await?;
+        cut_short(file.as_ref(), cut.as_ref())?;
+        refuses(&up, "restore", &cut, "its end is missing")?;
+        ctl(&up, &["restore", "--file", &file])?;
+        wait_until_ready(&up)?;
+        is_stored(&people.at(&up)?).await
+    })
+}
