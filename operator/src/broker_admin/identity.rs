@@ -44,33 +44,7 @@ impl AdminIdentity {
     /// # Errors
     /// [`IdentityError`]: an entry is missing, damaged, or does not fit the others.
     pub fn from_secret_data(data: &SecretData) -> Result<Self, IdentityError> {
-        let entry = |name: &'static str| {
-            data.get(name)
-                .map(Vec::as_slice)
-                .ok_or(IdentityError::Entry { entry: name, problem: "it is missing".to_owned() })
-        };
-        let damaged = |entry: &'static str| {
-            move |error: rustls_pki_types::pem::Error| IdentityError::Entry {
-                entry,
-                problem: error.to_string(),
-            }
-        };
-        let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(entry("ca.crt")?) {
-            let certificate = certificate.map_err(damaged("ca.crt"))?;
-            roots.add(certificate).map_err(|source| IdentityError::Tls { source })?;
-        }
-        let chain = CertificateDer::pem_slice_iter(entry("tls.crt")?)
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(damaged("tls.crt"))?;
-        let key = PrivateKeyDer::from_pem_slice(entry("tls.key")?).map_err(damaged("tls.key"))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let mut config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .and_then(|builder| {
-                builder.with_root_certificates(roots).with_client_auth_cert(chain, key)
-            })
-            .map_err(|source| IdentityError::Tls { source })?;
+        let mut config = tls_config(data, true)?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(Self { config: Arc::new(config) })
     }
@@ -78,4 +52,40 @@ impl AdminIdentity {
     pub(super) fn config(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.config)
     }
+}
+
+/// A client that trusts the Secret's `ca.crt`, and shows its `tls.crt` if `has_certificate`.
+pub(crate) fn tls_config(
+    data: &SecretData,
+    has_certificate: bool,
+) -> Result<ClientConfig, IdentityError> {
+    let entry = |name: &'static str| {
+        data.get(name)
+            .map(Vec::as_slice)
+            .ok_or(IdentityError::Entry { entry: name, problem: "it is missing".to_owned() })
+    };
+    let damaged = |entry: &'static str| {
+        move |error: rustls_pki_types::pem::Error| IdentityError::Entry {
+            entry,
+            problem: error.to_string(),
+        }
+    };
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(entry("ca.crt")?) {
+        let certificate = certificate.map_err(damaged("ca.crt"))?;
+        roots.add(certificate).map_err(|source| IdentityError::Tls { source })?;
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|source| IdentityError::Tls { source })?
+        .with_root_certificates(roots);
+    if !has_certificate {
+        return Ok(builder.with_no_client_auth());
+    }
+    let chain = CertificateDer::pem_slice_iter(entry("tls.crt")?)
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(damaged("tls.crt"))?;
+    let key = PrivateKeyDer::from_pem_slice(entry("tls.key")?).map_err(damaged("tls.key"))?;
+    builder.with_client_auth_cert(chain, key).map_err(|source| IdentityError::Tls { source })
 }

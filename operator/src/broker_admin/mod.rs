@@ -23,6 +23,7 @@ use futures::future::BoxFuture;
 pub use dial::{Dial, Tcp, Wire};
 pub use error::AdminError;
 pub use https::HttpsAdmin;
+pub(crate) use identity::tls_config;
 pub use identity::{AdminIdentity, IdentityError};
 pub use transfer::BackupStream;
 

@@ -5,14 +5,14 @@ use std::process::ExitCode;
 use anyhow::{Context as _, bail, ensure};
 use base64::Engine as _;
 use jiff::Timestamp;
-use operator_api::{MqttAcl, MqttCluster, MqttUser, crd};
+use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser, crd};
 use serde_json::{Value, json};
 
 use super::super::console::write_out;
 use super::super::manifest::Kind;
 use super::super::state::StateDir;
-use super::super::store::{Store, entries};
-use super::table;
+use super::super::store::Store;
+use super::{StateFolder, table};
 use crate::args::{GetArgs, OutputFormat};
 
 /// An object as it is printed.
@@ -58,7 +58,9 @@ fn is_asked_for(args: &GetArgs, found: &Found) -> bool {
 
 /// The kinds that a word such as `mqu,mqa` means.
 fn kinds(text: Option<&str>) -> anyhow::Result<Vec<Kind>> {
-    let Some(text) = text else { return Ok(vec![Kind::Cluster, Kind::User, Kind::Acl]) };
+    let Some(text) = text else {
+        return Ok(vec![Kind::Cluster, Kind::User, Kind::Acl, Kind::Backup]);
+    };
     text.split(',')
         .map(|word| {
             let word = word.to_ascii_lowercase();
@@ -67,9 +69,10 @@ fn kinds(text: Option<&str>) -> anyhow::Result<Vec<Kind>> {
                 "mqc" | "mqttcluster" | "mqttclusters" => Kind::Cluster,
                 "mqu" | "mqttuser" | "mqttusers" => Kind::User,
                 "mqa" | "mqttacl" | "mqttacls" => Kind::Acl,
+                "mqk" | "mqttbackup" | "mqttbackups" => Kind::Backup,
                 "secret" | "secrets" => Kind::Secret,
                 _ => bail!(
-                    "there is no kind {word:?} here: mqttclusters (mqc), mqttusers (mqu), mqttacls (mqa) and secrets are"
+                    "there is no kind {word:?} here: mqttclusters (mqc), mqttusers (mqu), mqttacls (mqa), mqttbackups (mqk) and secrets are"
                 ),
             })
         })
@@ -80,11 +83,9 @@ fn objects(state: &StateDir, kind: Kind) -> Vec<Found> {
     if kind == Kind::Secret {
         return secrets(state);
     }
-    let namespaces = entries(&state.path("objects"));
-    let files = namespaces.iter().flat_map(|namespace| entries(&namespace.join(kind.plural())));
-    files
-        .filter_map(|file| {
-            let object: Value = serde_json::from_slice(&std::fs::read(file).ok()?).ok()?;
+    let all = StateFolder(state.clone()).objects(None, kind.plural());
+    all.into_iter()
+        .filter_map(|object| {
             let name = object["metadata"]["name"].as_str()?.to_owned();
             Some(Found { kind, name, object })
         })
@@ -158,6 +159,7 @@ fn table_of(args: &GetArgs, kind: Kind, found: &[&Found], with_kind: bool) -> St
         Kind::Cluster => table::columns(&crd::<MqttCluster>(), is_wide),
         Kind::User => table::columns(&crd::<MqttUser>(), is_wide),
         Kind::Acl => table::columns(&crd::<MqttAcl>(), is_wide),
+        Kind::Backup => table::columns(&crd::<MqttBackup>(), is_wide),
         Kind::Secret => Vec::new(),
     };
     let mut heads = vec!["NAME".to_owned()];

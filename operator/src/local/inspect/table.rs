@@ -4,6 +4,9 @@ use jiff::Timestamp;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceColumnDefinition as Column;
 use serde_json::Value;
 
+/// A longer cell is printed whole, but does not widen its column.
+const WIDTH_MAX: usize = 128;
+
 /// The columns of a kind, from its definition; those of priority 0 unless `is_wide`.
 pub(super) fn columns(
     definition: &k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
@@ -31,11 +34,12 @@ pub(super) fn row(name: String, object: &Value, columns: &[Column], now: Timesta
 }
 
 /// Rows below their heads, in columns three blanks apart.
-pub(super) fn text(heads: &[String], rows: &[Vec<String>]) -> String {
+pub(crate) fn text(heads: &[String], rows: &[Vec<String>]) -> String {
     let all = || std::iter::once(heads).chain(rows.iter().map(Vec::as_slice));
     let width =
         |at: usize| all().filter_map(|row| row.get(at)).map(|cell| cell.chars().count()).max();
-    let widths: Vec<usize> = (0..heads.len()).map(|at| width(at).unwrap_or(0)).collect();
+    let widths: Vec<usize> =
+        (0..heads.len()).map(|at| width(at).unwrap_or(0).min(WIDTH_MAX)).collect();
     let mut text = String::new();
     for row in all() {
         let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
@@ -66,12 +70,16 @@ fn find(object: &Value, path: &str) -> Option<Value> {
     Some(value.clone()).filter(|value| !value.is_null())
 }
 
-/// How long ago, as kubectl says it: `45s`, `12m`, `5h`, `3d`.
+/// How long ago.
 fn age(since: &Value, now: Timestamp) -> String {
     let Some(since) = since.as_str().and_then(|text| text.parse::<Timestamp>().ok()) else {
         return "<invalid>".to_owned();
     };
-    let seconds = now.duration_since(since).as_secs().max(0);
+    span(now.duration_since(since).as_secs().max(0).unsigned_abs())
+}
+
+/// Seconds as kubectl says them: `45s`, `12m`, `5h`, `3d`.
+pub(crate) fn span(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds}s"),
         120..7_200 => format!("{}m", seconds / 60),

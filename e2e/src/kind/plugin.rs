@@ -1,0 +1,60 @@
+//! `kubectl mqtt` reaches the brokers through the API server. `kubectl-mqtt` must be on the PATH.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+
+use super::cluster::Cluster;
+use crate::program::{self, eventually};
+
+const TOPIC: &str = "fleet/pump-17/telemetry/plugin";
+
+/// Runs a command of the plugin, and expects these parts in its output.
+fn says(cluster: &Cluster, line: &str, parts: &[&str]) -> Result<()> {
+    // kubectl takes no flags before the name of a plugin.
+    let mut arguments = vec!["mqtt", "-n", &cluster.namespace];
+    arguments.extend(line.split(' '));
+    let printed = program::run("kubectl", &arguments)?;
+    ensure!(parts.iter().all(|part| printed.contains(part)), "{line}: no {parts:?} in\n{printed}");
+    Ok(())
+}
+
+/// Every command except `restore`.
+pub(super) async fn run(cluster: &Cluster) -> Result<()> {
+    let says = |line: &str, parts: &[&str]| says(cluster, line, parts);
+    let is_healthy = async || says("status fleet", &["fleet is Healthy", "Leader", "Serving"]);
+    eventually("a healthy cluster", Duration::from_secs(30), is_healthy).await?;
+    says("status -A", &["fleet"])?;
+    says("why mqu/pump-17", &["waits for nothing"])?;
+    says(&format!("can pump-17 publish {TOPIC}"), &["MqttAcl pumps, spec.rules[0]"])?;
+
+    says(&format!("publish -u pump-17 -r {TOPIC} hello"), &["published"])?;
+    let received =
+        says(&format!("subscribe -u control-room -C 1 --timeout 20s {TOPIC}"), &["hello"]);
+    says(&format!("publish -u pump-17 -r {TOPIC} -f -"), &["0 bytes"]).and(received)?;
+
+    let _device = cluster.device("pump-17", "plugin/1", "fleet-1").await?;
+    says("-c fleet clients -s plugin/", &["plugin/1", "fleet-1"])?;
+    says("-c fleet disconnect plugin/1", &["from fleet-1"])?;
+    let is_logged = async || says("logs fleet --since 5m", &["an administrator disconnected"]);
+    eventually("a line in the log", Duration::from_secs(10), is_logged).await?;
+    says("logs --operator --tail 1", &["mqtt-operator"])?;
+
+    let folder = tempfile::tempdir()?;
+    let folder = folder.path().display();
+    says(&format!("backup fleet -f {folder}/backup"), &["wrote and checked"])?;
+    says(
+        &format!("report fleet -f {folder}/report -o json"),
+        &["\"gaps\": []", "logs/fleet-2.log"],
+    )?;
+    let report = program::run("tar", &["-xzOf", &format!("{folder}/report")])?;
+    let password = String::from_utf8(cluster.secret("pump-17-mqtt", "password")?)?;
+    ensure!(
+        !report.contains(&password) && !report.contains("PRIVATE KEY"),
+        "the report has a secret"
+    );
+
+    let drained = says("drain fleet-2", &["has 0 clients"]);
+    says("drain fleet-2 --undo", &[]).and(drained)?;
+    eventually("a healthy cluster again", Duration::from_secs(60), is_healthy).await
+}

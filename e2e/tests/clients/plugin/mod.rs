@@ -1,0 +1,97 @@
+//! `mqtt-operator ctl` and `kubectl-mqtt` against real brokers.
+
+mod clients;
+mod inspect;
+mod operate;
+
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use e2e::local::LocalUp;
+use e2e::program::eventually;
+use serde_json::Value;
+
+use crate::cluster::{binaries, cluster};
+
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// The commands for one state folder. A line is split at its blanks.
+struct Ctl(PathBuf);
+
+impl Ctl {
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(binaries().join("mqtt-operator"));
+        command.arg("ctl").args(line.split(' ')).env("DUNLIN_STATE", &self.0);
+        command.current_dir(self.folder()).stdin(Stdio::null());
+        command
+    }
+
+    /// The folder that the commands run in.
+    fn folder(&self) -> &Path {
+        self.0.parent().unwrap_or(&self.0)
+    }
+
+    /// Expects this exit status, and these parts in either output. Returns the standard output.
+    fn says(&self, line: &str, code: i32, parts: &[&str]) -> Result<String> {
+        let output = self.command(line).output()?;
+        let out = String::from_utf8(output.stdout)?;
+        let all = format!("{out}{}", String::from_utf8(output.stderr)?);
+        let is_right =
+            output.status.code() == Some(code) && parts.iter().all(|part| all.contains(part));
+        ensure!(is_right, "{line}: expected {code} and {parts:?}, got {}:\n{all}", output.status);
+        Ok(out)
+    }
+
+    async fn soon_says(&self, line: &str, code: i32, parts: &[&str]) -> Result<String> {
+        eventually(line, WITHIN, async || self.says(line, code, parts)).await
+    }
+
+    fn json(&self, line: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.says(&format!("{line} -o json"), 0, &[])?)?)
+    }
+
+    fn start(&self, line: &str) -> Result<Background> {
+        let log = tempfile::NamedTempFile::new()?;
+        let out = log.reopen()?;
+        let child = self.command(line).stderr(out.try_clone()?).stdout(out).spawn()?;
+        Ok(Background { child, log })
+    }
+}
+
+/// A command that keeps running.
+struct Background {
+    child: Child,
+    log: tempfile::NamedTempFile,
+}
+
+impl Background {
+    async fn prints(&self, part: &str) -> Result<()> {
+        eventually(part, WITHIN, async || {
+            let text = std::fs::read_to_string(self.log.path())?;
+            ensure!(text.contains(part), "it printed:\n{text}");
+            Ok(())
+        })
+        .await
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Runs a check against the shared cluster.
+fn check(steps: impl AsyncFnOnce(&Ctl, &LocalUp) -> Result<()>) -> Result<()> {
+    let cluster = cluster();
+    let running = cluster.lock().unwrap_or_else(PoisonError::into_inner);
+    let ctl = Ctl(running.up.state.clone());
+    tokio::runtime::Runtime::new()?.block_on(async {
+        ctl.soon_says("status", 0, &[]).await?;
+        steps(&ctl, &running.up).await
+    })
+}

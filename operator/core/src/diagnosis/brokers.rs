@@ -1,0 +1,114 @@
+//! The symptoms of one broker: volume, pod, process, links and certificates. Pure.
+
+use broker_admin_api::BrokerStatus;
+use jiff::{SignedDuration, Timestamp};
+
+use super::objects::certificate;
+use super::{Area, BrokerEvidence, Evidence, PodEvidence, Symptom};
+
+/// A crash is mentioned for this long.
+const CRASH_REMEMBERED: SignedDuration = SignedDuration::from_hours(1);
+
+pub(super) fn symptoms(evidence: &Evidence, broker: &BrokerEvidence) -> Vec<Symptom> {
+    let mut symptoms = Vec::new();
+    if let Some(pod) = &broker.pod {
+        // A broker that answers says best why it is not ready.
+        if !pod.is_ready() && broker.status().is_none() {
+            symptoms.push(of_pod(evidence, broker, pod));
+        }
+        symptoms.extend(crash(evidence, broker, pod));
+    }
+    let silent =
+        |error, advice: &str| Symptom::problem(Area::Broker, &broker.object(), error, advice);
+    match (&broker.answer, &broker.pod) {
+        (Some(Ok(status)), _) => symptoms.extend(of_answer(evidence, broker, status)),
+        (Some(Err(error)), None) => symptoms.push(silent(error, &logs(evidence, broker))),
+        (Some(Err(error)), Some(pod)) if pod.is_ready() => {
+            let advice = "its pod is ready: check that kubectl port-forward works for you";
+            symptoms.push(silent(error, advice).into_warning());
+        }
+        _ => {}
+    }
+    symptoms
+}
+
+fn logs(evidence: &Evidence, broker: &BrokerEvidence) -> String {
+    format!("{} logs {}", evidence.command, broker.name)
+}
+
+fn of_pod(evidence: &Evidence, broker: &BrokerEvidence, seen: &PodEvidence) -> Symptom {
+    let metadata = &evidence.cluster.metadata;
+    let namespace = metadata.namespace.as_deref().unwrap_or_default();
+    let describe =
+        |kind: &str, name: &str| format!("kubectl -n {namespace} describe {kind} {name}");
+    let symptom = |area, fact: &str, cause: &Option<String>, advice: String| {
+        let message = cause.as_ref().map_or(fact.to_owned(), |cause| format!("{fact}: {cause}"));
+        Symptom::problem(area, &broker.object(), message, &advice)
+    };
+    let Some(pod) = &seen.pod else {
+        let advice = describe("statefulset", metadata.name.as_deref().unwrap_or_default());
+        return symptom(Area::Pod, "its pod does not exist", &seen.failure, advice);
+    };
+    if let Some((claim, event)) = &seen.unbound_claim {
+        // Many claims are bound only once their pod has a node.
+        let cause = event.clone().or_else(|| seen.failure.clone());
+        return symptom(Area::Volume, "its volume is not bound", &cause, describe("pvc", claim));
+    }
+    let advice = describe("pod", &broker.name);
+    match &seen.failure {
+        _ if pod.metadata.deletion_timestamp.is_some() => {
+            symptom(Area::Pod, "its pod is terminating", &None, advice)
+        }
+        Some(failure) if failure.starts_with("CrashLoopBackOff") => {
+            let advice = format!("{} --previous", logs(evidence, broker));
+            symptom(Area::Pod, "it keeps crashing", &seen.failure, advice)
+        }
+        Some(_) => symptom(Area::Pod, "its pod does not start", &seen.failure, advice),
+        None => symptom(Area::Readiness, "its pod is not ready", &None, advice),
+    }
+}
+
+fn crash(evidence: &Evidence, broker: &BrokerEvidence, seen: &PodEvidence) -> Option<Symptom> {
+    let containers = seen.pod.as_ref()?.status.as_ref()?.container_statuses.as_ref()?;
+    containers.iter().find_map(|container| {
+        let end = container.last_state.as_ref()?.terminated.as_ref()?;
+        let (at, reason) = (end.finished_at.as_ref()?.0, end.reason.as_deref()?);
+        let message = format!("container {} ended at {at}: {reason}", container.name);
+        let advice = match reason {
+            "OOMKilled" => "raise spec.resources.limits.memory".to_owned(),
+            _ => format!("{} --previous", logs(evidence, broker)),
+        };
+        (evidence.now.duration_since(at) < CRASH_REMEMBERED)
+            .then(|| Symptom::problem(Area::Pod, &broker.object(), message, &advice).into_warning())
+    })
+}
+
+fn of_answer(evidence: &Evidence, broker: &BrokerEvidence, status: &BrokerStatus) -> Vec<Symptom> {
+    let object = broker.object();
+    let mut symptoms = Vec::new();
+    if status.drain.draining && !status.drain.is_by_operator() {
+        let message = "it was drained by hand: it takes no clients, and rollouts wait";
+        let advice = format!("{} drain {} --undo", evidence.command, broker.name);
+        symptoms.push(Symptom::problem(Area::Broker, &object, message, &advice));
+    } else if !status.ready {
+        let message = format!("it takes no clients: {}", status.ready_message);
+        symptoms.push(Symptom::problem(Area::Readiness, &object, message, &logs(evidence, broker)));
+    }
+    // A link to a broker that is down says nothing new.
+    for other in evidence.brokers.iter().filter_map(BrokerEvidence::status) {
+        let links = || status.peers.iter().filter(|link| link.name == other.name);
+        if let Some(error) = links().find_map(|link| link.last_error.as_ref())
+            && !links().any(|link| link.outbound)
+        {
+            let message = format!("it has no link to {}: {error}", other.name);
+            let advice = "check the network between the brokers";
+            symptoms.push(Symptom::problem(Area::Broker, &object, message, advice));
+        }
+    }
+    let served = [&status.certificates.server, &status.certificates.peer];
+    let end = served.into_iter().flatten().map(|served| served.not_after).min();
+    let end = end.and_then(|end| Timestamp::from_second(end).ok());
+    let lifetime = &evidence.cluster.spec.tls.leaf_lifetime;
+    symptoms.extend(end.and_then(|end| certificate(&object, end, lifetime, evidence.now)));
+    symptoms
+}

@@ -1,0 +1,70 @@
+//! The symptoms in a cluster's own status. Pure.
+
+use operator_api::Condition;
+
+use super::{Area, Evidence, Symptom};
+
+pub(super) const UNSEEN: &str = "the operator has not processed the latest edit";
+pub(super) const CHECK_OPERATOR: &str =
+    "if this lasts, check that the operator runs and watches this namespace";
+/// A rollout may wait for days for these reasons, while nothing is broken.
+const PLANNED_WAITS: [&str; 3] = ["Paused", "WindowClosed", "OtherClustersFirst"];
+
+pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
+    let object = evidence.object();
+    if let Some(stopped) = &evidence.stopped {
+        return vec![Symptom::problem(Area::Operator, &object, stopped, "start the operator")];
+    }
+    let conditions = evidence.conditions();
+    let ready = conditions.iter().find(|condition| condition.type_ == "Ready");
+    let mut symptoms = Vec::new();
+    if ready.is_none_or(|ready| ready.observed_generation < evidence.cluster.metadata.generation) {
+        symptoms.push(Symptom::problem(Area::Operator, &object, UNSEEN, CHECK_OPERATOR));
+    }
+    symptoms.extend(evidence.refusals.iter().map(|refusal| {
+        Symptom::problem(Area::Spec, "manifests", refusal, "correct the file").into_warning()
+    }));
+    let unready = ready.filter(|ready| ready.status != "True");
+    let mut is_explained = false;
+    for condition in conditions {
+        let Some((area, is_problem)) = meaning(condition) else { continue };
+        let explains = unready
+            .is_some_and(|ready| [&condition.reason, &condition.type_].contains(&&ready.reason));
+        is_explained |= explains;
+        let symptom = of_condition(area, &object, condition);
+        let is_problem = is_problem || explains && !PLANNED_WAITS.contains(&&*condition.reason);
+        symptoms.push(if is_problem { symptom } else { symptom.into_warning() });
+    }
+    if let Some(ready) = unready.filter(|_| !is_explained) {
+        let area = match &*ready.reason {
+            "BrokersNotServing" | "BrokerNotSettled" => Area::Readiness,
+            _ => Area::Spec,
+        };
+        symptoms.push(of_condition(area, &object, ready));
+    }
+    symptoms
+}
+
+/// The area of a condition that deserves attention, and whether it is a problem by itself.
+fn meaning(condition: &Condition) -> Option<(Area, bool)> {
+    Some(match (&*condition.type_, &*condition.status, &*condition.reason) {
+        ("CertificatesValid", "False", _) => (Area::Certificate, true),
+        // These two repeat `QuorumHealthy` and `Available`.
+        ("MembersAligned", _, "NoLeader") | ("PolicyInSync", _, "NoBrokerServes") => return None,
+        ("MembersAligned", "False", "ClusterIDMismatch") => (Area::Volume, true),
+        ("MembersAligned", "False", _) => (Area::Membership, true),
+        ("QuorumHealthy", "False", _) | (_, _, "MajorityAnswers") => (Area::Quorum, true),
+        ("Reverted", "True", _) | (_, _, "NoWayBack") => (Area::Rollout, true),
+        ("Upgrading" | "Paused", "True", _) => (Area::Rollout, false),
+        ("Available", "False", _) => (Area::Readiness, true),
+        ("PolicyInSync", "False", _) => (Area::Policy, true),
+        ("QueuesFit", "False", _) => (Area::Capacity, false),
+        _ => return None,
+    })
+}
+
+pub(super) fn of_condition(area: Area, object: &str, condition: &Condition) -> Symptom {
+    let Condition { type_, reason, message, .. } = condition;
+    let advice = format!("see {type_}: {reason} in the runbook (docs/runbook.md)");
+    Symptom::problem(area, object, format!("{reason}: {message}"), &advice)
+}

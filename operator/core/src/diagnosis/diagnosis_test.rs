@@ -1,0 +1,149 @@
+//! Diagnoses of clusters in trouble, and redaction.
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::*;
+
+const NOW: &str = "2026-06-01T12:00:00Z";
+type Row<'a> = (&'a str, &'a str, &'a str);
+const WELL: [Row<'_>; 2] = [("Ready", "True", "Serving"), ("Available", "True", "BrokersServe")];
+const DOWN: [Row<'_>; 3] = [
+    ("Ready", "False", "NoBrokerServes"),
+    ("Available", "False", "NoBrokerServes"),
+    ("QuorumHealthy", "False", "NoLeader"),
+];
+
+fn object<T: DeserializeOwned>(spec: &Value, conditions: &[Row<'_>]) -> T {
+    let conditions = conditions.iter().map(|(type_, status, reason)| {
+        json!({"type": type_, "status": status, "reason": reason, "message": "m",
+            "observedGeneration": 1, "lastTransitionTime": NOW})
+    });
+    let object = json!({"metadata": {"name": "fleet", "namespace": "iot", "generation": 1},
+        "spec": spec, "status": {"conditions": conditions.collect::<Value>()}});
+    serde_json::from_value(object).unwrap()
+}
+
+fn evidence(conditions: &[Row<'_>]) -> Evidence {
+    let cluster = object(&json!({"version": "0.1.0"}), conditions);
+    Evidence::new(cluster, "kubectl mqtt".into(), NOW.parse().unwrap())
+}
+
+fn silent(name: &str, status: &Value, pod: PodEvidence) -> BrokerEvidence {
+    let pod = PodEvidence { pod: serde_json::from_value(json!({"status": status})).ok(), ..pod };
+    BrokerEvidence { name: name.into(), answer: Some(Err("no answer".into())), pod: Some(pod) }
+}
+
+fn areas(symptoms: &[Symptom]) -> Vec<Area> {
+    symptoms.iter().map(|symptom| symptom.area).collect()
+}
+
+#[test]
+fn causes_come_before_their_effects() {
+    let mut seen = evidence(&DOWN);
+    let crashes = PodEvidence { failure: Some("CrashLoopBackOff".into()), ..Default::default() };
+    let unbound = Some(("data-fleet-1".into(), Some("no such class".into())));
+    let unbound = PodEvidence { unbound_claim: unbound, ..Default::default() };
+    seen.brokers =
+        vec![silent("fleet-0", &json!({}), crashes), silent("fleet-1", &json!({}), unbound)];
+    let Diagnosis { health, symptoms } = diagnose(&seen);
+    assert_eq!(health, Health::Down);
+    assert_eq!(areas(&symptoms), [Area::Volume, Area::Pod, Area::Quorum, Area::Readiness]);
+    assert_eq!(symptoms[0].message, "its volume is not bound: no such class");
+    assert_eq!(symptoms[1].advice, "kubectl mqtt logs fleet-0 --previous");
+}
+
+#[test]
+fn each_condition_has_its_weight() {
+    assert_eq!(diagnose(&evidence(&WELL)).symptoms, []);
+    for (condition, health, area) in [
+        (("Reverted", "True", "BrokerNotReady"), Health::Degraded, Area::Rollout),
+        (("QuorumHealthy", "True", "MajorityAnswers"), Health::Degraded, Area::Quorum),
+        (("MembersAligned", "False", "LearnerCatchingUp"), Health::Degraded, Area::Membership),
+        (("CertificatesValid", "False", "Expired"), Health::Degraded, Area::Certificate),
+        (("Ready", "False", "InvalidPodTemplate"), Health::Degraded, Area::Spec),
+        (("QueuesFit", "False", "TooSmall"), Health::Healthy, Area::Capacity),
+        (("Paused", "True", "PausedBySpec"), Health::Healthy, Area::Rollout),
+    ] {
+        let found = diagnose(&evidence(&[condition, WELL[0], WELL[1]]));
+        assert_eq!((found.health, areas(&found.symptoms)), (health, vec![area]), "{condition:?}");
+    }
+}
+
+#[test]
+fn a_rollout_is_mentioned_once_and_a_planned_wait_is_no_problem() {
+    for (reason, condition, health) in [
+        ("Reverted", ("Reverted", "True", "BrokerNotReady"), Health::Degraded),
+        ("RollingOut", ("Upgrading", "True", "RollingOut"), Health::Degraded),
+        ("WindowClosed", ("Upgrading", "True", "WindowClosed"), Health::Healthy),
+    ] {
+        let found = diagnose(&evidence(&[("Ready", "False", reason), WELL[1], condition]));
+        assert_eq!((found.health, areas(&found.symptoms)), (health, vec![Area::Rollout]));
+    }
+}
+
+#[test]
+fn an_old_status_hides_neither_an_edit_nor_dead_brokers() {
+    let mut seen = evidence(&WELL);
+    seen.cluster.metadata.generation = Some(2);
+    seen.brokers = vec![silent("fleet-0", &json!({}), PodEvidence::default())];
+    let found = diagnose(&seen);
+    assert_eq!((found.health, found.symptoms[0].area), (Health::Down, Area::Operator));
+}
+
+#[test]
+fn a_broken_port_forward_to_a_ready_pod_is_no_outage() {
+    let mut seen = evidence(&WELL);
+    let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+    seen.brokers = vec![silent("fleet-0", &ready, PodEvidence::default())];
+    let found = diagnose(&seen);
+    assert_eq!((found.health, areas(&found.symptoms)), (Health::Healthy, vec![Area::Broker]));
+}
+
+#[test]
+fn a_user_waits_for_its_cluster_and_never_degrades_it() {
+    let spec = json!({"clusterRef": {"name": "fleet"}});
+    let user = Dependent::User(object(&spec, &[("Ready", "False", "NoBrokerServes")]));
+    let down = evidence(&DOWN);
+    let symptoms = why_dependent(Some(&down), &user, down.now);
+    assert_eq!(areas(&symptoms), [Area::Rights, Area::Quorum, Area::Readiness]);
+    let found = diagnose(&Evidence { dependents: vec![user], ..evidence(&WELL) });
+    assert_eq!((found.health, areas(&found.symptoms)), (Health::Healthy, vec![Area::Rights]));
+}
+
+#[test]
+fn a_certificate_is_mentioned_once_its_renewal_is_overdue() {
+    let now: jiff::Timestamp = NOW.parse().unwrap();
+    for (hours, severity) in [(7, None), (3, Some(Severity::Warning)), (0, Some(Severity::Problem))]
+    {
+        let end = now + jiff::SignedDuration::from_hours(hours);
+        assert_eq!(objects::certificate("a", end, "24h", now).map(|one| one.severity), severity);
+    }
+}
+
+#[test]
+fn free_form_values_of_objects_are_redacted_and_references_stay() {
+    let mut object = json!({
+        "metadata": {"annotations": {"last-applied": "hunter2", "mqtt.dunlin.io/version": "kept"}},
+        "containers": [{"env": [{"name": "kept", "value": "hunter2"}], "args": ["-p", "hunter2"]}],
+        "apiToken": "hunter2", "password": {"secretRef": {"name": "kept"}}});
+    redact_object(&mut object);
+    let text = object.to_string();
+    assert_eq!((text.matches("hunter2").count(), text.matches("kept").count()), (0, 3), "{text}");
+}
+
+#[test]
+fn text_loses_known_secrets_private_keys_and_logins() {
+    let mut redactor = Redactor::default();
+    let entries = [("password", "hun\"ter2"), ("username", "pump-17")];
+    redactor.learn(&entries.map(|(key, value)| (key.to_owned(), value.into())).into());
+    for (text, clean) in [
+        (r#"ä pump-17 hun"ter2 hun\"ter2 aHVuInRlcjI="#, "ä pump-17 * * *"),
+        ("https://me:p@ss@host/a@b x://@y", "https://*@host/a@b x://*@y"),
+        ("a -----BEGIN EC PRIVATE KEY-----\nAB+\\n-----END EC PRIVATE KEY----- b", "a * b"),
+        ("-----BEGIN PRIVATE KEY-----\nAB", "*"),
+        ("-----BEGIN CERTIFICATE-----\nAB", "-----BEGIN CERTIFICATE-----\nAB"),
+    ] {
+        assert_eq!(redactor.redact(text), clean.replace('*', "[redacted]"));
+    }
+}

@@ -1,0 +1,108 @@
+//! The observations that a diagnosis rests on. Any of them may be missing. Pure data.
+
+use broker_admin_api::BrokerStatus;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use operator_api::{Condition, MqttCluster};
+
+use super::Dependent;
+
+/// Everything that was seen of one cluster.
+#[derive(Clone, Debug)]
+pub struct Evidence {
+    /// The cluster.
+    pub cluster: MqttCluster,
+    /// Its brokers; empty if nobody looked at them.
+    pub brokers: Vec<BrokerEvidence>,
+    /// Its users, rules and backups.
+    pub dependents: Vec<Dependent>,
+    /// Without Kubernetes: a sentence that says that nothing runs.
+    pub stopped: Option<String>,
+    /// Without Kubernetes: the refused manifests, in words.
+    pub refusals: Vec<String>,
+    /// The command that advice begins with, such as `kubectl mqtt -n iot`.
+    pub command: String,
+    /// The time.
+    pub now: Timestamp,
+}
+
+/// Everything that was seen of one broker.
+#[derive(Clone, Debug, Default)]
+pub struct BrokerEvidence {
+    /// Its name.
+    pub name: String,
+    /// Its answer, or the reason why there is none; `None` if it could not be asked.
+    pub answer: Option<Result<BrokerStatus, String>>,
+    /// Its pod; `None` without Kubernetes, or without the right to see pods.
+    pub pod: Option<PodEvidence>,
+}
+
+/// A broker as Kubernetes sees it.
+#[derive(Clone, Debug, Default)]
+pub struct PodEvidence {
+    /// The pod; `None` if it does not exist.
+    pub pod: Option<Pod>,
+    /// The reason why it can't start: from its status, or else the latest Warning Event.
+    pub failure: Option<String>,
+    /// The name of its volume claim and the latest Event about it, if the claim is not bound.
+    pub unbound_claim: Option<(String, Option<String>)>,
+}
+
+impl Evidence {
+    /// The evidence of the cluster's object alone.
+    #[must_use]
+    pub fn new(cluster: MqttCluster, command: String, now: Timestamp) -> Self {
+        let (brokers, dependents, refusals) = (Vec::new(), Vec::new(), Vec::new());
+        Self { cluster, brokers, dependents, stopped: None, refusals, command, now }
+    }
+
+    /// The cluster, as `mqttcluster/fleet`.
+    #[must_use]
+    pub fn object(&self) -> String {
+        format!("mqttcluster/{}", self.cluster.metadata.name.as_deref().unwrap_or_default())
+    }
+
+    /// The cluster's conditions.
+    #[must_use]
+    pub fn conditions(&self) -> &[Condition] {
+        self.cluster.status.as_ref().map_or(&[], |status| &status.conditions)
+    }
+
+    pub(super) fn is_available(&self) -> bool {
+        let seen = self.brokers.iter().filter_map(BrokerEvidence::serves).max();
+        let said = |one: &Condition| one.type_ == "Available" && one.status == "True";
+        self.stopped.is_none() && seen.unwrap_or_else(|| self.conditions().iter().any(said))
+    }
+}
+
+impl BrokerEvidence {
+    /// The broker, as `broker/fleet-0`.
+    #[must_use]
+    pub fn object(&self) -> String {
+        format!("broker/{}", self.name)
+    }
+
+    /// Its answer, if it gave one.
+    #[must_use]
+    pub fn status(&self) -> Option<&BrokerStatus> {
+        self.answer.as_ref()?.as_ref().ok()
+    }
+
+    /// Whether it takes clients; `None` if nothing tells. The pod speaks for a silent broker,
+    /// because the fault may lie with the port-forward.
+    pub(super) fn serves(&self) -> Option<bool> {
+        match (&self.answer, &self.pod) {
+            (Some(Ok(status)), _) => Some(status.ready),
+            (_, Some(pod)) => Some(pod.is_ready()),
+            (Some(Err(_)), None) => Some(false),
+            (None, None) => None,
+        }
+    }
+}
+
+impl PodEvidence {
+    pub(super) fn is_ready(&self) -> bool {
+        let conditions = self.pod.as_ref().and_then(|pod| pod.status.as_ref()?.conditions.as_ref());
+        conditions.into_iter().flatten().any(|one| one.type_ == "Ready" && one.status == "True")
+    }
+}

@@ -1,0 +1,112 @@
+//! Keeps secrets out of a report. No Secret goes into one; this module covers the secrets that
+//! people put elsewhere. Pure.
+
+use std::collections::{BTreeSet, HashMap};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use crate::user::SecretData;
+
+const REDACTED: &str = "[redacted]";
+/// Shorter values are not searched for: they occur in any text.
+const SECRET_BYTES_MIN: usize = 6;
+/// Entries of Secrets that are public, beside certificates.
+const PUBLIC_ENTRIES: [&str; 3] = ["username", "uri", "certificatesSince"];
+/// The endings of fields that hold a secret itself, and not its name or file.
+const SECRET_FIELDS: [&str; 4] = ["password", "secret", "token", "credentials"];
+
+/// Removes the free-form values of a Kubernetes object: environment, arguments, headers, foreign
+/// annotations, and fields that are named like a secret.
+pub fn redact_object(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(redact_object),
+        Value::Object(fields) => {
+            fields.remove("managedFields");
+            fields.iter_mut().for_each(|(key, value)| redact_field(key, value));
+        }
+        _ => {}
+    }
+}
+
+fn redact_field(key: &str, value: &mut Value) {
+    let hide = |value: &mut Value| *value = REDACTED.into();
+    let is_secret = || SECRET_FIELDS.iter().any(|end| key.to_ascii_lowercase().ends_with(end));
+    match (key, value) {
+        ("annotations", Value::Object(all)) => {
+            let foreign = all.iter_mut().filter(|(key, _)| !key.starts_with("mqtt.dunlin.io/"));
+            foreign.for_each(|(_, value)| hide(value));
+        }
+        ("env" | "httpHeaders", Value::Array(all)) => {
+            all.iter_mut().filter_map(|one| one.get_mut("value")).for_each(hide);
+        }
+        ("args" | "command", Value::Array(all)) => all.iter_mut().for_each(hide),
+        (_, value @ Value::String(_)) if is_secret() => hide(value),
+        (_, value) => redact_object(value),
+    }
+}
+
+/// Removes known secrets, private keys and the credentials of URLs from text.
+#[derive(Default)]
+pub struct Redactor {
+    /// By their first bytes, so that one pass finds the passwords of thousands of users.
+    known: HashMap<[u8; SECRET_BYTES_MIN], BTreeSet<String>>,
+}
+
+impl Redactor {
+    /// Learns the values of a Secret: in Base64, and each line as it is and as JSON writes it.
+    pub fn learn(&mut self, secret: &SecretData) {
+        let is_public = |key: &str| key.ends_with(".crt") || PUBLIC_ENTRIES.contains(&key);
+        for (_, value) in secret.iter().filter(|(key, _)| !is_public(key)) {
+            self.add(&STANDARD.encode(value));
+            for line in String::from_utf8_lossy(value).lines() {
+                let quoted = Value::from(line).to_string();
+                self.add(&quoted[1..quoted.len() - 1]);
+                self.add(line);
+            }
+        }
+    }
+
+    fn add(&mut self, secret: &str) {
+        if let Some(start) = secret.as_bytes().first_chunk() {
+            self.known.entry(*start).or_default().insert(secret.to_owned());
+        }
+    }
+
+    /// The text without secrets.
+    #[must_use]
+    pub fn redact(&self, text: &str) -> String {
+        let (mut clean, mut rest) = (String::with_capacity(text.len()), text);
+        while let Some(next) = rest.chars().next() {
+            let login = || clean.ends_with("://").then(|| login_length(rest)).flatten();
+            let hidden = key_length(rest).or_else(login).or_else(|| self.known_length(rest));
+            match hidden {
+                Some(_) => clean.push_str(REDACTED),
+                None => clean.push(next),
+            }
+            rest = &rest[hidden.unwrap_or(next.len_utf8())..];
+        }
+        clean
+    }
+
+    /// The longest known secret that the text begins with.
+    fn known_length(&self, text: &str) -> Option<usize> {
+        let candidates = self.known.get(text.as_bytes().first_chunk::<SECRET_BYTES_MIN>()?)?;
+        candidates.iter().filter(|secret| text.starts_with(*secret)).map(String::len).max()
+    }
+}
+
+/// The private key in PEM that the text begins with. It may be cut short.
+fn key_length(text: &str) -> Option<usize> {
+    let (label, body) = text.strip_prefix("-----BEGIN ")?.split_once("-----")?;
+    let is_body = |c: char| c.is_ascii_alphanumeric() || c.is_whitespace() || "+/=\\".contains(c);
+    let rest = body.trim_start_matches(is_body);
+    let rest = rest.strip_prefix(&format!("-----END {label}-----")).unwrap_or(rest);
+    label.ends_with("PRIVATE KEY").then_some(text.len() - rest.len())
+}
+
+/// The `user:password` that the rest of a URL begins with.
+fn login_length(text: &str) -> Option<usize> {
+    text.split(|c: char| c.is_whitespace() || "/\"".contains(c)).next()?.rfind('@')
+}

@@ -1,0 +1,69 @@
+//! `backup` and `restore`, on `crate::backup::manual`.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use indicatif::HumanBytes;
+use kube::ResourceExt as _;
+use operator_core::cluster::names::ClusterNames;
+use serde_json::json;
+
+use super::args::{BackupArgs, RestoreArgs};
+use super::brokers::Brokers;
+use super::output::{Answer, file_name, relative};
+use super::platform::Platform;
+use super::session::Session;
+use crate::backup::manual;
+
+fn platform(session: &Session) -> Result<manual::Platform> {
+    match &session.platform {
+        Platform::Kubernetes(client) => Ok(manual::Platform::Kubernetes(client.clone())),
+        Platform::Local(folder) => match folder.stopped() {
+            Some(stopped) => anyhow::bail!(stopped),
+            None => Ok(manual::Platform::Local(folder.path())),
+        },
+    }
+}
+
+fn counting(session: &Session, step: String) -> manual::Progress {
+    let progress = session.progress.clone();
+    Arc::new(move |bytes| progress.say(&format!("{step}: {}", HumanBytes(bytes))))
+}
+
+pub(super) async fn backup(session: &Session, args: &BackupArgs) -> Result<Answer> {
+    let platform = platform(session)?;
+    if let Some(name) = &args.run {
+        session.progress.say(&format!("waiting for the MqttBackup {name}"));
+        let archive = manual::run_now(&platform, &session.namespace, name).await?;
+        let line = format!("{name} wrote {} ({})", archive.name, HumanBytes(archive.bytes));
+        return Ok(Answer::done(&line, json!({"backup": name, "archive": archive})));
+    }
+    let cluster = session.cluster(args.name.as_deref()).await?;
+    let brokers = Brokers::of(session, &cluster).await?;
+    let broker = brokers.current().await?[0];
+    let file = args.file.clone().unwrap_or_else(|| file_name(&cluster.name_any(), "backup"));
+    let progress = counting(session, format!("saving from {}", broker.name));
+    let archive =
+        manual::save(&platform, &cluster, &brokers.admin, broker, &file, progress).await?;
+    let (file, size) = (file.display().to_string(), HumanBytes(archive.bytes));
+    let line =
+        format!("wrote and checked {file} ({size}). It holds keys and passwords: keep it safe");
+    Ok(Answer::done(&line, json!({"file": file, "archive": archive})))
+}
+
+pub(super) async fn restore(session: &Session, args: &RestoreArgs) -> Result<Answer> {
+    let cluster = session.cluster(args.name.as_deref()).await?;
+    let name = cluster.name_any();
+    session.progress.say("checking the archive, and restoring the CA and the credentials");
+    manual::prepare_restore(&platform(session)?, &cluster, &args.file, args.allow_foreign).await?;
+    // Only now does the admin certificate come from the restored CA.
+    let brokers = Brokers::of(session, &cluster).await?;
+    let first = brokers.named(&ClusterNames::new(&name).broker(0))?;
+    session.progress.say(&format!("waiting for {} to load its new certificates", first.name));
+    let progress = counting(session, format!("sending to {}", first.name));
+    let restored = manual::restore(&brokers.admin, first, &args.file, progress).await?;
+    let (age, command) = (relative(restored.backup.created_at), session.command());
+    let line =
+        format!("restored the state of {age}. The other brokers join now: {command} status {name}");
+    Ok(Answer::done(&line, json!(restored)))
+}

@@ -1,0 +1,172 @@
+//! The way to a cluster's brokers: a port-forward on Kubernetes, and loopback without it.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use broker_admin_api::{BrokerStatus, Reason};
+use futures::future::{BoxFuture, join_all};
+use k8s_openapi::api::core::v1::Pod;
+use kube::{Api, ResourceExt as _};
+use operator_api::MqttCluster;
+use operator_core::cluster::names::{ADMIN_PORT, ClusterNames, REPLICAS_MAX};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::platform::{Platform, in_time};
+use super::session::Session;
+use crate::broker_admin::{
+    AdminError, AdminIdentity, BrokerAdmin as _, BrokerEndpoint, Dial, HttpsAdmin, Tcp, Wire,
+};
+
+/// Connects to a broker's pod through the API server. It opens no local port.
+#[derive(Debug)]
+struct PortForward(Api<Pod>);
+
+impl Dial for PortForward {
+    fn dial<'a>(&'a self, broker: &'a BrokerEndpoint) -> BoxFuture<'a, io::Result<Box<dyn Wire>>> {
+        Box::pin(async move {
+            let forward = in_time(self.0.portforward(&broker.name, &[broker.port])).await;
+            // The forward's task lives until the stream is dropped.
+            let stream = forward.map_err(io::Error::other)?.take_stream(broker.port);
+            Ok(Box::new(stream.ok_or(io::ErrorKind::NotConnected)?) as Box<dyn Wire>)
+        })
+    }
+
+    fn detour(&self) -> Duration {
+        Duration::from_secs(6)
+    }
+}
+
+pub(super) fn dial(session: &Session) -> Result<Arc<dyn Dial>> {
+    match &session.platform {
+        Platform::Kubernetes(client) => {
+            Ok(Arc::new(PortForward(Api::namespaced(client.clone(), &session.namespace))))
+        }
+        // The ports of a stopped cluster may be another program's by now.
+        Platform::Local(folder) => match folder.stopped() {
+            Some(stopped) => bail!(stopped),
+            None => Ok(Arc::new(Tcp)),
+        },
+    }
+}
+
+/// A port of a broker. Every broker's certificate has the name `localhost`.
+pub(super) fn endpoint(name: String, port: u16) -> BrokerEndpoint {
+    BrokerEndpoint { name, host: "127.0.0.1".into(), port, server_name: "localhost".into() }
+}
+
+/// The brokers that the spec wants, and those that still run.
+pub(super) fn broker_names(cluster: &MqttCluster) -> Vec<String> {
+    let names = ClusterNames::new(cluster.name_any());
+    let reported = || cluster.status.iter().flat_map(|status| &status.brokers);
+    let exists = |ordinal: &u16| {
+        i32::from(*ordinal) < cluster.spec.replicas
+            || reported().any(|broker| broker.name == names.broker(*ordinal))
+    };
+    (0..REPLICAS_MAX).filter(exists).map(|ordinal| names.broker(ordinal)).collect()
+}
+
+/// The admin APIs of one cluster.
+pub(super) struct Brokers {
+    pub(super) admin: HttpsAdmin,
+    /// By ordinal.
+    pub(super) all: Vec<BrokerEndpoint>,
+}
+
+impl Brokers {
+    pub(super) async fn of(session: &Session, cluster: &MqttCluster) -> Result<Self> {
+        let (namespace, name) = (&session.namespace, cluster.name_any());
+        let dial = dial(session)?;
+        let secret = ClusterNames::new(&name).admin_secret();
+        let secret = session.platform.secret(namespace, &secret).await?;
+        let admin = HttpsAdmin::with_dial(AdminIdentity::from_secret_data(&secret)?, dial);
+        let all = broker_names(cluster).into_iter().filter_map(|broker| {
+            let port = match &session.platform {
+                Platform::Kubernetes(_) => ADMIN_PORT,
+                Platform::Local(folder) => folder.admin_port(namespace, &name, &broker)?,
+            };
+            Some(endpoint(broker, port))
+        });
+        Ok(Self { admin, all: all.collect() })
+    }
+
+    pub(super) fn named(&self, name: &str) -> Result<&BrokerEndpoint> {
+        let found = self.all.iter().find(|broker| broker.name == name);
+        found.with_context(|| format!("{name} has not been started yet"))
+    }
+
+    pub(super) async fn statuses(&self) -> Vec<(&BrokerEndpoint, Result<BrokerStatus>)> {
+        let answers = join_all(self.all.iter().map(|broker| self.admin.status(broker))).await;
+        self.all.iter().zip(answers.into_iter().map(|answer| answer.map_err(plain))).collect()
+    }
+
+    /// The brokers that have caught up, so that their copy of the state counts. There is at least one.
+    pub(super) async fn current(&self) -> Result<Vec<&BrokerEndpoint>> {
+        let answers = self.statuses().await.into_iter().map(|(broker, status)| match status? {
+            status if status.raft.caught_up => Ok(broker),
+            status => bail!("{} has not caught up: {}", broker.name, status.ready_message),
+        });
+        Ok(Answers::of(answers)?.given)
+    }
+
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &self,
+        broker: &BrokerEndpoint,
+        path: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<T> {
+        self.admin.post(broker, path, body).await.map_err(plain)
+    }
+
+    /// Asks all brokers at once. Each answer comes with its broker's name.
+    pub(super) async fn ask_all<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<Answers<(String, T)>> {
+        let asked = self.all.iter().map(|broker| async move {
+            Ok((broker.name.clone(), self.ask(broker, path, body).await?))
+        });
+        Answers::of(join_all(asked).await)
+    }
+}
+
+/// The answers of several brokers.
+pub(super) struct Answers<T> {
+    pub(super) given: Vec<T>,
+    /// The reasons why the others gave none.
+    pub(super) missing: Vec<String>,
+}
+
+impl<T> Answers<T> {
+    /// Fails if no broker answered.
+    pub(super) fn of(all: impl IntoIterator<Item = Result<T>>) -> Result<Self> {
+        let (mut given, mut missing) = (Vec::new(), Vec::new());
+        for answer in all {
+            match answer {
+                Ok(answer) => given.push(answer),
+                Err(error) => missing.push(format!("{error:#}")),
+            }
+        }
+        missing.dedup();
+        match (&*given, &*missing) {
+            ([], []) => bail!("no broker has been started yet"),
+            ([], _) => bail!(missing.join("\n")),
+            _ => Ok(Self { given, missing }),
+        }
+    }
+}
+
+fn plain(error: AdminError) -> anyhow::Error {
+    match error {
+        AdminError::Refused { broker, body, .. } if body.reason == Reason::NotFound => anyhow!(
+            "broker {broker} is too old for this command: upgrade the cluster (spec.version)"
+        ),
+        AdminError::Refused { body, .. } if body.reason == Reason::InvalidField => {
+            anyhow!(body.message)
+        }
+        error => anyhow!(error.chain()),
+    }
+}

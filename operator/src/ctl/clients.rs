@@ -1,0 +1,195 @@
+//! `clients` and `disconnect`.
+
+use anyhow::{Result, anyhow};
+use broker_admin_api::{
+    ClientDetail, ClientList, ClientPage, ClientQuery, ClientRequest, ClientSummary,
+    DisconnectRequest, Disconnected, path,
+};
+use futures::future::join_all;
+use indicatif::HumanBytes;
+use serde_json::json;
+
+use super::args::{ClientsArgs, DisconnectArgs};
+use super::brokers::{Answers, Brokers};
+use super::output::{Answer, columns, facts, or_dash, relative, sections};
+use super::session::Session;
+use crate::local::table::span;
+
+pub(super) async fn clients(session: &Session, args: &ClientsArgs) -> Result<Answer> {
+    let cluster = session.cluster_of(args.broker.as_deref()).await?;
+    let mut brokers = Brokers::of(session, &cluster).await?;
+    if let Some(client_id) = &args.client_id {
+        return describe(session, &brokers, client_id).await;
+    }
+    brokers.all.retain(|broker| args.broker.as_ref().is_none_or(|name| *name == broker.name));
+    let username = match &args.user {
+        Some(name) => Some(session.user(name).await?.map_or(name.clone(), |user| user.username())),
+        None => None,
+    };
+    let query = ClientQuery {
+        search: args.search.clone(),
+        username,
+        connected: (args.connected || args.offline).then_some(args.connected),
+        offline_durable: args.broker.is_none(),
+        by_queue: args.by_queue,
+        ..ClientQuery::default()
+    };
+    let limit = if args.limit == 0 { usize::MAX } else { args.limit };
+    let (list, gaps) = list(session, &mut brokers, query, limit).await?;
+    gaps.iter().for_each(|gap| session.progress.note(&format!("the list is incomplete: {gap}")));
+    let heads =
+        ["CLIENT ID", "USER", "STATE", "BROKER", "ADDRESS", "SESSION", "SUBSCRIPTIONS", "QUEUED"];
+    let mut text = columns(heads, list.clients.iter().map(row));
+    if list.clients.is_empty() {
+        text += "no clients found\n";
+    } else if list.more > 0 {
+        text += &format!("… and {} more: use --search, or --limit 0 for all\n", list.more);
+    }
+    Ok(Answer {
+        text,
+        json: json!({"clients": list.clients, "more": list.more, "gaps": gaps}),
+        is_yes: true,
+    })
+}
+
+/// Drops the brokers that can't list, and puts one with the current state first.
+async fn keep_able(brokers: &mut Brokers) -> Result<Vec<String>> {
+    let nobody = ClientRequest { client_id: String::new() };
+    let able = brokers.ask_all::<Option<ClientDetail>>(path::CLIENTS_DESCRIBE, &nobody).await?;
+    brokers.all.retain(|broker| able.given.iter().any(|(name, _)| *name == broker.name));
+    let current = brokers.current().await.ok().map(|current| current[0].name.clone());
+    brokers.all.sort_by_key(|broker| Some(&broker.name) != current.as_ref());
+    Ok(able.missing)
+}
+
+async fn list(
+    session: &Session,
+    brokers: &mut Brokers,
+    mut query: ClientQuery,
+    limit: usize,
+) -> Result<(ClientList, Vec<String>)> {
+    let mut gaps = keep_able(brokers).await?;
+    let (brokers, mut clients) = (&*brokers, Vec::new());
+    loop {
+        query.limit = (limit - clients.len()).min(ClientQuery::LIMIT_MAX);
+        let asked = brokers.all.iter().enumerate().map(|(at, broker)| {
+            // Every broker has all durable sessions, so one lists them.
+            let query =
+                ClientQuery { offline_durable: query.offline_durable && at == 0, ..query.clone() };
+            async move { brokers.ask(broker, path::CLIENTS_LIST, &query).await }
+        });
+        let answers = Answers::of(join_all(asked).await)?;
+        gaps.extend(answers.missing);
+        gaps.dedup();
+        let mut page = ClientPage::new(&query);
+        answers.given.into_iter().for_each(|list| page.merge(list));
+        let ClientList { clients: next, more } = page.finish();
+        query.after = next.last().cloned();
+        clients.extend(next);
+        if more == 0 || clients.len() >= limit || query.after.is_none() {
+            return Ok((ClientList { clients, more }, gaps));
+        }
+        session.progress.say(&format!("listed {} clients, {more} to go", clients.len()));
+    }
+}
+
+fn row(client: &ClientSummary) -> [String; 8] {
+    [
+        client.client_id.clone(),
+        or_dash(client.username.as_ref()),
+        if client.connected { "connected" } else { "offline" }.to_owned(),
+        or_dash(client.broker.as_ref()),
+        or_dash(client.address.as_ref()),
+        if client.durable { "durable" } else { "memory" }.to_owned(),
+        client.subscriptions.to_string(),
+        client.queued_messages.to_string(),
+    ]
+}
+
+/// The error for a client that no broker has. A silent broker may have it.
+fn absent(fact: &str, missing: &[String]) -> anyhow::Error {
+    match missing {
+        [] => anyhow!("{fact}: `clients --search TEXT` finds a part of an identifier"),
+        _ => anyhow!("{fact} on the brokers that answered\n{}", missing.join("\n")),
+    }
+}
+
+async fn describe(session: &Session, brokers: &Brokers, client_id: &str) -> Result<Answer> {
+    let request = ClientRequest { client_id: client_id.to_owned() };
+    let mut answers =
+        brokers.ask_all::<Option<ClientDetail>>(path::CLIENTS_DESCRIBE, &request).await?;
+    // A broker that lags has an old copy of a durable session.
+    if let Ok(current) = brokers.current().await {
+        answers.given.sort_by_key(|(name, _)| current.iter().any(|broker| broker.name == *name));
+    }
+    let found = answers.given.into_iter().filter_map(|(_, detail)| detail);
+    let detail = found.max_by_key(|detail| detail.connection.is_some());
+    let detail =
+        detail.ok_or_else(|| absent(&format!("{client_id:?} has no session"), &answers.missing))?;
+    answers.missing.iter().for_each(|gap| session.progress.note(gap));
+    let filters = detail.filters.iter().map(|one| {
+        [
+            one.filter.clone(),
+            one.qos.to_string(),
+            one.no_local.to_string(),
+            one.retain_as_published.to_string(),
+        ]
+    });
+    let queue = detail.queue.iter().map(|one| {
+        let payload = HumanBytes(one.payload_bytes).to_string();
+        [one.topic.clone(), one.qos.to_string(), payload, or_dash(one.expires_at.map(relative))]
+    });
+    let text = sections([
+        session_facts(&detail),
+        columns(["SUBSCRIPTION", "QOS", "NO LOCAL", "RETAIN AS PUBLISHED"], filters),
+        columns(["OLDEST QUEUED", "QOS", "PAYLOAD", "EXPIRES"], queue),
+    ]);
+    Ok(Answer { text, json: json!(detail), is_yes: true })
+}
+
+fn session_facts(detail: &ClientDetail) -> String {
+    let [id, user, state, broker, address, kind, subscriptions, queued] = row(&detail.summary);
+    let mut lines = vec![("Client ID", id), ("User", user), ("State", state)];
+    if let Some(link) = &detail.connection {
+        let unsent = HumanBytes(link.unsent_bytes);
+        lines.extend([
+            ("Broker", format!("{broker}, listener {}", or_dash(link.listener.as_ref()))),
+            ("Address", address),
+            ("Protocol", format!("MQTT {}, login: {}", link.protocol, link.authentication)),
+            (
+                "Keep alive",
+                format!(
+                    "{}s, last packet {} ago",
+                    link.keep_alive_seconds,
+                    span(link.idle_seconds)
+                ),
+            ),
+            ("In flight", format!("{} of {}, {unsent} unsent", link.in_flight, link.in_flight_max)),
+        ]);
+    }
+    let end = match (detail.summary.expires_at, detail.session_expiry_seconds) {
+        (Some(at), _) => format!("expires {}", relative(at)),
+        (None, 0) => "ends with the connection".to_owned(),
+        (None, u32::MAX) => "never expires".to_owned(),
+        (None, seconds) => format!("expires {} after the connection", span(seconds.into())),
+    };
+    lines.extend([
+        ("Session", format!("{kind}, {end}")),
+        ("Will", or_dash(detail.will_topic.as_ref())),
+        ("Subscriptions", subscriptions),
+        ("Queued", format!("{queued} ({})", HumanBytes(detail.summary.queued_bytes))),
+    ]);
+    facts(lines)
+}
+
+pub(super) async fn disconnect(session: &Session, args: &DisconnectArgs) -> Result<Answer> {
+    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
+    let id = &args.client_id;
+    let request = DisconnectRequest { client_id: id.clone(), drop_will: args.no_will };
+    let answers = brokers.ask_all::<Disconnected>(path::CLIENTS_DISCONNECT, &request).await?;
+    let found = answers.given.iter().find(|(_, answer)| answer.disconnected);
+    let (broker, _) =
+        found.ok_or_else(|| absent(&format!("{id:?} is not connected"), &answers.missing))?;
+    let line = format!("disconnected {id:?} from {broker}; to keep it out, suspend its MqttUser");
+    Ok(Answer::done(&line, json!({"client_id": id, "broker": broker})))
+}

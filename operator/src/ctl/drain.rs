@@ -1,0 +1,67 @@
+//! `drain`: moves one broker's clients away, or takes that back.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use broker_admin_api::{DrainRequest, DrainStatus, path};
+use serde_json::json;
+
+use super::args::DrainArgs;
+use super::brokers::Brokers;
+use super::output::{Answer, or_dash};
+use super::session::Session;
+
+const LOOK: Duration = Duration::from_millis(250);
+
+pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Answer> {
+    let name = &args.broker;
+    let cluster = session.cluster_of(Some(name)).await?;
+    let brokers = Brokers::of(session, &cluster).await?;
+    let broker = brokers.named(name)?;
+    if !args.force {
+        check(&brokers, args).await?;
+    }
+    let request = DrainRequest {
+        enabled: !args.undo,
+        clients_per_second: args.rate.unwrap_or(cluster.spec.rollout.clients_moved_per_second),
+        server_reference: args.server_reference.clone(),
+        requested_by: Some("kubectl-mqtt".to_owned()),
+    };
+    let mut status: DrainStatus = brokers.ask(broker, path::DRAIN, &request).await?;
+    while !args.undo && !args.no_wait && status.connections > 0 {
+        let (left, seconds) = (status.connections, or_dash(status.seconds_left));
+        session.progress.say(&format!("draining {name}: {left} clients left, about {seconds} s"));
+        tokio::time::sleep(LOOK).await;
+        let asked = brokers.admin.get(broker, path::DRAIN).await;
+        status = asked.context("the drain has begun, but its progress is unknown")?;
+        ensure!(status.draining, "the drain of {name} was ended, or the broker has restarted");
+    }
+    let line = match args.undo {
+        true => format!("{name} takes clients again"),
+        false => format!(
+            "{name} has {} clients and takes no new ones. Rollouts wait until: {} drain {name} --undo",
+            status.connections,
+            session.command()
+        ),
+    };
+    Ok(Answer::done(&line, json!({"broker": name, "drain": status})))
+}
+
+async fn check(brokers: &Brokers, args: &DrainArgs) -> Result<()> {
+    let (name, mut has_other) = (&args.broker, false);
+    for (broker, status) in brokers.statuses().await {
+        if broker.name == *name {
+            ensure!(
+                !status?.drain.is_by_operator(),
+                "the operator is draining {name}: wait for it, or use --force"
+            );
+        } else {
+            has_other |= status.is_ok_and(|status| status.ready);
+        }
+    }
+    ensure!(
+        args.undo || has_other,
+        "no other broker serves, so the clients of {name} could not come back: use --force to drain it anyway"
+    );
+    Ok(())
+}

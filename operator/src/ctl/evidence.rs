@@ -1,0 +1,118 @@
+//! Collects the evidence about a cluster. A part that can't be read is a gap and no error, so a
+//! user with few rights still gets an answer.
+
+use anyhow::Result;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
+use kube::ResourceExt as _;
+use operator_api::MqttCluster;
+use operator_core::cluster::names::ClusterNames;
+use operator_core::diagnosis::{BrokerEvidence, Dependent, Evidence, PodEvidence};
+
+use super::brokers::{Brokers, broker_names};
+use super::platform::Platform;
+use super::session::Session;
+use crate::kubernetes::pod_failure;
+
+/// The parts that could not be read, each with its reason.
+#[derive(Debug, Default)]
+pub(super) struct Gaps(pub(super) Vec<String>);
+
+impl Gaps {
+    pub(super) fn note<T>(&mut self, part: &str, read: Result<T>) -> Option<T> {
+        read.inspect_err(|error| self.0.push(format!("without {part}: {error:#}"))).ok()
+    }
+
+    fn all<T>(&mut self, part: &str, read: Result<Vec<T>>) -> std::vec::IntoIter<T> {
+        self.note(part, read).unwrap_or_default().into_iter()
+    }
+
+    pub(super) fn tell(&self, session: &Session) {
+        self.0.iter().for_each(|gap| session.progress.note(gap));
+    }
+}
+
+/// The evidence that needs no further call.
+pub(super) fn of_object(session: &Session, cluster: MqttCluster) -> Evidence {
+    let mut evidence = Evidence::new(cluster, session.command(), Timestamp::now());
+    if let Platform::Local(folder) = &session.platform {
+        (evidence.stopped, evidence.refusals) = (folder.stopped(), folder.refusals());
+    }
+    evidence
+}
+
+pub(super) async fn collect(session: &Session, cluster: MqttCluster) -> (Evidence, Gaps) {
+    let (name, mut gaps) = (cluster.name_any(), Gaps::default());
+    session.progress.say(&format!("asking the brokers of {name}"));
+    let (asked, users, acls, backups) =
+        tokio::join!(ask(session, &cluster), session.list(""), session.list(""), session.list(""));
+    let mut evidence = of_object(session, cluster);
+    evidence.brokers = gaps.note("the brokers' own answers", asked).unwrap_or_else(|| {
+        let names = broker_names(&evidence.cluster).into_iter();
+        names.map(|name| BrokerEvidence { name, ..Default::default() }).collect()
+    });
+    evidence.dependents = (gaps.all("users", users).map(Box::new).map(Dependent::User))
+        .chain(gaps.all("rules", acls).map(Box::new).map(Dependent::Acl))
+        .chain(gaps.all("backups", backups).map(Box::new).map(Dependent::Backup))
+        .filter(|dependent| dependent.cluster() == name)
+        .collect();
+    if matches!(session.platform, Platform::Kubernetes(_)) {
+        add_pods(session, &mut evidence, &mut gaps).await;
+    }
+    (evidence, gaps)
+}
+
+async fn ask(session: &Session, cluster: &MqttCluster) -> Result<Vec<BrokerEvidence>> {
+    let brokers = Brokers::of(session, cluster).await?;
+    let seen = brokers.statuses().await.into_iter().map(|(broker, answer)| BrokerEvidence {
+        name: broker.name.clone(),
+        answer: Some(answer.map_err(|error| error.to_string())),
+        pod: None,
+    });
+    Ok(seen.collect())
+}
+
+async fn add_pods(session: &Session, evidence: &mut Evidence, gaps: &mut Gaps) {
+    let names = ClusterNames::new(evidence.cluster.name_any());
+    let labels = names.selector();
+    let Some(pods) = gaps.note("pods", session.list::<Pod>(&labels).await) else { return };
+    let (mut claims, mut events) = (Vec::<PersistentVolumeClaim>::new(), Vec::<Event>::new());
+    if evidence.brokers.iter().any(|broker| broker.status().is_none()) {
+        claims.extend(gaps.all("volumes", session.list(&labels).await));
+        events.extend(gaps.all("Events", session.list("").await));
+    }
+    claims.retain(|claim| {
+        claim.status.as_ref().and_then(|status| status.phase.as_deref()) != Some("Bound")
+    });
+    for broker in &mut evidence.brokers {
+        let pod = pods.iter().find(|pod| pod.name_any() == broker.name);
+        let failure = match pod {
+            Some(pod) => pod_failure(pod)
+                .or_else(|| warning(&events, |e| e.involved_object.uid == pod.uid())),
+            None => warning(&events, |event| is_about(event, "StatefulSet", &names.stateful_set())),
+        };
+        let claim = names.ordinal(&broker.name).map(|ordinal| names.volume_claim(ordinal));
+        let claim = claim.filter(|name| claims.iter().any(|claim| claim.name_any() == *name));
+        let unbound_claim = claim.map(|name| {
+            let cause = warning(&events, |event| is_about(event, "PersistentVolumeClaim", &name));
+            (name, cause)
+        });
+        broker.pod = Some(PodEvidence { pod: pod.cloned(), failure, unbound_claim });
+    }
+}
+
+fn is_about(event: &Event, kind: &str, name: &str) -> bool {
+    let object = &event.involved_object;
+    object.kind.as_deref() == Some(kind) && object.name.as_deref() == Some(name)
+}
+
+/// The latest Warning among these Events. A failed probe is an effect, and doesn't count.
+fn warning(events: &[Event], is_meant: impl Fn(&Event) -> bool) -> Option<String> {
+    let is_cause = |event: &Event| {
+        event.type_.as_deref() == Some("Warning") && event.reason.as_deref() != Some("Unhealthy")
+    };
+    let warnings = events.iter().filter(|event| is_cause(event) && is_meant(event));
+    let latest =
+        warnings.max_by_key(|event| event.last_timestamp.clone().or(event.creation_timestamp()))?;
+    Some(format!("{}: {}", latest.reason.as_ref()?, latest.message.as_ref()?))
+}

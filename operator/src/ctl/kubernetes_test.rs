@@ -1,0 +1,140 @@
+//! The commands against an API server in memory, whose brokers can't be reached.
+
+use std::io::Read as _;
+
+use clap::{CommandFactory as _, Parser as _};
+use mock_api::MockApi;
+use operator_core::cluster::names::ClusterNames;
+use serde_json::{Value, json};
+
+use super::args::{PluginArgs, TopCommand};
+use super::output::Answer;
+use super::platform::Platform;
+use super::progress::Progress;
+use super::session::Session;
+
+const CORE: &str = "/api/v1/namespaces/iot";
+const OURS: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces";
+
+async fn run(api: &MockApi, line: &str) -> anyhow::Result<Answer> {
+    let args = PluginArgs::try_parse_from(format!("kubectl-mqtt {line}").split(' '))?.ctl;
+    let TopCommand::Cluster(command) = args.command else { panic!("{line} needs no cluster") };
+    let session = Session {
+        platform: Platform::Kubernetes(api.client()),
+        namespace: "iot".into(),
+        chosen: args.global.cluster,
+        program: "kubectl mqtt".into(),
+        is_json: false,
+        progress: Progress::start(),
+    };
+    session.progress.stop();
+    super::answer(&session, &command).await
+}
+
+fn put(api: &MockApi, path: &str, mut object: Value) {
+    object["metadata"]["labels"] = json!(ClusterNames::new("fleet").labels());
+    api.put(path, |stored| *stored = object);
+}
+
+fn put_cluster(api: &MockApi, namespace: &str, name: &str, ready: &str) {
+    let conditions = ["Ready", "Available"].map(|type_| {
+        json!({"type": type_, "status": ready, "reason": "R", "message": "m",
+            "observedGeneration": 1, "lastTransitionTime": "2026-01-01T00:00:00Z"})
+    });
+    let status = json!({"conditions": conditions, "capacity": "queues 40%",
+        "brokers": [{"name": "fleet-0", "role": "Leader"}],
+        "plan": [{"action": "Restart", "reason": "VersionChanged", "message": "m"}]});
+    let cluster = json!({"spec": {"version": "0.1.0"}, "status": status});
+    put(api, &format!("{OURS}/{namespace}/mqttclusters/{name}"), cluster);
+}
+
+#[test]
+fn the_flags_of_both_programs_are_consistent() {
+    PluginArgs::command().debug_assert();
+    crate::args::Args::command().debug_assert();
+}
+
+#[tokio::test]
+async fn why_follows_a_cluster_to_its_volumes_and_pods() {
+    let api = MockApi::new();
+    put_cluster(&api, "iot", "fleet", "False");
+    let waiting = json!([{"state": {"waiting": {"reason": "ErrImagePull"}}}]);
+    put(&api, &format!("{CORE}/pods/fleet-0"), json!({"status": {"containerStatuses": waiting}}));
+    put(&api, &format!("{CORE}/pods/fleet-1"), json!({}));
+    put(&api, &format!("{CORE}/persistentvolumeclaims/data-fleet-1"), json!({}));
+    let event = json!({"type": "Warning", "reason": "ProvisioningFailed", "message": "no class",
+        "involvedObject": {"kind": "PersistentVolumeClaim", "name": "data-fleet-1"}});
+    put(&api, &format!("{CORE}/events/a"), event);
+    let Answer { text, is_yes, .. } = run(&api, "why mqc fleet").await.unwrap();
+    for line in [
+        "1. broker/fleet-1: its volume is not bound: ProvisioningFailed: no class",
+        "Next: kubectl -n iot describe pvc data-fleet-1",
+        "2. broker/fleet-0: its pod does not start: ErrImagePull",
+        "3. broker/fleet-2: its pod does not exist",
+    ] {
+        assert!(!is_yes && text.contains(line), "{line} in\n{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_user_who_may_only_read_our_kinds_gets_the_whole_status() {
+    let api = MockApi::new();
+    put_cluster(&api, "iot", "fleet", "True");
+    let last = json!({"name": "a", "at": "2020-01-01T00:00:00Z", "bytes": 2048, "revision": "r"});
+    let spec = json!({"clusterRef": {"name": "fleet"}, "destination": {}});
+    put(
+        &api,
+        &format!("{OURS}/iot/mqttbackups/nightly"),
+        json!({"spec": spec, "status": {"last": last}}),
+    );
+    api.refuse("GET /api/v1");
+    let Answer { text, json, is_yes } = run(&api, "status").await.unwrap();
+    for part in
+        ["iot/fleet is Healthy", "Leader", "queues 40%", "VersionChanged", "d ago (2.00 KiB)"]
+    {
+        assert!(is_yes && text.contains(part), "{part} in\n{text}");
+    }
+    assert!(json["gaps"][0].as_str().unwrap().contains("docs/plugin.md"), "{json}");
+}
+
+#[tokio::test]
+async fn of_several_clusters_the_worst_comes_first_and_none_is_guessed() {
+    let api = MockApi::new();
+    let error = async |line| run(&api, line).await.unwrap_err().to_string();
+    assert!(error("status").await.contains("status -A"));
+    for (namespace, name, ready) in
+        [("iot", "a", "True"), ("iot", "b", "True"), ("z", "c", "False")]
+    {
+        put_cluster(&api, namespace, name, ready);
+    }
+    let all = run(&api, "status -A").await.unwrap();
+    assert!(!all.is_yes && all.json["items"][0]["name"] == "c", "{}", all.text);
+    assert!(run(&api, "status").await.unwrap().is_yes);
+    assert!(error("disconnect x").await.contains("a, b: choose one with -c"));
+    assert!(error("drain a-0 -c b").await.contains("--cluster says b"));
+    assert!(error("status ../secrets").await.contains("lower-case letters"));
+}
+
+#[tokio::test]
+async fn a_report_has_no_secret_that_was_put_into_a_pod_or_an_event() {
+    let api = MockApi::new();
+    put_cluster(&api, "iot", "fleet", "False");
+    let containers = json!([{"name": "sidecar", "env": [{"name": "KEY", "value": "swordfish"}]}]);
+    put(&api, &format!("{CORE}/pods/fleet-0"), json!({"spec": {"containers": containers}}));
+    put(&api, &format!("{CORE}/secrets/a-mqtt"), json!({"data": {"password": "aHVudGVyMg=="}}));
+    put(
+        &api,
+        &format!("{CORE}/events/a"),
+        json!({"involvedObject": {"name": "fleet"}, "message": "saw hunter2"}),
+    );
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("report.tar.gz");
+    run(&api, &format!("report -f {}", file.display())).await.unwrap();
+    let mut text = String::new();
+    flate2::read::GzDecoder::new(std::fs::File::open(file).unwrap())
+        .read_to_string(&mut text)
+        .unwrap();
+    assert!(text.contains("sidecar") && text.contains("saw [redacted]"), "{text}");
+    assert!(["swordfish", "hunter2", "aHVudGVyMg"].iter().all(|secret| !text.contains(secret)));
+    assert_eq!(api.writes(), [""; 0]);
+}

@@ -1,0 +1,168 @@
+//! Connects to a cluster as one of its users, with the user's Secret and no other.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use kube::ResourceExt as _;
+use mqtt_client::{Connection, Options, ProtocolVersion, ReasonCode};
+use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Listener, Protocol};
+use operator_api::{MqttCluster, MqttUser};
+use tokio_rustls::TlsConnector;
+
+use super::args::LoginArgs;
+use super::brokers::{broker_names, dial, endpoint};
+use super::platform::Platform;
+use super::session::Session;
+use crate::broker_admin::{BrokerEndpoint, Dial, Wire, tls_config};
+
+pub(super) const VERSION: ProtocolVersion = ProtocolVersion::V5;
+pub(super) const KEEP_ALIVE_SECONDS: u16 = 30;
+const CONNECT_WITHIN: Duration = Duration::from_secs(15);
+
+pub(super) type Link = Connection<Box<dyn Wire>>;
+
+/// Tries the brokers in turn, until one accepts the user or refuses its credentials.
+pub(super) async fn connect(session: &Session, args: &LoginArgs) -> Result<Link> {
+    let user = session.user(&args.user).await?;
+    let user = user.with_context(|| {
+        format!("namespace {} has no MqttUser {:?}", session.namespace, args.user)
+    })?;
+    let cluster = session.cluster(Some(&user.spec.cluster_ref.name)).await?;
+    let secret = session.platform.secret(&session.namespace, &user.secret_name()).await?;
+    let has_certificate = user.spec.authentication.x509.is_some();
+    let listener = listener(&cluster.spec.listeners, has_certificate)?;
+    let tls = listener.protocol.is_tls().then(|| tls_config(&secret, has_certificate)).transpose();
+    let tls = tls
+        .ok()
+        .with_context(|| format!("the Secret {} has no usable certificate", user.secret_name()))?;
+    let tls = tls.map(|config| TlsConnector::from(std::sync::Arc::new(config)));
+    let (username, id) =
+        (user.username(), args.client_id.clone().map_or_else(|| client_id(&user), Ok)?);
+    let mut options = Options::new(&id).keep_alive(KEEP_ALIVE_SECONDS);
+    if !has_certificate {
+        let password = secret.get("password").with_context(|| {
+            format!(
+                "the Secret {} has only a hash of the password: use another user",
+                user.secret_name()
+            )
+        })?;
+        options = options.login(Some(&username), Some(password));
+    }
+    let mut brokers = endpoints(session, &cluster, listener);
+    brokers.retain(|broker| args.broker.as_ref().is_none_or(|name| *name == broker.name));
+    ensure!(!brokers.is_empty(), "the cluster {} runs no such broker", cluster.name_any());
+    let (dial, mut failures) = (dial(session)?, Vec::new());
+    for broker in &brokers {
+        session.progress.say(&format!("connecting to {}", broker.name));
+        let attempt =
+            tokio::time::timeout(CONNECT_WITHIN, attempt(&*dial, broker, tls.as_ref(), &options));
+        let error = match attempt.await.unwrap_or_else(|_| Err(anyhow!("no answer in time"))) {
+            Ok(link) => return Ok(link),
+            Err(error) => error,
+        };
+        if let Some(mqtt_client::Error::Refused { code }) = error.downcast_ref()
+            && let Some(reason @ (ReasonCode::BadUserNameOrPassword | ReasonCode::NotAuthorized)) =
+                ReasonCode::from_u8(*code)
+        {
+            bail!(
+                "{} refused the login with {}: see `{} why user/{}`",
+                broker.name,
+                named(reason),
+                session.command(),
+                user.name_any()
+            );
+        }
+        failures.push(format!("{}: {error:#}", broker.name));
+    }
+    bail!("no broker took the connection\n{}", failures.join("\n"))
+}
+
+/// A Reason Code with its name.
+pub(super) fn named(reason: ReasonCode) -> String {
+    format!("{:#04x} ({reason:?})", reason.as_u8())
+}
+
+async fn attempt(
+    dial: &dyn Dial,
+    broker: &BrokerEndpoint,
+    tls: Option<&TlsConnector>,
+    options: &Options<'_>,
+) -> Result<Link> {
+    let mut wire = dial.dial(broker).await?;
+    if let Some(tls) = tls {
+        wire = Box::new(tls.connect(broker.server_name.clone().try_into()?, wire).await?);
+    }
+    let mut link = Connection::new(wire, VERSION);
+    link.connect(options).await?;
+    Ok(link)
+}
+
+/// The first listener that takes the user, by preference an encrypted one.
+fn listener(listeners: &[Listener], has_certificate: bool) -> Result<&Listener> {
+    let method =
+        if has_certificate { AuthenticationMethod::X509 } else { AuthenticationMethod::Password };
+    let suitable = listeners.iter().filter(|listener| {
+        matches!(listener.protocol, Protocol::Mqtt | Protocol::Mqtts)
+            && listener.authentication_methods().contains(&method)
+            && (has_certificate || listener.client_certificates() != ClientCertificates::Required)
+    });
+    suitable.min_by_key(|listener| !listener.protocol.is_tls()).context(
+        "no mqtts or mqtt listener takes this user's credentials, and the plugin does not speak WebSocket",
+    )
+}
+
+/// An identifier that the user may take, and that no device has.
+fn client_id(user: &MqttUser) -> Result<String> {
+    let allowed = &user.spec.client_ids;
+    let prefix = allowed.iter().find_map(|id| id.strip_suffix('*'));
+    ensure!(
+        allowed.is_empty() || prefix.is_some(),
+        "this user may only connect as {allowed:?}. Choose one with --client-id; a device with that \
+         identifier then loses its connection and its queued messages"
+    );
+    let random = u32::from_le_bytes(crate::random::bytes());
+    Ok(format!("{}kubectl-mqtt-{random:08x}", prefix.unwrap_or_default()))
+}
+
+fn endpoints(session: &Session, cluster: &MqttCluster, listener: &Listener) -> Vec<BrokerEndpoint> {
+    // Without Kubernetes, the status has one address for each broker.
+    let addresses = cluster.status.iter().flat_map(|status| &status.endpoints);
+    let mut addresses = addresses.filter(|one| one.listener == listener.name);
+    let endpoints = broker_names(cluster).into_iter().filter_map(|name| match session.platform {
+        Platform::Kubernetes(_) => Some(endpoint(name, listener.port.try_into().ok()?)),
+        Platform::Local(_) => {
+            let (host, port) = addresses.next()?.address.rsplit_once(':')?;
+            let mut endpoint = endpoint(name, port.parse().ok()?);
+            if host != endpoint.server_name {
+                endpoint.host = host.trim_matches(['[', ']']).to_owned();
+            }
+            Some(endpoint)
+        }
+    });
+    endpoints.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_devices_own_identifier_is_never_taken_unasked() {
+        let of = |ids: &str| {
+            let spec = format!("{{clusterRef: {{name: fleet}}, clientIDs: {ids}}}");
+            client_id(&MqttUser::new("pump", serde_yaml::from_str(&spec).unwrap()))
+        };
+        assert!(of("[]").unwrap().starts_with("kubectl-mqtt-"));
+        assert!(of("[pump, pump-*]").unwrap().starts_with("pump-kubectl-mqtt-"));
+        assert!(of("[pump]").unwrap_err().to_string().contains("--client-id"));
+    }
+
+    #[test]
+    fn an_encrypted_listener_is_preferred_and_websocket_is_passed_over() {
+        let all = [Protocol::Wss, Protocol::Mqtt, Protocol::Mqtts]
+            .map(|protocol| Listener { protocol, ..Listener::tls() });
+        assert_eq!(listener(&all, false).unwrap().protocol, Protocol::Mqtts);
+        assert_eq!(listener(&all[..2], false).unwrap().protocol, Protocol::Mqtt);
+        assert!(listener(&all[..2], true).is_err());
+    }
+}

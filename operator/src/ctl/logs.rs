@@ -1,0 +1,126 @@
+//! `logs`: the lines of several processes as one log.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use futures::StreamExt as _;
+use futures::future::{join_all, select_all};
+use jiff::Timestamp;
+use serde_json::{Map, Value};
+
+use super::args::LogsArgs;
+use super::brokers::{Answers, broker_names};
+use super::log_source::{Excerpt, Line, LogSource};
+use super::output::{Answer, write_entry};
+use super::session::Session;
+
+const TAIL_DEFAULT: u32 = 100;
+/// The pause before a log is opened again.
+const PAUSE: Duration = Duration::from_secs(1);
+
+pub(super) async fn logs(session: &Session, args: &LogsArgs) -> Result<Answer> {
+    let mut sources = sources(session, args).await?;
+    let default_tail = (args.since.is_none() && args.grep.is_none()).then_some(TAIL_DEFAULT);
+    let excerpt = Excerpt {
+        tail: args.tail.map_or(default_tail, |tail| tail.try_into().ok()),
+        since: args.since.and_then(|since| Timestamp::now().checked_sub(since).ok()),
+        previous: args.previous,
+    };
+    session.progress.say("reading the logs");
+    let read = sources.iter_mut().map(|source| async move {
+        let lines = source.read(excerpt).await.with_context(|| source.name.clone())?;
+        Ok((source.name.clone(), lines))
+    });
+    let read = Answers::of(join_all(read).await)?;
+    session.progress.stop();
+    read.missing.iter().for_each(|gap| session.progress.note(gap));
+    let all =
+        read.given.iter().flat_map(|(name, lines)| lines.iter().map(move |line| (name, line)));
+    let mut all: Vec<_> = all.collect();
+    all.sort_by_key(|(_, line)| line.at);
+    for (name, line) in all {
+        if !print(session, args, name, line)? {
+            return Ok(Answer::STREAMED);
+        }
+    }
+    if args.follow {
+        select_all(sources.into_iter().map(|source| Box::pin(follow(session, args, source))))
+            .await
+            .0?;
+    }
+    Ok(Answer::STREAMED)
+}
+
+async fn sources(session: &Session, args: &LogsArgs) -> Result<Vec<LogSource>> {
+    let names = match &args.name {
+        _ if args.operator => return LogSource::of_operator(session).await,
+        None => broker_names(&session.cluster(None).await?),
+        Some(name) => match session.get(name).await? {
+            Some(cluster) => broker_names(&cluster),
+            None => session.cluster_of(Some(name)).await.map(|_| vec![name.clone()])?,
+        },
+    };
+    Ok(names.into_iter().map(|name| LogSource::of_broker(session, name)).collect())
+}
+
+/// Ends when nobody reads the output any more.
+async fn follow(session: &Session, args: &LogsArgs, mut source: LogSource) -> Result<()> {
+    let (name, mut was_open) = (source.name.clone(), true);
+    loop {
+        match source.resume().await {
+            Ok(mut lines) => {
+                was_open = true;
+                while let Some(Ok(line)) = lines.next().await {
+                    if !print(session, args, &name, &line)? {
+                        return Ok(());
+                    }
+                }
+            }
+            Err(error) if std::mem::take(&mut was_open) => {
+                session.progress.note(&format!("waiting for {name}: {error:#}"));
+            }
+            Err(_) => {}
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+fn print(session: &Session, args: &LogsArgs, name: &str, line: &Line) -> Result<bool> {
+    let (text, json) = entry(name, line);
+    if args.grep.as_ref().is_some_and(|part| !text.contains(part)) {
+        return Ok(true);
+    }
+    write_entry(session.is_json, &text, &json)
+}
+
+/// A line for people and for programs. A line in JSON keeps its fields.
+fn entry(name: &str, line: &Line) -> (String, Value) {
+    let plain = |_| Map::from_iter([("message".to_owned(), line.text.trim_start().into())]);
+    let mut fields: Map<String, Value> = serde_json::from_str(&line.text).unwrap_or_else(plain);
+    let mut text = format!("{name} {:.3}", line.at);
+    for word in ["level", "message"].into_iter().filter_map(|key| fields.get(key)?.as_str()) {
+        text += &format!(" {word}");
+    }
+    for (key, value) in &fields {
+        if !["timestamp", "level", "message", "target"].contains(&key.as_str()) {
+            text += &format!(" {key}={value}");
+        }
+    }
+    fields.insert("pod".into(), name.into());
+    fields.entry("timestamp").or_insert_with(|| line.at.to_string().into());
+    (text, fields.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_in_json_is_readable_and_keeps_its_fields() {
+        let text =
+            r#"{"timestamp":"t","level":"WARN","message":"client refused","user":"a"}"#.into();
+        let (text, json) = entry("fleet-0", &Line { at: Timestamp::UNIX_EPOCH, text });
+        assert_eq!(text, r#"fleet-0 1970-01-01T00:00:00.000Z WARN client refused user="a""#);
+        assert_eq!([&json["pod"], &json["user"]], ["fleet-0", "a"]);
+    }
+}

@@ -1,0 +1,188 @@
+//! `publish` and `subscribe`.
+
+use std::io::Read as _;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use base64::Engine as _;
+use mqtt_client::{
+    Ack, Error, LEVELS_MAX, Message, Packet, PacketId, QoS, ReasonCode, TopicFilter, TopicName,
+    request,
+};
+use serde_json::json;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::args::{LoginArgs, PublishArgs, SubscribeArgs};
+use super::login::{KEEP_ALIVE_SECONDS, Link, VERSION, connect, named};
+use super::output::{Answer, write, write_entry};
+use super::session::Session;
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const PING_EVERY: Duration = Duration::from_secs(KEEP_ALIVE_SECONDS as u64 / 2);
+/// MQTT's largest packet.
+const PAYLOAD_BYTES_MAX: u64 = 256 << 20;
+
+fn qos(login: &LoginArgs) -> QoS {
+    QoS::from_u8(login.qos).unwrap_or(QoS::AtLeastOnce)
+}
+
+fn refused(login: &LoginArgs, action: &str, topic: &str, reason: ReasonCode) -> anyhow::Error {
+    let hint = match reason {
+        ReasonCode::NotAuthorized => {
+            format!(": `can {} {action} TOPIC` names the rule", login.user)
+        }
+        _ => String::new(),
+    };
+    anyhow!("the broker refused {topic:?} with {}{hint}", named(reason))
+}
+
+fn unexpected(packet: &Packet<'_>) -> anyhow::Error {
+    match packet {
+        Packet::Disconnect(end) => {
+            anyhow!("the broker ended the connection with {}", named(end.reason_code))
+        }
+        _ => Error::unexpected(packet).into(),
+    }
+}
+
+async fn leave(mut link: Link) {
+    link.output().extend(request::DISCONNECT);
+    // The work is done, whether or not the broker hears this.
+    let _ = timeout(Duration::from_secs(1), link.receive()).await;
+}
+
+pub(super) async fn publish(session: &Session, args: &PublishArgs) -> Result<Answer> {
+    let topic = &args.topic;
+    TopicName::parse(topic, LEVELS_MAX).with_context(|| format!("{topic:?} is no valid topic"))?;
+    session.progress.say("reading the payload");
+    let payload = payload(args)?;
+    let mut link = connect(session, &args.login).await?;
+    let message =
+        Message { retain: args.retain, ..Message::new(topic, &payload, qos(&args.login)) };
+    request::publish(VERSION, PacketId::MIN, message, link.output())?;
+    if message.qos == QoS::AtMostOnce {
+        // Its answer shows that the broker has read the message.
+        link.output().extend(request::PINGREQ);
+    }
+    session.progress.say("waiting for the acknowledgement");
+    let reason = timeout(ANSWER_WITHIN, acknowledged(&mut link)).await;
+    let reason = reason
+        .map_err(|_| anyhow!("no acknowledgement came in time; the message may still arrive"))??;
+    leave(link).await;
+    if reason.is_error() {
+        return Err(refused(&args.login, "publish", topic, reason));
+    }
+    let note =
+        if reason == ReasonCode::NoMatchingSubscribers { "; nobody is subscribed" } else { "" };
+    let json = json!({"topic": topic, "bytes": payload.len(), "reason_code": reason.as_u8()});
+    Ok(Answer::done(&format!("published {} bytes to {topic}{note}", payload.len()), json))
+}
+
+fn payload(args: &PublishArgs) -> Result<Vec<u8>> {
+    let Some(path) = &args.file else { return Ok(args.message.clone().unwrap_or_default().into()) };
+    let mut payload = Vec::new();
+    let mut read =
+        |source: &mut dyn std::io::Read| source.take(PAYLOAD_BYTES_MAX).read_to_end(&mut payload);
+    let length = match path.to_str() {
+        Some("-") => read(&mut std::io::stdin()),
+        _ => std::fs::File::open(path).and_then(|mut file| read(&mut file)),
+    };
+    let length = length.with_context(|| format!("could not read {}", path.display()))?;
+    ensure!((length as u64) < PAYLOAD_BYTES_MAX, "MQTT carries less than 256 MiB in a message");
+    Ok(payload)
+}
+
+/// Completes the exchange, and returns the broker's verdict on the message.
+async fn acknowledged(link: &mut Link) -> Result<ReasonCode> {
+    let mut verdict = None;
+    loop {
+        let ack = match link.receive().await?.packet()? {
+            Packet::PingResp => return Ok(ReasonCode::Success),
+            // The cluster may subscribe its clients by itself.
+            Packet::Publish(_) => continue,
+            packet => Ack::from_packet(&packet).ok_or_else(|| unexpected(&packet))?,
+        };
+        let verdict = *verdict.get_or_insert(ack.reason);
+        let Some(reply) = ack.reply() else { return Ok(verdict) };
+        reply.encode(link.output());
+    }
+}
+
+pub(super) async fn subscribe(session: &Session, args: &SubscribeArgs) -> Result<Answer> {
+    for filter in &args.filters {
+        TopicFilter::parse(filter, LEVELS_MAX)
+            .with_context(|| format!("{filter:?} is no valid filter"))?;
+    }
+    let mut link = connect(session, &args.login).await?;
+    request::subscribe(VERSION, PacketId::MIN, &args.filters, qos(&args.login), link.output())?;
+    session.progress.stop();
+    let mut count = 0;
+    let listening = listen(session, args, &mut link, &mut count);
+    let ended = timeout(args.timeout.unwrap_or(Duration::MAX), listening).await;
+    leave(link).await;
+    match (ended, args.count) {
+        (Ok(ended), _) => ended?,
+        (Err(_), Some(wanted)) => bail!("only {count} of {wanted} messages came in time"),
+        (Err(_), None) => {}
+    }
+    Ok(Answer::STREAMED)
+}
+
+async fn listen(
+    session: &Session,
+    args: &SubscribeArgs,
+    link: &mut Link,
+    count: &mut u64,
+) -> Result<()> {
+    let (mut ping_at, mut is_silent) = (Instant::now() + PING_EVERY, false);
+    while args.count.is_none_or(|wanted| *count < wanted) {
+        if Instant::now() >= ping_at {
+            ensure!(!is_silent, "the broker has stopped answering");
+            link.output().extend(request::PINGREQ);
+            (ping_at, is_silent) = (Instant::now() + PING_EVERY, true);
+        }
+        let Ok(frame) = timeout_at(ping_at, link.receive()).await else { continue };
+        is_silent = false;
+        let reply = match frame?.packet()? {
+            Packet::Publish(got) => {
+                let message =
+                    Message { retain: got.retain, ..Message::new(got.topic, got.payload, got.qos) };
+                if !print(session, args, message)? {
+                    break;
+                }
+                *count += 1;
+                Ack::for_publish(got.qos, got.packet_id)
+            }
+            Packet::SubAck(ack) => {
+                let mut verdicts = args.filters.iter().zip(ack.reason_codes.iter());
+                if let Some((filter, reason)) = verdicts.find(|(_, reason)| reason.is_error()) {
+                    return Err(refused(&args.login, "subscribe", filter, reason));
+                }
+                session.progress.note(&format!("subscribed to {}", args.filters.join(", ")));
+                None
+            }
+            Packet::PingResp => None,
+            packet => Ack::from_packet(&packet).ok_or_else(|| unexpected(&packet))?.reply(),
+        };
+        if let Some(reply) = reply {
+            reply.encode(link.output());
+        }
+    }
+    Ok(())
+}
+
+fn print(session: &Session, args: &SubscribeArgs, message: Message<'_>) -> Result<bool> {
+    let Message { topic, payload, qos, retain, .. } = message;
+    if args.raw {
+        return write(payload);
+    }
+    let mut json = json!({"topic": topic, "qos": qos.as_u8(), "retain": retain});
+    let line = if let Ok(text) = std::str::from_utf8(payload) {
+        json["payload"] = text.into();
+        format!("{topic} {text}")
+    } else {
+        json["payload_base64"] = base64::engine::general_purpose::STANDARD.encode(payload).into();
+        format!("{topic} {}", payload.escape_ascii())
+    };
+    write_entry(session.is_json, &line, &json)
+}

@@ -1,0 +1,107 @@
+//! `kubectl mqtt` and `mqtt-operator ctl`: the commands for a running cluster. IO.
+//!
+//! `platform` hides whether objects come from an API server or a state folder, and `brokers` how
+//! the brokers are reached. Each command returns an [`Answer`]. Diagnoses and redaction are decided
+//! in `operator_core::diagnosis`.
+
+mod args;
+mod backup;
+mod brokers;
+mod can;
+mod clients;
+mod complete;
+mod drain;
+mod evidence;
+#[cfg(test)]
+mod kubernetes_test;
+mod log_source;
+mod login;
+mod logs;
+mod messages;
+mod output;
+mod platform;
+mod progress;
+mod report;
+mod session;
+mod status;
+mod why;
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::Parser as _;
+
+pub use self::args::CtlArgs;
+use self::args::{Command, PluginArgs};
+use self::output::{Answer, printable_lines};
+use self::session::Session;
+
+/// The exit status of a command that failed. 1 is the answer "no".
+const FAILED: u8 = 2;
+
+/// The program that the user called.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Program {
+    /// `kubectl mqtt`, which talks to Kubernetes by default.
+    Plugin,
+    /// `mqtt-operator ctl`, which reads a state folder by default.
+    Operator,
+}
+
+/// Runs `mqtt-operator ctl`.
+#[must_use]
+pub fn main(args: &CtlArgs) -> ExitCode {
+    finish(run(args, Program::Operator))
+}
+
+/// Runs `kubectl-mqtt` with the arguments of this process.
+#[must_use]
+pub fn plugin_main() -> ExitCode {
+    // The whole process uses one provider, and this is the first call.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    match complete::requested_words() {
+        Some(words) => finish(complete::print_candidates(&words)),
+        None => finish(run(&PluginArgs::parse().ctl, Program::Plugin)),
+    }
+}
+
+fn finish(command: impl Future<Output = Result<bool>>) -> ExitCode {
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    match runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(command)) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprint!("error: {}", printable_lines(&format!("{error:#}")));
+            ExitCode::from(FAILED)
+        }
+    }
+}
+
+async fn run(args: &CtlArgs, program: Program) -> Result<bool> {
+    let command = match &args.command {
+        args::TopCommand::Completion { shell } => return complete::print_script(*shell, program),
+        args::TopCommand::Cluster(command) => command,
+    };
+    let session = Session::open(&args.global, program).await?;
+    let answer = answer(&session, command).await;
+    session.progress.stop();
+    answer?.print(session.is_json)
+}
+
+async fn answer(session: &Session, command: &Command) -> Result<Answer> {
+    match command {
+        Command::Status(args) => status::status(session, args).await,
+        Command::Why(args) => why::why(session, args).await,
+        Command::Can(args) => can::can(session, args).await,
+        Command::Clients(args) => clients::clients(session, args).await,
+        Command::Disconnect(args) => clients::disconnect(session, args).await,
+        Command::Publish(args) => messages::publish(session, args).await,
+        Command::Subscribe(args) => messages::subscribe(session, args).await,
+        Command::Drain(args) => drain::drain(session, args).await,
+        Command::Backup(args) => backup::backup(session, args).await,
+        Command::Restore(args) => backup::restore(session, args).await,
+        Command::Report(args) => report::report(session, args).await,
+        Command::Logs(args) => logs::logs(session, args).await,
+    }
+}

@@ -1,0 +1,141 @@
+//! Answers as tables or JSON. Clients choose their identifiers, topics and payloads, so no control
+//! character of theirs reaches the terminal.
+
+use std::io::{ErrorKind, Write as _};
+
+use anyhow::Result;
+use jiff::Timestamp;
+use serde_json::Value;
+
+use crate::local::table;
+
+/// The result of a command, in both formats.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) text: String,
+    /// `Null` if the command has printed its output already.
+    pub(super) json: Value,
+    /// Whether the exit status is 0.
+    pub(super) is_yes: bool,
+}
+
+impl Answer {
+    pub(super) const STREAMED: Self = Self { text: String::new(), json: Value::Null, is_yes: true };
+
+    /// A success in one line.
+    pub(super) fn done(line: &str, json: Value) -> Self {
+        Self { text: printable(line) + "\n", json, is_yes: true }
+    }
+
+    pub(super) fn print(&self, is_json: bool) -> Result<bool> {
+        match is_json && !self.json.is_null() {
+            true => write(printable_json(&format!("{:#}\n", self.json)).as_bytes())?,
+            false => write(self.text.as_bytes())?,
+        };
+        Ok(self.is_yes)
+    }
+}
+
+/// Writes to standard output. Returns false once a reader such as `head` has gone.
+pub(super) fn write(bytes: &[u8]) -> Result<bool> {
+    let mut out = std::io::stdout().lock();
+    match out.write_all(bytes).and_then(|()| out.flush()) {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        written => Ok(written.map(|()| true)?),
+    }
+}
+
+/// Writes one entry of a stream as one line. Returns as [`write`] does.
+pub(super) fn write_entry(is_json: bool, text: &str, json: &Value) -> Result<bool> {
+    let line = if is_json { printable_json(&json.to_string()) } else { printable(text) };
+    write((line + "\n").as_bytes())
+}
+
+/// Control characters, and those that break a line or reverse its direction.
+fn steers_terminal(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+fn escaped(text: &str, escape: impl Fn(char) -> String) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        if steers_terminal(c) { out.push_str(&escape(c)) } else { out.push(c) }
+    }
+    out
+}
+
+/// The text as one harmless line.
+pub(super) fn printable(text: &str) -> String {
+    escaped(text, |c| c.escape_default().to_string())
+}
+
+pub(super) fn printable_lines(text: &str) -> String {
+    text.lines().map(|line| printable(line) + "\n").collect()
+}
+
+/// JSON allows some control characters in strings. The value stays the same.
+fn printable_json(json: &str) -> String {
+    escaped(json, |c| if c == '\n' { c.into() } else { format!("\\u{:04x}", u32::from(c)) })
+}
+
+/// Rows below their heads; nothing if there are no rows.
+pub(super) fn columns<const N: usize>(
+    heads: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    let cells = |row: [String; N]| row.iter().map(|cell| printable(cell)).collect();
+    let rows: Vec<Vec<String>> = rows.into_iter().map(cells).collect();
+    if rows.is_empty() { String::new() } else { table::text(&heads.map(str::to_owned), &rows) }
+}
+
+/// `Label:   value`, one to a line.
+pub(super) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, String)>) -> String {
+    let line = |(label, value): (&str, String)| {
+        format!("{:<15}{}\n", format!("{label}:"), printable(&value))
+    };
+    facts.into_iter().map(line).collect()
+}
+
+/// The parts that are not empty, with a blank line between them.
+pub(super) fn sections(parts: impl IntoIterator<Item = String>) -> String {
+    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
+}
+
+pub(super) fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Unix seconds as `in 3d` or `5m ago`.
+pub(super) fn relative(at: i64) -> String {
+    match at.saturating_sub(Timestamp::now().as_second()) {
+        ahead @ 1.. => format!("in {}", table::span(ahead.unsigned_abs())),
+        past => format!("{} ago", table::span(past.unsigned_abs())),
+    }
+}
+
+/// The default name of an archive.
+pub(super) fn file_name(cluster: &str, ending: &str) -> std::path::PathBuf {
+    format!("{cluster}-{}.{ending}", Timestamp::now().strftime("%Y%m%dT%H%M%SZ")).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOSTILE: &str = "ä\u{1b}[2J\n\u{9b}\u{202e}";
+
+    #[test]
+    fn a_clients_text_cannot_steer_the_terminal() {
+        assert_eq!(columns(["ID"], [[HOSTILE.into()]]), "ID\nä\\u{1b}[2J\\n\\u{9b}\\u{202e}\n");
+        let json = printable_json(&Value::from(HOSTILE).to_string());
+        assert!(!json.contains(steers_terminal), "{json:?}");
+        assert_eq!(serde_json::from_str::<Value>(&json).unwrap(), HOSTILE);
+    }
+
+    #[test]
+    fn the_longest_identifier_does_not_widen_other_rows() {
+        let text = columns(["ID", "N"], [["\n".repeat(65_535), "1".into()]]);
+        assert!(text.lines().next().unwrap().len() < 200);
+    }
+}

@@ -1,0 +1,138 @@
+//! Objects and Secrets, from an API server or from a state folder.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{GetParams, ListParams};
+use kube::core::Request;
+use kube::{Client, Resource};
+use operator_core::cluster::names::{MANAGED_BY_LABEL, MANAGER, WATCH_LABEL};
+use operator_core::user::SecretData;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::args;
+use crate::kubernetes::data_of;
+use crate::local::StateFolder;
+
+/// Longest wait for an answer of the API server.
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+/// Objects in one answer of the API server.
+const PAGE: u32 = 1_000;
+
+/// A kind of object.
+pub(super) trait Kind: Resource<DynamicType = ()> + DeserializeOwned {}
+
+impl<K: Resource<DynamicType = ()> + DeserializeOwned> Kind for K {}
+
+/// The place where the cluster runs.
+#[derive(Clone)]
+pub(super) enum Platform {
+    Kubernetes(Client),
+    /// It has none of Kubernetes' own kinds.
+    Local(StateFolder),
+}
+
+impl Platform {
+    /// The objects of a kind with these labels, as they are stored. A kind without a CRD has none.
+    pub(super) async fn values<K: Kind>(
+        &self,
+        namespace: Option<&str>,
+        labels: &str,
+    ) -> Result<Vec<Value>> {
+        match self {
+            Self::Local(folder) => Ok(folder.objects(namespace, &K::plural(&()))),
+            Self::Kubernetes(client) => list(client, K::url_path(&(), namespace), labels).await,
+        }
+    }
+
+    pub(super) async fn list<K: Kind>(
+        &self,
+        namespace: Option<&str>,
+        labels: &str,
+    ) -> Result<Vec<K>> {
+        self.values::<K>(namespace, labels).await?.into_iter().map(typed).collect()
+    }
+
+    /// One object. `name` may be any text.
+    pub(super) async fn get<K: Kind>(&self, namespace: &str, name: &str) -> Result<Option<K>> {
+        let found = match self {
+            _ if args::name(name).is_err() => None,
+            Self::Local(folder) => {
+                let all = folder.objects(Some(namespace), &K::plural(&()));
+                all.into_iter().find(|object| object["metadata"]["name"] == name)
+            }
+            Self::Kubernetes(client) => {
+                let objects = Request::new(K::url_path(&(), Some(namespace)));
+                read(client, objects.get(name, &GetParams::default())?).await?
+            }
+        };
+        found.map(typed).transpose()
+    }
+
+    pub(super) async fn secret(&self, namespace: &str, name: &str) -> Result<SecretData> {
+        let found = match self {
+            Self::Local(folder) => folder.secret(namespace, name),
+            Self::Kubernetes(_) => self.get::<Secret>(namespace, name).await?.as_ref().map(data_of),
+        };
+        found.with_context(|| format!("the operator has not made the Secret {name} yet"))
+    }
+
+    /// The Secrets that the operator makes or reads.
+    pub(super) async fn secrets(&self, namespace: &str) -> Result<Vec<SecretData>> {
+        if let Self::Local(folder) = self {
+            return Ok(folder.secrets());
+        }
+        let mut all = Vec::new();
+        for labels in [format!("{MANAGED_BY_LABEL}={MANAGER}"), format!("{WATCH_LABEL}=true")] {
+            all.extend(self.list::<Secret>(Some(namespace), &labels).await?.iter().map(data_of));
+        }
+        Ok(all)
+    }
+}
+
+fn typed<K: Kind>(object: Value) -> Result<K> {
+    serde_json::from_value(object).with_context(|| {
+        format!("could not read a {}; use the plugin of the operator's version", K::kind(&()))
+    })
+}
+
+async fn list(client: &Client, path: String, labels: &str) -> Result<Vec<Value>> {
+    let (objects, mut all) = (Request::new(path), Vec::new());
+    let mut params = ListParams::default().limit(PAGE);
+    params.label_selector = (!labels.is_empty()).then(|| labels.to_owned());
+    while let Some(mut page) = read(client, objects.list(&params)?).await? {
+        if let Some(Value::Array(items)) = page.get_mut("items") {
+            all.append(items);
+        }
+        match page["metadata"]["continue"].as_str() {
+            None | Some("") => break,
+            Some(token) => params = params.continue_token(token),
+        }
+    }
+    Ok(all)
+}
+
+async fn read(client: &Client, request: http::Request<Vec<u8>>) -> Result<Option<Value>> {
+    in_time(async {
+        match client.request(request).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
+            answer => answer.map(Some),
+        }
+    })
+    .await
+}
+
+/// Gives a call of the API server its time-out, and its failure a sentence.
+pub(super) async fn in_time<T>(call: impl Future<Output = kube::Result<T>>) -> Result<T> {
+    let answer = tokio::time::timeout(ANSWER_WITHIN, call).await;
+    let silent = |_| anyhow!("the API server gave no answer within {} s", ANSWER_WITHIN.as_secs());
+    answer.map_err(silent)?.map_err(|error| match error {
+        kube::Error::Api(status) if status.code == 403 => {
+            anyhow!("{} (docs/plugin.md lists the rights that each command needs)", status.message)
+        }
+        kube::Error::Api(status) => anyhow!("{}", status.message),
+        error => anyhow!("could not ask the API server: {}", crate::error_chain::chain(&error)),
+    })
+}

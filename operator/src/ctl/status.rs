@@ -1,0 +1,230 @@
+//! `status`: one screen for a cluster, or one line for each.
+
+use anyhow::Result;
+use indicatif::HumanBytes;
+use kube::ResourceExt as _;
+use operator_api::cluster::PlannedStep;
+use operator_api::{MqttBackup, MqttCluster};
+use operator_core::cluster::status::short_revision;
+use operator_core::diagnosis::{
+    BrokerEvidence, Dependent, Diagnosis, Evidence, Health, Symptom, diagnose,
+};
+use serde_json::{Value, json};
+
+use super::args::StatusArgs;
+use super::evidence::{self, Gaps};
+use super::output::{Answer, columns, facts, or_dash, printable, relative, sections};
+use super::session::Session;
+use crate::local::table::span;
+
+/// Symptoms that fit on the screen.
+const SYMPTOMS_SHOWN: usize = 4;
+/// Characters of a message in the list of clusters.
+const MESSAGE_SHOWN: usize = 80;
+
+pub(super) async fn status(session: &Session, args: &StatusArgs) -> Result<Answer> {
+    if args.all_namespaces || args.name.is_none() && session.chosen.is_none() {
+        let namespace = (!args.all_namespaces).then_some(&*session.namespace);
+        let clusters = session.platform.list::<MqttCluster>(namespace, "").await?;
+        if args.all_namespaces || clusters.len() > 1 {
+            return Ok(overview(session, namespace, clusters).await);
+        }
+    }
+    let cluster = session.cluster(args.name.as_deref()).await?;
+    let (evidence, gaps) = evidence::collect(session, cluster).await;
+    gaps.tell(session);
+    Ok(screen(&evidence, &gaps))
+}
+
+/// It asks no broker, so a hundred clusters cost two calls.
+async fn overview(
+    session: &Session,
+    namespace: Option<&str>,
+    clusters: Vec<MqttCluster>,
+) -> Answer {
+    let mut gaps = Gaps::default();
+    let all_backups = session.platform.list::<MqttBackup>(namespace, "").await;
+    let all_backups = gaps.note("backups", all_backups).unwrap_or_default();
+    gaps.tell(session);
+    let mut all = Vec::new();
+    for cluster in clusters {
+        let own = all_backups.iter().filter(|backup| {
+            backup.namespace() == cluster.namespace()
+                && backup.spec.cluster_ref.name == cluster.name_any()
+        });
+        let dependents = own.cloned().map(Box::new).map(Dependent::Backup).collect();
+        let evidence = Evidence { dependents, ..evidence::of_object(session, cluster) };
+        all.push((diagnose(&evidence), evidence));
+    }
+    all.sort_by_key(|(diagnosis, _)| (diagnosis.health, diagnosis.symptoms.is_empty()));
+    let rows = all.iter().map(|(diagnosis, evidence)| {
+        let status = evidence.cluster.status.clone().unwrap_or_default();
+        let last =
+            backups(evidence).filter_map(|one| Some(one.status.as_ref()?.last.as_ref()?.at.0));
+        let first = diagnosis.symptoms.first().map(|first| shortened(&first.message));
+        [
+            or_dash(evidence.cluster.namespace()),
+            evidence.cluster.name_any(),
+            format!("{:?}", diagnosis.health),
+            or_dash(status.ready_brokers),
+            or_dash(status.connections),
+            or_dash(status.version),
+            or_dash(last.max().map(|at| relative(at.as_second()))),
+            or_dash(first),
+        ]
+    });
+    let heads = ["NAMESPACE", "NAME", "HEALTH", "BROKERS", "CLIENTS", "VERSION", "BACKUP", "FIRST"];
+    let items = all.iter().map(|(diagnosis, evidence)| document(evidence, diagnosis, &gaps));
+    Answer {
+        text: if all.is_empty() {
+            "there is no MqttCluster\n".into()
+        } else {
+            columns(heads, rows)
+        },
+        json: json!({"items": items.collect::<Value>()}),
+        is_yes: all.iter().all(|(diagnosis, _)| diagnosis.health == Health::Healthy),
+    }
+}
+
+fn shortened(text: &str) -> String {
+    let end = text.char_indices().nth(MESSAGE_SHOWN);
+    end.map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
+pub(super) fn screen(evidence: &Evidence, gaps: &Gaps) -> Answer {
+    let (diagnosis, cluster) = (diagnose(evidence), &evidence.cluster);
+    let (namespace, name) = (or_dash(cluster.namespace()), cluster.name_any());
+    let mut symptoms = numbered(diagnosis.symptoms.iter().take(SYMPTOMS_SHOWN));
+    if let more @ 1.. = diagnosis.symptoms.len().saturating_sub(SYMPTOMS_SHOWN) {
+        symptoms += &format!("… and {more} more: {} why {}\n", evidence.command, evidence.object());
+    }
+    let text = sections([
+        format!("{namespace}/{name} is {:?}\n", diagnosis.health),
+        symptoms,
+        summary(evidence),
+        broker_table(evidence, &evidence.brokers),
+        plan_table(cluster.status.iter().flat_map(|status| &status.plan)),
+    ]);
+    let is_yes = diagnosis.health == Health::Healthy;
+    Answer { text, json: document(evidence, &diagnosis, gaps), is_yes }
+}
+
+fn document(evidence: &Evidence, diagnosis: &Diagnosis, gaps: &Gaps) -> Value {
+    let brokers =
+        evidence.brokers.iter().map(|one| json!({"name": one.name, "status": one.status()}));
+    let backups =
+        backups(evidence).map(|one| json!({"name": one.name_any(), "status": one.status}));
+    json!({
+        "namespace": evidence.cluster.namespace(),
+        "name": evidence.cluster.name_any(),
+        "health": diagnosis.health,
+        "symptoms": diagnosis.symptoms,
+        "status": evidence.cluster.status,
+        "brokers": brokers.collect::<Value>(),
+        "backups": backups.collect::<Value>(),
+        "gaps": gaps.0,
+    })
+}
+
+pub(super) fn numbered<'a>(symptoms: impl Iterator<Item = &'a Symptom>) -> String {
+    let lines = (1..).zip(symptoms).map(|(number, symptom)| {
+        let weight = if symptom.is_problem() { "" } else { "Warning: " };
+        let (message, advice) = (printable(&symptom.message), printable(&symptom.advice));
+        format!("{number}. {weight}{}: {message}\n   Next: {advice}\n", symptom.object)
+    });
+    lines.collect()
+}
+
+pub(super) fn summary(evidence: &Evidence) -> String {
+    let status = evidence.cluster.status.clone().unwrap_or_default();
+    let wanted = &evidence.cluster.spec.version;
+    let version = match status.version {
+        Some(version) if version == *wanted => version,
+        version => format!("{} (the spec says {wanted})", or_dash(version)),
+    };
+    let quorum = status.conditions.iter().find(|condition| condition.type_ == "QuorumHealthy");
+    let rights = status.policy.map(|policy| {
+        format!(
+            "{} users, {} rules, revision {}",
+            policy.users,
+            policy.rules,
+            or_dash(policy.revision)
+        )
+    });
+    let endpoints: Vec<_> = status.endpoints.iter().map(|endpoint| &*endpoint.address).collect();
+    let mut lines = vec![
+        ("Version", version),
+        ("Quorum", or_dash(quorum.map(|quorum| &quorum.message))),
+        ("Rights", or_dash(rights)),
+        ("Capacity", or_dash(status.capacity)),
+        ("Endpoints", endpoints.join(", ")),
+    ];
+    lines.extend(backups(evidence).map(|backup| ("Backup", backup_line(backup))));
+    if backups(evidence).next().is_none() {
+        lines.push(("Backup", "no MqttBackup was found".to_owned()));
+    }
+    facts(lines)
+}
+
+fn backups(evidence: &Evidence) -> impl Iterator<Item = &MqttBackup> {
+    evidence.dependents.iter().filter_map(|dependent| match dependent {
+        Dependent::Backup(backup) => Some(&**backup),
+        _ => None,
+    })
+}
+
+pub(super) fn backup_line(backup: &MqttBackup) -> String {
+    let status = backup.status.clone().unwrap_or_default();
+    let last = status.last.map_or("no archive yet".to_owned(), |last| {
+        format!("last {} ({})", relative(last.at.0.as_second()), HumanBytes(last.bytes))
+    });
+    let next = match status.next {
+        _ if backup.spec.suspended => ", suspended".to_owned(),
+        Some(next) => format!(", next {}", relative(next.0.as_second())),
+        None => String::new(),
+    };
+    format!("{}: {last}{next}", backup.name_any())
+}
+
+pub(super) fn broker_table(evidence: &Evidence, brokers: &[BrokerEvidence]) -> String {
+    let row = |broker: &BrokerEvidence| {
+        let node = broker
+            .pod
+            .as_ref()
+            .and_then(|seen| seen.pod.as_ref()?.spec.as_ref()?.node_name.clone());
+        let live = broker.status();
+        // The operator's last report stands in for a broker that could not be asked.
+        let mut reports = evidence.cluster.status.iter().flat_map(|status| &status.brokers);
+        let said = reports.find(|report| report.name == broker.name);
+        let said = said.filter(|_| broker.answer.is_none() && evidence.stopped.is_none());
+        let said = said.cloned().unwrap_or_default();
+        let expires = live.and_then(|live| Some(live.certificates.server.as_ref()?.not_after));
+        let expires = expires.or(said.certificate_not_after.map(|end| end.0.as_second()));
+        [
+            broker.name.clone(),
+            live.map(|live| live.raft.role.as_str())
+                .or(said.role.as_deref())
+                .unwrap_or("Unreachable")
+                .to_owned(),
+            or_dash(live.map(|live| live.state.as_str()).or(said.state.as_deref())),
+            or_dash(live.map(|live| live.connections).or(said.connections.map(i64::unsigned_abs))),
+            or_dash(live.map(|live| live.version.clone()).or(said.version)),
+            or_dash(
+                live.map(|live| short_revision(&live.policy.enforced_revision))
+                    .or(said.policy_revision),
+            ),
+            or_dash(expires.map(relative)),
+            or_dash(live.map(|live| span(live.uptime_seconds))),
+            or_dash(node),
+        ]
+    };
+    let heads =
+        ["BROKER", "ROLE", "STATE", "CLIENTS", "VERSION", "RIGHTS", "CERT EXPIRES", "UP", "NODE"];
+    columns(heads, brokers.iter().map(row))
+}
+
+pub(super) fn plan_table<'a>(steps: impl Iterator<Item = &'a PlannedStep>) -> String {
+    let rows =
+        steps.cloned().map(|step| [step.action, or_dash(step.broker), step.reason, step.message]);
+    columns(["PLANNED", "BROKER", "REASON", "MESSAGE"], rows)
+}
