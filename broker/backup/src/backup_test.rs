@@ -89,3 +89,13 @@ fn other_files_and_later_formats_are_told_apart() {
     let refused = read(&longer, 999).unwrap_err();
     assert!(refused.to_string().contains("behind its end"), "{refused}");
 }
+
+#[test]
+fn a_checking_reader_keeps_no_state_and_notices_damage() {
+    let mut backup = backup();
+    let mut reader = BackupReader::checking();
+    reader.push(&backup).unwrap();
+    assert!(reader.finish().unwrap().1.is_empty());
+    backup[5_000] ^= 1;
+    assert!(BackupReader::checking().push(&backup).is_err());
+}

@@ -17,6 +17,9 @@ mod backup_test;
 pub use read::BackupReader;
 pub use write::BackupWriter;
 
+/// The `cluster_id` of a backup that was made from `mosquitto.db`. It belongs to no cluster.
+pub const IMPORTED_CLUSTER_ID: &str = "mosquitto";
+
 /// How every backup begins.
 const MAGIC: &[u8; 14] = b"DUNLIN-BACKUP\n";
 

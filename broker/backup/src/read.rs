@@ -23,7 +23,9 @@ pub struct BackupReader {
     pending: BytesMut,
     digest: Context,
     header: Option<BackupHeader>,
-    state: BytesMut,
+    /// `None` if the state is only checked.
+    state: Option<BytesMut>,
+    state_bytes: u64,
 }
 
 impl Default for BackupReader {
@@ -33,12 +35,19 @@ impl Default for BackupReader {
             pending: BytesMut::new(),
             digest: Context::new(&SHA256),
             header: None,
-            state: BytesMut::new(),
+            state: Some(BytesMut::new()),
+            state_bytes: 0,
         }
     }
 }
 
 impl BackupReader {
+    /// A reader that checks framing and checksum in constant memory. It gives an empty state.
+    #[must_use]
+    pub fn checking() -> Self {
+        Self { state: None, ..Self::default() }
+    }
+
     /// Takes the next piece.
     ///
     /// # Errors
@@ -61,7 +70,7 @@ impl BackupReader {
     /// `Damaged` when the end is missing.
     pub fn finish(self) -> Result<(BackupHeader, Bytes), BackupError> {
         match (self.next, self.header) {
-            (Next::Nothing, Some(header)) => Ok((header, self.state.freeze())),
+            (Next::Nothing, Some(header)) => Ok((header, self.state.unwrap_or_default().freeze())),
             (Next::Magic, _) => Err(BackupError::Foreign),
             _ => Err(BackupError::Damaged { what: "its end is missing" }),
         }
@@ -111,7 +120,8 @@ impl BackupReader {
     fn length(&mut self) -> Result<bool, BackupError> {
         let Some(mut taken) = self.take(4) else { return Ok(false) };
         let bytes = taken.get_u32_le() as usize;
-        if (self.state.len() + bytes) as u64 > STATE_BYTES_MAX {
+        self.state_bytes += bytes as u64;
+        if self.state_bytes > STATE_BYTES_MAX {
             return Err(BackupError::TooLarge);
         }
         self.next = if bytes == 0 { Next::Digest } else { Next::Part { bytes } };
@@ -125,7 +135,9 @@ impl BackupReader {
         }
         let piece = self.pending.split_to(taken);
         self.digest.update(&piece);
-        self.state.extend_from_slice(&piece);
+        if let Some(state) = &mut self.state {
+            state.extend_from_slice(&piece);
+        }
         self.next = match bytes - taken {
             0 => Next::Length,
             bytes => Next::Part { bytes },
