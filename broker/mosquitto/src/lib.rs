@@ -5,12 +5,13 @@
 //! line, and [`translate`] gives the broker's own configuration with a [`Warning`] for each thing that
 //! will not be as it was. Whatever would make the broker less safe when it is ignored is a
 //! [`Fault`], with file and line. [`policy_records`] reads the password, ACL and dynamic-security
-//! files.
+//! files, and [`read_database`] reads `mosquitto.db`.
 //!
 //! Behaviour is that of Mosquitto 2.0.11, as observed; directives are those up to 2.1.
 
 mod acl_file;
 pub mod conf;
+mod database;
 mod directive;
 mod document;
 mod fault;
@@ -33,10 +34,11 @@ mod password_file_test;
 
 pub use acl_file::{Access, AclFile, AclRule};
 pub use conf::{Line, Position, Source};
+pub use database::{Database, DatabaseError, is_database, read_database, write_database};
 pub use directive::{DIRECTIVES, Directive, Fate, Scope, Shape, find};
 pub use fault::{Fault, Faults};
 pub use model::{Bridge, Listener, MosquittoConfig, Plugin, Security, Setting, Settings};
 pub use password_file::{PasswordEntry, PasswordFile, StoredPassword, read_password_file};
-pub use policy::{Named, PolicyTexts, ReadPolicy, policy_records};
+pub use policy::{EVERYTHING_ROLE, Named, PATTERN_ROLE, PolicyTexts, ReadPolicy, policy_records};
 pub use text::decode;
-pub use translate::{DATA_FOLDER, Options, Translation, Warning, translate};
+pub use translate::{DATA_FOLDER, Options, Survey, Translation, Warning, survey, translate};

@@ -20,9 +20,9 @@ const OWN_ROLE: &str = "mosquitto:user:";
 /// Role with the `topic` lines before the first user.
 const ANONYMOUS_ROLE: &str = "mosquitto:anonymous";
 /// Role with the `pattern` lines.
-const PATTERN_ROLE: &str = "mosquitto:pattern";
+pub const PATTERN_ROLE: &str = "mosquitto:pattern";
 /// Role of those whom no ACL file binds.
-const EVERYTHING_ROLE: &str = "mosquitto:everything";
+pub const EVERYTHING_ROLE: &str = "mosquitto:everything";
 /// Group of clients without a user name.
 pub(crate) const ANONYMOUS_GROUP: &str = "mosquitto:anonymous";
 /// Group of clients whose user name no file knows.

@@ -65,6 +65,11 @@ pub(crate) enum PluginKind {
 }
 
 impl Plugin {
+    /// Whether it is one of the plugins whose files are read here.
+    pub fn is_known(&self) -> bool {
+        self.kind().is_some()
+    }
+
     pub(crate) fn kind(&self) -> Option<PluginKind> {
         match self.file_stem() {
             "mosquitto_dynamic_security" => Some(PluginKind::DynamicSecurity),

@@ -14,7 +14,7 @@ use broker_config::{
     Config, ConfigError, Durability, Profile, RawConfig, RawDelayed, RawMqtt, RawSys,
 };
 
-use crate::conf::{self, Position, Source};
+use crate::conf::{self, Line, Position, Source};
 use crate::fault::{Fault, Faults};
 use crate::model::{Built, Listener, MosquittoConfig, PluginKind, Setting};
 
@@ -65,8 +65,23 @@ pub struct Translation {
     pub names_user: bool,
     /// The data folder of versions that ignored `persistence_file`, if it differs from today's.
     pub earlier_data_dir: Option<PathBuf>,
+    /// Mosquitto's `mosquitto.db`, if it has `persistence`.
+    pub database: Option<PathBuf>,
     /// What will not be as it was, in the order of the lines.
     pub warnings: Vec<Warning>,
+}
+
+/// A configuration as far as it could be understood.
+#[derive(Debug, Clone)]
+pub struct Survey {
+    /// Its lines, with those of included files.
+    pub lines: Vec<Line>,
+    /// The meaning of the correct lines.
+    pub model: MosquittoConfig,
+    /// Their translation; its listeners are those of `model`. With faults, it is not safe to run.
+    pub translation: Translation,
+    /// The lines that are wrong, or can't be honoured.
+    pub faults: Faults,
 }
 
 /// Reads a configuration and what it includes, and says it in the broker's own words.
@@ -80,6 +95,12 @@ pub fn translate(
     source: &mut dyn Source,
     options: Options<'_>,
 ) -> Result<Translation, Faults> {
+    let Survey { translation, faults, .. } = survey(path, source, options);
+    faults.into_result().map(|()| translation)
+}
+
+/// As [`translate`], for a caller that reports faults and goes on.
+pub fn survey(path: Option<&str>, source: &mut dyn Source, options: Options<'_>) -> Survey {
     let (lines, faults) = match path {
         Some(path) => conf::read(path, source),
         None => Default::default(),
@@ -108,11 +129,13 @@ pub fn translate(
         at.as_ref().and_then(file).unwrap_or(usize::MAX)
     };
     warnings.sort_by_key(|warning| place(&warning.at));
-    Faults(faults).into_result()?;
     let names_user = config.global.get("user").is_some();
     let earlier_data_dir = Some(persistence_place(&config).0.join(DATA_FOLDER))
         .filter(|earlier| is_persistent(&config) && *earlier != raw.data_dir);
-    Ok(Translation { config: raw, names_user, earlier_data_dir, warnings })
+    let (folder, file) = persistence_place(&config);
+    let database = is_persistent(&config).then(|| folder.join(file));
+    let translation = Translation { config: raw, names_user, earlier_data_dir, database, warnings };
+    Survey { lines, model: config, translation, faults: Faults(faults) }
 }
 
 /// The line that a fault of the whole configuration is about.
@@ -199,8 +222,7 @@ impl Translator<'_> {
         if is_persistent {
             let at = persistence(config).map(|setting| &setting.at);
             let what = "retained messages and sessions are kept in a form of this broker's own; \
-                        mosquitto.db is neither read nor written, and to begin without them remove \
-                        the folder";
+                        mosquitto.db is never written, and read only at a start without the folder";
             let folder = data_dir(config, true, Path::new(""));
             let name = folder.file_name().unwrap_or_default().display();
             self.warn(at, format!("persistence: {what} `{name}` beside it"));

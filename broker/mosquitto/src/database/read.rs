@@ -1,0 +1,192 @@
+//! Chunks -> retained messages and sessions. Pure.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use broker_core::codec::packet::SubscriptionOptions;
+use broker_core::durable_sessions::PlainSession;
+use broker_core::router::Message;
+use broker_core::session::{DeliveryState, InFlightState, SessionState, SubscriptionState};
+use broker_core::topic::{TopicFilter, matches};
+use broker_core::types::{ClientId, Millis, PacketId, QoS, SubscriptionId};
+
+use super::chunk::{Chunk, ClientChunk, DeliveryChunk, Fields};
+use super::message::{message, subscription_ids};
+use super::{Database, DatabaseError, MAGIC, VERSION, VERSION_MIN, state};
+
+/// Reads a `mosquitto.db` as of `now`. An empty file holds nothing, as it does for Mosquitto.
+///
+/// # Errors
+/// The file is of another kind or version, cut short or damaged.
+pub fn read_database(bytes: &[u8], now: Millis) -> Result<Database, DatabaseError> {
+    if bytes.is_empty() {
+        return Ok(Database::default());
+    }
+    if !bytes.iter().zip(MAGIC).all(|(found, expected)| found == expected) {
+        return Err(DatabaseError::Foreign);
+    }
+    let mut fields = Fields(bytes);
+    // Four unused bytes follow the magic.
+    let version = fields.take(MAGIC.len() + 4).and_then(|_| fields.u32());
+    let version = version.ok_or(DatabaseError::Damaged { offset: 0 })?;
+    if !(VERSION_MIN..=VERSION).contains(&version) {
+        return Err(DatabaseError::UnknownVersion { found: version });
+    }
+    let mut reader = Reader { now, ..Reader::default() };
+    loop {
+        let offset = bytes.len() - fields.0.len();
+        let chunk = fields.chunk(version).ok_or(DatabaseError::Damaged { offset })?;
+        if reader.add(chunk).is_none() {
+            reader.leave_out("entries that are unknown, invalid or refer to nothing", 1);
+        }
+        if fields.0.is_empty() {
+            return Ok(Database { names_users: version == VERSION, ..reader.finish() });
+        }
+    }
+}
+
+#[derive(Default)]
+struct Reader<'a> {
+    now: Millis,
+    database: Database,
+    messages: HashMap<u64, Arc<Message>>,
+    sessions: BTreeMap<&'a str, PlainSession>,
+    /// QoS 2 messages that wait for PUBREL, with their publishers.
+    unreleased: Vec<(&'a str, Arc<Message>)>,
+    left_out: BTreeMap<&'static str, usize>,
+}
+
+impl<'a> Reader<'a> {
+    fn leave_out(&mut self, kind: &'static str, count: usize) {
+        if count > 0 {
+            *self.left_out.entry(kind).or_default() += count;
+        }
+    }
+
+    /// `None` if the chunk can't be used.
+    fn add(&mut self, chunk: Chunk<'a>) -> Option<()> {
+        match chunk {
+            Chunk::Configuration { is_final } => self.database.is_final = is_final,
+            Chunk::Message(chunk) => {
+                self.messages.insert(chunk.id, Arc::new(message(&chunk)?));
+            }
+            Chunk::Client(chunk) => {
+                self.sessions.insert(chunk.client_id, session(&chunk, self.now));
+            }
+            Chunk::Delivery(chunk) => self.delivery(&chunk)?,
+            Chunk::Subscription { client_id, filter, options, id } => {
+                TopicFilter::parse(filter, usize::MAX).ok()?;
+                let (options, id) =
+                    (SubscriptionOptions::from_u8(options)?, SubscriptionId::new(id));
+                let own = &mut self.sessions.get_mut(client_id)?.state.subscriptions;
+                own.push(SubscriptionState { filter: filter.into(), options, id });
+            }
+            Chunk::Retained { message } => self.retain(Arc::clone(self.messages.get(&message)?)),
+            Chunk::Unknown => return None,
+        }
+        Some(())
+    }
+
+    fn retain(&mut self, message: Arc<Message>) {
+        let retained = &mut self.database.state.retained;
+        if message.publish().is_none_or(|publish| publish.payload.is_empty()) {
+            retained.remove(message.topic());
+        } else if message.expires_at() <= self.now {
+            self.leave_out("expired messages", 1);
+        } else if !message.topic().starts_with("$SYS/") {
+            retained.insert(message.topic().into(), message);
+        }
+    }
+
+    fn delivery(&mut self, chunk: &DeliveryChunk<'a>) -> Option<()> {
+        let session = &mut self.sessions.get_mut(chunk.client_id)?.state;
+        let message = Arc::clone(self.messages.get(&chunk.message)?);
+        let (qos, packet_id) = (QoS::from_u8(chunk.qos)?, PacketId::new(chunk.packet_id));
+        if !chunk.is_outbound {
+            session.inbound_qos2.push(packet_id?);
+            self.unreleased.push((chunk.client_id, message));
+            return Some(());
+        }
+        let is_expired = message.expires_at() <= self.now;
+        let (retain, subscription_ids) = (chunk.retain, subscription_ids(chunk.properties));
+        let delivery = DeliveryState { message, qos, retain, subscription_ids, share: None };
+        match chunk.state {
+            _ if qos == QoS::AtMostOnce => self.leave_out("queued messages of QoS 0", 1),
+            state::QUEUED if is_expired => self.leave_out("expired messages", 1),
+            state::QUEUED => session.queue.push(delivery),
+            sent => {
+                let is_received = matches!(sent, state::RESENDS_PUBREL | state::AWAITS_PUBCOMP);
+                let (packet_id, delivery) = (packet_id?, (!is_received).then_some(delivery));
+                session.in_flight.push(InFlightState { packet_id, delivery });
+                session.next_packet_id = packet_id.next();
+            }
+        }
+        Some(())
+    }
+
+    /// Mosquitto routes a QoS 2 message at PUBREL, and this broker before PUBREC. So a message
+    /// between the two is routed here.
+    fn release(&mut self, publisher: &str, message: Arc<Message>) {
+        let topic = message.topic();
+        for (client_id, PlainSession { state, .. }) in &mut self.sessions {
+            let matching = state.subscriptions.iter().filter(|own| {
+                matches(&own.filter, topic) && !(own.options.no_local && *client_id == publisher)
+            });
+            let qos = matching.clone().map(|own| own.options.qos).max();
+            let Some(qos) = qos.filter(|qos| *qos != QoS::AtMostOnce) else { continue };
+            state.queue.push(DeliveryState {
+                message: Arc::clone(&message),
+                qos,
+                retain: message.retain()
+                    && matching.clone().any(|own| own.options.retain_as_published),
+                subscription_ids: matching.filter_map(|own| own.id).collect(),
+                share: None,
+            });
+        }
+        if message.retain() {
+            self.retain(message);
+        }
+    }
+
+    fn finish(mut self) -> Database {
+        for (publisher, message) in std::mem::take(&mut self.unreleased) {
+            self.release(publisher, message);
+        }
+        for mut session in std::mem::take(&mut self.sessions).into_values() {
+            if session.expires_at <= self.now {
+                self.leave_out("expired sessions", 1);
+                continue;
+            }
+            let SessionState { subscriptions, in_flight, queue, .. } = &mut session.state;
+            subscriptions.sort_by(|one, other| one.filter.cmp(&other.filter));
+            subscriptions.dedup_by(|one, other| one.filter == other.filter);
+            let beyond = (in_flight.len() + queue.len()).saturating_sub(PlainSession::MESSAGES_MAX);
+            self.leave_out("messages behind the first 65,535 of a queue", beyond);
+            in_flight.truncate(PlainSession::MESSAGES_MAX);
+            queue.truncate(PlainSession::MESSAGES_MAX - in_flight.len());
+            self.database.state.sessions.push(session);
+        }
+        let left_out =
+            self.left_out.iter().map(|(kind, count)| format!("{kind} are left out: {count}"));
+        Database { left_out: left_out.collect(), ..self.database }
+    }
+}
+
+fn session(chunk: &ClientChunk<'_>, now: Millis) -> PlainSession {
+    // A client that was connected has no time yet.
+    let expires_at = chunk.expires_at.unwrap_or(match chunk.expiry_seconds {
+        u32::MAX => Millis::NEVER,
+        seconds => now.plus_seconds(seconds),
+    });
+    let state = SessionState {
+        client_id: ClientId::new(chunk.client_id),
+        username: (!chunk.username.is_empty()).then(|| chunk.username.into()),
+        expiry_seconds: chunk.expiry_seconds,
+        subscriptions: Vec::new(),
+        in_flight: Vec::new(),
+        next_packet_id: PacketId::MIN,
+        queue: Vec::new(),
+        inbound_qos2: Vec::new(),
+    };
+    PlainSession { state, expires_at }
+}
