@@ -124,16 +124,34 @@ impl Default for Authentication {
 
 /// A password: generated unless a Secret is named.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "!has(self.hashSecretRef) || !has(self.secretRef)",
+     "message": "password takes secretRef or hashSecretRef, not both: leave one out"},
+    {"rule": "!has(self.hashSecretRef) || !has(self.scram) || !self.scram",
+     "message": "scram needs the password itself: use secretRef in place of hashSecretRef"},
+]))]
 #[serde(rename_all = "camelCase", default)]
 pub struct PasswordAuthentication {
     /// Where the password stands; the key's default is `password`. The Secret needs the label
     /// `mqtt.dunlin.io/watch=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_ref: Option<SecretKeyRef>,
+    /// As `secretRef`, for a password of which only the hash is known: `$7$`, `$6$` or `$argon2id$`,
+    /// as Mosquitto writes them. The user's own Secret then holds no password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hash_secret_ref: Option<SecretKeyRef>,
     /// Whether clients may also prove the password by SCRAM-SHA-256 (MQTT 5.0), without sending it. The
     /// brokers then hold a credential from which a weak password is guessed faster than from a hash.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub scram: bool,
+}
+
+impl PasswordAuthentication {
+    /// The Secret with the password or its hash, if one is named.
+    #[must_use]
+    pub fn given(&self) -> Option<&SecretKeyRef> {
+        self.hash_secret_ref.as_ref().or(self.secret_ref.as_ref())
+    }
 }
 
 /// A client certificate: with a key pair that the operator makes unless a request is named.

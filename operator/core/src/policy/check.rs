@@ -16,7 +16,11 @@ const RESERVED_USERNAMES: [&str; 2] = ["dunlin:", "$"];
 /// First levels that the broker keeps for itself, and `$share`, which is added here.
 const RESERVED_LEVELS: [&str; 2] = ["$SYS", "$CONTROL"];
 
-pub(super) fn check_username(username: &str) -> Result<(), String> {
+/// Checks a username.
+///
+/// # Errors
+/// A sentence that says what to change.
+pub fn check_username(username: &str) -> Result<(), String> {
     check_length("username", username, USERNAME_MAX)?;
     check_characters("username", username)?;
     if has_wildcard(username) {
@@ -37,7 +41,11 @@ pub(super) fn check_username(username: &str) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn check_client_id(client_id: &str) -> Result<(), String> {
+/// Checks an entry of `clientIDs`.
+///
+/// # Errors
+/// A sentence that says what to change.
+pub fn check_client_id(client_id: &str) -> Result<(), String> {
     check_length("client id", client_id, CLIENT_ID_MAX)?;
     check_characters("client id", client_id)?;
     let literal = client_id.strip_suffix('*').unwrap_or(client_id);
@@ -50,7 +58,11 @@ pub(super) fn check_client_id(client_id: &str) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn check_group(group: &str) -> Result<(), String> {
+/// Checks a group's name.
+///
+/// # Errors
+/// A sentence that says what to change.
+pub fn check_group(group: &str) -> Result<(), String> {
     check_length("group", group, GROUP_MAX)?;
     let is_edge = |character: Option<char>| character.is_some_and(|c| c.is_ascii_alphanumeric());
     let is_inner = |c: char| c.is_ascii_alphanumeric() || "._:-".contains(c);
@@ -73,7 +85,10 @@ pub(super) fn check_group(group: &str) -> Result<(), String> {
 }
 
 /// Checks a topic filter of a rule.
-pub(super) fn check_topic(topic: &str) -> Result<(), String> {
+///
+/// # Errors
+/// A sentence that says what to change.
+pub fn check_topic(topic: &str) -> Result<(), String> {
     validate_filter(topic).map_err(|error| format!("{topic:?}: {error}"))?;
     let mut levels = topic.split('/');
     let first = topic.split('/').next().unwrap_or_default();

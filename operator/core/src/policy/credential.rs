@@ -8,7 +8,7 @@ use broker_policy::{Digest, PasswordError, PasswordHash};
 use jiff::Timestamp;
 use operator_api::MqttUser;
 
-use super::UserCredential;
+use super::{Problem, ProblemReason, UserCredential};
 
 const SALT_BYTES: usize = 16;
 /// The feature level of the brokers that know from when on certificates are accepted. An older one would lose that, and
@@ -94,6 +94,22 @@ pub fn hash_password(
         }
         PasswordOrigin::Chosen => PasswordHash::argon2id(password, salt, Argon2Cost::default()),
     }
+}
+
+/// Reads `given`, the content of the Secret that the user names, as a hash. `None` for a user without
+/// `hashSecretRef`.
+///
+/// # Errors
+/// The content is no hash.
+pub fn given_hash(user: &MqttUser, given: Option<&[u8]>) -> Result<Option<PasswordHash>, Problem> {
+    let password = user.spec.authentication.password.as_ref();
+    let Some(secret) = password.and_then(|password| password.hash_secret_ref.as_ref()) else {
+        return Ok(None);
+    };
+    let text = String::from_utf8_lossy(given.unwrap_or_default());
+    PasswordHash::parse(text.trim()).map(Some).map_err(|error| {
+        Problem::new(ProblemReason::CredentialsMissing, format!("Secret {}: {error}", secret.name))
+    })
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ mod compile;
 mod conflict;
 mod cover;
 mod credential;
+mod origin;
 mod problem;
 mod progress;
 #[cfg(test)]
@@ -48,9 +49,13 @@ use broker_policy::{PasswordHash, RecordSet, Revision, ScramCredential};
 use operator_api::cluster::PolicySettings;
 use operator_api::{MqttAcl, MqttUser};
 
+pub use check::{check_client_id, check_group, check_topic, check_username};
 pub use compile::{Compiler, compile};
 pub use conflict::{Conflict, RuleRef};
-pub use credential::{DATED_CERTIFICATES_LEVEL, PasswordOrigin, hash_password, salt_of_user};
+pub use credential::{
+    DATED_CERTIFICATES_LEVEL, PasswordOrigin, given_hash, hash_password, salt_of_user,
+};
+pub use origin::{acl_of_role, rule_of_entry};
 pub use problem::{Problem, ProblemReason};
 pub use progress::{EnforcedRecords, Enforcement, Pending, Progress};
 pub use sources::{SourceChange, Sources};
