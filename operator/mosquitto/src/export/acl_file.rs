@@ -1,0 +1,116 @@
+//! A password file and an ACL file, if they can say exactly the same as the policy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_policy::{Acl, AclType, DefaultAccess, Policy, Role};
+use operator_api::acl::UserSelector;
+use operator_core::policy::role_name;
+
+use super::conf::{ACL, PASSWORDS};
+use super::personal;
+use crate::Manifests;
+use crate::manifests::name;
+use crate::roles::{clients, in_order};
+use crate::topic::has_level;
+
+/// Why the files can't say it, as the end of a sentence.
+type Obstacle = &'static str;
+
+pub(super) fn write(
+    manifests: &Manifests,
+    policy: &Policy,
+) -> Result<BTreeMap<&'static str, Vec<u8>>, Obstacle> {
+    let mut passwords = String::new();
+    for client in clients(policy) {
+        let name = &client.username;
+        if client.disabled || !client.client_ids.is_empty() {
+            return Err("a user is suspended or bound to a client id");
+        }
+        if name.contains(':') || name.trim() != name {
+            return Err("a username holds a colon, or begins or ends with a blank");
+        }
+        passwords
+            .extend(client.password.as_ref().map(|hash| format!("{name}:{}\n", hash.as_str())));
+    }
+    let mut files = BTreeMap::from([(PASSWORDS, passwords.into_bytes())]);
+    let defaults = |messages| DefaultAccess {
+        publish_client_send: messages,
+        publish_client_receive: messages,
+        subscribe: true,
+        unsubscribe: true,
+    };
+    let access = policy.settings().default_access;
+    if access == defaults(false) {
+        files.insert(ACL, acl_text(manifests, policy)?.into_bytes());
+    } else if access != defaults(true) || policy.counts().acls > 0 {
+        return Err("an ACL file has another default access");
+    }
+    Ok(files)
+}
+
+fn acl_text(manifests: &Manifests, policy: &Policy) -> Result<String, Obstacle> {
+    let anonymous = policy.settings().anonymous_group.as_ref().map(|_| None);
+    let names = anonymous
+        .into_iter()
+        .chain(clients(policy).into_iter().map(|own| Some(own.username.as_str())));
+    let mut everybody: Vec<_> =
+        names.map(|username| (username, in_order(policy, username))).collect();
+    let all_users = Some(UserSelector::default());
+    let general = manifests
+        .acls
+        .iter()
+        .filter(|acl| acl.spec.subjects.iter().any(|own| own.users == all_users));
+    let general: BTreeSet<String> =
+        general.map(|acl| role_name(manifests.namespace(), name(&acl.metadata))).collect();
+    // Patterns are asked last, and for everybody.
+    let mut patterns: Vec<&Role> = Vec::new();
+    while let Some(last) = everybody.first().and_then(|(_, roles)| roles.last().copied())
+        && general.contains(&last.name)
+        && everybody.iter().all(|(_, roles)| roles.last().is_some_and(|own| own.name == last.name))
+    {
+        everybody.iter_mut().for_each(|(_, roles)| roles.truncate(roles.len() - 1));
+        patterns.insert(0, last);
+    }
+    let mut text =
+        lines("pattern", &patterns.iter().flat_map(|role| role.acls.clone()).collect::<Vec<_>>())?;
+    for (username, roles) in everybody {
+        let acls: Vec<Acl> = roles.iter().flat_map(|role| personal(role, username)).collect();
+        if acls.iter().any(|acl| has_level(&acl.topic, "%c")) {
+            return Err("an ACL file has %c only in rules for everybody");
+        }
+        text.extend(username.map(|name| format!("\nuser {name}\n")));
+        text += &lines("topic", &acls)?;
+    }
+    Ok(text)
+}
+
+/// One list of the file. Its denials come first, and hold for both directions.
+fn lines(word: &str, acls: &[Acl]) -> Result<String, Obstacle> {
+    let mut topics: BTreeMap<(bool, &str), [bool; 2]> = BTreeMap::new();
+    let mut has_allowed = [false; 2];
+    for acl in acls {
+        let direction = match acl.acl_type {
+            AclType::PublishClientReceive => 0,
+            AclType::PublishClientSend => 1,
+            _ if acl.allow => continue,
+            _ => return Err("an ACL file can't deny a subscription"),
+        };
+        if has_allowed[direction] && !acl.allow {
+            return Err("an ACL file can't put an Allow before a Deny");
+        }
+        has_allowed[direction] = acl.allow;
+        topics.entry((acl.allow, &acl.topic)).or_default()[direction] = true;
+    }
+    let line = |((allows, topic), directions): ((bool, &str), [bool; 2])| {
+        let access = match (allows, directions) {
+            _ if topic.trim() != topic => return Err("a topic begins or ends with a blank"),
+            (true, [true, true]) => "readwrite",
+            (true, [true, false]) => "read",
+            (true, _) => "write",
+            (false, [true, true]) => "deny",
+            (false, _) => return Err("an ACL file can't deny only one of Publish and Receive"),
+        };
+        Ok(format!("{word} {access} {topic}\n"))
+    };
+    topics.into_iter().map(line).collect()
+}

@@ -1,0 +1,163 @@
+//! Manifests and a backup -> Mosquitto's files and a report.
+
+mod acl_file;
+mod conf;
+mod document;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_core::cluster_state::StateSnapshot;
+use broker_core::stored::FileRange;
+use broker_mosquitto::write_database;
+use broker_policy::{Acl, Client, ClientIdPattern, Policy, Quotas, Role};
+use bytes::Bytes;
+use jiff::Timestamp;
+use operator_core::policy::{CompiledPolicy, ProblemReason};
+
+use crate::Difference::{Gap, Note, Wider};
+use crate::roles::clients;
+use crate::topic::{has_level, replace_level};
+use crate::{Error, Manifests, Report};
+
+/// Characters of the salts that Mosquitto 2.0 reads.
+const SALT_CHARACTERS: usize = 16;
+
+/// The choices of an export.
+#[derive(Clone, Default)]
+pub struct ExportOptions<'a> {
+    /// The folder in which Mosquitto will find the files.
+    pub prefix: &'a str,
+    /// The path of the dynamic-security plugin on that machine.
+    pub plugin: &'a str,
+    /// Whether to use dynamic security even if an ACL file can hold the rights.
+    pub dynamic_security: bool,
+    /// The state of a backup, without its framing.
+    pub state: Option<Bytes>,
+    /// A new server certificate begins at this time.
+    pub now: Timestamp,
+}
+
+/// The result of an export.
+#[derive(Default)]
+pub struct Exported {
+    /// The files by name.
+    pub files: BTreeMap<&'static str, Vec<u8>>,
+    /// The differences.
+    pub report: Report,
+}
+
+/// Writes the files with which Mosquitto 2.0 serves the cluster's clients.
+///
+/// # Errors
+/// The cluster's spec is invalid, or the state can't be read.
+pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Exported, Error> {
+    let mut out = Exported::default();
+    let compiled = manifests.compile();
+    report_problems(&compiled, &mut out.report);
+    let policy = Policy::from(compiled.records);
+    let plain = (!options.dynamic_security).then(|| acl_file::write(manifests, &policy));
+    let is_dynamic = !matches!(plain, Some(Ok(_)));
+    if let Some(Err(why)) = plain {
+        out.report.add(Note, format!("The rights need the dynamic-security plugin, because {why}"));
+    }
+    match plain {
+        Some(Ok(files)) => out.files = files,
+        _ => {
+            let document = document::write(&policy, &mut out.report);
+            let document = document
+                .map_err(|error| Error::refused("the rights of", manifests.name(), &[error]))?;
+            out.files.insert(conf::DOCUMENT, document.into());
+        }
+    }
+    let clients = clients(&policy);
+    clients.iter().for_each(|client| report_client(client, is_dynamic, &mut out.report));
+    if manifests
+        .users
+        .iter()
+        .any(|user| user.spec.authentication.password.as_ref().is_some_and(|own| own.scram))
+    {
+        out.report.add(Gap, "Mosquitto has no SCRAM. Clients must send their passwords");
+    }
+    out.report.carried.push(format!("users: {}, MqttAcls: {}", clients.len(), compiled.acls.len()));
+    conf::write(manifests, &policy, options, &mut out)?;
+    match &options.state {
+        Some(state) => {
+            let content = FileRange::new(Arc::new(state.clone()), 0, state.len() as u64);
+            let state = StateSnapshot::read(&content)
+                .map_err(Error::backup)?
+                .to_plain()
+                .map_err(Error::backup)?;
+            out.report.count_state(&state);
+            out.report.add(Note, "mosquitto.db holds neither wills nor delayed messages");
+            out.report.add(
+                Wider,
+                "Mosquitto gives a session to any user that connects with its client id",
+            );
+            out.files.insert("mosquitto.db", write_database(&state));
+        }
+        None => out.report.add(
+            Gap,
+            "Retained messages and sessions are not exported. Name a backup with --backup",
+        ),
+    }
+    Ok(out)
+}
+
+fn report_problems(compiled: &CompiledPolicy, report: &mut Report) {
+    let users = compiled.users.iter().map(|(name, facts)| (name, &facts.problems));
+    for (name, problems) in
+        users.chain(compiled.acls.iter().map(|(name, facts)| (name, &facts.problems)))
+    {
+        for problem in problems {
+            match problem.reason {
+                ProblemReason::CredentialsMissing => {
+                    report.about(Gap, "These users can't log in, because their Secrets are not among the manifests", name);
+                }
+                _ => report.about(
+                    Gap,
+                    "These objects are invalid, and grant nothing",
+                    format!("{name}: {problem}"),
+                ),
+            }
+        }
+    }
+}
+
+fn report_client(client: &Client, is_dynamic: bool, report: &mut Report) {
+    let name = &client.username;
+    if !matches!(client.client_ids[..], [] | [ClientIdPattern::Literal(_)]) {
+        report.about(
+            Wider,
+            "Mosquitto binds a user to one client id or to none. These users may take any",
+            name,
+        );
+    }
+    if client.quotas != Quotas::default() {
+        report.about(Wider, "Mosquitto has no quotas for these users", name);
+    }
+    let is_read = client.password.as_ref().is_none_or(|hash| {
+        match hash.as_str().split('$').collect::<Vec<_>>()[..] {
+            ["", "7", _, salt, _] => salt.len() == SALT_CHARACTERS,
+            ["", "6", salt, _] => salt.len() == SALT_CHARACTERS && !is_dynamic,
+            _ => false,
+        }
+    });
+    if !is_read {
+        report.about(
+            Gap,
+            "Mosquitto 2.0 can't check the hashes of these users. Set their passwords again",
+            name,
+        );
+    }
+}
+
+/// The ACLs of a role with the username in place of `%u`. Without a username, those ACLs match nothing.
+fn personal(role: &Role, username: Option<&str>) -> Vec<Acl> {
+    let acls = role.acls.iter().filter(|acl| username.is_some() || !has_level(&acl.topic, "%u"));
+    acls.map(|acl| Acl {
+        topic: replace_level(&acl.topic, "%u", username.unwrap_or_default()),
+        ..acl.clone()
+    })
+    .collect()
+}

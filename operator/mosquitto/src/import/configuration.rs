@@ -1,0 +1,150 @@
+//! Reads `mosquitto.conf`, and reports the lines that a cluster has no field for.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use broker_mosquitto::{
+    Fault, Faults, Line, Options, Source, Survey, decode, find, is_database, survey,
+};
+
+use super::Files;
+use crate::Difference::{Gap, Note, Wider};
+use crate::{Difference, Error, Report};
+
+const NOT_ENFORCED: &str = "A cluster does not enforce these restrictions";
+
+/// The configuration, and whether it is Mosquitto's own. Another file gets one that names only it.
+pub(super) fn read(
+    path: &str,
+    files: &mut dyn Files,
+    report: &mut Report,
+) -> Result<(Survey, bool), Error> {
+    let bytes =
+        files.bytes(path).and_then(|bytes| bytes.ok_or_else(|| "there is no such file".to_owned()));
+    let stand_in = directive_of(bytes.map_err(Error::file(path))?);
+    let options = Options {
+        ports: &[],
+        verbose: false,
+        quiet: false,
+        is_daemon: false,
+        transient_dir: Path::new("data"),
+    };
+    let survey = match stand_in {
+        Some(directive) => survey(
+            Some(path),
+            &mut StandIn(format!("listener 1883\n{directive} {path}\n")),
+            options,
+        ),
+        None => survey(Some(path), files, options),
+    };
+    if !survey.lines.is_empty() && survey.lines.iter().all(|line| find(&line.name).is_none()) {
+        let reason = "this is no file of Mosquitto; give mosquitto.conf or its folder";
+        return Err(Error::file(path)(reason.to_owned()));
+    }
+    let mut wrong = Vec::new();
+    for fault in &survey.faults.0 {
+        match fault {
+            // Plugins are reported with the rights.
+            Fault::Refused { name, .. } if name == "plugin" => {}
+            Fault::Refused { at, name, why } => {
+                report.about(Wider, NOT_ENFORCED, format!("{at}: {name}: {}", why.replace('`', "")))
+            }
+            // With a tab or `=` it is a known directive, which may restrict something.
+            Fault::Unknown { at, name, .. } if !name.contains(['\t', '=', ':']) => {
+                report.about(
+                    Gap,
+                    "These directives are unknown, and left out",
+                    format!("{at}: {name}"),
+                );
+            }
+            fault => wrong.push(fault.clone()),
+        }
+    }
+    Faults(wrong).into_result()?;
+    report_lines(&survey, report);
+    Ok((survey, stand_in.is_none()))
+}
+
+/// The directive that names a file with this content; `None` for a configuration.
+fn directive_of(bytes: Vec<u8>) -> Option<&'static str> {
+    if is_database(&bytes) {
+        return Some("persistence true\npersistence_file");
+    }
+    let text = decode(bytes);
+    let lines =
+        || text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let words = || lines().filter_map(|line| line.split(' ').next());
+    let is_rule = |word| matches!(word, "topic" | "pattern");
+    if lines().next()?.starts_with('{') {
+        Some("plugin mosquitto_dynamic_security.so\nplugin_opt_config_file")
+    } else if words().any(is_rule) && words().all(|word| is_rule(word) || word == "user") {
+        Some("acl_file")
+    } else if lines().any(|line| line.contains(":$")) && words().all(|word| find(word).is_none()) {
+        Some("password_file")
+    } else {
+        None
+    }
+}
+
+/// A configuration of one text.
+struct StandIn(String);
+
+impl Source for StandIn {
+    fn read(&mut self, _path: &str) -> Result<String, String> {
+        Ok(self.0.clone())
+    }
+
+    fn list(&mut self, _folder: &str) -> Result<Vec<String>, String> {
+        Ok(Vec::new())
+    }
+
+    fn resolve(&mut self, _host: &str) -> Result<IpAddr, String> {
+        Err("no listener has a host name".to_owned())
+    }
+}
+
+fn report_lines(survey: &Survey, report: &mut Report) {
+    for line in &survey.lines {
+        if let Some((kind, text)) = difference(line) {
+            report.about(kind, text, format!("{}: {} {}", line.at, line.name, line.value));
+        }
+    }
+    for warning in &survey.translation.warnings {
+        // These are about a broker that stands alone, or reported above.
+        let others =
+            ["persistence:", "plugin:", "listener:", "log_", "memory_limit", "connection "];
+        if !others.iter().any(|start| warning.message.starts_with(start)) {
+            report.add(Gap, warning.to_string());
+        }
+    }
+}
+
+/// None of these directives has a secret as its value.
+fn difference(line: &Line) -> Option<(Difference, &'static str)> {
+    Some(match (line.name.as_str(), line.value.split(' ').next()?) {
+        ("max_qos" | "maximum_qos", "2") | ("message_size_limit", "0") => return None,
+        ("max_qos" | "maximum_qos" | "message_size_limit", _)
+        | ("accept_protocol_versions" | "websockets_origin", _)
+        | ("retain_available" | "allow_zero_length_clientid", "false" | "0")
+        | ("tls_version", "tlsv1.3") => (Wider, NOT_ENFORCED),
+        ("crlfile", _) => {
+            (Wider, "A cluster reads no revocation list. Suspend the users of revoked certificates")
+        }
+        ("connection", _) => (
+            Gap,
+            "Bridges are not supported. Let the other broker, or a Mosquitto beside the cluster, connect as a user",
+        ),
+        ("enable_proxy_protocol" | "auto_id_prefix" | "listener_auto_id_prefix", _)
+        | ("disable_client_cert_date_checks", "true" | "1") => {
+            (Gap, "A cluster has no field for these")
+        }
+        ("use_subject_as_username", "true" | "1") => (
+            Gap,
+            "A cluster takes the common name of a certificate as the username. Set spec.username to it",
+        ),
+        ("log_dest" | "log_type" | "pid_file" | "user" | "memory_limit", _) => {
+            (Note, "The platform takes care of these")
+        }
+        _ => return None,
+    })
+}

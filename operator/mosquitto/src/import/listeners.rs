@@ -1,0 +1,124 @@
+//! Chooses the listeners that fit into one cluster. A cluster has one set of users and rights.
+
+use broker_config::{Authentication, ClientCertificates, RawListener};
+use broker_mosquitto::{Fault, Position, Security, Setting, Survey};
+use operator_core::cluster::names::{ADMIN_PORT, PEER_PORT};
+use serde_json::{Value, json};
+
+use crate::Difference::{Gap, Note, Wider};
+use crate::Report;
+
+/// Most listeners of an MqttCluster.
+const LISTENERS_MAX: usize = 16;
+/// The lowest port that a broker's container can open.
+const PORT_MIN: u16 = 1_024;
+/// Moved ports begin here.
+const MOVED_PORTS: u16 = 10_000;
+/// If one of these is refused, its listener would speak another protocol.
+const ESSENTIAL: [&str; 6] = [
+    "psk_hint",
+    "protocol",
+    "TLS",
+    "require_certificate",
+    "use_identity_as_username",
+    "use_subject_as_username",
+];
+
+fn label(listener: &RawListener) -> String {
+    match &listener.unix_socket {
+        Some(path) => format!("listener {}", path.display()),
+        None => format!("listener {}", listener.port.unwrap_or_default()),
+    }
+}
+
+/// The indices of the listeners to import. The files of the first one become the cluster's rights.
+pub(super) fn choose(survey: &Survey, report: &mut Report) -> Vec<usize> {
+    let all = &survey.translation.config.listeners;
+    let mut leave_out = |kept: &mut Vec<usize>, why: &str, is_out: &dyn Fn(usize) -> bool| {
+        for index in kept.extract_if(.., |index| is_out(*index)) {
+            report.about(Gap, &format!("These listeners are left out: {why}"), label(&all[index]));
+        }
+    };
+    let mut kept: Vec<usize> = (0..all.len()).collect();
+    let why = "a cluster has no Unix sockets, mount points, pre-shared keys or HTTP API, and TLS needs a certificate";
+    leave_out(&mut kept, why, &|index| {
+        all[index].port.is_none()
+            || all[index].mqtt.mount_point.is_some()
+            || is_refused(survey, index)
+    });
+    let is_local = |index: usize| all[index].address.is_loopback();
+    if !kept.iter().copied().all(is_local) {
+        leave_out(&mut kept, "only Mosquitto's own machine could reach them", &is_local);
+    }
+    kept.sort_by_key(|index| {
+        let own = survey.model.security(*index);
+        let is_plugged = survey.model.plugins.iter().any(|plugin| plugin.listeners.contains(index));
+        (own.password_file.is_none() && !is_plugged, own.acl_file.is_none())
+    });
+    if let Some(&first) = kept.first() {
+        let why = format!(
+            "their users or rights are not those of {}. Import them into a cluster of their own",
+            label(&all[first])
+        );
+        let first = survey.model.security(first);
+        leave_out(&mut kept, &why, &|index| !shares_rights(&survey.model.security(index), &first));
+    }
+    let beyond: Vec<usize> = kept.iter().copied().skip(LISTENERS_MAX).collect();
+    leave_out(&mut kept, "a cluster has at most 16", &|index| beyond.contains(&index));
+    kept
+}
+
+fn is_refused(survey: &Survey, index: usize) -> bool {
+    let listener_of = |line: &Position| {
+        let precedes = |at: &Position| at.file == line.file && at.line <= line.line;
+        survey.model.listeners.iter().rposition(|own| own.at.as_ref().is_none_or(precedes))
+    };
+    survey.faults.0.iter().any(|fault| {
+        matches!(fault, Fault::Refused { at, name, .. }
+            if ESSENTIAL.contains(&name.as_str()) && listener_of(at) == Some(index))
+    })
+}
+
+fn shares_rights(own: &Security, first: &Security) -> bool {
+    let path = |file: &Option<Setting>| file.as_ref().map(|file| file.text.clone());
+    path(&own.acl_file) == path(&first.acl_file)
+        && path(&own.dynamic_security) == path(&first.dynamic_security)
+        && (own.by_certificate || path(&own.password_file) == path(&first.password_file))
+}
+
+/// The entries of `spec.listeners`.
+pub(super) fn convert(survey: &Survey, kept: &[usize], report: &mut Report) -> Vec<Value> {
+    let mut taken = vec![PEER_PORT, ADMIN_PORT];
+    let mut listeners = Vec::new();
+    for index in kept {
+        let listener = &survey.translation.config.listeners[*index];
+        let wanted = listener.port.unwrap_or_default();
+        let mut ports = std::iter::once(wanted).chain(MOVED_PORTS + wanted % MOVED_PORTS..);
+        let port = ports.find(|port| *port >= PORT_MIN && !taken.contains(port)).unwrap_or(wanted);
+        taken.push(port);
+        if port != wanted {
+            let text = "These ports are taken or below 1024. Map the old port to the new one in your load balancer";
+            report.about(Gap, text, format!("{wanted} is now {port}"));
+        }
+        if let Some(host) = &survey.model.listeners[*index].host
+            && !listener.address.is_unspecified()
+        {
+            let text =
+                "These listeners were bound to one address. Every pod can reach their Services";
+            report.about(Wider, text, format!("{} {host}", label(listener)));
+        }
+        let by_certificate = listener.authentication == [Authentication::X509];
+        let protocol = json!(listener.protocol);
+        listeners.push(json!({
+            "name": format!("{}-{port}", protocol.as_str().unwrap_or_default()),
+            "protocol": protocol,
+            "port": port,
+            "authentication": [if by_certificate { "x509" } else { "password" }],
+            "clientCertificates": if by_certificate { Some(ClientCertificates::Required) } else { listener.client_certificates },
+            "acknowledgePlaintext": listener.acknowledge_plaintext,
+            "limits": {"connections": listener.limits.connections},
+        }));
+    }
+    report.add(Note, "Devices outside Kubernetes need `service.type: LoadBalancer` or `NodePort` on their listener");
+    listeners
+}

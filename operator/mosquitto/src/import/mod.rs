@@ -1,0 +1,99 @@
+//! Mosquitto's files -> manifests, a backup and a report.
+
+mod acls;
+mod cluster;
+mod configuration;
+mod go_auth;
+mod listeners;
+mod names;
+mod rules;
+mod security;
+mod state;
+mod tls;
+mod users;
+
+use broker_mosquitto::Source;
+use jiff::Timestamp;
+use operator_api::cluster::FoundedFrom;
+
+use crate::{Error, Manifests, Report};
+
+/// Mosquitto's files, by the paths that its configuration gives them.
+pub trait Files: Source {
+    /// The bytes of a file; `None` if there is no such file.
+    ///
+    /// # Errors
+    /// Why it can't be read.
+    fn bytes(&mut self, path: &str) -> Result<Option<Vec<u8>>, String>;
+}
+
+/// The choices of an import.
+#[derive(Clone, Copy, Default)]
+pub struct ImportOptions<'a> {
+    /// The name of the MqttCluster.
+    pub name: &'a str,
+    /// The namespace of the objects, if they are to name one.
+    pub namespace: Option<&'a str>,
+    /// The brokers' version.
+    pub version: &'a str,
+    /// How many brokers.
+    pub replicas: i32,
+    /// A `mosquitto.db` in place of the configured one.
+    pub database: Option<&'a str>,
+    /// Whether no `mosquitto.db` is read.
+    pub without_database: bool,
+    /// The key of the authority that devices trust, PEM.
+    pub ca_key: Option<&'a [u8]>,
+    /// Its certificate, PEM, in place of `cafile`.
+    pub ca_certificate: Option<&'a [u8]>,
+    /// Entries that expired before this are left out.
+    pub now: Timestamp,
+}
+
+/// The result of an import.
+pub struct Imported {
+    /// The objects to apply.
+    pub manifests: Manifests,
+    /// The backup to restore afterwards, if there are retained messages or sessions.
+    pub backup: Option<Vec<u8>>,
+    /// The differences.
+    pub report: Report,
+}
+
+/// Imports a `mosquitto.conf` with the files that it names, or one of those files alone.
+///
+/// # Errors
+/// A file is missing, damaged or wrong. Features without a counterpart are in the report instead.
+pub fn import(
+    path: &str,
+    files: &mut dyn Files,
+    options: &ImportOptions<'_>,
+) -> Result<Imported, Error> {
+    let mut report = Report::default();
+    let (survey, is_whole) = configuration::read(path, files, &mut report)?;
+    let kept = listeners::choose(&survey, &mut report);
+    let database = state::read(&survey, files, options, &mut report)?;
+    let mut rights = security::read(&survey, &kept, is_whole, files, &mut report)?;
+    rights.add_owners(&database.state);
+    let policy = rights.policy(path)?;
+    let listeners = listeners::convert(&survey, &kept, &mut report);
+    let cluster = cluster::build(&survey, &listeners, &policy, options, &mut report)?;
+    let mut manifests =
+        Manifests { cluster, users: Vec::new(), acls: Vec::new(), secrets: Default::default() };
+    tls::add(&mut manifests, &survey, &kept, files, options, &mut report)?;
+    users::add(&mut manifests, &policy, rights.has_certificates, &mut report);
+    acls::add(&mut manifests, &policy, &mut report)?;
+    let (users, acls) = (manifests.users.len(), manifests.acls.len());
+    report.carried.push(format!("listeners: {}, users: {users}, MqttAcls: {acls}", kept.len()));
+    manifests.validated()?;
+    let compiled = manifests.compile();
+    if let Some((name, facts)) = compiled.acls.iter().find(|(_, facts)| !facts.problems.is_empty())
+    {
+        return Err(Error::refused("MqttAcl", name, &facts.problems));
+    }
+    let backup = state::backup(database, compiled.records.into(), options, &mut report)?;
+    if backup.is_some() {
+        manifests.cluster.spec.founded_from = FoundedFrom::Backup;
+    }
+    Ok(Imported { manifests, backup, report })
+}

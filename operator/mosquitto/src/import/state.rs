@@ -1,0 +1,88 @@
+//! `mosquitto.db` -> a backup.
+
+use broker_admin_api::BackupHeader;
+use broker_backup::{BackupWriter, IMPORTED_CLUSTER_ID};
+use broker_core::cluster_state::{PlainState, StateSnapshot};
+use broker_core::types::Millis;
+use broker_mosquitto::{Database, Survey, read_database};
+use broker_policy::Policy;
+
+use super::{Files, ImportOptions};
+use crate::Difference::{Gap, Note};
+use crate::{Error, Report};
+
+/// From so many MiB of retained messages on, the report asks for a look at the limits.
+const RETAINED_MIB_NOTED: usize = 16;
+
+pub(super) fn read(
+    survey: &Survey,
+    files: &mut dyn Files,
+    options: &ImportOptions<'_>,
+    report: &mut Report,
+) -> Result<Database, Error> {
+    let configured = survey.translation.database.as_ref().and_then(|path| path.to_str());
+    let Some(path) = options.database.or(configured) else { return Ok(Database::default()) };
+    let bytes = if options.without_database {
+        None
+    } else {
+        files.bytes(path).map_err(Error::file(path))?
+    };
+    let Some(bytes) = bytes else {
+        let text = "This file was not read, so the cluster begins without retained messages and sessions. --database names a copy of it";
+        report.about(Gap, text, path);
+        return Ok(Database::default());
+    };
+    let now = Millis(options.now.as_millisecond().unsigned_abs());
+    let database = read_database(&bytes, now)
+        .map_err(|problem| Error::Database { path: path.to_owned(), problem })?;
+    if !database.is_final {
+        report.add(Gap, "Mosquitto did not write mosquitto.db as it stopped, so later messages are missing. Stop it before the last import");
+    }
+    for sentence in &database.left_out {
+        report.add(Gap, format!("mosquitto.db: {sentence}"));
+    }
+    Ok(database)
+}
+
+/// The backup holds the policy of the manifests. Without it, the operator's first push would end the
+/// sessions of all users that come in a later part of that push.
+pub(super) fn backup(
+    database: Database,
+    policy: Policy,
+    options: &ImportOptions<'_>,
+    report: &mut Report,
+) -> Result<Option<Vec<u8>>, Error> {
+    let Database { mut state, names_users, .. } = database;
+    state.sessions.retain_mut(|session| {
+        let (client_id, username) = (session.state.client_id.as_str(), &mut session.state.username);
+        if !names_users {
+            let text = "This old mosquitto.db names no users. A session goes to the user whose name is its client id, or \
+                        else to anonymous clients. To keep all, let the devices connect to Mosquitto 2.0 first";
+            report.add(Gap, text);
+            *username = policy.client(client_id).map(|_| client_id.into());
+        }
+        let admitted = policy.admits(username.as_deref(), client_id);
+        admitted.map_err(|why| report.about(Gap, "These sessions are left out", format!("{client_id}: {why}"))).is_ok()
+    });
+    if state == PlainState::default() {
+        return Ok(None);
+    }
+    report.count_state(&state);
+    report.add(Note, "Mosquitto 2.0 saves neither wills nor shared subscriptions. Members of a group must subscribe again");
+    let mib = state.retained.values().map(|message| message.bytes()).sum::<usize>() >> 20;
+    if mib >= RETAINED_MIB_NOTED {
+        report.add(Note, format!("The retained messages take {mib} MiB of each broker's memory. Check spec.resources and spec.retained"));
+    }
+    let header = BackupHeader {
+        cluster_id: IMPORTED_CLUSTER_ID.to_owned(),
+        written_by: "mqtt-operator import".to_owned(),
+        broker_version: options.version.to_owned(),
+        created_at: options.now.as_second(),
+        log_index: 1,
+        log_term: 1,
+        contains_secrets: true,
+    };
+    let mut writer = BackupWriter::new(Vec::new(), &header).map_err(Error::backup)?;
+    StateSnapshot::from_plain(policy, &state).write(&mut writer).map_err(Error::backup)?;
+    writer.finish().map(Some).map_err(Error::backup)
+}

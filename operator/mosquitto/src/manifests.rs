@@ -1,0 +1,96 @@
+//! One cluster with its users, rules and Secrets.
+
+use std::collections::BTreeMap;
+
+use broker_policy::PasswordHash;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use operator_api::{MqttAcl, MqttCluster, MqttUser};
+use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
+use operator_core::policy::{
+    CompiledPolicy, PolicyInput, UserCredential, UserInput, compile, given_hash, salt_of_user,
+};
+use operator_core::user::SecretData;
+use operator_core::user::credentials::stored_password;
+
+use crate::Error;
+
+/// The only length of a salt that Mosquitto 2.0 reads.
+const SALT_BYTES: usize = 12;
+/// The iterations of `mosquitto_passwd` 2.0.
+const ITERATIONS: u32 = 101;
+
+/// One cluster, and objects of its namespace.
+#[derive(Clone)]
+pub struct Manifests {
+    /// The cluster.
+    pub cluster: MqttCluster,
+    /// Users; those of other clusters are passed over.
+    pub users: Vec<MqttUser>,
+    /// Rules; those of other clusters are passed over.
+    pub acls: Vec<MqttAcl>,
+    /// Secrets by name.
+    pub secrets: BTreeMap<String, SecretData>,
+}
+
+pub(crate) fn name(metadata: &ObjectMeta) -> &str {
+    metadata.name.as_deref().unwrap_or_default()
+}
+
+impl Manifests {
+    pub(crate) fn name(&self) -> &str {
+        name(&self.cluster.metadata)
+    }
+
+    pub(crate) fn namespace(&self) -> &str {
+        self.cluster.metadata.namespace.as_deref().unwrap_or("default")
+    }
+
+    /// The policy that the operator makes of them. Known passwords get hashes that Mosquitto reads.
+    #[must_use]
+    pub fn compile(&self) -> CompiledPolicy {
+        let input = |user| UserInput { user, credential: self.credential(user) };
+        compile(&PolicyInput {
+            namespace: self.namespace(),
+            cluster: self.name(),
+            settings: &self.cluster.spec.policy,
+            users: self.users.iter().map(input).collect(),
+            acls: self.acls.iter().collect(),
+        })
+    }
+
+    fn credential(&self, user: &MqttUser) -> UserCredential {
+        if user.spec.authentication.x509.is_some() {
+            return UserCredential::Certificate;
+        }
+        self.hash(user).map_or(UserCredential::Missing, |hash| UserCredential::Password(hash, None))
+    }
+
+    fn hash(&self, user: &MqttUser) -> Option<PasswordHash> {
+        let own = self.secrets.get(&user.secret_name());
+        let given = user.spec.authentication.password.as_ref()?.given().and_then(|given| {
+            self.secrets.get(&given.name)?.get(given.key.as_deref().unwrap_or("password"))
+        });
+        match given_hash(user, given.map(Vec::as_slice)) {
+            Ok(Some(hash)) => Some(hash),
+            Ok(None) => {
+                let password =
+                    given.or_else(|| own?.get("password")).filter(|own| !own.is_empty())?;
+                let cluster = self.cluster.metadata.uid.as_deref().unwrap_or(self.name());
+                let salt = salt_of_user(cluster, &user.username());
+                PasswordHash::pbkdf2_sha512(password, &salt[..SALT_BYTES], ITERATIONS).ok()
+            }
+            Err(_) => stored_password(own?).map(|(hash, _)| hash),
+        }
+    }
+
+    /// The cluster as the operator would run it.
+    pub(crate) fn validated(&self) -> Result<ValidatedCluster, Error> {
+        let mut cluster = self.cluster.clone();
+        cluster.metadata.namespace = Some(self.namespace().to_owned());
+        let cluster_id = broker_backup::IMPORTED_CLUSTER_ID.to_owned();
+        let facts =
+            ClusterFacts { cluster_id, has_authority_secret: true, ..ClusterFacts::default() };
+        validate(&cluster, &facts)
+            .map_err(|problems| Error::refused("MqttCluster", self.name(), &problems))
+    }
+}

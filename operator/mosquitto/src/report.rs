@@ -1,0 +1,73 @@
+//! The differences between the two brokers, for a person to read. It holds no secrets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The kind of a difference, the most urgent first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Difference {
+    /// Somebody may do more than before.
+    Wider,
+    /// Something is not carried over, so somebody may miss it.
+    Gap,
+    /// Anything else.
+    Note,
+}
+
+/// Differences, each with the users, rules or lines that it concerns.
+#[derive(Debug, Clone, Default)]
+pub struct Report {
+    /// Counts of the things that were carried over.
+    pub carried: Vec<String>,
+    findings: BTreeMap<Difference, BTreeMap<String, BTreeSet<String>>>,
+}
+
+impl Report {
+    /// Notes a difference.
+    pub fn add(&mut self, kind: Difference, text: impl Into<String>) {
+        self.findings.entry(kind).or_default().entry(text.into()).or_default();
+    }
+
+    /// Notes that a difference concerns `item`.
+    pub fn about(&mut self, kind: Difference, text: &str, item: impl ToString) {
+        let items = self.findings.entry(kind).or_default().entry(text.to_owned()).or_default();
+        items.insert(item.to_string().replace(char::is_control, "?"));
+    }
+
+    /// The differences of one kind as a Markdown list, with at most `items_max` items below each.
+    #[must_use]
+    pub fn list(&self, kind: Difference, items_max: usize) -> String {
+        let mut text = String::new();
+        for (finding, items) in self.findings.get(&kind).into_iter().flatten() {
+            text += &format!("- {finding}\n");
+            text.extend(items.iter().take(items_max).map(|item| format!("  - `{item}`\n")));
+            if items.len() > items_max {
+                text += &format!("  - and {} more\n", items.len() - items_max);
+            }
+        }
+        text
+    }
+
+    /// The whole report as Markdown, with at most `items_max` items below each difference.
+    #[must_use]
+    pub fn render(&self, items_max: usize) -> String {
+        let sections = [
+            ("Carried over", self.carried.iter().map(|line| format!("- {line}\n")).collect()),
+            ("Allows more than before", self.list(Difference::Wider, items_max)),
+            ("Gaps", self.list(Difference::Gap, items_max)),
+            ("Notes", self.list(Difference::Note, items_max)),
+        ];
+        let filled = sections.iter().filter(|(_, list)| !list.is_empty());
+        filled.map(|(title, list)| format!("## {title}\n\n{list}\n")).collect()
+    }
+
+    pub(crate) fn count_state(&mut self, state: &broker_core::cluster_state::PlainState) {
+        let sessions = || state.sessions.iter().map(|session| &session.state);
+        self.carried.push(format!(
+            "retained messages: {}, sessions: {}, subscriptions: {}, queued messages: {}",
+            state.retained.len(),
+            state.sessions.len(),
+            sessions().map(|own| own.subscriptions.len()).sum::<usize>(),
+            sessions().map(|own| own.in_flight.len() + own.queue.len()).sum::<usize>(),
+        ));
+    }
+}

@@ -1,0 +1,60 @@
+//! An authority below a root that devices trust already.
+
+use jiff::Timestamp;
+use rcgen::Issuer;
+
+use crate::authority::{generate, sign_intermediate};
+use crate::certificate::{first_certificate, is_signed_by, parse, read_pair};
+use crate::{PkiError, Purpose, SecretData, given_authority};
+
+/// A root that somebody else made.
+#[derive(Clone, Copy)]
+pub struct ForeignRoot<'a> {
+    /// Its certificate, PEM.
+    pub certificate: &'a [u8],
+    /// Its key, PEM of PKCS#8.
+    pub key: &'a [u8],
+    /// Whether it signed certificates of clients that must stay valid. It then takes the place of the
+    /// client intermediate, so its key is in the result.
+    pub signs_clients: bool,
+}
+
+/// Signs new intermediates with the root. Gives the Secret that [`given_authority`] reads.
+///
+/// # Errors
+/// In words, why the root can't be used.
+pub fn adopt_root(
+    root: ForeignRoot<'_>,
+    cluster_name: &str,
+    now: Timestamp,
+) -> Result<SecretData, String> {
+    let (pem, key) = read_pair(root.certificate, root.key)?;
+    if !is_signed_by(root.certificate, root.certificate)? {
+        return Err("the certificate is not self-signed".to_owned());
+    }
+    let der = first_certificate(root.certificate)?;
+    let parsed = parse(&der)?;
+    let limits = parsed.basic_constraints().ok().flatten().map(|extension| extension.value);
+    if !limits.is_some_and(|limits| limits.ca && limits.path_len_constraint != Some(0)) {
+        return Err("the certificate may not sign intermediates".to_owned());
+    }
+    let issuer = Issuer::from_ca_cert_der(&der, key).map_err(|error| error.to_string())?;
+    let words = |error: PkiError| error.to_string();
+    let mut data = SecretData::from([("root.crt".to_owned(), root.certificate.to_vec())]);
+    for purpose in Purpose::ALL {
+        let (certificate, key) = if purpose == Purpose::Client && root.signs_clients {
+            (pem.certificate.clone(), pem.key.to_string())
+        } else {
+            let key = generate("intermediate key").map_err(words)?;
+            let name = format!("{cluster_name} {purpose} CA");
+            (
+                sign_intermediate(&name, purpose, &key, &issuer, now).map_err(words)?,
+                key.serialize_pem(),
+            )
+        };
+        data.insert(format!("{purpose}.crt"), certificate.into_bytes());
+        data.insert(format!("{purpose}.key"), key.into_bytes());
+    }
+    given_authority(&data, now).map_err(words)?;
+    Ok(data)
+}

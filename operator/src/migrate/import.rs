@@ -1,0 +1,103 @@
+//! `mqtt-operator import`. IO.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use jiff::Timestamp;
+use operator_mosquitto::{Difference, ImportOptions, Imported, import};
+
+use super::disk::Disk;
+use super::{manifests, output, read};
+
+const BACKUP: &str = "state.backup";
+
+/// `mqtt-operator import`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct ImportArgs {
+    /// mosquitto.conf or a folder with it; or one password, ACL, dynamic-security or mosquitto.db file.
+    #[arg(value_name = "DIR-or-FILE")]
+    source: PathBuf,
+    /// The folder to write. It must be new or empty.
+    #[arg(short, long, value_name = "DIR", default_value = "imported")]
+    output: PathBuf,
+    /// The name of the MqttCluster.
+    #[arg(long, default_value = "mosquitto")]
+    name: String,
+    /// The namespace of the objects. Default: they name none.
+    #[arg(short, long, value_parser = namespace)]
+    namespace: Option<String>,
+    /// How many brokers: 1, or 3 to 7.
+    #[arg(long, value_name = "COUNT", default_value_t = 3)]
+    replicas: i32,
+    /// The mosquitto.db to read, in place of the configured one.
+    #[arg(long, value_name = "FILE")]
+    database: Option<PathBuf>,
+    /// Leave retained messages and sessions behind.
+    #[arg(long, conflicts_with = "database")]
+    without_database: bool,
+    /// Take absolute paths as they are, and not as paths of the machine that the folder was copied from.
+    #[arg(long)]
+    in_place: bool,
+    /// The key of the certificate authority that the devices trust. With it, they trust the cluster too.
+    #[arg(long, value_name = "FILE")]
+    ca_key: Option<PathBuf>,
+    /// That authority's certificate. Default: the listeners' cafile.
+    #[arg(long, value_name = "FILE", requires = "ca_key")]
+    ca_certificate: Option<PathBuf>,
+}
+
+fn namespace(text: &str) -> Result<String, &'static str> {
+    let is_plain = text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    let is_name = is_plain && (1..=63).contains(&text.len()) && text.trim_matches('-') == text;
+    is_name.then(|| text.to_owned()).ok_or("write at most 63 lower-case letters, digits and -")
+}
+
+impl ImportArgs {
+    /// Imports, and returns the text to print.
+    ///
+    /// # Errors
+    /// A file can't be used, or the output exists. Nothing is written then.
+    pub fn run(&self) -> Result<String> {
+        let mut disk = Disk::open(&self.source, self.database.as_deref(), self.in_place)?;
+        let ca_key = self.ca_key.as_deref().map(read).transpose()?;
+        let ca_certificate = self.ca_certificate.as_deref().map(read).transpose()?;
+        let database = self.database.as_ref().map(|path| path.to_string_lossy());
+        let options = ImportOptions {
+            name: &self.name,
+            namespace: self.namespace.as_deref(),
+            version: env!("CARGO_PKG_VERSION"),
+            replicas: self.replicas,
+            database: database.as_deref(),
+            without_database: self.without_database,
+            ca_key: ca_key.as_deref(),
+            ca_certificate: ca_certificate.as_deref(),
+            now: Timestamp::now(),
+        };
+        let Imported { manifests, backup, mut report } =
+            import(&disk.main.clone(), &mut disk, &options)?;
+        for path in &disk.used {
+            report.about(Difference::Note, "These files were read", path.display());
+        }
+        let steps = self.steps(backup.is_some());
+        let mut files = manifests::render(&manifests)?;
+        files.extend(backup.map(|backup| (BACKUP, backup)));
+        output::write(&self.output, files, &report, &steps)
+    }
+
+    fn steps(&self, has_backup: bool) -> String {
+        let folder = self.output.display();
+        let mut steps = format!(
+            "1. `kubectl apply -f {folder}`, or on this machine `mqtt-operator local up -f {folder}`\n"
+        );
+        if has_backup {
+            let namespace =
+                self.namespace.as_ref().map(|own| format!(" -n {own}")).unwrap_or_default();
+            let restore = format!("restore {} -f {folder}/{BACKUP}{namespace}", self.name);
+            steps += &format!(
+                "2. Wait until all objects are applied and the cluster says BackupAwaited.\n\
+                 3. `kubectl mqtt {restore}`, or on this machine `mqtt-operator ctl {restore}`\n"
+            );
+        }
+        steps
+    }
+}

@@ -1,0 +1,151 @@
+//! Manifests as YAML, in both directions. IO.
+
+use std::collections::BTreeMap;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use operator_core::cluster::names::WATCH_LABEL;
+use operator_mosquitto::Manifests;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+/// The fields of an MqttCluster that an import decides. The others keep following their defaults.
+const CLUSTER_FIELDS: [&str; 8] = [
+    "version",
+    "replicas",
+    "foundedFrom",
+    "listeners",
+    "tls",
+    "sessions",
+    "policy",
+    "brokerConfig",
+];
+
+/// The files of an import. `kubectl apply` takes them by name, so rules and Secrets come before users.
+pub(super) fn render(manifests: &Manifests) -> Result<Vec<(&'static str, Vec<u8>)>> {
+    let mut cluster = json!(manifests.cluster);
+    if let Some(spec) = cluster["spec"].as_object_mut() {
+        spec.retain(|field, _| CLUSTER_FIELDS.contains(&field.as_str()));
+    }
+    let secrets = manifests.secrets.iter().map(|(name, data)| {
+        let data = data.iter().map(|(key, value)| (key.clone(), ByteString(value.clone())));
+        let mut secret = Secret { data: Some(data.collect()), ..Secret::default() };
+        secret.metadata.name = Some(name.clone());
+        secret.metadata.namespace.clone_from(&manifests.cluster.metadata.namespace);
+        secret.metadata.labels = Some([(WATCH_LABEL.to_owned(), "true".to_owned())].into());
+        secret
+    });
+    let mut files = vec![
+        ("acls.yaml", yaml(&manifests.acls)?),
+        ("cluster.yaml", yaml([cluster])?),
+        ("secrets.yaml", yaml(secrets)?),
+        ("users.yaml", yaml(&manifests.users)?),
+    ];
+    files.retain(|(_, content)| !content.is_empty());
+    Ok(files)
+}
+
+fn yaml(objects: impl IntoIterator<Item = impl Serialize>) -> Result<Vec<u8>> {
+    let mut text = String::new();
+    for object in objects {
+        let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
+        text += "---\n";
+        text += &serde_saphyr::to_string_with_options(&serde_json::to_value(object)?, options)?;
+    }
+    Ok(text.into())
+}
+
+/// Objects by kind, namespace and name. The namespace is empty if the object names none.
+type Objects = BTreeMap<[String; 3], Value>;
+
+/// Reads one cluster, with the objects of its namespace and those that name none.
+pub(super) fn read(sources: &[PathBuf], wanted: Option<&str>) -> Result<Manifests> {
+    let mut objects = Objects::new();
+    for source in sources {
+        for path in files(source)? {
+            add(&path, &mut objects).with_context(|| format!("read {}", path.display()))?;
+        }
+    }
+    let clusters = || objects.iter().filter(|([kind, ..], _)| kind == "MqttCluster");
+    let full = |[_, namespace, name]: &[String; 3]| {
+        format!("{namespace}/{name}").trim_start_matches('/').to_owned()
+    };
+    ensure!(
+        clusters().next().is_some(),
+        "the manifests have no MqttCluster: add it, as `kubectl get mqttclusters,mqttusers,mqttacls,secrets -o yaml` does"
+    );
+    let mut chosen = clusters()
+        .filter(|(key, _)| wanted.is_none_or(|wanted| wanted == key[2] || wanted == full(key)));
+    let (Some(cluster), None) = (chosen.next(), chosen.next()) else {
+        let names: Vec<String> = clusters().map(|(key, _)| full(key)).collect();
+        bail!("choose one MqttCluster with --cluster: {}", names.join(", "));
+    };
+    let home = if cluster.0[1].is_empty() { "default" } else { &cluster.0[1] };
+    let of = |wanted: &'static str| {
+        objects.iter().filter(move |([kind, namespace, _], _)| {
+            kind == wanted && (namespace.is_empty() || namespace == home)
+        })
+    };
+    let mut secrets = BTreeMap::new();
+    for object @ ([.., name], _) in of("Secret") {
+        // The cause would quote a value.
+        let secret: Secret = typed(object).ok().with_context(|| {
+            format!("Secret {name}: data must hold base64, and stringData strings")
+        })?;
+        let data = secret.data.into_iter().flatten().map(|(key, value)| (key, value.0));
+        let strings =
+            secret.string_data.into_iter().flatten().map(|(key, value)| (key, value.into()));
+        secrets.insert(name.clone(), data.chain(strings).collect());
+    }
+    Ok(Manifests {
+        cluster: typed(cluster)?,
+        users: of("MqttUser").map(typed).collect::<Result<_>>()?,
+        acls: of("MqttAcl").map(typed).collect::<Result<_>>()?,
+        secrets,
+    })
+}
+
+fn typed<T: DeserializeOwned>(([kind, _, name], object): (&[String; 3], &Value)) -> Result<T> {
+    T::deserialize(object).with_context(|| format!("{kind} {name}"))
+}
+
+fn files(source: &Path) -> Result<Vec<PathBuf>> {
+    if !source.is_dir() {
+        return Ok(vec![source.to_owned()]);
+    }
+    let listed =
+        std::fs::read_dir(source).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+    let mut paths: Vec<PathBuf> = listed.with_context(|| format!("read {}", source.display()))?;
+    paths.retain(|path| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        !name.starts_with('.')
+            && [".yaml", ".yml", ".json"].iter().any(|ending| name.ends_with(ending))
+    });
+    paths.sort();
+    Ok(paths)
+}
+
+fn add(path: &Path, objects: &mut Objects) -> Result<()> {
+    let mut bytes = Vec::new();
+    match path == Path::new("-") {
+        true => std::io::stdin().read_to_end(&mut bytes)?,
+        false => std::fs::File::open(path)?.read_to_end(&mut bytes)?,
+    };
+    // A list of ten thousand users is beyond the parser's usual budget.
+    let options = serde_saphyr::options! { with_snippet: false, budget: None };
+    let documents: Vec<Value> =
+        serde_saphyr::from_str_multiple_with_options(&broker_mosquitto::decode(bytes), options)?;
+    for mut document in documents {
+        let items = document.get_mut("items").and_then(Value::as_array_mut).map(std::mem::take);
+        for object in items.unwrap_or_else(|| vec![document]) {
+            let key =
+                [&object["kind"], &object["metadata"]["namespace"], &object["metadata"]["name"]];
+            objects.insert(key.map(|part| part.as_str().unwrap_or_default().to_owned()), object);
+        }
+    }
+    Ok(())
+}

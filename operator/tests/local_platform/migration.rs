@@ -1,0 +1,143 @@
+//! `import` and `export` with files as people have them.
+#![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use broker_policy::PasswordHash;
+use serde_json::{Value, json};
+
+/// It holds the sessions of the user `u`.
+const DATABASE: &[u8] = include_bytes!("../../../broker/mosquitto/tests/databases/2.0.11.db");
+/// YAML takes most of these for something else.
+const USERS: [&str; 7] = ["007", "1e3", "null", "on", "u", "y", "~"];
+
+struct Folder(tempfile::TempDir);
+
+impl Folder {
+    /// A copy of a Docker volume, whose texts an editor on Windows has saved.
+    fn with_volume() -> Self {
+        let folder = Self(tempfile::tempdir().unwrap());
+        for (name, text) in [
+            (
+                "mosquitto.conf",
+                "persistence true\npersistence_location /var/lib/mosquitto/\ninclude_dir /mosquitto/config/conf.d\n",
+            ),
+            ("conf.d/a.conf", "listener 1883\npassword_file /mosquitto/config/passwd\n"),
+            ("passwd", &passwords()),
+        ] {
+            folder.write(
+                &format!("volume/config/{name}"),
+                format!("\u{FEFF}{}", text.replace('\n', "\r\n")),
+            );
+        }
+        folder.write("volume/data/mosquitto.db", DATABASE);
+        folder
+    }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        let path = self.0.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+
+    fn read(&self, name: &str) -> Vec<u8> {
+        fs::read(self.0.path().join(name)).unwrap()
+    }
+
+    /// Standard output, or standard error after a failure.
+    fn run(&self, line: &str) -> Result<String, String> {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_mqtt-operator"));
+        let output = command.args(line.split(' ')).current_dir(&self.0).output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    }
+
+    #[track_caller]
+    fn refuses(&self, line: &str, advice: &str) {
+        let error = self.run(&format!("{line} -o refused")).unwrap_err();
+        assert!(error.contains(advice), "{error}");
+        assert!(!self.0.path().join("refused").exists());
+    }
+}
+
+fn passwords() -> String {
+    let hash = PasswordHash::pbkdf2_sha512(b"secret", b"twelve bytes", 1).unwrap();
+    USERS.map(|name| format!("{name}:{}\n", hash.as_str())).concat()
+}
+
+#[test]
+fn a_copied_volume_is_imported_into_private_files_that_nothing_overwrites() {
+    let folder = Folder::with_volume();
+    let printed = folder.run("import volume").unwrap();
+    assert!(printed.contains("users: 7") && !printed.contains("$7$"), "{printed}");
+    for name in ["secrets.yaml", "state.backup", "report.md"] {
+        let found = fs::metadata(folder.0.path().join("imported").join(name)).unwrap();
+        assert_eq!(found.permissions().mode() & 0o777, 0o600, "{name}");
+    }
+    folder.run("import volume/config/mosquitto.conf -o again").unwrap();
+    for line in ["import volume --name other", "export again -o imported"] {
+        assert!(folder.run(line).unwrap_err().contains("name another one with --output"));
+    }
+    assert_eq!(folder.read("imported/cluster.yaml"), folder.read("again/cluster.yaml"));
+}
+
+#[test]
+fn files_outside_a_copy_are_read_only_on_request() {
+    let folder = Folder::with_volume();
+    let conf = format!(
+        "listener 1883\npassword_file {}/volume/config/passwd\n",
+        folder.0.path().display()
+    );
+    folder.write("copy/mosquitto.conf", conf);
+    folder.refuses("import copy", "add --in-place");
+    folder.write("copy/one/passwd", "");
+    folder.write("copy/two/passwd", "");
+    folder.refuses("import copy", "copy the right one");
+    assert!(folder.run("import copy --in-place").unwrap().contains("users: 7"));
+}
+
+#[test]
+fn bad_input_of_an_import_says_what_to_do_and_writes_nothing() {
+    let folder = Folder::with_volume();
+    folder.refuses("import volume/data", "name the configuration file");
+    folder.refuses("import volume --name Fleet", "lower-case");
+    folder.refuses("import volume --replicas 2", "1, or 3 to 7");
+    folder.refuses("import volume --database gone.db", "gone.db");
+    folder.refuses("import volume --ca-key volume/config/passwd", "--ca-certificate");
+    let newer = [&DATABASE[..22], &[7], &DATABASE[23..]].concat();
+    for (content, advice) in [
+        (&newer[..], "has version 7"),
+        (&DATABASE[..100], "copy the file again"),
+        (b"SQLite format 3", "no mosquitto.db"),
+    ] {
+        folder.write("volume/data/mosquitto.db", content);
+        folder.refuses("import volume", advice);
+        assert_eq!(folder.read("volume/data/mosquitto.db"), content);
+    }
+    assert!(folder.run("import volume --without-database").unwrap().contains("was not read"));
+}
+
+#[test]
+fn an_export_takes_one_cluster_from_a_list_and_refuses_a_cut_backup() {
+    let folder = Folder::with_volume();
+    folder.run("import volume -n iot").unwrap();
+    folder.run("import volume/data/mosquitto.db -n other -o other").unwrap();
+    let files =
+        ["imported/cluster", "imported/users", "imported/secrets", "other/cluster", "other/users"];
+    let text = files.map(|name| folder.read(&format!("{name}.yaml"))).concat();
+    let items: Vec<Value> =
+        serde_saphyr::from_str_multiple(std::str::from_utf8(&text).unwrap()).unwrap();
+    folder
+        .write("all.json", json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string());
+    folder.refuses("export all.json", "--cluster: iot/mosquitto, other/mosquitto");
+    folder.refuses("export imported/users.yaml", "no MqttCluster");
+    folder.write("cut", &folder.read("imported/state.backup")[..400]);
+    folder.refuses("export imported --backup cut", "take another copy");
+    folder.run("export all.json --cluster iot/mosquitto --backup imported/state.backup --prefix /etc/m").unwrap();
+    assert_eq!(folder.read("exported/passwords"), passwords().as_bytes());
+    assert!(folder.read("exported/mosquitto.db").starts_with(&DATABASE[..23]));
+    let conf = String::from_utf8(folder.read("exported/mosquitto.conf")).unwrap();
+    assert!(conf.contains("password_file /etc/m/passwords\n"), "{conf}");
+}
