@@ -3,6 +3,7 @@
 
 pub mod at_rest;
 pub mod brokers;
+pub mod capacity;
 pub mod cluster;
 pub mod compare;
 pub mod idle;

@@ -25,6 +25,7 @@ enum Command {
     Interest(mqtt_bench::interest::InterestArgs),
     Compare(mqtt_bench::compare::CompareArgs),
     Cluster(mqtt_bench::cluster::ClusterArgs),
+    Capacity(mqtt_bench::capacity::CapacityArgs),
 }
 
 fn main() -> ExitCode {
@@ -37,6 +38,7 @@ fn main() -> ExitCode {
         Command::Interest(args) => mqtt_bench::interest::main(&args),
         Command::Compare(args) => mqtt_bench::compare::main(&args),
         Command::Cluster(args) => mqtt_bench::cluster::main(&args),
+        Command::Capacity(args) => mqtt_bench::capacity::main(&args),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

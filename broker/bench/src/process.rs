@@ -1,5 +1,6 @@
 //! What a local process has used, from /proc (Linux only), and this process's own limit of open files.
 
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -69,6 +70,15 @@ pub async fn settled(pid: u32, within: Duration) -> Result<Usage> {
         }
         before = now;
     }
+}
+
+/// The folder with the other programs: the given one, or this program's own.
+pub(crate) fn binaries(given: Option<&Path>) -> Result<PathBuf> {
+    if let Some(folder) = given {
+        return Ok(folder.to_owned());
+    }
+    let own = std::env::current_exe().context("find this program")?;
+    Ok(own.parent().context("find this program's folder")?.to_owned())
 }
 
 /// A runtime of one thread.

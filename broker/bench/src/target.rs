@@ -178,6 +178,13 @@ impl Tls {
             .with_context(|| format!("{name:?} is no server name"))?;
         Ok(Self { connector: TlsConnector::from(Arc::new(config)), name })
     }
+
+    /// Makes every handshake a full one, like a device's first.
+    pub(crate) fn without_resumption(self) -> Self {
+        let mut config = ClientConfig::clone(self.connector.config());
+        config.resumption = rustls::client::Resumption::disabled();
+        Self { connector: TlsConnector::from(Arc::new(config)), ..self }
+    }
 }
 
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>> {

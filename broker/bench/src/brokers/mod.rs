@@ -74,6 +74,23 @@ impl Brokers {
         Ok(brokers)
     }
 
+    /// Runs `measure` with a new cluster on loopback, and removes the cluster afterwards.
+    pub(crate) fn on_loopback<T>(
+        program: &Path,
+        brokers: usize,
+        workers: u16,
+        measure: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let mut brokers = Self::start(&ClusterSettings {
+            program: program.to_owned(),
+            folder: folder.path().to_owned(),
+            places: loopback(brokers, folder.path()),
+            workers,
+        })?;
+        measure(&mut brokers)
+    }
+
     fn prepare(settings: &ClusterSettings) -> Result<Self> {
         let ClusterSettings { program, folder, places, workers } = settings;
         let program = program.canonicalize().with_context(|| {

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use serde::Serialize;
 
-use crate::brokers::{Brokers, ClusterSettings, loopback};
+use crate::brokers::Brokers;
 use crate::load::{self, Plan, Report, Spread, Topology};
 use crate::output::Format;
 use crate::tally::median;
@@ -105,13 +105,7 @@ struct Bench<'a> {
 /// # Errors
 /// In words, with what to change.
 pub fn main(args: &ClusterArgs) -> Result<()> {
-    let binaries = match &args.binaries {
-        Some(binaries) => binaries.clone(),
-        None => {
-            let own = std::env::current_exe().context("find this program")?;
-            own.parent().context("find this program's folder")?.to_owned()
-        }
-    };
+    let binaries = crate::process::binaries(args.binaries.as_deref())?;
     let length = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
     ensure!(!length.is_zero(), "--seconds must be above 0");
     let program = binaries.join("mqtt-broker");
@@ -187,14 +181,8 @@ impl Bench<'_> {
         workers: u16,
         measure: impl FnOnce(&mut Self, &mut Brokers) -> Result<()>,
     ) -> Result<()> {
-        let folder = tempfile::tempdir().context("make a temporary folder")?;
-        let mut brokers = Brokers::start(&ClusterSettings {
-            program: self.program.clone(),
-            folder: folder.path().to_owned(),
-            places: loopback(brokers, folder.path()),
-            workers,
-        })?;
-        measure(self, &mut brokers)
+        let program = self.program.clone();
+        Brokers::on_loopback(&program, brokers, workers, |brokers| measure(self, brokers))
     }
 
     fn cases(&mut self, brokers: &Brokers, cases: &[Case]) -> Result<()> {

@@ -110,13 +110,7 @@ impl CompareArgs {
     }
 
     fn programs(&self) -> Result<Programs> {
-        let binaries = match &self.binaries {
-            Some(binaries) => binaries.clone(),
-            None => {
-                let own = std::env::current_exe().context("find this program")?;
-                own.parent().context("find this program's folder")?.to_owned()
-            }
-        };
+        let binaries = crate::process::binaries(self.binaries.as_deref())?;
         Ok(Programs { binaries, mosquitto: self.mosquitto.clone(), mqtt: self.mqtt })
     }
 }

@@ -21,6 +21,7 @@ use anyhow::{Result, anyhow, bail, ensure};
 
 pub use plan::{Plan, Topology};
 pub use receiver::{Receiver, Windows};
+pub(crate) use report::NothingDelivered;
 pub use report::{BrokerCost, Report};
 pub use sender::Sender;
 pub(crate) use sender::check_puback;
@@ -261,6 +262,7 @@ struct Measured {
     seconds: f64,
     delivered: u64,
     broker_cpu: Option<Duration>,
+    busiest_cpu: Duration,
     broker_resident_bytes: Option<u64>,
     generator_cpu: Duration,
 }
@@ -284,6 +286,7 @@ fn measure(
     Ok(Measured {
         seconds: elapsed.as_secs_f64(),
         delivered,
+        busiest_cpu: used.clone().max().unwrap_or_default(),
         broker_cpu: is_known.then(|| used.sum()),
         broker_resident_bytes: is_known
             .then(|| brokers_after.iter().map(|after| after.resident_bytes).sum()),

@@ -21,9 +21,11 @@ impl Pace {
     /// start.
     pub(super) fn grant(&mut self, now: u64, at: u64, groups: &[Windows]) {
         let due = (self.per_second * now as f64 / 1e9) as u64;
-        let publishers: usize = groups.iter().map(|group| group.len()).sum();
+        // All groups have the same size.
+        let size = groups.first().map_or(1, |group| group.len().max(1));
+        let publishers = groups.len() * size;
         for _ in self.granted..due {
-            let window = groups.iter().flat_map(|group| group.iter()).nth(self.turn);
+            let window = groups.get(self.turn / size).and_then(|group| group.get(self.turn % size));
             if let Some(window) = window {
                 window.borrow_mut().grant(at);
             }

@@ -60,17 +60,29 @@ pub struct BrokerCost {
     pub cpu_micros_per_message: f64,
     /// CPU time over time: 1 is one core.
     pub cores: f64,
+    /// The same for the busiest of several brokers.
+    pub cores_busiest: f64,
     /// Resident memory at the end.
     pub resident_bytes: u64,
+}
+
+/// The error of a load that has nothing to report.
+#[derive(Debug)]
+pub(crate) struct NothingDelivered {
+    topic: String,
+}
+
+impl fmt::Display for NothingDelivered {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let topic = &self.topic;
+        write!(f, "no message was delivered: may this user publish to and receive {topic}/load/+?")
+    }
 }
 
 impl Report {
     pub(super) fn new(settings: &Settings, measured: &Measured, tally: &Tally) -> Result<Self> {
         if measured.delivered == 0 {
-            bail!(
-                "no message was delivered: may this user publish to and receive {}/load/+?",
-                settings.topic
-            );
+            bail!(NothingDelivered { topic: settings.topic.clone() });
         }
         let per_message =
             |cpu: std::time::Duration| cpu.as_secs_f64() * 1e6 / measured.delivered as f64;
@@ -94,6 +106,7 @@ impl Report {
             skipped: tally.skipped,
             latency_micros: tally.latency(),
             broker: broker.map(|(cpu, resident_bytes)| BrokerCost {
+                cores_busiest: measured.busiest_cpu.as_secs_f64() / measured.seconds,
                 cpu_micros_per_message: per_message(cpu),
                 cores: cpu.as_secs_f64() / measured.seconds,
                 resident_bytes,

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde::Serialize;
 
-use crate::output::OutputArgs;
+use crate::output::{Format, OutputArgs};
 use crate::process::usage;
 use broker::Broker;
 use client::Client;
@@ -63,6 +63,29 @@ pub struct QueuedArgs {
     output: OutputArgs,
 }
 
+impl QueuedArgs {
+    /// A run of this size without bars. One session fetches its messages.
+    pub(crate) const fn new(
+        binaries: PathBuf,
+        sessions: usize,
+        messages: usize,
+        size: usize,
+    ) -> Self {
+        Self {
+            sessions,
+            messages,
+            size,
+            drain: 1,
+            binaries: Some(binaries),
+            folder: None,
+            configuration: String::new(),
+            resident_max: None,
+            restart_max: None,
+            output: OutputArgs { output: Format::Text },
+        }
+    }
+}
+
 /// What the messages took.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
@@ -74,6 +97,8 @@ pub struct Report {
     pub size: usize,
     /// Messages queued each second.
     pub queued_per_second: f64,
+    /// The broker's memory without sessions.
+    pub resident_bytes_started: u64,
     /// The broker's memory with the sessions and without messages.
     pub resident_bytes_empty: u64,
     /// The broker's memory with all of them.
@@ -99,15 +124,21 @@ pub struct Report {
 /// # Errors
 /// In words, with what to change; a message that was lost, came twice, or came out of its order.
 pub fn main(args: &QueuedArgs) -> Result<()> {
+    let report = run(args)?;
+    args.output.print(&report)?;
+    let (resident, seconds) = (report.resident_bytes, report.restart_seconds);
+    let most = args.resident_max.unwrap_or(u64::MAX);
+    ensure!(resident <= most, "{resident} bytes resident, more than {most}");
+    let most = args.restart_max.unwrap_or(f64::INFINITY);
+    ensure!(seconds <= most, "{seconds:.2} s until the broker served again, more than {most}");
+    Ok(())
+}
+
+/// Runs the measurement to its end.
+pub(crate) fn run(args: &QueuedArgs) -> Result<Report> {
     ensure!(args.sessions > 0 && args.messages >= args.sessions, "give each session a message");
     let per_session = args.messages / args.sessions;
-    let binaries = match &args.binaries {
-        Some(folder) => folder.clone(),
-        None => {
-            let program = std::env::current_exe().context("find this program")?;
-            program.parent().context("this program has no folder")?.to_owned()
-        }
-    };
+    let binaries = crate::process::binaries(args.binaries.as_deref())?;
     let folder = match &args.folder {
         Some(folder) => tempfile::tempdir_in(folder),
         None => tempfile::tempdir(),
@@ -115,6 +146,7 @@ pub fn main(args: &QueuedArgs) -> Result<()> {
     let folder = folder.context("make a folder for the broker")?;
     let mut broker = Broker::new(&binaries, folder.path(), &args.configuration, per_session)?;
     broker.start()?;
+    let started = usage(broker.pid()?)?.resident_bytes;
     let empty = make_sessions(&broker, args.sessions)?;
     let (seconds, peak) = fill(&broker, args, per_session)?;
     let messages = per_session * args.sessions;
@@ -128,11 +160,12 @@ pub fn main(args: &QueuedArgs) -> Result<()> {
     let resident_restarted = usage(broker.pid()?)?.resident_bytes;
     let began = Instant::now();
     let drained = drain(&broker, args, per_session)?;
-    let report = Report {
+    Ok(Report {
         sessions: args.sessions,
         messages,
         size: args.size,
         queued_per_second: messages as f64 / seconds,
+        resident_bytes_started: started,
         resident_bytes_empty: empty,
         resident_bytes: resident,
         resident_bytes_peak: peak.max(resident),
@@ -142,14 +175,7 @@ pub fn main(args: &QueuedArgs) -> Result<()> {
         resident_bytes_restarted: resident_restarted,
         drained,
         drained_per_second: drained as f64 / began.elapsed().as_secs_f64(),
-    };
-    args.output.print(&report)?;
-    let (resident, seconds) = (report.resident_bytes, report.restart_seconds);
-    let most = args.resident_max.unwrap_or(u64::MAX);
-    ensure!(resident <= most, "{resident} bytes resident, more than {most}");
-    let most = args.restart_max.unwrap_or(f64::INFINITY);
-    ensure!(seconds <= most, "{seconds:.2} s until the broker served again, more than {most}");
-    Ok(())
+    })
 }
 
 fn session(number: usize) -> String {

@@ -1,0 +1,117 @@
+//! The CPU time of traffic through a cluster of three.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+use super::PAYLOAD_BYTES;
+use crate::brokers::{Brokers, Node};
+use crate::load::{self, BrokerCost, NothingDelivered, Plan, Settings, Spread, Topology};
+use crate::process::usage;
+use crate::target::Version;
+
+/// The payload that shows the cost of a byte.
+const LARGE_BYTES: usize = 8192;
+/// Pairs at full speed: three for each broker.
+const SATURATING_PAIRS: usize = 9;
+
+/// The loads to run.
+pub(super) struct Traffic<'a> {
+    pub(super) brokers: &'a Brokers,
+    /// Publishers of paced traffic. Each has a subscriber on another broker.
+    pub(super) pairs: usize,
+    pub(super) rates: &'a [u32],
+    pub(super) length: Duration,
+}
+
+impl Traffic<'_> {
+    pub(super) fn measure(&self) -> Result<Value> {
+        let live = [self.curve(0, false)?, self.curve(1, false)?, self.curve(2, false)?];
+        let durable = [self.curve(1, true)?, self.curve(2, true)?];
+        let log = [self.saturated(1, PAYLOAD_BYTES)?, self.saturated(2, PAYLOAD_BYTES)?];
+        let mut memory = 0;
+        for pid in self.brokers.nodes.iter().filter_map(Node::pid) {
+            memory = usage(pid)?.resident_bytes.max(memory);
+        }
+        let byte_nanos = |qos, small: f64| {
+            let more = (self.saturated(qos, LARGE_BYTES)? - small).max(0.0);
+            anyhow::Ok(rounded(more * 1e3 / (LARGE_BYTES - PAYLOAD_BYTES) as f64))
+        };
+        Ok(json!({
+            "payload_bytes": PAYLOAD_BYTES,
+            "memory_bytes": memory,
+            "live": live,
+            "durable": durable,
+            "log_micros": log.map(rounded),
+            "live_byte_nanos": byte_nanos(0, self.saturated(0, PAYLOAD_BYTES)?)?,
+            "durable_byte_nanos": byte_nanos(1, log[0])?,
+        }))
+    }
+
+    /// The busiest broker's cores at each rate. A point has the rate that was reached.
+    fn curve(&self, qos: u8, is_durable: bool) -> Result<Vec<Value>> {
+        let point = |rate: &u32| {
+            let rate = Some(f64::from(*rate));
+            let (rate, cost) = run(&Settings { rate, ..self.settings(qos, is_durable)? })?;
+            Ok(json!({"rate": rate.ceil(), "cores": rounded(cost.cores_busiest)}))
+        };
+        self.rates.iter().map(point).collect()
+    }
+
+    /// The busiest broker's CPU-microseconds for a message at full speed; durable above QoS 0.
+    fn saturated(&self, qos: u8, payload_bytes: usize) -> Result<f64> {
+        let plan = Plan::new(Topology::Pairs, SATURATING_PAIRS, SATURATING_PAIRS)?;
+        let settings = self.settings(qos, qos > 0)?;
+        let (rate, cost) = run(&Settings { plan, payload_bytes, window: None, ..settings })?;
+        Ok(cost.cores_busiest * 1e6 / rate)
+    }
+
+    fn settings(&self, qos: u8, is_durable: bool) -> Result<Settings> {
+        let target = |ordinal| self.brokers.target(ordinal, true, Version::V5);
+        let publishers = (0..self.brokers.nodes.len()).map(target).collect::<Result<Vec<_>>>()?;
+        let mut subscribers = publishers.clone();
+        subscribers.rotate_left(1);
+        Ok(Settings {
+            target: target(0)?,
+            spread: Some(Spread { publishers, subscribers }),
+            pids: self.brokers.nodes.iter().filter_map(Node::pid).collect(),
+            topology: Topology::Pairs,
+            plan: Plan::new(Topology::Pairs, self.pairs, self.pairs)?,
+            qos,
+            is_durable,
+            payload_bytes: PAYLOAD_BYTES,
+            window: Some(1),
+            warm_up: self.length / 5,
+            length: self.length,
+            rate: None,
+            threads: 1,
+            topic: "bench".to_owned(),
+        })
+    }
+}
+
+/// Runs a load, and returns its messages a second and their cost.
+fn run(settings: &Settings) -> Result<(f64, BrokerCost)> {
+    let sessions = if settings.is_durable { "durable" } else { "live" };
+    let name = format!("QoS {}, {sessions}, {} B", settings.qos, settings.payload_bytes);
+    let report = match load::run(settings) {
+        // A slow fsync or an election can outlast a short measurement.
+        Err(error) if error.is::<NothingDelivered>() => {
+            load::run(&Settings { length: settings.length * 10, ..settings.clone() })
+        }
+        report => report,
+    };
+    let report = report.with_context(|| name.clone())?;
+    let cost = report.broker.context("no broker runs")?;
+    let rate = report.messages_per_second;
+    eprintln!("{name}: {rate:.0} a second, {:.3} cores of the busiest broker", cost.cores_busiest);
+    if let Some(wanted) = settings.rate.filter(|wanted| rate < wanted * 0.9) {
+        eprintln!("  {wanted} a second was not reached: the machine is busy, or too small for it");
+    }
+    Ok((rate, cost))
+}
+
+fn rounded(value: f64) -> f64 {
+    (value * 1e3).round() / 1e3
+}
