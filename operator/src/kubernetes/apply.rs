@@ -169,7 +169,7 @@ pub(crate) async fn delete<K: Applicable>(scope: &Scope, live: &K) -> Result<(),
     }
 }
 
-/// Writes the status of a custom resource, whole.
+/// Writes the status of a custom resource, with every field that its CRD has.
 ///
 /// # Errors
 /// [`Error::Kubernetes`]; a resource that is gone is no error.
@@ -179,15 +179,9 @@ pub(crate) async fn write_status<K: Applicable>(
     status: &impl Serialize,
 ) -> Result<(), Error> {
     let (name, namespace) = (object.name_any(), object.namespace().unwrap_or_default());
-    let body = json!({
-        "apiVersion": K::api_version(&()),
-        "kind": K::kind(&()),
-        "metadata": {"name": name, "uid": object.uid()},
-        "status": status,
-    });
-    let params = PatchParams::apply(MANAGER).force();
-    match scope.api::<K>(&namespace).patch_status(&name, &params, &Patch::Apply(&body)).await {
-        Ok(_) => {
+    match scope.status_writer.write(&scope.api(&namespace), object, status).await {
+        Ok(false) => Ok(()),
+        Ok(true) => {
             let kind = format!("{}/status", K::kind(&()));
             scope.metrics.writes.with_label_values(&[kind.as_str()]).inc();
             Ok(())

@@ -1,0 +1,117 @@
+//! Writes a status, also under a CRD that is older than the operator. IO.
+//!
+//! Server-side apply refuses a whole status if the CRD lacks one of its fields. The writer then
+//! leaves that field out. Each change is tried whole first, so newer CRDs need no restart.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fmt::Debug;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use kube::api::{Api, Patch, PatchParams};
+use kube::{Resource, ResourceExt};
+use operator_core::cluster::names::MANAGER;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+/// Paths of fields without list indices, as `status.plan.reason`.
+type Fields = BTreeSet<String>;
+
+/// Writes statuses, and remembers the fields that each kind's CRD has refused.
+#[derive(Debug, Default)]
+pub struct StatusWriter {
+    undeclared: Mutex<HashMap<String, Fields>>,
+}
+
+impl StatusWriter {
+    /// Replaces the status of `object`. Returns `false` without a request if the new status differs
+    /// only in fields that the CRD has refused.
+    ///
+    /// # Errors
+    /// Any other refusal or failure of the API server.
+    pub async fn write<K>(
+        &self,
+        api: &Api<K>,
+        object: &K,
+        status: &impl Serialize,
+    ) -> Result<bool, kube::Error>
+    where
+        K: Resource<DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned,
+    {
+        let (kind, name) = (K::kind(&()).into_owned(), object.name_any());
+        let mut body = json!({
+            "apiVersion": K::api_version(&()),
+            "kind": kind,
+            "metadata": {"name": name, "uid": object.uid()},
+            "status": status,
+        });
+        let known = self.undeclared().get(&kind).cloned().unwrap_or_default();
+        if !known.is_empty()
+            && without(body.clone(), &known)["status"] == without(json!(object), &known)["status"]
+        {
+            return Ok(false);
+        }
+        let params = PatchParams::apply(MANAGER).force();
+        let mut refused = Fields::new();
+        // A refusal names only some of the fields. Each round removes at least one, or ends.
+        loop {
+            let answer = api.patch_status(&name, &params, &Patch::Apply(&body)).await;
+            let Err(error) = answer else { break };
+            let count = refused.len();
+            if let kube::Error::Api(status) = &error {
+                refused.extend(status.message.lines().filter_map(undeclared_field));
+            }
+            if refused.len() == count {
+                return Err(error);
+            }
+            body = without(body, &refused);
+        }
+        for field in refused.difference(&known) {
+            tracing::warn!(
+                kind,
+                field,
+                "the installed CRD lacks a field, which is left out: \
+                 run `mqtt-operator crds | kubectl apply --server-side -f -`"
+            );
+        }
+        let mut undeclared = self.undeclared();
+        let fields = undeclared.entry(kind).or_default();
+        // A field that was accepted is declared now.
+        fields.retain(|field| !remove(&mut body, field));
+        fields.extend(refused);
+        Ok(true)
+    }
+
+    fn undeclared(&self) -> MutexGuard<'_, HashMap<String, Fields>> {
+        self.undeclared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The field in a line such as `.status.brokers[name="a"].zone: field not declared in schema`.
+fn undeclared_field(line: &str) -> Option<String> {
+    let (before, _) = line.split_once(": field not declared in schema")?;
+    let (_, path) = before.rsplit_once(" .status.")?;
+    let path: String = path.split(['[', ']']).step_by(2).collect();
+    Some(format!("status.{path}"))
+}
+
+fn without(mut object: Value, fields: &Fields) -> Value {
+    for field in fields {
+        remove(&mut object, field);
+    }
+    object
+}
+
+/// Removes a field, from every item of a list on its path. Returns whether it was there.
+fn remove(value: &mut Value, path: &str) -> bool {
+    match (value, path.split_once('.')) {
+        (Value::Array(items), _) => {
+            items.iter_mut().fold(false, |found, item| found | remove(item, path))
+        }
+        (Value::Object(map), Some((key, rest))) => {
+            map.get_mut(key).is_some_and(|inner| remove(inner, rest))
+        }
+        (Value::Object(map), None) => map.remove(path).is_some(),
+        _ => false,
+    }
+}
