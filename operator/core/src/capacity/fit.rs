@@ -1,0 +1,161 @@
+//! Whether the memory and the disk of a spec can hold the queues that it allows. Pure.
+//!
+//! The answer follows from the spec alone, so neither traffic nor new figures change it.
+
+use broker_config::{BUDGET_PERCENT, Config, Durability};
+use operator_api::{Condition, measure};
+
+use super::USABLE_PERCENT;
+use super::amount::{Bytes, MIB};
+use crate::cluster::{ValidatedCluster, configuration};
+use crate::condition::Finding;
+
+/// The condition. It is a warning, and no part of `Ready`.
+pub const QUEUES_FIT: &str = "QueuesFit";
+
+/// The memory of a durable message whose bytes are on disk.
+pub(super) const MESSAGE_MEMORY_BYTES: u64 = 100;
+/// A message can be in the log, the last snapshot and the next one at once.
+const COPIES_ON_DISK: u64 = 3;
+/// The log that a broker keeps even with empty queues, and its reserve.
+const LOG_BYTES: u64 = 256 * MIB;
+
+/// The volume that so many bytes of messages need.
+pub(super) const fn disk_needed(stored: u64) -> u64 {
+    stored.saturating_mul(COPIES_ON_DISK).saturating_add(LOG_BYTES)
+}
+
+/// The budget that a broker derives from its container's limit.
+pub(super) const fn default_budget(limit: u64) -> u64 {
+    limit / 100 * BUDGET_PERCENT
+}
+
+/// The condition [`QUEUES_FIT`]; `None` if the brokers' configuration is invalid.
+#[must_use]
+pub fn queues_fit(cluster: &ValidatedCluster) -> Option<Finding> {
+    let config = configuration::effective(cluster)?;
+    // Without Kubernetes, `resources` and `storage.size` have no effect.
+    let is_kubernetes = !cluster.operator_namespace.is_empty();
+    let limit = memory_limit(cluster).filter(|_| is_kubernetes);
+    let configured = Some(config.limits.memory_bytes_max).filter(|bytes| *bytes > 0);
+    let budget = configured.or(limit.map(default_budget));
+    let usable =
+        budget.map(|budget| (budget / 100 * USABLE_PERCENT).min(limit.unwrap_or(u64::MAX)));
+    let memory_key = match configured {
+        Some(budget) if limit.is_none_or(|limit| budget <= limit) => {
+            "brokerConfig.limits.memory_bytes_max"
+        }
+        _ => "resources.limits.memory",
+    };
+    let allowed = Allowed::of(&config, budget);
+    let problems = [
+        ("MemoryTooSmall", usable.and_then(|usable| allowed.beyond_memory(usable, memory_key))),
+        ("DiskTooSmall", allowed.beyond_disk(cluster.storage.size_bytes).filter(|_| is_kubernetes)),
+        ("QueueAboveTotal", allowed.beyond_total()),
+    ];
+    let (reasons, messages): (Vec<_>, Vec<_>) =
+        problems.into_iter().filter_map(|(reason, message)| Some((reason, message?))).unzip();
+    let message = match (reasons.first(), budget) {
+        (Some(reason), _) => {
+            return Some(Finding::new(QUEUES_FIT, false, *reason, messages.join("; ")));
+        }
+        (None, Some(_)) => "the brokers have room for full queues",
+        (None, None) => "no memory limit is set, so limits that follow from memory are not checked",
+    };
+    Some(Finding::new(QUEUES_FIT, true, "WithinResources", message))
+}
+
+/// The message of [`QUEUES_FIT`], if it is False.
+#[must_use]
+pub fn queue_warning(conditions: &[Condition]) -> Option<&str> {
+    let found = conditions.iter().find(|condition| condition.type_ == QUEUES_FIT)?;
+    (found.status == "False").then_some(&found.message)
+}
+
+/// The limit of the broker's container. `podTemplate` overrides `resources`.
+fn memory_limit(cluster: &ValidatedCluster) -> Option<u64> {
+    let containers =
+        cluster.pod_template.get("spec").and_then(|spec| spec["containers"].as_array());
+    let broker = containers.into_iter().flatten().find(|container| container["name"] == "broker");
+    let text = match broker.and_then(|broker| broker.pointer("/resources/limits/memory")) {
+        Some(value) => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+        None => cluster.resources.limits.get("memory")?.0.clone(),
+    };
+    u64::try_from(measure::quantity(&text)? / 1_000_000_000).ok().filter(|bytes| *bytes > 0)
+}
+
+/// The bytes that a configuration allows. A share of an unknown budget is 0.
+struct Allowed {
+    is_durable: bool,
+    one_queue: u64,
+    live_queues: u64,
+    durable_queues: u64,
+    durable_in_memory: u64,
+    retained: u64,
+}
+
+impl Allowed {
+    fn of(config: &Config, budget: Option<u64>) -> Self {
+        let budget = budget.or(Some(0));
+        let sessions = config.sessions.within(budget);
+        let is_durable = config.durability != Durability::Memory;
+        let durable = |limit: Option<u64>| limit.filter(|_| is_durable).unwrap_or(0);
+        let index =
+            durable(sessions.queued_messages_total_max).saturating_mul(MESSAGE_MEMORY_BYTES);
+        Self {
+            is_durable,
+            one_queue: sessions.queued_bytes_max,
+            live_queues: sessions.queued_bytes_total_max.unwrap_or(0),
+            durable_queues: durable(sessions.durable_bytes_max),
+            durable_in_memory: durable(sessions.durable_cache_bytes).saturating_add(index),
+            retained: config.retained.within(budget).bytes_max.unwrap_or(0),
+        }
+    }
+
+    fn beyond_memory(&self, usable: u64, memory_key: &str) -> Option<String> {
+        let needed =
+            self.live_queues.saturating_add(self.durable_in_memory).saturating_add(self.retained);
+        let [live, durable, retained] =
+            [self.live_queues, self.durable_in_memory, self.retained].map(Bytes);
+        (needed > usable).then(|| {
+            format!(
+                "full queues need {} of memory, but a broker can use {}: raise {memory_key}, or lower \
+                 retained.bytesMax ({retained}), or in brokerConfig.sessions queued_bytes_total_max ({live}) or \
+                 queued_messages_total_max and durable_cache_bytes (together {durable})",
+                Bytes(needed),
+                Bytes(usable)
+            )
+        })
+    }
+
+    fn beyond_disk(&self, size: u64) -> Option<String> {
+        let (key, queues) = match self.durable_queues {
+            // The total is unknown, but one queue must fit.
+            0 if self.is_durable => ("sessions.queuedBytesMax", self.one_queue),
+            total => ("brokerConfig.sessions.durable_bytes_max", total),
+        };
+        let needed = disk_needed(queues.saturating_add(self.retained));
+        (needed > size).then(|| {
+            let [needed, size, queues, retained] = [needed, size, queues, self.retained].map(Bytes);
+            format!(
+                "full queues need {needed} of disk with log and snapshots, but storage.size is {size}: \
+                 raise it, or lower {key} ({queues}) or retained.bytesMax ({retained})"
+            )
+        })
+    }
+
+    fn beyond_total(&self) -> Option<String> {
+        let (key, total) = match self.is_durable {
+            true => ("durable_bytes_max", self.durable_queues),
+            false => ("queued_bytes_total_max", self.live_queues),
+        };
+        (total > 0 && self.one_queue > total).then(|| {
+            format!(
+                "sessions.queuedBytesMax allows one session {}, but all sessions together may queue {}: \
+                 lower it, or raise brokerConfig.sessions.{key}, which by default grows with the memory",
+                Bytes(self.one_queue),
+                Bytes(total)
+            )
+        })
+    }
+}

@@ -1,0 +1,73 @@
+//! Tests of the warning about queues.
+
+use super::queues_fit;
+use crate::cluster::fixture::validated;
+use crate::condition::{Finding, Verdict};
+
+const GIGABYTE: &str = "resources: {limits: {memory: 1Gi}}";
+
+fn finding(fields: &str) -> Finding {
+    queues_fit(&validated(&format!("{{version: 0.1.0, {fields}}}"))).unwrap()
+}
+
+#[track_caller]
+fn warns(fields: &str, reason: &str, text: &str) {
+    let finding = finding(fields);
+    assert_eq!((finding.verdict, &*finding.reason), (Verdict::False, reason));
+    assert!(finding.message.contains(text), "{}", finding.message);
+}
+
+#[test]
+fn default_limits_raise_no_warning() {
+    assert_eq!(finding("").verdict, Verdict::True);
+    for memory in ["512Mi", "1.5Gi", "8Gi"] {
+        let finding = finding(&format!("resources: {{limits: {{memory: {memory}}}}}"));
+        assert_eq!(finding.verdict, Verdict::True, "{finding:?}");
+    }
+}
+
+#[test]
+fn limits_beyond_the_memory_are_a_warning() {
+    for fields in [
+        "retained: {bytesMax: 1Gi}",
+        "brokerConfig: {sessions: {queued_bytes_total_max: 500000000}}",
+        "brokerConfig: {sessions: {durable_cache_bytes: 500000000}}",
+        "brokerConfig: {sessions: {queued_messages_total_max: 9000000000000000000}}",
+        "brokerConfig: {limits: {memory_bytes_max: 4000000000}}",
+    ] {
+        warns(&format!("{GIGABYTE}, {fields}"), "MemoryTooSmall", "raise resources.limits.memory");
+    }
+}
+
+#[test]
+fn limits_beyond_the_disk_are_a_warning_with_the_size_that_ends_it() {
+    let queues = "brokerConfig: {sessions: {durable_bytes_max: 4294967296}}";
+    warns(queues, "DiskTooSmall", "need 13Gi of disk");
+    assert_eq!(finding(&format!("{queues}, storage: {{size: 13Gi}}")).verdict, Verdict::True);
+    assert_eq!(finding(&format!("{queues}, durability: memory")).verdict, Verdict::True);
+    warns("resources: {limits: {memory: 32Gi}}", "DiskTooSmall", "storage.size is 10Gi");
+    warns("sessions: {queuedBytesMax: 20Gi}", "DiskTooSmall", "sessions.queuedBytesMax (20Gi)");
+    warns(&format!("{queues}, {GIGABYTE}"), "MemoryTooSmall", "of disk");
+}
+
+#[test]
+fn one_queue_above_the_limit_of_all_is_a_warning() {
+    let fields = format!("{GIGABYTE}, sessions: {{queuedBytesMax: 1Gi}}");
+    warns(&fields, "QueueAboveTotal", "together may queue 154Mi");
+    warns(&format!("{fields}, durability: memory"), "QueueAboveTotal", "queued_bytes_total_max");
+}
+
+#[test]
+fn the_memory_limit_of_the_pod_template_counts() {
+    let pod = format!("podTemplate: {{spec: {{containers: [{{name: broker, {GIGABYTE}}}]}}}}");
+    let fields = "resources: {limits: {memory: 8Gi}}, retained: {bytesMax: 1Gi}";
+    warns(&format!("{fields}, {pod}"), "MemoryTooSmall", "can use 538Mi");
+}
+
+#[test]
+fn without_kubernetes_resources_and_volumes_do_not_count() {
+    let mut cluster =
+        validated(&format!("{{version: 0.1.0, {GIGABYTE}, retained: {{bytesMax: 20Gi}}}}"));
+    cluster.operator_namespace.clear();
+    assert_eq!(queues_fit(&cluster).unwrap().verdict, Verdict::True);
+}

@@ -1,0 +1,142 @@
+//! A fleet of devices, and the assumptions that its plan rests on. Pure.
+
+use serde::Serialize;
+
+use super::amount::MIB;
+
+/// Topic, header and properties of a message.
+const ENVELOPE_BYTES: u64 = 64;
+/// The largest packet that brokers pass to each other. Source: `broker_config`.
+const PACKET_BYTES_MAX: u64 = 7 * MIB;
+/// A durable session has one message for each Packet Identifier at most.
+pub(super) const QUEUE_LENGTH_MAX: u64 = 65_535;
+
+/// The input of a plan.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Fleet {
+    /// Devices. Each has one connection and, above QoS 0, one durable session.
+    pub devices: u64,
+    /// Messages a second for each device.
+    pub rate: f64,
+    /// Bytes of a payload.
+    pub payload_bytes: u64,
+    /// 0, 1 or 2.
+    pub qos: u8,
+    /// The share of devices that are offline at a time, from 0 to 1.
+    pub offline: f64,
+    /// How long they stay offline.
+    pub outage_seconds: u64,
+    /// Subscribers of each message.
+    pub subscribers: u32,
+    /// The share that is added to every need: 0.3 for 30%.
+    pub headroom: f64,
+    /// The most cores that a broker can get.
+    pub broker_cores_max: f64,
+    /// The most memory that a broker can get.
+    pub broker_memory_bytes_max: u64,
+    /// The most connections that a broker should have.
+    pub broker_connections_max: u32,
+}
+
+/// Why a fleet has no plan. Messages name the flags of `mqtt-operator plan`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FleetError {
+    /// A number makes no sense.
+    #[error("--{flag} must be {range}")]
+    OutOfRange {
+        /// The flag, without dashes.
+        flag: &'static str,
+        /// Its valid values.
+        range: &'static str,
+    },
+    /// An outage overflows a session's queue, in any cluster.
+    #[error(
+        "{messages} messages would wait for each offline device, but a session holds at most \
+         {QUEUE_LENGTH_MAX}: lower --rate or --subscribers, or plan for an --outage of at most {seconds_max}s"
+    )]
+    QueueTooLong {
+        /// Messages for one device in one outage.
+        messages: u64,
+        /// The longest outage that fits.
+        seconds_max: u64,
+    },
+    /// Splitting the fleet doesn't help.
+    #[error("no cluster can serve even one such device: {0}")]
+    DeviceTooLarge(super::Bottleneck),
+}
+
+impl Fleet {
+    pub(super) fn check(&self) -> Result<(), FleetError> {
+        let ranges = [
+            ("devices", "from 1 to 1000000000", (1..=1_000_000_000).contains(&self.devices)),
+            (
+                "rate",
+                "from 0 to 1000000 messages a second for each device",
+                (0.0..=1e6).contains(&self.rate),
+            ),
+            (
+                "payload",
+                "below 7Mi, the largest packet in a cluster",
+                self.payload_bytes <= PACKET_BYTES_MAX - ENVELOPE_BYTES,
+            ),
+            ("qos", "0, 1 or 2", self.qos <= 2),
+            ("offline", "from 0% to 100%", (0.0..=1.0).contains(&self.offline)),
+            ("outage", "from 1s to 8760h", (1..=8760 * 3600).contains(&self.outage_seconds)),
+            ("subscribers", "at least 1", self.subscribers > 0),
+            ("headroom", "from 0% to 1000%", (0.0..=10.0).contains(&self.headroom)),
+            ("broker-cores", "from 0.1 to 1024", (0.1..=1024.0).contains(&self.broker_cores_max)),
+            (
+                "broker-memory",
+                "from 512Mi to 4Ti",
+                (512 * MIB..=4 << 40).contains(&self.broker_memory_bytes_max),
+            ),
+            (
+                "broker-connections",
+                "from 1 to 10000000",
+                (1..=10_000_000).contains(&self.broker_connections_max),
+            ),
+        ];
+        if let Some((flag, range, _)) = ranges.into_iter().find(|(_, _, is_within)| !is_within) {
+            return Err(FleetError::OutOfRange { flag, range });
+        }
+        let messages = self.queue_length();
+        if messages > QUEUE_LENGTH_MAX {
+            let seconds_max = (QUEUE_LENGTH_MAX as f64 / self.deliveries_per_device()) as u64;
+            return Err(FleetError::QueueTooLong { messages, seconds_max });
+        }
+        Ok(())
+    }
+
+    fn deliveries_per_device(&self) -> f64 {
+        self.rate * f64::from(self.subscribers)
+    }
+
+    /// Deliveries a second.
+    pub(super) fn deliveries(&self) -> f64 {
+        self.devices as f64 * self.deliveries_per_device()
+    }
+
+    pub(super) const fn packet_bytes(&self) -> u64 {
+        self.payload_bytes + ENVELOPE_BYTES
+    }
+
+    /// Messages that wait for one device at the end of its outage. QoS 0 is not kept.
+    #[must_use]
+    pub fn queue_length(&self) -> u64 {
+        if self.qos == 0 || self.offline == 0.0 {
+            return 0;
+        }
+        (self.deliveries_per_device() * self.outage_seconds as f64).ceil() as u64
+    }
+
+    /// Devices that are offline at a time.
+    #[must_use]
+    pub fn offline_devices(&self) -> u64 {
+        ((self.devices as f64 * self.offline).round() as u64).max((self.offline > 0.0).into())
+    }
+
+    pub(super) fn with_headroom(&self, need: f64) -> f64 {
+        need * (1.0 + self.headroom)
+    }
+}

@@ -1,0 +1,26 @@
+//! Capacity: the size of a cluster for a fleet, whether a spec can hold its own queues, and how full
+//! a running cluster is. Pure.
+
+mod amount;
+mod figures;
+mod fit;
+mod fleet;
+mod fullness;
+mod manifest;
+mod plan;
+
+#[cfg(test)]
+mod fit_test;
+#[cfg(test)]
+mod plan_test;
+
+pub use amount::Bytes;
+pub use figures::{Figures, FiguresError, Source};
+pub use fit::{QUEUES_FIT, queue_warning, queues_fit};
+pub use fleet::{Fleet, FleetError};
+pub use fullness::fullness;
+pub use plan::{Bottleneck, Plan, Size, plan};
+
+/// The percentage of its memory budget from which a broker holds publishers back.
+/// Source: `broker_core::memory_budget`.
+const USABLE_PERCENT: u64 = 70;

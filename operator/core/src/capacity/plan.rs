@@ -1,0 +1,247 @@
+//! The smallest cluster that serves a fleet with one broker down. Pure.
+
+use broker_config::{BUDGET_PERCENT, DURABLE_CACHE_BYTES, Retained};
+use serde::Serialize;
+
+use super::USABLE_PERCENT;
+use super::amount::{Bytes, GIB, MIB, round_up};
+use super::figures::{Curve, Figures};
+use super::fit::{MESSAGE_MEMORY_BYTES, default_budget, disk_needed};
+use super::fleet::{Fleet, FleetError};
+
+/// The smallest cluster that survives a loss. The figures are measured on it.
+const BROKERS_MIN: u64 = 3;
+/// The API's limit of `spec.replicas`.
+const BROKERS_MAX: u64 = 7;
+/// The clients of a lost broker connect again within this time.
+const RECONNECT_SECONDS: f64 = 30.0;
+/// A silent device sends PINGREQ this often.
+const KEEP_ALIVE_SECONDS: f64 = 60.0;
+/// The queues also have room for this much of all traffic, for subscribers that lag.
+const LAG_SECONDS: f64 = 30.0;
+/// The least limits of all queues, in messages and bytes. Lower ones would save nothing.
+const QUEUES_MIN: (u64, u64) = (500_000, 128 * MIB);
+
+/// The clusters that a fleet needs. All numbers after `bottleneck` are those of one cluster.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Plan {
+    /// Equal, independent clusters; 1 unless the fleet must be split.
+    pub clusters: u64,
+    /// Why one cluster is not enough.
+    pub bottleneck: Option<Bottleneck>,
+    /// The cluster's part of the fleet.
+    pub fleet: Fleet,
+    /// Brokers, 3 to 7.
+    pub brokers: u64,
+    /// The resources to give each broker, with headroom.
+    pub per_broker: Size,
+    /// The busiest broker's use with one broker down and full queues, without headroom.
+    pub expected: Size,
+    /// The busiest broker's CPU while all brokers are up, in thousandths of a core.
+    pub steady_millicores: u64,
+    /// Messages that reach subscribers.
+    pub deliveries_per_second: f64,
+    /// Whether that rate is above the highest one that was measured.
+    pub is_extrapolated: bool,
+    /// Messages that wait at the end of an outage.
+    pub queued_messages: u64,
+    /// The value for `sessions.queued_messages_total_max`.
+    pub queued_messages_total_max: u64,
+    /// The value for `sessions.durable_bytes_max`.
+    pub durable_bytes_max: u64,
+}
+
+/// Resources of one broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Size {
+    /// Connections.
+    pub connections: u64,
+    /// CPU, in thousandths of a core.
+    pub millicores: u64,
+    /// Memory.
+    pub memory_bytes: u64,
+    /// Disk.
+    pub disk_bytes: u64,
+}
+
+/// The limit that the largest cluster exceeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
+#[serde(tag = "limit", content = "value", rename_all = "camelCase")]
+pub enum Bottleneck {
+    /// The leader orders only so many durable messages a second, after headroom.
+    #[error("one leader orders all durable messages, about {0} a second of this size")]
+    Leader(u64),
+    /// Each broker would have so many connections.
+    #[error(
+        "each of {BROKERS_MAX} brokers would need {0} connections, more than --broker-connections"
+    )]
+    Connections(u64),
+    /// Each broker would need so many thousandths of a core.
+    #[error("each of {BROKERS_MAX} brokers would need {0}m of CPU, more than --broker-cores")]
+    Cpu(u64),
+    /// Each broker would need so many bytes.
+    #[error("every broker keeps all queues and would need {} of memory, more than --broker-memory", Bytes(*.0))]
+    Memory(u64),
+}
+
+/// Plans one cluster for the fleet, or as few as possible if one is not enough.
+///
+/// # Errors
+/// A number is out of range, or no number of clusters can serve such devices.
+pub fn plan(fleet: &Fleet, figures: &Figures) -> Result<Plan, FleetError> {
+    fleet.check()?;
+    let split = |clusters| {
+        let fleet = Fleet { devices: fleet.devices.div_ceil(clusters), ..*fleet };
+        Model { fleet, figures }.smallest().map(|plan| Plan { clusters, ..plan })
+    };
+    let bottleneck = match split(1) {
+        Ok(plan) => return Ok(plan),
+        Err(bottleneck) => Some(bottleneck),
+    };
+    let mut enough = split(fleet.devices).map_err(FleetError::DeviceTooLarge)?;
+    let mut too_few = 1;
+    while enough.clusters - too_few > 1 {
+        let clusters = enough.clusters.midpoint(too_few);
+        match split(clusters) {
+            Ok(plan) => enough = plan,
+            Err(_) => too_few = clusters,
+        }
+    }
+    Ok(Plan { bottleneck, ..enough })
+}
+
+/// The costs of one cluster.
+struct Model<'a> {
+    fleet: Fleet,
+    figures: &'a Figures,
+}
+
+impl Model<'_> {
+    fn smallest(&self) -> Result<Plan, Bottleneck> {
+        if let Some(most) = self.log_rate_max().filter(|most| self.fleet.deliveries() > *most) {
+            return Err(Bottleneck::Leader(most as u64));
+        }
+        let smaller = (BROKERS_MIN..BROKERS_MAX).find_map(|brokers| self.fitting(brokers).ok());
+        smaller.map_or_else(|| self.fitting(BROKERS_MAX), Ok)
+    }
+
+    fn fitting(&self, brokers: u64) -> Result<Plan, Bottleneck> {
+        let plan = self.sized(brokers);
+        let Size { connections, millicores, memory_bytes, .. } = plan.per_broker;
+        if connections > u64::from(self.fleet.broker_connections_max) {
+            Err(Bottleneck::Connections(connections))
+        } else if millicores as f64 / 1e3 > self.fleet.broker_cores_max {
+            Err(Bottleneck::Cpu(millicores))
+        } else if memory_bytes > self.fleet.broker_memory_bytes_max {
+            Err(Bottleneck::Memory(memory_bytes))
+        } else {
+            Ok(plan)
+        }
+    }
+
+    fn sized(&self, brokers: u64) -> Plan {
+        let fleet = self.fleet;
+        let more = |need: u64, step| round_up(fleet.with_headroom(need as f64), step);
+        let queued = fleet.offline_devices() * fleet.queue_length();
+        let lagging = self.durable().map_or(0.0, |_| fleet.deliveries() * LAG_SECONDS);
+        let waiting = queued.saturating_add(lagging as u64);
+        let expected = self.expected(brokers, waiting);
+        let messages_max = more(waiting, 1000).max(QUEUES_MIN.0);
+        let bytes_max = more(waiting.saturating_mul(fleet.packet_bytes()), MIB).max(QUEUES_MIN.1);
+        // The default limits of other queues and retained messages claim half of the usable memory.
+        let durable =
+            DURABLE_CACHE_BYTES as f64 + messages_max as f64 * MESSAGE_MEMORY_BYTES as f64;
+        let usable = fleet.with_headroom(expected.memory_bytes as f64).max(2.0 * durable);
+        let limit = usable * 1e4 / (USABLE_PERCENT * BUDGET_PERCENT) as f64;
+        let memory_bytes = round_up(limit, if limit > (4 * GIB) as f64 { GIB } else { 512 * MIB });
+        let retained = Retained { messages_max: 0, bytes_max: None, expiry_max: None };
+        let retained = retained.within(Some(default_budget(memory_bytes))).bytes_max.unwrap_or(0);
+        let stored = more(expected.disk_bytes, 1).max(bytes_max).saturating_add(retained);
+        let curve = self.durable().map_or(self.live(), |at| &self.figures.traffic.durable[at]);
+        Plan {
+            clusters: 1,
+            bottleneck: None,
+            fleet,
+            brokers,
+            per_broker: Size {
+                connections: more(expected.connections, 1),
+                millicores: more(expected.millicores.max(1), 100),
+                memory_bytes,
+                disk_bytes: round_up(disk_needed(stored) as f64, GIB),
+            },
+            expected,
+            steady_millicores: (self.cores(brokers) * 1e3).round() as u64,
+            deliveries_per_second: fleet.deliveries(),
+            is_extrapolated: fleet.deliveries() > curve.rate_max(),
+            queued_messages: queued,
+            queued_messages_total_max: messages_max,
+            durable_bytes_max: bytes_max,
+        }
+    }
+
+    fn expected(&self, brokers: u64, waiting: u64) -> Size {
+        let (fleet, Figures { connection, traffic, queues, .. }) = (self.fleet, self.figures);
+        // Offline devices count too, because they all come back.
+        let connections = fleet.devices.div_ceil(brokers - 1);
+        let handshakes = connections as f64 / brokers as f64 / RECONNECT_SECONDS;
+        let cores = self.cores(brokers - 1) + handshakes * f64::from(connection.cpu_micros) / 1e6;
+        let sessions = self.durable().map_or(connections, |_| fleet.devices);
+        // A second of traffic is in buffers.
+        let buffered = fleet.deliveries() * fleet.packet_bytes() as f64;
+        let cached = waiting.saturating_mul(fleet.packet_bytes()).min(DURABLE_CACHE_BYTES);
+        let memory = traffic.memory_bytes as f64
+            + buffered
+            + cached as f64
+            + connections as f64 * f64::from(connection.memory_bytes)
+            + sessions as f64 * f64::from(queues.session_memory_bytes)
+            + waiting as f64 * f64::from(queues.message_memory_bytes);
+        let stored =
+            fleet.packet_bytes().max(fleet.payload_bytes + u64::from(queues.message_disk_bytes));
+        Size {
+            connections,
+            millicores: (cores * 1e3).round() as u64,
+            memory_bytes: memory as u64,
+            disk_bytes: waiting.saturating_mul(stored),
+        }
+    }
+
+    /// The busiest broker's cores. Brokers share the clients, but each one handles the whole log.
+    fn cores(&self, serving: u64) -> f64 {
+        let (fleet, traffic) = (self.fleet, &self.figures.traffic);
+        let at = |curve: &Curve, byte_nanos: f64, rate: f64| {
+            curve.cores(rate) + rate * self.further_bytes() * byte_nanos / 1e9
+        };
+        let live = |rate| at(self.live(), traffic.live_byte_nanos, rate);
+        let (rate, share) = (fleet.deliveries(), BROKERS_MIN as f64 / serving as f64);
+        let log = self.durable().map_or(0.0, |index| {
+            (at(&traffic.durable[index], traffic.durable_byte_nanos, rate) - live(rate)).max(0.0)
+        });
+        // A ping is a read and a write, like a message of QoS 0.
+        let pings = fleet.devices as f64 * (1.0 / KEEP_ALIVE_SECONDS - fleet.rate).max(0.0);
+        log + live(rate * share) + traffic.live[0].cores(pings * share)
+    }
+
+    /// The durable messages a second that fill one core, less headroom: one thread runs the log.
+    fn log_rate_max(&self) -> Option<f64> {
+        let traffic = &self.figures.traffic;
+        let micros = traffic.log_micros[self.durable()?]
+            + self.further_bytes() * traffic.durable_byte_nanos / 1e3;
+        Some(1e6 / self.fleet.with_headroom(micros))
+    }
+
+    /// The payload's bytes beyond those that were measured.
+    fn further_bytes(&self) -> f64 {
+        self.fleet.payload_bytes.saturating_sub(self.figures.traffic.payload_bytes.into()) as f64
+    }
+
+    fn live(&self) -> &Curve {
+        &self.figures.traffic.live[usize::from(self.fleet.qos)]
+    }
+
+    /// The index of the figures for durable sessions; `None` at QoS 0.
+    fn durable(&self) -> Option<usize> {
+        usize::from(self.fleet.qos).checked_sub(1)
+    }
+}

@@ -1,0 +1,159 @@
+//! Tests of plans, with round figures that can be followed by hand.
+
+use operator_api::MqttCluster;
+use operator_api::admit::Admission;
+use proptest::prelude::*;
+use proptest::sample::select;
+use serde_json::{Value, json};
+
+use super::amount::{GIB, MIB};
+use super::*;
+use crate::cluster::{configuration, fixture, validate};
+use crate::condition::Verdict;
+
+const FLEET: Fleet = Fleet {
+    devices: 60_000,
+    rate: 0.1,
+    payload_bytes: 436,
+    qos: 1,
+    offline: 0.1,
+    outage_seconds: 3600,
+    subscribers: 1,
+    headroom: 0.5,
+    broker_cores_max: 8.0,
+    broker_memory_bytes_max: 32 * GIB,
+    broker_connections_max: 100_000,
+};
+
+fn round_figures() -> Value {
+    let live = json!([{"rate": 10_000, "cores": 0.2}]);
+    let durable = json!([{"rate": 10_000, "cores": 0.6}, {"rate": 2000, "cores": 0.4}]);
+    json!({
+        "source": {"command": "", "hardware": "", "date": ""},
+        "connection": {"memory_bytes": 10_000, "cpu_micros": 300},
+        "traffic": {"payload_bytes": 436, "memory_bytes": 100_000_000, "log_micros": [10, 20],
+            "live": [live, live, live], "durable": [durable, durable],
+            "live_byte_nanos": 1, "durable_byte_nanos": 10},
+        "queues": {"session_memory_bytes": 1000, "message_memory_bytes": 150,
+            "message_disk_bytes": 164},
+    })
+}
+
+fn planned(fleet: Fleet) -> Result<Plan, FleetError> {
+    plan(&fleet, &Figures::parse(&round_figures().to_string()).unwrap())
+}
+
+#[test]
+fn two_of_three_brokers_carry_the_fleet_and_its_queues() {
+    let plan = planned(FLEET).unwrap();
+    assert_eq!((plan.clusters, plan.brokers, plan.queued_messages), (1, 3, 6000 * 360));
+    assert_eq!((plan.steady_millicores, plan.is_extrapolated), (500, false));
+    let expected = Size {
+        connections: 30_000,
+        // The log, half of the clients, and 10,000 handshakes in 30 seconds.
+        millicores: 380 + 180 + 100,
+        // The process, buffers, connections, sessions, messages and their cache.
+        memory_bytes: (100 + 3 + 300 + 60 + 351) * 1_000_000 + 32 * MIB,
+        disk_bytes: 2_340_000 * 600,
+    };
+    assert_eq!(plan.expected, expected);
+    let given = Size {
+        connections: 45_000,
+        millicores: 1000,
+        memory_bytes: 2560 * MIB,
+        disk_bytes: 7 * GIB,
+    };
+    assert_eq!(plan.per_broker, given);
+}
+
+#[test]
+fn payloads_subscribers_and_pings_cost_cpu() {
+    let steady = |fleet| planned(fleet).map(|plan| (plan.steady_millicores, plan.is_extrapolated));
+    assert_eq!(steady(Fleet { payload_bytes: 1436, ..FLEET }), Ok((560, false)));
+    assert_eq!(steady(Fleet { subscribers: 5, ..FLEET }), Ok((1800, true)));
+    assert_eq!(steady(Fleet { rate: 0.0, ..FLEET }), Ok((20, false)));
+}
+
+#[test]
+fn qos_0_needs_neither_queues_nor_the_leader() {
+    let plan = planned(Fleet { qos: 0, rate: 5.0, ..FLEET }).unwrap();
+    assert_eq!((plan.clusters, plan.brokers, plan.expected.disk_bytes), (1, 5, 0));
+}
+
+#[test]
+fn a_fleet_beyond_one_cluster_is_split_and_the_limit_is_named() {
+    let split =
+        |fleet| planned(fleet).map(|plan| (plan.clusters, plan.brokers, plan.bottleneck)).unwrap();
+    assert_eq!(split(Fleet { devices: 399_996, ..FLEET }), (1, 7, None));
+    assert_eq!(
+        split(Fleet { devices: 480_000, ..FLEET }),
+        (2, 5, Some(Bottleneck::Connections(120_000)))
+    );
+    assert_eq!(split(Fleet { rate: 5.0, ..FLEET }), (5, 3, Some(Bottleneck::Leader(66_666))));
+    let small = split(Fleet { broker_memory_bytes_max: GIB, ..FLEET });
+    assert!(matches!(small, (2.., _, Some(Bottleneck::Memory(_)))), "{small:?}");
+    let slow = split(Fleet { broker_cores_max: 0.5, ..FLEET });
+    assert!(matches!(slow, (2.., _, Some(Bottleneck::Cpu(_)))), "{slow:?}");
+}
+
+#[test]
+fn devices_that_no_cluster_can_serve_have_no_plan() {
+    let long = planned(Fleet { rate: 1.0, outage_seconds: 86_400, ..FLEET }).unwrap_err();
+    assert_eq!(long, FleetError::QueueTooLong { messages: 86_400, seconds_max: 65_535 });
+    let fast = planned(Fleet { rate: 1e6, qos: 2, offline: 0.0, ..FLEET }).unwrap_err();
+    assert_eq!(fast, FleetError::DeviceTooLarge(Bottleneck::Leader(33_333)));
+}
+
+#[test]
+fn impossible_figures_are_refused() {
+    for (path, value) in [
+        ("/traffic/live/0", json!([])),
+        ("/traffic/live/0/0/rate", json!(0)),
+        ("/traffic/log_micros/1", json!(-1)),
+        ("/queues", json!({})),
+    ] {
+        let mut figures = round_figures();
+        *figures.pointer_mut(path).unwrap() = value;
+        assert!(Figures::parse(&figures.to_string()).is_err(), "{path}");
+    }
+}
+
+prop_compose! {
+    fn fleets()(
+        devices in select(vec![1, 900, 50_000, 3_000_000, 1_000_000_000]),
+        rate in select(vec![0.0, 0.001, 0.05, 15.0]),
+        payload_bytes in select(vec![0, 512, 100_000, 7 * MIB - 64]),
+        qos in 0..3_u8,
+        offline in select(vec![0.0, 0.1, 1.0]),
+        outage_seconds in select(vec![1, 3600, 1_000_000]),
+        headroom in select(vec![0.0, 0.3, 10.0]),
+        broker_connections_max in select(vec![100_000, 10_000_000]),
+    ) -> Fleet {
+        Fleet { devices, rate, payload_bytes, qos, offline, outage_seconds, headroom,
+            broker_connections_max, ..FLEET }
+    }
+}
+
+#[test]
+fn every_manifest_is_admitted_raises_no_warning_and_has_limits_that_hold_the_fleet() {
+    let admission = Admission::of::<MqttCluster>();
+    let plans = fleets().prop_filter_map("no plan", |fleet| planned(fleet).ok());
+    proptest!(ProptestConfig::with_cases(128), |(plan in plans)| {
+        let cluster: MqttCluster = admission.admit(&plan.manifest("fleet", "0.1.0"), None).unwrap();
+        let cluster = validate(&cluster, &fixture::facts()).unwrap();
+        let finding = queues_fit(&cluster).unwrap();
+        prop_assert_eq!(finding.verdict, Verdict::True, "{}", finding.message);
+        let config = configuration::effective(&cluster).unwrap();
+        let (fleet, sessions) = (plan.fleet, config.sessions);
+        let (length, packet) = (fleet.queue_length(), fleet.packet_bytes());
+        let connections = u64::from(config.listeners[0].limits.connections);
+        prop_assert!(connections * (plan.brokers - 1) >= fleet.devices);
+        prop_assert!(u64::from(config.mqtt.packet_bytes_max) >= packet);
+        prop_assert!(u64::from(sessions.queued_messages_max) >= length);
+        prop_assert!(sessions.queued_bytes_max >= length * packet);
+        prop_assert!(sessions.expiry_max.as_secs() >= fleet.outage_seconds);
+        prop_assert!(sessions.durable_max >= fleet.devices);
+        prop_assert!(sessions.durable_bytes_max >= Some(plan.queued_messages * packet));
+        prop_assert!(sessions.queued_messages_total_max >= Some(plan.queued_messages));
+    });
+}

@@ -1,0 +1,224 @@
+//! `mqtt-operator plan`: its arguments and its output.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail};
+use clap::ValueEnum;
+use operator_api::admit::Admission;
+use operator_api::cluster::ListenerLimits;
+use operator_api::{MqttCluster, measure};
+use operator_core::capacity::{self, Bytes, Figures, Fleet, Plan, Source};
+use serde_json::{Value, json};
+
+const EXAMPLES: &str = "\
+Examples:
+  mqtt-operator plan --devices 50000 --rate 0.1 --payload 512 --qos 1 --offline 10%
+  mqtt-operator plan --devices 2000 --rate 1 --offline 100% --outage 8h -o yaml > cluster.yaml";
+
+/// `mqtt-operator plan`.
+#[derive(Debug, Clone, clap::Args)]
+#[command(after_help = EXAMPLES, allow_negative_numbers = true)]
+pub struct PlanArgs {
+    /// The number of devices.
+    #[arg(long, value_name = "COUNT", value_parser = count)]
+    devices: u64,
+    /// Messages a second for each device: 0.1 is one in ten seconds.
+    #[arg(long)]
+    rate: f64,
+    /// The size of a payload, as 512 or 4Ki.
+    #[arg(long, value_name = "BYTES", default_value = "256", value_parser = bytes)]
+    payload: u64,
+    /// 0, 1 or 2. Above 0 every device has a durable session.
+    #[arg(long, default_value_t = 1)]
+    qos: u8,
+    /// The share of devices that are offline at a time. Their messages wait in queues.
+    #[arg(long, value_name = "PERCENT", default_value = "0%", value_parser = share, allow_hyphen_values = true)]
+    offline: f64,
+    /// How long those devices stay offline, as 30m or 8h.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = seconds)]
+    outage: u64,
+    /// Subscribers that receive each message.
+    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    subscribers: u32,
+    /// The reserve that is added to every need.
+    #[arg(long, value_name = "PERCENT", default_value = "30%", value_parser = share, allow_hyphen_values = true)]
+    headroom: f64,
+    /// The most cores that one broker can get.
+    #[arg(long, value_name = "CORES", default_value_t = 8.0)]
+    broker_cores: f64,
+    /// The most memory that one broker can get.
+    #[arg(long, value_name = "BYTES", default_value = "32Gi", value_parser = bytes)]
+    broker_memory: u64,
+    /// The most connections that one broker should have.
+    #[arg(long, value_name = "COUNT", default_value_t = ListenerLimits::default().connections)]
+    broker_connections: u32,
+    /// Figures of your own hardware, from `mqtt-bench capacity`.
+    #[arg(long, value_name = "FILE")]
+    figures: Option<PathBuf>,
+    /// The cluster's name in the manifest.
+    #[arg(long, default_value = "fleet")]
+    name: String,
+    /// The form of the output.
+    #[arg(long, short = 'o', value_name = "FORMAT", value_enum, default_value = "text")]
+    output: Output,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Output {
+    /// The plan and its assumptions, for people.
+    Text,
+    /// The plan and the manifest, for programs.
+    Json,
+    /// An MqttCluster, with the plan as a comment.
+    Yaml,
+}
+
+fn count(text: &str) -> Result<u64, &'static str> {
+    text.parse().map_err(|_| "write a whole number above 0, as in 50000")
+}
+
+fn bytes(text: &str) -> Result<u64, &'static str> {
+    measure::bytes(text).ok_or("write a whole number of bytes, as in 512, 4Ki or 16Gi")
+}
+
+fn seconds(text: &str) -> Result<u64, &'static str> {
+    let duration = measure::duration(text).map(|duration| duration.as_secs());
+    duration.ok_or("write whole hours, minutes or seconds, as in 48h or 1h30m")
+}
+
+/// The sign is required: 0.5 could mean a half, or half a percent.
+fn share(text: &str) -> Result<f64, &'static str> {
+    let number = text.strip_suffix('%').or((text == "0").then_some(text));
+    let percent = number.and_then(|number| number.parse::<f64>().ok());
+    percent.map(|percent| percent / 100.0).ok_or("write a percentage with its sign, as in 10%")
+}
+
+impl PlanArgs {
+    /// The command's output.
+    ///
+    /// # Errors
+    /// A number, the name or the file of figures is wrong, or no cluster can serve such devices.
+    pub fn render(&self) -> Result<String> {
+        let figures = self.figures()?;
+        let plan = capacity::plan(&self.fleet(), &figures)?;
+        let text = describe(&plan, &figures.source)?;
+        Ok(match self.output {
+            Output::Text => format!(
+                "{text}\nAdd `-o yaml` for the manifest. It also sets the limits of the queues.\n"
+            ),
+            Output::Json => {
+                let mut all = serde_json::to_value(&plan)?;
+                all["figures"] = json!(figures.source);
+                all["manifest"] = self.manifest(&plan)?;
+                format!("{all:#}\n")
+            }
+            Output::Yaml => {
+                let comment = |line| format!("# {line}").trim_end().to_owned() + "\n";
+                let comments: String = text.lines().map(comment).collect();
+                format!("{comments}{}", serde_saphyr::to_string(&self.manifest(&plan)?)?)
+            }
+        })
+    }
+
+    const fn fleet(&self) -> Fleet {
+        Fleet {
+            devices: self.devices,
+            rate: self.rate,
+            payload_bytes: self.payload,
+            qos: self.qos,
+            offline: self.offline,
+            outage_seconds: self.outage,
+            subscribers: self.subscribers,
+            headroom: self.headroom,
+            broker_cores_max: self.broker_cores,
+            broker_memory_bytes_max: self.broker_memory,
+            broker_connections_max: self.broker_connections,
+        }
+    }
+
+    fn figures(&self) -> Result<Figures> {
+        let Some(file) = &self.figures else { return Ok(Figures::parse(Figures::BUILT_IN)?) };
+        let flag = || format!("--figures {}", file.display());
+        Figures::parse(&std::fs::read_to_string(file).with_context(flag)?).with_context(flag)
+    }
+
+    fn manifest(&self, plan: &Plan) -> Result<Value> {
+        let manifest = plan.manifest(&self.name, env!("CARGO_PKG_VERSION"));
+        if let Err(refusals) = Admission::of::<MqttCluster>().admit::<MqttCluster>(&manifest, None)
+        {
+            let messages: Vec<String> =
+                refusals.into_iter().map(|refusal| refusal.message).collect();
+            bail!("the API would refuse the manifest: {}", messages.join("; "));
+        }
+        Ok(manifest)
+    }
+}
+
+fn describe(plan: &Plan, source: &Source) -> Result<String> {
+    let Plan { clusters, fleet, brokers, per_broker: given, expected, .. } = plan;
+    let mut text = String::new();
+    if let Some(bottleneck) = plan.bottleneck {
+        writeln!(text, "One cluster can't serve this fleet: {bottleneck}.")?;
+        writeln!(
+            text,
+            "Split it into {clusters} clusters, which share no messages. Each one needs:\n"
+        )?;
+    }
+    writeln!(text, "{brokers} brokers for {} devices\n", fleet.devices)?;
+    let size = |bytes| Bytes(bytes).to_string();
+    let cpu = format!("{}m ({}m with all brokers up)", expected.millicores, plan.steady_millicores);
+    let disk = format!("{} of messages, before log and snapshots", size(expected.disk_bytes));
+    for (name, given, expected) in [
+        ("", "each broker".to_owned(), "expected use with one broker down".to_owned()),
+        ("CPU", format!("{}m", given.millicores), cpu),
+        ("memory", size(given.memory_bytes), size(expected.memory_bytes)),
+        ("disk", size(given.disk_bytes), disk),
+        ("connections", given.connections.to_string(), expected.connections.to_string()),
+    ] {
+        writeln!(text, "  {name:<13}{given:<13}{expected}")?;
+    }
+    writeln!(text, "\nAssumptions")?;
+    for line in assumptions(plan) {
+        writeln!(text, "  {line}")?;
+    }
+    writeln!(
+        text,
+        "  Hardware like {}, measured on {} (--figures).",
+        source.hardware, source.date
+    )?;
+    if plan.is_extrapolated {
+        writeln!(
+            text,
+            "  The rate is above the measured ones, so CPU is extrapolated: run a load test."
+        )?;
+    }
+    Ok(text)
+}
+
+fn assumptions(plan: &Plan) -> [String; 4] {
+    let fleet = plan.fleet;
+    let queues = match (fleet.qos, plan.queued_messages) {
+        (0, _) => "QoS 0 is not queued: offline devices miss their messages.".to_owned(),
+        (_, 0) => "No messages wait for offline devices (--offline, --outage).".to_owned(),
+        (_, queued) => format!(
+            "{} devices are offline for {:#} (--outage). {} messages wait for each, {queued} in all.",
+            fleet.offline_devices(),
+            jiff::SignedDuration::from_secs(fleet.outage_seconds.cast_signed()),
+            fleet.queue_length()
+        ),
+    };
+    let deliveries = (plan.deliveries_per_second * 100.0).round() / 100.0;
+    [
+        format!(
+            "{deliveries} deliveries a second of {} bytes, at QoS {} over TLS.",
+            fleet.payload_bytes, fleet.qos
+        ),
+        format!("Subscribers of each message: {} (--subscribers).", fleet.subscribers),
+        queues,
+        format!(
+            "{:.0}% headroom on top of the loss of one broker (--headroom).",
+            fleet.headroom * 100.0
+        ),
+    ]
+}

@@ -1,0 +1,121 @@
+//! `mqtt-operator plan`, and the capacity of a cluster on this machine.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::support::{Desk, OPERATOR, broker, left_out};
+
+const FLEET: &str = "--devices 50000 --rate 0.1 --payload 512 --qos 1 --offline 10%";
+
+/// The output, or the complaint.
+fn run(command: &mut Command) -> Result<String, String> {
+    let output = command.output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+fn plan(arguments: &str) -> Result<String, String> {
+    run(Command::new(OPERATOR).arg("plan").args(arguments.split(' ')))
+}
+
+#[test]
+fn a_plan_has_the_same_sizes_as_text_json_and_manifest() {
+    let text = plan(FLEET).unwrap();
+    let json: Value = serde_json::from_str(&plan(&format!("{FLEET} -o json")).unwrap()).unwrap();
+    let yaml: Value = serde_yaml::from_str(&plan(&format!("{FLEET} -o yaml")).unwrap()).unwrap();
+    assert_eq!(json["manifest"], yaml);
+    assert!(text.starts_with(&format!("{} brokers for 50000 devices", json["brokers"])), "{text}");
+    for (name, path) in [
+        ("CPU", "resources/requests/cpu"),
+        ("memory", "resources/limits/memory"),
+        ("disk", "storage/size"),
+    ] {
+        let size = yaml.pointer(&format!("/spec/{path}")).unwrap().as_str().unwrap();
+        assert!(
+            text.lines().any(|line| line.split_whitespace().take(2).eq([name, size])),
+            "{text}"
+        );
+    }
+    let hardware = json["figures"]["hardware"].as_str().unwrap();
+    for assumption in
+        ["5000 devices are offline for 1h", "1800000 in all", "30% headroom", hardware]
+    {
+        assert!(text.contains(assumption), "{text}");
+    }
+}
+
+#[test]
+fn a_plan_says_when_one_cluster_is_not_enough() {
+    let text = plan("--devices 5000000 --rate 0").unwrap();
+    assert!(text.starts_with("One cluster can't serve this fleet: each of 7 brokers"), "{text}");
+}
+
+#[test]
+fn bad_input_to_a_plan_gets_a_message() {
+    let refused = |arguments: &str, message: &str| {
+        let complaint = plan(arguments).unwrap_err();
+        assert!(complaint.contains(message), "{arguments}: {complaint}");
+    };
+    refused("--devices 0 --rate 1", "--devices must be from 1");
+    refused("--devices -5 --rate 1", "a whole number above 0");
+    for rate in ["-1", "NaN", "inf"] {
+        refused(&format!("--devices 5 --rate {rate}"), "--rate must be from 0");
+    }
+    for (arguments, message) in [
+        ("--qos 3", "--qos must be 0, 1 or 2"),
+        ("--payload 8Mi", "--payload must be below 7Mi"),
+        ("--payload 1KB", "as in 512, 4Ki"),
+        ("--offline 110%", "--offline must be from 0% to 100%"),
+        ("--offline 0.1", "as in 10%"),
+        ("--headroom -1%", "--headroom must be"),
+        ("--outage 2d", "as in 48h"),
+        ("--offline 50% --outage 48h", "--outage of at most 65535s"),
+        ("--subscribers 0", "--subscribers must be"),
+        ("--broker-memory 16", "--broker-memory must be"),
+        ("--name Fleet -o yaml", "lower-case"),
+        ("--figures missing.json", "--figures missing.json"),
+        ("--figures Cargo.toml", "mqtt-bench capacity"),
+    ] {
+        refused(&format!("--devices 5 --rate 1 {arguments}"), message);
+    }
+}
+
+#[test]
+fn a_plan_reads_the_figures_that_the_benchmark_writes() {
+    let Some(desk) = Desk::with_brokers() else { return };
+    let bench = Path::new(OPERATOR).with_file_name("mqtt-bench");
+    if !bench.is_file() {
+        return left_out("mqtt-bench is not built");
+    }
+    let file = desk.manifest("figures.json");
+    let arguments = "capacity --devices 120 --rates 100 --seconds 1";
+    let mut command = Command::new(bench);
+    command.args(arguments.split(' ')).arg("--binaries").arg(broker().unwrap().parent().unwrap());
+    run(command.arg("--file").arg(&file)).unwrap();
+    let json = plan(&format!("--devices 9 --rate 1 -o json --figures {}", file.display())).unwrap();
+    let json: Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(json["figures"]["command"], format!("mqtt-bench {arguments}"));
+}
+
+#[test]
+fn a_local_cluster_warns_of_its_queues_once_and_says_how_full_it_is() {
+    let Some(mut desk) = Desk::with_brokers() else { return };
+    // An idle broker fills more than a tenth of this budget.
+    let small = "replicas: 1\n  retained: {bytesMax: 1Gi}\n  \
+                 brokerConfig: {limits: {memory_bytes_max: 134217728}}";
+    desk.edit("cluster.yaml", "replicas: 3", small);
+    desk.up();
+    desk.is_ready_within("60s");
+    desk.until("the wide table shows the memory", || {
+        let table = String::from_utf8(desk.run("get", &["mqc", "-o", "wide"]).stdout).unwrap();
+        table.contains("CAPACITY") && table.contains("memory ")
+    });
+    let printed = desk.printed();
+    assert_eq!(
+        printed.matches("raise brokerConfig.limits.memory_bytes_max").count(),
+        1,
+        "{printed}"
+    );
+}
