@@ -10,15 +10,16 @@ pub(crate) const UNREADABLE_ADVICE: &str =
 
 /// The text of a file: UTF-8, or UTF-16 if it begins with the mark for that. A byte-order mark goes,
 /// and each sequence that is not valid becomes one U+FFFD, so that a comment in another encoding
-/// does no harm.
+/// does no harm. In a file without LF, CR ends the lines.
 pub fn decode(bytes: Vec<u8>) -> String {
-    match bytes.as_slice() {
+    let text = match bytes.as_slice() {
         [0xEF, 0xBB, 0xBF, text @ ..] => String::from_utf8_lossy(text).into_owned(),
         [0xFF, 0xFE, text @ ..] => utf16(text, u16::from_le_bytes),
         [0xFE, 0xFF, text @ ..] => utf16(text, u16::from_be_bytes),
         _ => String::from_utf8(bytes)
             .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned()),
-    }
+    };
+    if text.contains('\n') { text } else { text.replace('\r', "\n") }
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
@@ -45,6 +46,7 @@ mod tests {
             (utf16(u16::to_be_bytes, 0xFEFF), "für\r\n"),
             (b"f\xFCr".to_vec(), "f\u{FFFD}r"),
             (b"\xFF\xFEf\0r".to_vec(), "f\u{FFFD}"),
+            (b"a\rb\r".to_vec(), "a\nb\n"),
             (Vec::new(), ""),
         ] {
             assert_eq!(decode(bytes), text);

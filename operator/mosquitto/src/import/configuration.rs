@@ -37,6 +37,11 @@ pub(super) fn read(
         ),
         None => survey(Some(path), files, options),
     };
+    // A failed copy must not become a cluster that is open to everybody.
+    if survey.lines.is_empty() && survey.faults.0.is_empty() {
+        let reason = "it sets nothing; give the mosquitto.conf that Mosquitto runs with";
+        return Err(Error::file(path)(reason.to_owned()));
+    }
     if !survey.lines.is_empty() && survey.lines.iter().all(|line| find(&line.name).is_none()) {
         let reason = "this is no file of Mosquitto; give mosquitto.conf or its folder";
         return Err(Error::file(path)(reason.to_owned()));

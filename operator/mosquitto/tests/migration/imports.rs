@@ -160,7 +160,7 @@ fn unknown_rights_become_no_rights() {
 
 #[test]
 fn each_kind_of_file_can_be_imported_alone() {
-    for file in [b"user u\ntopic a\n", &br#"{"clients": [{"username": "u"}]}"#[..], DATABASE] {
+    for file in [b"user u\rtopic a\r", &br#"{"clients": [{"username": "u"}]}"#[..], DATABASE] {
         assert_eq!(try_import(&[("file", file)]).unwrap().manifests.users[0].username(), "u");
     }
 }
@@ -172,6 +172,7 @@ fn wrong_and_missing_files_end_the_import() {
         ("listener 1883\nacl_file\tacl\n", "not a tab"),
         ("listener 1883\nacl_file acl\n", "acl:1"),
         ("include_dir more\n", "more: missing"),
+        ("", "sets nothing"),
         ("Dear diary\n", "no file of Mosquitto"),
     ] {
         let error =
