@@ -194,3 +194,17 @@ fn without_a_quorum_a_topic_of_durability_memory_is_acknowledged_and_another_one
         (publish(&mut slow, "orders/3", false) < 0x80).then_some(())
     });
 }
+
+#[test]
+fn a_leader_without_a_quorum_answers_its_clients_although_a_forwarded_proposal_came_first() {
+    let brokers = Broker::cluster_with(4, |raw| raw.partition_policy = PartitionPolicy::Serve);
+    let (_, mut at_leader) = enter(&brokers[0], "at-leader", true);
+    let (_, mut at_follower) = enter(&brokers[1], "at-follower", true);
+    for other in &brokers[2..] {
+        other.process.signal("STOP");
+    }
+    eventually("the quorum is gone", || {
+        (publish(&mut at_follower, "kept", true) == 0x83).then_some(())
+    });
+    assert_eq!(publish(&mut at_leader, "kept", true), 0x83);
+}

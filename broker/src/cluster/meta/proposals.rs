@@ -79,7 +79,9 @@ pub(super) type Answer = Result<Proposed, ProposeError>;
 pub(super) struct Unit<E: Environment> {
     pub(super) items: Bytes,
     pub(super) count: usize,
-    pub(super) origin: Origin<E>,
+    pub(super) origin: Origin,
+    /// When it is given up. A forwarded unit needs that too: all others wait behind it.
+    pub(super) deadline: InstantOf<E>,
     /// Whether it can wait a moment for others to share its log entry with.
     pub(super) can_wait: bool,
     /// Whether a try may have put it into the log: nothing was heard of what became of it.
@@ -87,10 +89,9 @@ pub(super) struct Unit<E: Environment> {
 }
 
 /// Who waits for a unit.
-pub(super) enum Origin<E: Environment> {
+pub(super) enum Origin {
     Local {
         answer: oneshot::Sender<Answer>,
-        deadline: InstantOf<E>,
     },
     /// From a node that takes this one for the leader. Written in that term or not at all: the
     /// node tries again elsewhere, and a late first try would undo a later change.
@@ -175,8 +176,8 @@ impl<E: Environment> ProposalQueue<E> {
         }
         let (answer, receiver) = oneshot::channel();
         let deadline = InstantOf::<E>::now() + PROPOSE_TIMEOUT;
-        let origin = Origin::Local { answer, deadline };
-        match self.queue(Unit { items, count: 1, origin, can_wait, is_unclear: false }) {
+        let origin = Origin::Local { answer };
+        match self.queue(Unit { items, count: 1, origin, deadline, can_wait, is_unclear: false }) {
             Ok(()) => Ok(receiver),
             Err(_) => Err(ProposeError::Overloaded),
         }
@@ -194,8 +195,9 @@ impl<E: Environment> ProposalQueue<E> {
             return;
         };
         let origin = Origin::Forwarded { replier, term: metrics.current_term };
+        let deadline = InstantOf::<E>::now() + PROPOSE_TIMEOUT;
         if let Err(unit) =
-            self.queue(Unit { items, count, origin, can_wait: false, is_unclear: false })
+            self.queue(Unit { items, count, origin, deadline, can_wait: false, is_unclear: false })
             && let Origin::Forwarded { replier, .. } = unit.origin
         {
             replier.fail("too many proposals wait");

@@ -221,7 +221,7 @@ impl<E: Environment> Proposer<E> {
     fn give_up_late(&mut self, units: &mut Vec<Unit<E>>) {
         let now = InstantOf::<E>::now();
         let is_late = |unit: &Unit<E>| match &unit.origin {
-            Origin::Local { deadline, .. } => *deadline <= now,
+            Origin::Local { .. } => unit.deadline <= now,
             Origin::Forwarded { .. } => false,
         };
         if units.iter().any(is_late) {
@@ -229,10 +229,11 @@ impl<E: Environment> Proposer<E> {
         }
         let given_up = self.given_up;
         for unit in units.extract_if(.., |unit| match &unit.origin {
-            Origin::Local { answer, deadline, .. } => {
-                given_up.is_some_and(|given_up| *deadline <= given_up) || answer.is_closed()
+            Origin::Local { answer } => {
+                given_up.is_some_and(|given_up| unit.deadline <= given_up) || answer.is_closed()
             }
-            Origin::Forwarded { .. } => false,
+            // Its node has given up before this one, and keeps its own order.
+            Origin::Forwarded { .. } => unit.deadline <= now,
         }) {
             fail_unit(unit);
         }
@@ -324,12 +325,9 @@ fn encode_forwarded<E: Environment>(units: &[Unit<E>]) -> BytesMut {
     body
 }
 
-/// When the last one that waits gives up. Forwarded ones are bounded by who forwarded them.
+/// When the last one that waits gives up.
 fn latest<E: Environment>(units: &[Unit<E>]) -> InstantOf<E> {
-    let deadlines = units.iter().filter_map(|unit| match &unit.origin {
-        Origin::Local { deadline, .. } => Some(*deadline),
-        Origin::Forwarded { .. } => None,
-    });
+    let deadlines = units.iter().map(|unit| unit.deadline);
     deadlines.max().unwrap_or_else(|| InstantOf::<E>::now() + PROPOSE_TIMEOUT)
 }
 
@@ -366,7 +364,7 @@ fn fail<E: Environment>(units: Vec<Unit<E>>) {
 
 fn fail_unit<E: Environment>(unit: Unit<E>) {
     match (unit.origin, unit.is_unclear) {
-        (Origin::Local { answer, .. }, is_unclear) => {
+        (Origin::Local { answer }, is_unclear) => {
             let error = match is_unclear {
                 true => ProposeError::TimedOut,
                 false => ProposeError::Unavailable,
@@ -390,7 +388,7 @@ fn answer<E: Environment>(units: Vec<Unit<E>>, log_index: u64, outcomes: Vec<Out
     let mut outcomes = outcomes.into_iter();
     for unit in units {
         match unit.origin {
-            Origin::Local { answer, .. } => {
+            Origin::Local { answer } => {
                 if let Some(outcome) = outcomes.next() {
                     // Who proposed may have gone.
                     let _ = answer.send(Ok(Proposed { outcome, log_index }));
@@ -420,10 +418,16 @@ mod tests {
         for is_unclear in [false, true] {
             let (answer, mut receiver) = oneshot::channel();
             let deadline = InstantOf::<Process>::now();
-            let origin = Origin::<Process>::Local { answer, deadline };
+            let origin = Origin::Local { answer };
             let (items, can_wait, is_unclear_yet) = (Bytes::new(), false, false);
-            let mut units =
-                [Unit { items, count: 1, origin, can_wait, is_unclear: is_unclear_yet }];
+            let mut units = [Unit::<Process> {
+                items,
+                count: 1,
+                origin,
+                deadline,
+                can_wait,
+                is_unclear: is_unclear_yet,
+            }];
             if is_unclear {
                 mark_unclear(&mut units);
             }
