@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-fn manifest(kind: &str, name: &str, spec: Value) -> Value {
+/// An object of one of the operator's kinds.
+#[must_use]
+pub fn manifest(kind: &str, name: &str, spec: Value) -> Value {
     json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": kind, "metadata": {"name": name},
         "spec": spec})
 }

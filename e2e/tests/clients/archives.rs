@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use e2e::archives::{backup_manifest, cluster_manifest};
+use e2e::archives::{backup_manifest, cluster_manifest, manifest};
 use e2e::local::LocalUp;
 use e2e::optional::left_out;
 use e2e::program::{eventually, run};
@@ -232,18 +232,30 @@ fn an_archive_on_a_volume_founds_a_second_cluster_beside_the_original() -> Resul
         site.found("copy", json!({"backup": {"name": "nightly"}}))?;
         says(&up, "mqc", "copy", &["ArchiveDamaged", "its end is missing", &kept[0]]).await?;
         site.found("copy", json!({"backup": {"name": "nightly", "at": kept[0]}}))?;
-        says(&up, "mqc", "copy", &["3/3", "users (control-room, pump-17)"]).await?;
-        // It has no MqttUser yet, and serves with the archive's rights.
+        up.until("the missing users are named", WITHIN, async || {
+            ensure!(up.printed().contains("users (control-room, pump-17)"));
+            Ok(())
+        })
+        .await?;
+        wait_until_ready(&up)?;
         let at_copy = people.of_cluster(&up, "copy")?;
-        is_stored(&at_copy).await?;
+        ensure!(at_copy.pump(Version::V5, 0).await.is_err(), "no MqttUser, no password");
+        ensure!(at_copy.control_room(Version::V5, 0).await.is_err(), "no MqttUser, no certificate");
 
-        let user = json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttUser",
-            "metadata": {"name": "copy"}, "spec": {"clusterRef": {"name": "copy"}, "username": "pump-17"}});
-        site.put("user.yaml", user)?;
-        site.found("copy", json!("New"))?;
-        says(&up, "mqu", "copy", &[r#""reason":"Enforced""#]).await?;
-        at_copy.pump(Version::V5, 0).await?;
-        ensure!(at_copy.control_room(Version::V5, 0).await.is_err(), "the missing user is dropped");
+        let object = |kind, name: &str, mut spec: Value| {
+            spec["clusterRef"] = json!({"name": "copy"});
+            site.put(&format!("{name}.yaml"), manifest(kind, name, spec))
+        };
+        let enforced = [r#""reason":"Enforced""#];
+        let rule = json!({"effect": "Allow", "actions": ["Subscribe", "Receive"], "topics": ["#"]});
+        object("MqttAcl", "all", json!({"subjects": [{"users": {}}], "rules": [rule]}))?;
+        object("MqttUser", "pump", json!({"username": "pump-17"}))?;
+        says(&up, "mqu", "pump", &enforced).await?;
+        at_copy.pump(Version::V5, 0).await.context("edits hold while a user is missing")?;
+        let room = json!({"username": "control-room", "authentication": {"x509": {}}});
+        object("MqttUser", "room", room)?;
+        says(&up, "mqu", "room", &enforced).await?;
+        is_stored(&at_copy).await?;
         is_stored(&at_copy.at(&up)?).await
     })
 }

@@ -74,13 +74,13 @@ async fn identities(platform: &Platform, cluster: &MqttCluster) -> Result<Identi
         let message = format!("the CA in Secret {secret} can't be read: see the cluster's status");
         return Err(Reason::ClusterNotReady.because(message));
     }
-    let (users, acls) = match platform {
-        Platform::Kubernetes(client) => remote::rights(client, &namespace, &name).await?,
-        Platform::Local(state) => local::rights(state, &namespace, &name)?,
+    let users = match platform {
+        Platform::Kubernetes(client) => remote::users(client, &namespace, &name).await?,
+        Platform::Local(state) => local::users(state, &namespace, &name)?,
     };
     let id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_deref());
     let users = users.iter().map(|(user, secret)| (user, secret.clone()));
-    Ok(Identities::collect(full_name(cluster), id.unwrap_or_default(), authority, users, acls))
+    Ok(Identities::collect(full_name(cluster), id.unwrap_or_default(), authority, users))
 }
 
 /// Writes an archive of `cluster` to a new file of mode 0600, and reads it back. It holds keys.
@@ -174,7 +174,7 @@ pub async fn prepare_restore(
             identities.cluster
         )));
     }
-    let handover = Handover { source: None, archive, identities };
+    let handover = Handover { source: None, archive, identities, restored_at: None };
     match platform {
         Platform::Kubernetes(client) => remote::hand_over(client, cluster, &handover).await?,
         Platform::Local(state) => local::hand_over(state, cluster, &handover)?,

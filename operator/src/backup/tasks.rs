@@ -163,7 +163,12 @@ pub(crate) async fn fetch(
              foundedFrom.backup.cluster to {found}"
         )));
     }
-    Ok(Handover { source: Some(source.clone()), archive: name.to_owned(), identities })
+    Ok(Handover {
+        source: Some(source.clone()),
+        archive: name.to_owned(),
+        identities,
+        restored_at: None,
+    })
 }
 
 /// Sends the state of an archive to an empty broker, which checks it before it keeps anything.

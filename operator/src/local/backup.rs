@@ -58,21 +58,21 @@ pub(crate) fn backup(
     Ok(Store::new(&StateDir::new(state)?).read(&identity(Kind::Backup, namespace, name)))
 }
 
-/// The users of a cluster with their Secrets, and the number of its MqttAcls.
-pub(crate) fn rights(
+/// The users of a cluster with their Secrets.
+pub(crate) fn users(
     state: &Path,
     namespace: &str,
     cluster: &str,
-) -> Result<(Vec<(MqttUser, SecretData)>, usize), Failure> {
+) -> Result<Vec<(MqttUser, SecretData)>, Failure> {
     let store = Store::new(&StateDir::new(state)?);
-    let mut objects = store.load();
+    let mut objects = store.load_kind(Kind::User);
     objects
         .retain(|id, stored| id.namespace == namespace && stored.object.cluster() == Some(cluster));
     let users = objects.values().filter_map(|stored| {
         let ManifestObject::User(user) = &stored.object else { return None };
         Some((MqttUser::clone(user), store.secret(namespace, &user.secret_name())?))
     });
-    Ok((users.collect(), objects.keys().filter(|id| id.kind == Kind::Acl).count()))
+    Ok(users.collect())
 }
 
 /// Asks the operator for one run of an MqttBackup.

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use broker_policy::Record;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{Namespace, Pod, Secret};
+use k8s_openapi::api::core::v1::{Event, Namespace, Pod, Secret};
 use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::api::{DynamicObject, ListParams, Patch, PatchParams};
 use kube::core::{ApiResource, GroupVersionKind};
@@ -266,6 +267,19 @@ async fn restore_from_file(world: &World, archive: &Path) {
     prepare_restore(&platform, &cluster, archive, true).await.expect("prepared");
 }
 
+/// The archived user without an MqttUser is reported, and has a record without a password.
+async fn has_a_stand_in(world: &World) {
+    until(async || {
+        let warnings = ListParams::default().fields("reason=RestoredUsersMissing");
+        let events =
+            json!(world.api::<Event>().list(&warnings).await.expect("listed").items).to_string();
+        events.contains("users (pump)").then_some(()).ok_or(events)
+    })
+    .await;
+    let is_stand_in = |record: &Record| matches!(record, Record::Client(user) if user.username == "pump" && user.password.is_none());
+    assert!(world.brokers.policy().records().any(|record| is_stand_in(record)));
+}
+
 #[tokio::test]
 async fn on_a_real_api_server_a_backup_founds_clusters_with_the_same_credentials() {
     let Some(original) = site("backup", json!("New")).await else { return };
@@ -284,10 +298,8 @@ async fn on_a_real_api_server_a_backup_founds_clusters_with_the_same_credentials
         running.stop().await;
         world.brokers.restore("fleet-0");
         let restarted = world.start();
-        says(&world, "MqttCluster", "fleet", r#""founded":true"#).await;
-        says(&world, "MqttCluster", "fleet", "users (pump)").await;
-        until(async || (restarted.passes("rights") > 4).then_some(()).ok_or(String::new())).await;
-        assert!(!world.brokers.changes().iter().any(|change| change.starts_with("policy")));
+        world.until_ready().await;
+        has_a_stand_in(&world).await;
         put(&world, "MqttUser", "pump", json!({})).await;
         world.until_ready().await;
         until_tidy(&world, "fleet.restored-1").await;

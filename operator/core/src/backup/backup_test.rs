@@ -148,17 +148,31 @@ fn a_restored_certificate_replaces_a_fresh_one_but_not_its_own_renewal() {
         Some(SecretData::from([("tls.crt".into(), certificate.into()), since]))
     };
     let undated = [(&user, SecretData::from([("tls.crt".into(), b"old".to_vec())]))];
-    let all = Identities::collect(String::new(), "", SecretData::new(), undated.into_iter(), 1);
+    let all = Identities::collect(String::new(), "", SecretData::new(), undated.into_iter());
     assert_eq!(all.secret_of(&user, secret("fresh", "09T00:00")), secret("old", "01T00:00"));
     assert_eq!(all.secret_of(&user, secret("next", "01T00:00")), secret("next", "01T00:00"));
+}
 
-    let hold = |from: &str, user: &str, acls| {
-        let cluster = validated(&format!("{{version: 0.1.0, foundedFrom: {from}}}"));
-        all.hold(&cluster, [user.to_owned()].into_iter(), acls)
-    };
-    assert!(hold("Backup", "b", 1).unwrap().contains("users (a)"));
-    assert!(hold("Backup", "a", 0).unwrap().contains("1 MqttAcls"));
-    assert_eq!((hold("Backup", "a", 1), hold("New", "b", 0)), (None, None));
+#[test]
+fn an_archived_user_has_a_stand_in_until_it_is_claimed_dropped_or_a_day_has_passed() {
+    let users = ["a", "b"].map(|name| MqttUser::new(name, yaml("clusterRef: {name: fleet}")));
+    let secrets = users.iter().map(|user| (user, SecretData::new()));
+    let identities =
+        Identities::collect(String::new(), "", [("key".into(), vec![1])].into(), secrets);
+    let fetched = Handover { source: None, archive: "x".into(), identities, restored_at: None };
+    let (restored, new) =
+        (validated("{version: 0.1.0, foundedFrom: Backup}"), validated("version: 0.1.0"));
+    let open = fetched.settled(&restored, users[..1].iter(), at("01T00:00")).unwrap();
+    let stand_ins = open.stand_ins(&restored, [].iter());
+    assert_eq!(stand_ins.iter().map(MqttUser::username).collect::<Vec<_>>(), ["b"]);
+    assert!(open.stand_ins(&restored, users.iter()).is_empty());
+    assert_eq!(open.settled(&restored, [].iter(), at("01T23:59")), None);
+    for (cluster, claimed, time) in
+        [(&restored, 2, "01T00:01"), (&new, 0, "01T00:01"), (&restored, 0, "02T00:00")]
+    {
+        let receipt = open.settled(cluster, users[..claimed].iter(), at(time)).unwrap();
+        assert!(!receipt.is_open() && receipt.stand_ins(cluster, [].iter()).is_empty());
+    }
 }
 
 #[test]
@@ -168,7 +182,12 @@ fn retained_volumes_and_founded_clusters_are_never_restored_over() {
     assert!(matches!(next_step(&from, &new, None, false), Step::Fetch(_)));
     assert_eq!(next_step(&from, &new, None, true), Step::Nothing);
     assert_eq!(next_step(&from, &founded, None, false), Step::Nothing);
-    let other = Handover { source: None, archive: "a".into(), identities: Identities::default() };
+    let other = Handover {
+        source: None,
+        archive: "a".into(),
+        identities: Identities::default(),
+        restored_at: None,
+    };
     assert!(matches!(next_step(&from, &new, Some(&other), false), Step::Fetch(_)));
     assert_eq!(next_step(&FoundedFrom::New, &new, Some(&other), false), Step::Discard);
 }

@@ -1,22 +1,18 @@
 //! The part of a backup that the brokers don't have: the CA and the users' credentials. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use operator_api::MqttUser;
-use operator_api::cluster::BackupSource;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::ValidatedCluster;
 use crate::policy::UserCredential;
 use crate::user::SecretData;
 use crate::user::credentials::{
     CA, CERTIFICATE, CERTIFICATES_SINCE, URI, stored_certificates_since,
 };
 
-/// The number of missing users that a message names.
-const NAMED_MAX: usize = 5;
 /// An entry of the authority that is secret and survives renewals.
 const AUTHORITY_KEY: &str = "client.key";
 
@@ -38,11 +34,9 @@ pub struct Identities {
     pub cluster: String,
     /// Its clusterID.
     pub cluster_id: String,
-    authority: Entries,
+    pub(super) authority: Entries,
     /// By username: the MqttUsers of a second cluster in one namespace have other object names.
-    users: BTreeMap<String, Entries>,
-    /// The number of MqttAcls.
-    acls: usize,
+    pub(super) users: BTreeMap<String, Entries>,
 }
 
 impl std::fmt::Debug for Identities {
@@ -58,7 +52,6 @@ impl Identities {
         cluster_id: &str,
         authority: SecretData,
         users: impl Iterator<Item = (&'a MqttUser, SecretData)>,
-        acls: usize,
     ) -> Self {
         let mut users: Vec<_> =
             users.filter(|(user, _)| user.metadata.deletion_timestamp.is_none()).collect();
@@ -66,7 +59,7 @@ impl Identities {
         users.sort_by_key(|&(user, _)| (&user.metadata.creation_timestamp, &user.metadata.name));
         let users = users.into_iter().rev().map(|(user, data)| (user.username(), kept(user, data)));
         let (cluster_id, authority) = (cluster_id.to_owned(), entries(authority));
-        Self { cluster, cluster_id, authority, users: users.collect(), acls }
+        Self { cluster, cluster_id, authority, users: users.collect() }
     }
 
     /// The content of the authority's Secret.
@@ -97,36 +90,6 @@ impl Identities {
         };
         existing.filter(is_renewal).or(Some(archived))
     }
-
-    /// Why the restored rights must stay in force; `None` if the operator may replace them.
-    /// `usernames` are those with an MqttUser and credentials.
-    ///
-    /// A policy without a user ends that user's sessions, and one without a rule ends
-    /// subscriptions. Manifests arrive in any order, so the first push waits for all of them.
-    pub fn hold(
-        &self,
-        cluster: &ValidatedCluster,
-        usernames: impl Iterator<Item = String>,
-        acls: usize,
-    ) -> Option<String> {
-        let present: BTreeSet<String> = usernames.collect();
-        let archived = self.users.keys().map(String::as_str);
-        let missing: Vec<&str> = archived.filter(|name| !present.contains(*name)).collect();
-        let lack = match missing.len() {
-            _ if !cluster.awaits_backup => return None,
-            0 if acls >= self.acls => return None,
-            0 => format!("the backup had {} MqttAcls and this cluster has {acls}", self.acls),
-            count => format!(
-                "an MqttUser with credentials is missing for {count} of the backup's users ({}{})",
-                missing[..count.min(NAMED_MAX)].join(", "),
-                if count > NAMED_MAX { ", …" } else { "" }
-            ),
-        };
-        Some(format!(
-            "the restored rights stay in force and no edit is enforced, because {lack}: apply the \
-             missing objects, or set spec.foundedFrom to New to drop them with their sessions"
-        ))
-    }
 }
 
 /// A user's Secret without the entries that the new cluster derives.
@@ -144,34 +107,4 @@ fn kept(user: &MqttUser, mut data: SecretData) -> Entries {
         data.insert(CERTIFICATES_SINCE.into(), since.to_string().into_bytes());
     }
     entries(data)
-}
-
-/// The identities of a checked archive, on their way into a new cluster.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Handover {
-    /// The `foundedFrom.backup` that chose the archive; `None` for a file.
-    pub source: Option<BackupSource>,
-    /// The archive's name.
-    pub archive: String,
-    /// Its identities.
-    pub identities: Identities,
-}
-
-impl Handover {
-    /// The record that remains after the restore: the origin, without secrets.
-    #[must_use]
-    pub fn receipt(&self) -> Self {
-        let identities = Identities {
-            cluster: self.identities.cluster.clone(),
-            cluster_id: self.identities.cluster_id.clone(),
-            ..Identities::default()
-        };
-        Self { source: self.source.clone(), archive: self.archive.clone(), identities }
-    }
-
-    /// Whether the restore is unfinished: this is no receipt.
-    #[must_use]
-    pub fn is_open(&self) -> bool {
-        !self.identities.authority.is_empty()
-    }
 }

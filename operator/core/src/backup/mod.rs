@@ -6,6 +6,7 @@
 
 mod failure;
 pub mod founding;
+mod handover;
 mod identities;
 pub mod job;
 mod series;
@@ -15,5 +16,6 @@ pub mod status;
 mod backup_test;
 
 pub use failure::{Failure, Reason};
-pub use identities::{Handover, Identities};
+pub use handover::Handover;
+pub use identities::Identities;
 pub use series::{At, Series};

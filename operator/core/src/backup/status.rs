@@ -30,7 +30,7 @@ pub fn obstacle(
     };
     let serves = cluster.conditions.iter().any(|c| c.type_ == "Available" && c.status == "True");
     let until = match handover {
-        Some(handover) if handover.is_open() => "is restored",
+        Some(handover) if handover.restored_at.is_none() => "is restored",
         _ if !cluster.founded || !serves => "serves",
         _ => return None,
     };

@@ -175,8 +175,7 @@ fn identities(scope: &Scope, key: &ClusterKey, prepared: &Prepared) -> Result<Id
         Some((&**user, data_of(&secret)))
     });
     let (id, authority) = (&prepared.cluster.cluster_id, prepared.authority.secret_data());
-    let all =
-        Identities::collect(key.to_string(), id, authority.clone(), users, objects.acls.len());
+    let all = Identities::collect(key.to_string(), id, authority.clone(), users);
     // While its Secret is damaged, the authority has no keys.
     all.has_authority(&authority).then_some(all).ok_or_else(status::no_authority)
 }

@@ -14,7 +14,7 @@ use operator_core::backup::job::{PART_ENTRY, PARTS_MAX, handover_secret, owned};
 use operator_core::backup::{Failure, Handover, Reason};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::build::owner_reference;
-use operator_core::cluster::names::MANAGER;
+use operator_core::cluster::names::{INSTANCE_LABEL, MANAGER};
 use operator_core::user::SecretData;
 
 use super::super::apply::{delete, ensure_controlled_by};
@@ -87,7 +87,9 @@ pub(crate) async fn write(
     let metadata =
         |part| owned(namespace, &handover_secret(&cluster.name, part), &cluster.name, cluster);
     let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
-    for secret in split(&pack(handover), metadata)?.into_iter().rev() {
+    for mut secret in split(&pack(handover), metadata)?.into_iter().rev() {
+        // With this label a change wakes the controllers of the cluster.
+        secret.labels_mut().insert(INSTANCE_LABEL.to_owned(), cluster.name.clone());
         let (name, params) = (secret.name_any(), PatchParams::apply(MANAGER).force());
         let written = api.patch_metadata(&name, &params, &Patch::Apply(&secret)).await;
         written.map_err(kubernetes::<Secret>("apply", namespace, &name))?;
@@ -106,6 +108,9 @@ pub(super) fn find(scope: &Scope, cluster: &ValidatedCluster) -> Option<Arc<Hand
     let secrets = secrets(scope, cluster);
     let parts = secrets.iter().filter_map(|secret| data_of(secret).remove(PART_ENTRY));
     let handover = unpack(&parts.collect::<Vec<_>>().concat()).map(Arc::new);
+    // The parts don't match while the next handover is being written.
+    let earlier = known.get(&first).filter(|(read, _)| read.starts_with(&cluster.uid));
+    let handover = handover.or_else(|| earlier?.1.clone());
     known.retain(|at, _| scope.caches.own_secrets.version(at).is_some());
     known.insert(first, (version, handover.clone()));
     handover
@@ -141,19 +146,19 @@ pub(in super::super) fn for_users(scope: &Scope, prepared: &Prepared) -> Option<
     })
 }
 
-/// Ends a restore: a receipt replaces the copies of the keys.
-pub(in super::super) async fn close(
+/// Records the handover of a restored cluster, and reports it as an Event.
+pub(in super::super) async fn settle(
     scope: &Scope,
     object: &MqttCluster,
     cluster: &ValidatedCluster,
     handover: &Handover,
 ) {
-    let (owner, receipt) = (owner_reference(cluster), handover.receipt());
-    match write(&scope.kube_client, &cluster.namespace, &owner, &receipt).await {
-        Ok(()) => {
-            let note = format!("restored from {}", handover.archive);
-            events::normal(scope, object, None, "Restored", &note).await;
+    let (owner, note) = (owner_reference(cluster), handover.summary());
+    match write(&scope.kube_client, &cluster.namespace, &owner, handover).await {
+        Ok(()) if handover.is_open() => {
+            events::warning(scope, object, None, "RestoredUsersMissing", &note).await;
         }
+        Ok(()) => events::normal(scope, object, None, "Restored", &note).await,
         Err(error) => tracing::warn!(%error, "the end of the restore was not recorded"),
     }
 }

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use operator_api::backup::RUN_ANNOTATION;
-use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
+use operator_api::{MqttBackup, MqttCluster, MqttUser};
 use operator_core::backup::{Failure, Handover};
 use operator_core::cluster::names::INSTANCE_LABEL;
 use operator_core::user::SecretData;
@@ -43,15 +43,14 @@ pub(crate) async fn secret(
     Ok(get(client, namespace, name).await?.as_ref().map(data_of))
 }
 
-/// The users of a cluster with their Secrets, and the number of its MqttAcls.
-pub(crate) async fn rights(
+/// The users of a cluster with their Secrets.
+pub(crate) async fn users(
     client: &Client,
     namespace: &str,
     cluster: &str,
-) -> Result<(Vec<(MqttUser, SecretData)>, usize), Error> {
+) -> Result<Vec<(MqttUser, SecretData)>, Error> {
     let all = ListParams::default();
     let users: Vec<MqttUser> = list(client, namespace, &all).await?;
-    let acls: Vec<MqttAcl> = list(client, namespace, &all).await?;
     let of_cluster = all.labels(&format!("{INSTANCE_LABEL}={cluster}"));
     let secrets: Vec<Secret> = list(client, namespace, &of_cluster).await?;
     let secrets: HashMap<_, _> = secrets.iter().map(|secret| (secret.name_any(), secret)).collect();
@@ -60,7 +59,7 @@ pub(crate) async fn rights(
         ensure_controlled_by(secret, &user.uid()?).ok()?;
         Some((user, data_of(secret)))
     });
-    Ok((users.collect(), acls.iter().filter(|acl| acl.spec.cluster_ref.name == cluster).count()))
+    Ok(users.collect())
 }
 
 /// Asks the operator for one run of an MqttBackup.

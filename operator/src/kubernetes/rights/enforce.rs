@@ -46,7 +46,7 @@ impl Worker {
         match self.observe(&before) {
             Standing::Enforced { .. } => return Reached::Enforced,
             Standing::Unknown => return Reached::OnItsWay,
-            Standing::Behind if self.restored.hold.is_some() => return Reached::OnItsWay,
+            Standing::Behind if self.restored.is_held => return Reached::OnItsWay,
             Standing::Behind => {}
         }
         let pushed = {

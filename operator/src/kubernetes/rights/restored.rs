@@ -1,22 +1,23 @@
-//! The rights of a restored cluster. They stay in force until the manifests cover them. IO.
+//! The users of a restored cluster, until their MqttUsers have claimed them. IO.
 
 use std::sync::Arc;
 
-use operator_api::MqttCluster;
+use jiff::Timestamp;
+use operator_api::{MqttCluster, MqttUser};
 use operator_core::backup::Handover;
 
 use super::super::backup::handover;
 use super::super::cluster::brokers::Prepared;
 use super::super::scope::Scope;
-use super::credentials::AllCredentials;
+use super::credentials::{AllCredentials, Credentials};
 use super::statuses::Objects;
 
 /// A worker's view of a restore.
 #[derive(Default)]
 pub(super) struct Restored {
     pub(super) handover: Option<Arc<Handover>>,
-    /// Why no policy may be pushed.
-    pub(super) hold: Option<String>,
+    /// The first policy must wait, because users would lack their credentials in it.
+    pub(super) is_held: bool,
     /// The brokers have, or will get, a policy from a backup, and none has replaced it yet.
     is_under_way: bool,
 }
@@ -25,48 +26,65 @@ fn is_founded(cluster: &MqttCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| status.founded)
 }
 
+fn is_leaving(user: &MqttUser) -> bool {
+    user.metadata.deletion_timestamp.is_some()
+}
+
 impl Restored {
-    /// Reads the state of the restore from the caches.
-    pub(super) fn look(&mut self, scope: &Scope, cluster: &MqttCluster, prepared: &Prepared) {
-        self.handover = handover::for_users(scope, prepared);
+    /// Reads the state of the restore from the caches. Returns whether the handover has changed.
+    pub(super) fn look(
+        &mut self,
+        scope: &Scope,
+        cluster: &MqttCluster,
+        prepared: &Prepared,
+    ) -> bool {
+        let before = std::mem::replace(&mut self.handover, handover::for_users(scope, prepared));
         let is_awaited = prepared.cluster.awaits_backup && !is_founded(cluster);
-        self.is_under_way |= is_awaited || self.handover.is_some();
+        self.is_under_way |= is_awaited || self.is_unsettled();
+        before.as_ref().map(Arc::as_ptr) != self.handover.as_ref().map(Arc::as_ptr)
+    }
+
+    /// Whether the end of a restore has yet to be recorded.
+    pub(super) fn is_unsettled(&self) -> bool {
+        self.handover.as_ref().is_some_and(|handover| handover.restored_at.is_none())
     }
 
     /// Decides whether the compiled policy may replace the restored one.
-    pub(super) fn judge(&mut self, prepared: &Prepared, objects: &Objects, all: &AllCredentials) {
-        self.hold = None;
-        if !self.is_under_way {
-            return;
-        }
-        let mut usernames = Vec::new();
-        for user in objects.users.iter().filter(|user| user.metadata.deletion_timestamp.is_none()) {
-            let known = all.of(user).filter(|known| known.inputs.is_of(self.handover.as_deref()));
-            let Some(known) = known else {
-                self.hold = Some("the users' credentials are being restored".to_owned());
-                return;
-            };
-            usernames.extend(known.problem.is_none().then(|| user.username()));
-        }
-        if let Some(handover) = &self.handover {
-            let (usernames, acls) = (usernames.into_iter(), objects.acls.len());
-            self.hold = handover.identities.hold(&prepared.cluster, usernames, acls);
-        }
+    pub(super) fn judge(&mut self, objects: &Objects, all: &AllCredentials) {
+        self.is_held = self.is_under_way && self.is_issuing(objects, all);
     }
 
-    /// The brokers enforce the compiled policy. That ends a restore, unless something is missing.
+    fn issued<'a>(&self, user: &MqttUser, all: &'a AllCredentials) -> Option<&'a Credentials> {
+        all.of(user).filter(|known| known.inputs.is_of(self.handover.as_deref()))
+    }
+
+    fn is_issuing(&self, objects: &Objects, all: &AllCredentials) -> bool {
+        objects.users.iter().any(|user| !is_leaving(user) && self.issued(user, all).is_none())
+    }
+
+    /// The brokers enforce the compiled policy. Users with their credentials leave the handover.
     pub(super) async fn enforced(
         &mut self,
         scope: &Scope,
         cluster: &MqttCluster,
         prepared: &Prepared,
+        objects: &Objects,
+        all: &AllCredentials,
     ) {
-        if self.hold.is_some() {
+        self.is_under_way = self.is_held;
+        let Some(open) = &self.handover else { return };
+        if !is_founded(cluster) || self.is_issuing(objects, all) {
             return;
         }
-        self.is_under_way = false;
-        if let Some(open) = self.handover.as_ref().filter(|_| is_founded(cluster)) {
-            handover::close(scope, cluster, &prepared.cluster, open).await;
+        let settled = {
+            let claimed = objects.users.iter().map(|user| &**user).filter(|user| {
+                is_leaving(user)
+                    || self.issued(user, all).is_some_and(|known| known.problem.is_none())
+            });
+            open.settled(&prepared.cluster, claimed, Timestamp::now())
+        };
+        if let Some(settled) = settled {
+            handover::settle(scope, cluster, &prepared.cluster, &settled).await;
         }
     }
 }

@@ -27,7 +27,7 @@ const BATCH: usize = 500;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Objects {
     pub(crate) users: Vec<Arc<MqttUser>>,
-    pub(crate) acls: Vec<Arc<MqttAcl>>,
+    pub(super) acls: Vec<Arc<MqttAcl>>,
 }
 
 /// Writes statuses and says what changed.

@@ -178,22 +178,24 @@ impl Worker {
             return Outcome::Unprepared;
         };
         let is_news = self.issuing.ended().is_some_and(|made| self.credentials.note(made));
-        self.compile(&prepared, &objects, is_news).await;
-        self.restored.look(&self.scope, &cluster, &prepared);
+        let is_handed_over = self.restored.look(&self.scope, &cluster, &prepared);
+        self.compile(&prepared, &objects, is_news || is_handed_over).await;
         self.issue(&prepared, &objects);
-        self.restored.judge(&prepared, &objects, &self.credentials);
+        self.restored.judge(&objects, &self.credentials);
         self.tell_cluster(&objects);
         let looked = started.elapsed();
         let reached = self.enforce(&prepared).await;
         if reached == Reached::Enforced {
-            self.restored.enforced(&self.scope, &cluster, &prepared).await;
+            self.restored
+                .enforced(&self.scope, &cluster, &prepared, &objects, &self.credentials)
+                .await;
         }
         self.tell_cluster(&objects);
         let started = Instant::now();
         self.report(&cluster, &objects, reached);
         self.effort = looked + started.elapsed();
         Outcome::Again(match reached {
-            Reached::Enforced if self.restored.handover.is_none() => CHECK_EVERY,
+            Reached::Enforced if !self.restored.is_unsettled() => CHECK_EVERY,
             Reached::Enforced | Reached::OnItsWay | Reached::Interrupted => RETRY,
             Reached::NotPushed => self.driver.retry_in(now()),
         })
@@ -299,8 +301,17 @@ impl Worker {
             let credential = self.credentials.in_policy(user).or(restored)?.since_creation_of(user);
             Some(UserInput { user, credential })
         });
-        let users: Vec<UserInput<'_>> = users.collect();
+        let mut users: Vec<UserInput<'_>> = users.collect();
         self.sources = Sources::new(users.iter().map(|input| input.user), acls(), settings);
+        let present = users.iter().map(|input| input.user);
+        let stand_ins =
+            self.restored.handover.as_ref().map(|open| open.stand_ins(&prepared.cluster, present));
+        users.extend(
+            stand_ins
+                .iter()
+                .flatten()
+                .map(|user| UserInput { user, credential: UserCredential::Missing }),
+        );
         self.driver.compile(&prepared.cluster, users, acls().collect());
     }
 
@@ -308,7 +319,6 @@ impl Worker {
     fn tell_cluster(&self, objects: &Objects) {
         let Some(compiled) = self.driver.compiled() else { return };
         let own = compiled.problems.first().map(|problem| problem.message.clone());
-        let own = self.restored.hold.clone().or(own);
         let state = PolicyState {
             wanted_revision: Some(compiled.revision().to_string()),
             users: objects.users.len(),

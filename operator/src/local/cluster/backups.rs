@@ -113,14 +113,9 @@ impl ClusterTask {
         let users = self.desired.users.iter().filter_map(|user| {
             Some((&**user, self.platform.store.secret(&self.namespace, &user.secret_name())?))
         });
-        let (authority, acls) = (certificates.authority.secret_data(), self.desired.acls.len());
-        let identities = Identities::collect(
-            series.cluster.clone(),
-            &cluster.cluster_id,
-            authority,
-            users,
-            acls,
-        );
+        let authority = certificates.authority.secret_data();
+        let identities =
+            Identities::collect(series.cluster.clone(), &cluster.cluster_id, authority, users);
         let predecessor =
             self.founding.handover.as_ref().map(|from| from.identities.cluster_id.clone());
         let task = BackUp {

@@ -69,15 +69,19 @@ impl ClusterTask {
         founding::explain(status, self.founding.report.as_ref(), &self.desired.cluster, now());
     }
 
-    /// Ends a restore once the manifests are enforced: a receipt replaces the copies of the keys.
+    /// Once the manifests are enforced, users with their credentials leave the handover.
     pub(super) fn close_restore(&self, is_enforced: bool) {
         let is_founded = self.record.as_ref().is_some_and(|record| record.founded);
-        let open = self.founding.handover.as_ref().filter(|handover| handover.is_open());
-        if let Some(open) = open.filter(|_| is_founded && is_enforced && !self.rights.is_held()) {
-            match write_private(&self.handover_path(), &pack(&open.receipt())) {
-                Ok(()) => self.say(&format!("restored from {}", open.archive)),
-                Err(error) => tracing::error!(%error, "the end of the restore was not recorded"),
-            }
+        let credentials = &self.rights.credentials;
+        let open = credentials.handover.as_ref().filter(|_| is_founded && is_enforced);
+        let Some((open, cluster)) = open.zip(self.cluster.as_ref()) else { return };
+        let claimed = self.desired.users.iter().map(|user| &**user).filter(|user| {
+            credentials.get(&user.name_any()).is_some_and(|known| known.problem.is_none())
+        });
+        let Some(settled) = open.settled(cluster, claimed, now()) else { return };
+        match write_private(&self.handover_path(), &pack(&settled)) {
+            Ok(()) => self.say(&settled.summary()),
+            Err(error) => tracing::error!(%error, "the end of the restore was not recorded"),
         }
     }
 

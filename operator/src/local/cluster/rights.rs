@@ -35,8 +35,6 @@ pub(super) struct Rights {
     pub(super) credentials: AllCredentials,
     driver: Driver,
     sync: PolicySync,
-    /// Why restored rights must not be replaced yet.
-    hold: Option<String>,
     /// Raised by every compilation.
     compilations: u64,
     /// Users and rules that were compiled.
@@ -60,7 +58,6 @@ impl Rights {
             credentials: AllCredentials::default(),
             driver: Driver::new(PUSH_RETRIES),
             sync: PolicySync::default(),
-            hold: None,
             compilations: 0,
             counts: (0, 0),
             written_for: None,
@@ -74,7 +71,10 @@ impl Rights {
 
     /// Compiles users and rules anew.
     pub(super) fn compile(&mut self, cluster: &ValidatedCluster, desired: &Desired) {
-        let users = desired.users.iter().map(|user| {
+        let present = || desired.users.iter().map(|user| &**user);
+        let stand_ins =
+            self.credentials.handover.as_ref().map(|open| open.stand_ins(cluster, present()));
+        let users = present().chain(stand_ins.iter().flatten()).map(|user| {
             let known = self.credentials.get(&user.name_any());
             let credential =
                 known.map_or(UserCredential::Missing, |known| known.credential.clone());
@@ -83,13 +83,6 @@ impl Rights {
         let acls = desired.acls.iter().map(|acl| &**acl);
         self.driver.compile(cluster, users.collect(), acls.collect());
         self.driver.mark_behind(policy_sync::now());
-        self.hold = self.credentials.handover.as_ref().and_then(|handover| {
-            let complete = desired.users.iter().filter(|user| {
-                self.credentials.get(&user.name_any()).is_some_and(|known| known.problem.is_none())
-            });
-            let usernames = complete.map(|user| user.username());
-            handover.identities.hold(cluster, usernames, desired.acls.len())
-        });
         self.compilations += 1;
         let records =
             self.driver.compiled().into_iter().flat_map(|policy| policy.records.records());
@@ -98,11 +91,6 @@ impl Rights {
             Record::Role(role) => (users, rules + role.acls.len()),
             Record::Group(_) | Record::Settings(_) => (users, rules),
         });
-    }
-
-    /// Whether restored rights stay in force instead of the compiled ones.
-    pub(super) fn is_held(&self) -> bool {
-        self.hold.is_some()
     }
 
     /// How often they were compiled.
@@ -123,8 +111,7 @@ impl Rights {
         if self.driver.learn_level(&survey) && self.driver.compiled().is_some() {
             self.compile(cluster, desired);
         }
-        let is_applied = survey.applied() == self.driver.revision();
-        if brokers.leader().is_none() || is_applied || self.is_held() {
+        if brokers.leader().is_none() || survey.applied() == self.driver.revision() {
             return Pushed::default();
         }
         let endpoints = brokers.endpoints();
@@ -150,7 +137,7 @@ impl Rights {
             wanted_revision: self.driver.revision().map(|revision| revision.to_string()),
             users: self.counts.0,
             rules: self.counts.1,
-            problem: failure.or(self.hold.clone()).or_else(|| own.map(ToString::to_string)),
+            problem: failure.or_else(|| own.map(ToString::to_string)),
         }
     }
 
