@@ -11,13 +11,14 @@ use tokio::task::JoinSet;
 use super::BenchArgs;
 use super::edits::copy;
 use crate::archives::{backup_manifest, cluster_manifest};
-use crate::device::{ANSWER_WITHIN, Device, Identity};
+use crate::device::{ANSWER_WITHIN, Device, Identity, refusal};
 use crate::local::{LocalUp, resident_bytes};
 use crate::tunnel::{Credentials, Tunnel};
 
 /// Each has a topic, a publisher and messages of its own.
 const SESSIONS: usize = 200;
 const PAYLOAD_BYTES: usize = 256;
+const CONNECT_EVERY: Duration = Duration::from_millis(100);
 const WITHIN: Duration = Duration::from_secs(300);
 
 /// Fills the queues, backs them up, restores them into a new cluster, and receives every message.
@@ -26,8 +27,7 @@ pub(super) async fn run(args: &BenchArgs) -> Result<()> {
     let [manifests, first, second] = ["m", "first", "second"].map(|name| folder.path().join(name));
     copy(Path::new("examples/quickstart"), &manifests)?;
     let each = args.queued.div_ceil(SESSIONS).max(1);
-    let mut cluster =
-        json!({"version": env!("CARGO_PKG_VERSION"), "sessions": {"queuedMessagesMax": each}});
+    let mut cluster = json!({"version": env!("CARGO_PKG_VERSION"), "sessions": {"queuedMessagesMax": each.max(10_000)}});
     let mut backup = json!({"destination": {"volumeClaim": {"name": "b"}}});
     let put = |file: &str, manifest: serde_json::Value| {
         std::fs::write(manifests.join(file), manifest.to_string())
@@ -81,7 +81,7 @@ where
 {
     let tunnel = Tunnel::open(up.endpoints("fleet")?[0], "localhost", credentials).await?;
     let mut all = JoinSet::new();
-    let mut pace = tokio::time::interval(Duration::from_millis(20));
+    let mut pace = tokio::time::interval(CONNECT_EVERY);
     for session in 0..SESSIONS {
         pace.tick().await;
         all.spawn(work(tunnel.port, session));
@@ -89,8 +89,17 @@ where
     all.join_all().await.into_iter().collect()
 }
 
+/// Tries again, because the client gives a busy broker only five seconds.
 async fn connect(port: u16, client_id: &str, session_expiry_seconds: u32) -> Result<Device> {
-    Device::connect(port, Identity { client_id, login: None, session_expiry_seconds }).await
+    let who = Identity { client_id, login: None, session_expiry_seconds };
+    let started = Instant::now();
+    loop {
+        match Device::connect(port, who.clone()).await {
+            Err(error) if refusal(&error).is_none() && started.elapsed() < WITHIN => {}
+            outcome => return outcome,
+        }
+        tokio::time::sleep(CONNECT_EVERY).await;
+    }
 }
 
 fn payload(number: usize) -> Vec<u8> {
