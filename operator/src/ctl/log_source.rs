@@ -41,7 +41,7 @@ pub(super) struct LogSource {
 }
 
 enum Origin {
-    Container { pods: Api<Pod>, container: Option<String> },
+    Container { pods: Box<Api<Pod>>, container: Option<String> },
     File { path: PathBuf, offset: u64 },
 }
 
@@ -49,7 +49,7 @@ impl LogSource {
     pub(super) fn of_broker(session: &Session, name: String) -> Self {
         let origin = match &session.platform {
             Platform::Kubernetes(client) => Origin::Container {
-                pods: Api::namespaced(client.clone(), &session.namespace),
+                pods: Api::namespaced(client.clone(), &session.namespace).into(),
                 container: Some("broker".to_owned()),
             },
             Platform::Local(folder) => {
@@ -67,7 +67,7 @@ impl LogSource {
         let pods = session.platform.list::<Pod>(None, &label).await?;
         ensure!(!pods.is_empty(), "no pod has the label {label}: the operator may not be running");
         let sources = pods.iter().map(|pod| {
-            let pods = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
+            let pods = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default()).into();
             let container =
                 pod.spec.as_ref().and_then(|spec| Some(spec.containers.first()?.name.clone()));
             Self {

@@ -15,7 +15,8 @@ const MORE: &str = "
  spec: {clusterRef: {name: fleet}, schedule: '0 3 1 1 *', destination: {volumeClaim: {name: backups}}}}
 ---
 {apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttUser, metadata: {name: stray}, spec: {clusterRef: {name: gone}}}
----
+";
+const VALVES: &str = "
 {apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata: {name: valves},
  spec: {clusterRef: {name: fleet}, subjects: [{user: pump-17}], rules: [
   {effect: Allow, actions: [Publish], topics: [valves/%c]}, {effect: Deny, actions: [Publish], topics: [valves/main]}]}}
@@ -66,6 +67,7 @@ fn a_cluster_is_drained_saved_and_restored_with_its_credentials() -> Result<()> 
         let people = People::of(&up)?;
         store(&people).await?;
         std::fs::write(manifests.join("more.yaml"), MORE)?;
+        std::fs::write(manifests.join("valves.yaml"), VALVES)?;
         more_objects(&ctl).await?;
         ctl.says("backup -f saved", 0, &["holds keys"])?;
         ctl.says("backup -f saved", 2, &["exists"])?;
