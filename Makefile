@@ -14,8 +14,8 @@ SEEDS ?= 1000
 SEED ?= 1
 # How many faults real brokers meet: make chaos FAULTS=300 SEED=7.
 FAULTS ?= 300
-# The two programs that users run.
-PROGRAMS := --bin mqtt-broker --bin mqtt-operator
+# The programs that users run.
+PROGRAMS := --bin mqtt-broker --bin mqtt-operator --bin kubectl-mqtt
 
 .PHONY: help build run test test-long sim chaos fuzz e2e bench bench-micro verify fix crds images push chart deb install-test clean
 

@@ -44,6 +44,11 @@ spec:
           priority: 1
           type: "string"
         -
+          jsonPath: ".status.capacity"
+          name: "Capacity"
+          priority: 1
+          type: "string"
+        -
           jsonPath: ".metadata.creationTimestamp"
           name: "Age"
           type: "date"
@@ -109,11 +114,42 @@ spec:
                   type: "array"
                 foundedFrom:
                   default: "New"
-                  description: "What the cluster is founded from, once: nothing, or a backup. Has no effect afterwards."
-                  enum:
-                    - "New"
-                    - "Backup"
-                  type: "string"
+                  description: "The cluster's first state. `New`: empty. `backup: {name: nightly, at: latest}`: an archive of\nan MqttBackup. `Backup`: the brokers wait for `kubectl mqtt restore`. It never replaces the\ndata of a founded cluster."
+                  maxItems: 0
+                  maxProperties: 1
+                  maximum: 0.0
+                  minimum: 1.0
+                  "not":
+                    enum:
+                      - true
+                      - false
+                      - []
+                  pattern: "^(New|Backup)$"
+                  properties:
+                    backup:
+                      description: "An archive of an MqttBackup."
+                      properties:
+                        "at":
+                          description: "`latest` (the default), an archive's name, or a time such as `2026-03-01T12:00:00Z` for the\nnewest archive up to then."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                        cluster:
+                          description: "The cluster that was backed up, as `namespace/name`; default: the MqttBackup's cluster.\nArchives of any other cluster are refused."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                        name:
+                          description: "The MqttBackup in this namespace whose destination holds the archive."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "name"
+                      type: "object"
+                  required:
+                    - "backup"
+                  x-kubernetes-preserve-unknown-fields: true
                 image:
                   default:
                     pullPolicy: "IfNotPresent"
@@ -305,25 +341,32 @@ spec:
                     alerts: "Auto"
                     dashboards: "Auto"
                     podMonitor: "Auto"
-                  description: "Objects for the monitoring system. No effect yet: none is made. docs/metrics.md has a\nPodMonitor to apply."
+                  description: "Objects for Prometheus and Grafana, made where the Prometheus operator is installed."
                   properties:
                     alerts:
                       default: "Auto"
-                      description: "Alerting rules."
+                      description: "A PrometheusRule with the cluster's alerts."
                       enum:
                         - "Auto"
                         - "Never"
                       type: "string"
                     dashboards:
                       default: "Auto"
-                      description: "Dashboards."
+                      description: "Grafana dashboards in a ConfigMap. All clusters share one, in the namespace of the oldest."
                       enum:
                         - "Auto"
                         - "Never"
                       type: "string"
+                    labels:
+                      additionalProperties:
+                        maxLength: 63
+                        type: "string"
+                      description: "Labels by which Prometheus and Grafana select these objects, such as `release:\nkube-prometheus-stack`. They add to the chart's `metrics.labels`."
+                      maxProperties: 32
+                      type: "object"
                     podMonitor:
                       default: "Auto"
-                      description: "A PodMonitor."
+                      description: "A PodMonitor for the brokers, and a NetworkPolicy that admits Prometheus to their metrics."
                       enum:
                         - "Auto"
                         - "Never"
@@ -453,18 +496,56 @@ spec:
                   type: "object"
                 rollout:
                   default:
+                    attempt: 0
                     clientsMovedPerSecond: 200
                     minimumStable: "10s"
                     onFailure: "Revert"
                     paused: false
+                    progressDeadline: "5m"
                   description: "How brokers are replaced."
                   properties:
+                    attempt:
+                      default: 0
+                      description: "Raise this number to try a reverted or refused version again."
+                      maximum: 1000000.0
+                      minimum: 0.0
+                      type: "integer"
                     clientsMovedPerSecond:
                       default: 200
                       description: "How many clients are moved away each second before their broker is restarted or removed: it\ntakes no new ones meanwhile, and is not restarted before all have gone. No effect where there\nis no other broker for them."
                       maximum: 100000.0
                       minimum: 1.0
                       type: "integer"
+                    maintenanceWindows:
+                      description: "When brokers may be restarted; default: at any time. Repairs and reverts don't wait."
+                      items:
+                        description: "A recurring time in which brokers may be restarted."
+                        properties:
+                          duration:
+                            description: "How long it stays open; at least a minute."
+                            maxLength: 32
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be a duration of whole hours, minutes and seconds, as in 168h, 90m or 10s"
+                                rule: "self.matches('^([0-9]+(h|m|s))+$')"
+                          schedule:
+                            description: "When the window opens, as a cron schedule: `0 2 * * SAT` is each Saturday at 02:00."
+                            maxLength: 128
+                            minLength: 1
+                            type: "string"
+                          timeZone:
+                            description: "The schedule's time zone, such as Europe/Berlin; default: UTC."
+                            maxLength: 64
+                            minLength: 1
+                            type: "string"
+                        required:
+                          - "duration"
+                          - "schedule"
+                        type: "object"
+                      maxItems: 16
+                      type: "array"
                     minimumStable:
                       default: "10s"
                       description: "How long a replaced broker must be well before the next one."
@@ -477,7 +558,7 @@ spec:
                           rule: "self.matches('^([0-9]+(h|m|s))+$')"
                     onFailure:
                       default: "Revert"
-                      description: "What is done when a replaced broker doesn't become well. No effect yet: Revert, the default,\nalso stops the rollout, until spec.version is set to one that works."
+                      description: "What is done when a replaced broker fails. Revert restores the version, image, resources,\npodTemplate and brokerConfig that ran before, and leaves the spec as it is. Stop leaves the\nfailed broker for you to look at."
                       enum:
                         - "Revert"
                         - "Stop"
@@ -486,6 +567,16 @@ spec:
                       default: false
                       description: "Whether nothing disruptive may be done; the status is still kept."
                       type: "boolean"
+                    progressDeadline:
+                      default: "5m"
+                      description: "How long a replaced broker may take to become ready, the pull of its image included. A broker\nthat crashes, has no image or turns clients away fails after 30 seconds, if that is sooner."
+                      maxLength: 32
+                      minLength: 1
+                      type: "string"
+                      x-kubernetes-validations:
+                        -
+                          message: "must be a duration of whole hours, minutes and seconds, as in 168h, 90m or 10s"
+                          rule: "self.matches('^([0-9]+(h|m|s))+$')"
                   type: "object"
                 sessions:
                   default:
@@ -715,11 +806,14 @@ spec:
                 caSecretName:
                   description: "The Secret with `ca.crt`, which is all that a device needs to trust the brokers."
                   type: "string"
+                capacity:
+                  description: "How full the fullest broker is, in steps of 10%, as `queues 40%, disk 10%`."
+                  type: "string"
                 clusterID:
                   description: "The identity of the cluster, issued once and never changed."
                   type: "string"
                 conditions:
-                  description: "Ready, Available, QuorumHealthy, MembersAligned, PolicyInSync, CertificatesValid, Upgrading\nand Paused."
+                  description: "Ready, Available, QuorumHealthy, MembersAligned, PolicyInSync, CertificatesValid, Upgrading,\nReverted and Paused. QueuesFit is a warning, and does not affect Ready."
                   items:
                     description: "Condition contains details for one aspect of the current state of this API Resource."
                     properties:

@@ -5,12 +5,13 @@
 #   E2E_KEEP=1        keep the cluster afterwards and use it again at the next run
 #   E2E_ONLY=a,b      run only the scenarios whose names contain one of these words (the installation always runs)
 #   E2E_EDITS=100     how many edits of a rule are timed
-#   E2E_OPERATOR=PATH an mqtt-operator that is built already, in place of the release build
+#   E2E_OPERATOR=PATH an mqtt-operator that is built already, in place of the release build; kubectl-mqtt lies beside it
+#   E2E_ADDONS=CMD    installs the Prometheus operator or its CRDs; it gets the kind cluster's name as its last argument
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cargo=${CARGO:-cargo}
 target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target"; target=$(cd "$target" && pwd)
-for program in kind kubectl helm docker cargo-deb mosquitto_pub mosquitto_passwd; do
+for program in kind kubectl helm docker cargo-deb mosquitto_pub mosquitto_passwd s3s-fs; do
 	command -v "$program" >/dev/null || { echo "make e2e needs $program on PATH" >&2; exit 1; }
 done
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
@@ -22,13 +23,14 @@ prefix=ghcr.io/dunlin # the names in the manifests and the chart; nothing is pus
 
 echo "== building $version and $next"
 programs=(--bin mqtt-broker --bin dunlin-e2e)
-[ -n "${E2E_OPERATOR:-}" ] || programs+=(--bin mqtt-operator)
+[ -n "${E2E_OPERATOR:-}" ] || programs+=(--bin mqtt-operator --bin kubectl-mqtt)
 operator=${E2E_OPERATOR:-$target/release/mqtt-operator}
 "$cargo" build --workspace --release "${programs[@]}"
 make --no-print-directory chart deb
 ./images/build.sh "$target/release/mqtt-broker" "$prefix/mqtt-broker:$next"
 ./images/build.sh "$target/release/mqtt-broker" "$prefix/mqtt-broker:$version"
 ./images/build.sh "$operator" "$prefix/mqtt-operator:$version"
+./images/build.sh "$(command -v s3s-fs)" "$prefix/s3s-fs:$version"
 # A broker that starts and never becomes ready: another program, which does not know a broker's arguments.
 mkdir -p "$images/$broken"
 install -m 755 "$target/release/dunlin-e2e" "$images/$broken/mqtt-broker"
@@ -43,10 +45,12 @@ if ! kind get clusters 2>/dev/null | grep -qx "$cluster"; then
 	kind create cluster --config kind-config.yaml ${KIND_NODE_IMAGE:+--image "$KIND_NODE_IMAGE"} --wait 180s
 	./e2e/install/chart.sh "$chart" "$operator"
 	./e2e/install/deb.sh dist/dunlin-broker_"$version"-*.deb "$cluster-control-plane"
+	[ -z "${E2E_ADDONS:-}" ] || $E2E_ADDONS "$cluster"
 else
 	echo "== the cluster was kept: the tests of e2e/install need a new one, and are left out"
 	kind export kubeconfig --name "$cluster"
 fi
-kind load docker-image --name "$cluster" "$prefix/mqtt-broker:$version" "$prefix/mqtt-broker:$next" "$prefix/mqtt-broker:$broken" "$prefix/mqtt-operator:$version"
+kind load docker-image --name "$cluster" "$prefix/mqtt-broker:$version" "$prefix/mqtt-broker:$next" "$prefix/mqtt-broker:$broken" "$prefix/mqtt-operator:$version" "$prefix/s3s-fs:$version"
 
+PATH=$(cd "$(dirname "$operator")" && pwd):$PATH
 "$target/release/dunlin-e2e" kind --chart "$chart" --version "$version" --next-version "$next" --broken-version "$broken" --edits "${E2E_EDITS:-100}" --only "${E2E_ONLY:-}"

@@ -28,6 +28,7 @@ if command -v npm >/dev/null && command -v node >/dev/null; then
 	if [ -d "$node/node_modules/mqtt" ]; then export DUNLIN_TEST_NODE=$node; fi
 fi
 [ -n "${DUNLIN_TEST_NODE:-}" ] || echo "== no Node.js with MQTT.js: its tests are left out"
+command -v promtool >/dev/null || echo "== prometheus and promtool are not installed: the tests of alerts and dashboards are left out"
 command -v mosquitto_pub >/dev/null || echo "== mosquitto_pub, mosquitto_sub and mosquitto_rr are not installed: their tests are left out"
 
 if previous=$(./e2e/previous.sh); then

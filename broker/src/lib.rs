@@ -2,7 +2,6 @@
 
 pub mod admin;
 pub mod args;
-pub mod backup;
 pub mod cluster;
 pub mod hub;
 pub mod identity;

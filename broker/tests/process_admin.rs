@@ -277,3 +277,13 @@ fn the_shards_of_durable_sessions_and_their_queues_are_told() {
         assert_eq!((shard.group.as_str(), shard.leader), ("meta", Some(leader)));
     }
 }
+
+#[test]
+fn the_status_counts_accepted_and_failed_connections() {
+    let broker = Broker::founded();
+    let _accepted = [broker.plain("one"), broker.plain("two")];
+    let mut refused = support::client::Client::plain(broker.process.listener("plain"));
+    assert_ne!(refused.connect("three", Some("pump"), b"wrong"), 0);
+    let counted = Some(broker_admin_api::Connects { accepted: 2, failed: 1 });
+    eventually("they are counted", || (broker.status().connects == counted).then_some(()));
+}

@@ -176,3 +176,27 @@ fn brokers_that_share_a_folder_keep_their_messages_apart() {
         assert_eq!(client.message_before_ping(), None);
     }
 }
+
+#[test]
+fn mosquitto_db_is_taken_over_at_the_first_start_unless_it_is_damaged() {
+    // It holds the session `c3` of the user `u`, with a subscription to `a/#`.
+    let whole = include_bytes!("../mosquitto/tests/databases/2.0.11.db").as_slice();
+    for (file, logged) in [(whole, "is taken over"), (&whole[..100], "cut short")] {
+        let mut broker = Mosquitto::new();
+        let port = broker.address.port();
+        let conf = format!("listener {port} 127.0.0.1\nallow_anonymous true\npersistence true\n");
+        broker.write("m.conf", &conf);
+        std::fs::write(broker.path("mosquitto.db"), file).unwrap();
+        let has_subscriber = |broker: &Mosquitto| {
+            publish(&mut broker.client("p", None, b""), "a/b/c", false) != NO_MATCHING_SUBSCRIBERS
+        };
+        broker.start(&["-c", "m.conf"]);
+        broker.log(logged);
+        assert_eq!(has_subscriber(&broker), file == whole);
+        drop(broker.client("c3", Some("u"), b""));
+        broker.stop();
+        broker.start(&["-c", "m.conf"]);
+        assert!(!has_subscriber(&broker), "a session that has ended does not come back");
+        assert_eq!(std::fs::read(broker.path("mosquitto.db")).unwrap(), file);
+    }
+}

@@ -47,7 +47,7 @@ metadata:
     helm.sh/chart: "mqtt-operator-0.1.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttacls]
+    resources: [mqttclusters, mqttacls, mqttbackups]
     verbs: [list, watch]
   - apiGroups: [mqtt.dunlin.io] # patch: their finalizer
     resources: [mqttusers]
@@ -56,16 +56,16 @@ rules:
     resources: [mqttclusters/status]
     verbs: [patch, update]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttusers/status, mqttacls/status]
+    resources: [mqttusers/status, mqttacls/status, mqttbackups/status]
     verbs: [patch]
   - apiGroups: [mqtt.dunlin.io] # blockOwnerDeletion, where OwnerReferencesPermissionEnforcement is on
     resources: [mqttclusters/finalizers, mqttusers/finalizers]
     verbs: [update]
   - apiGroups: [""]
-    resources: [secrets, services]
+    resources: [secrets, services, configmaps]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
-    resources: [configmaps, serviceaccounts]
+    resources: [serviceaccounts]
     verbs: [get, list, watch, create, patch]
   - apiGroups: [""]
     resources: [pods]
@@ -76,12 +76,18 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch]
+  - apiGroups: [batch] # backups and restores
+    resources: [jobs]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [monitoring.coreos.com]
+    resources: [podmonitors, prometheusrules]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [rbac.authorization.k8s.io] # what brokers may read, with spec.discovery: kubernetes
     resources: [roles, rolebindings]
     verbs: [get, list, watch, create, patch, delete]
@@ -109,7 +115,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
     verbs: [get, list, watch]
 ---
 # Source: mqtt-operator/templates/rbac.yaml
@@ -127,7 +133,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
     verbs: [create, update, patch, delete, deletecollection]
 ---
 # Source: mqtt-operator/templates/rbac.yaml
@@ -220,11 +226,14 @@ spec:
           args:
             - run
             - --concurrency=8
+            - --concurrent-rollouts=1
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: DUNLIN_OPERATOR_IMAGE # backups and restores run it as Jobs
+              value: "ghcr.io/dunlin/mqtt-operator:0.1.0"
             - {name: DUNLIN_LOG, value: "info"}
             - {name: DUNLIN_LOG_FORMAT, value: "json"}
           ports:

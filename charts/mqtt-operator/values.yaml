@@ -29,6 +29,9 @@ log:
 # How many objects of a kind are reconciled at the same time.
 concurrency: 8
 
+# How many clusters may restart brokers at the same time.
+concurrentRollouts: 1
+
 resources:
   requests: {cpu: 50m, memory: 64Mi}
   limits: {memory: 512Mi}
@@ -39,8 +42,16 @@ affinity: {}
 podAnnotations: {}
 
 metrics:
-  # A PodMonitor for the Prometheus operator.
-  podMonitor: false
+  # Monitoring of the operator itself: true, false, or Auto (if the Prometheus operator's CRDs are installed).
+  podMonitor: Auto
+  alerts: Auto
+  dashboards: Auto
+  # Labels of these objects and of every cluster's, such as {release: kube-prometheus-stack}.
+  labels: {}
+  # The only namespace whose Prometheus may reach the brokers' metrics. Empty means any.
+  prometheusNamespace: ""
+  # The address of your copy of docs/alerts.md, which alerts link to.
+  runbookUrl: ""
 
 networkPolicy:
   # Lets in only the probes' and the metrics' port.

@@ -2,6 +2,7 @@
 //! run them, scenarios and their report.
 #![expect(clippy::print_stdout, reason = "the report of a test run goes to standard output")]
 
+pub mod archives;
 pub mod bench;
 pub mod chaos;
 pub mod device;

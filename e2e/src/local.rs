@@ -43,12 +43,26 @@ impl LocalUp {
     /// # Errors
     /// The program could not be started.
     pub fn start(operator: &Path, manifests: &Path, state: &Path) -> Result<Self> {
+        Self::start_with(operator, manifests, state, &[])
+    }
+
+    /// As [`LocalUp::start`], with more flags for `local up`.
+    ///
+    /// # Errors
+    /// The program could not be started.
+    pub fn start_with(
+        operator: &Path,
+        manifests: &Path,
+        state: &Path,
+        flags: &[&str],
+    ) -> Result<Self> {
         let out = std::fs::File::create(state.with_extension("out"))?;
         let child = Command::new(operator)
             .args(["local", "up", "-f"])
             .arg(manifests)
             .arg("--state")
             .arg(state)
+            .args(flags)
             .stdin(Stdio::null())
             .stdout(out.try_clone()?)
             .stderr(out)

@@ -117,7 +117,9 @@ fn start(
         operator_namespace: "dunlin-system".into(),
         identity: "operator-0".into(),
         cluster_domain: "cluster.local".into(),
+        monitoring: Default::default(),
         concurrency: 8,
+        fleet: Default::default(),
     };
     let (stop, stopped) = watch::channel(false);
     let namespace = Some(namespace.to_owned());

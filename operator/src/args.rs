@@ -40,17 +40,28 @@ On Kubernetes the chart in charts/mqtt-operator runs `mqtt-operator run`; the ma
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run on Kubernetes: watch MqttCluster, MqttUser and MqttAcl, and keep them true.
+    /// Run on Kubernetes: watch MqttCluster, MqttUser, MqttAcl and MqttBackup, and keep them true.
     Run(RunArgs),
     /// Run the same manifests on this machine, without Kubernetes.
     #[command(subcommand, after_help = LOCAL_HELP)]
     Local(LocalCommand),
+    /// Calculate the brokers, CPU, memory and disk that a fleet of devices needs.
+    Plan(crate::plan::PlanArgs),
+    /// Inspect and operate the clusters of `local up`, with the commands of `kubectl mqtt`.
+    Ctl(crate::ctl::CtlArgs),
+    /// Turn Mosquitto's files into manifests, a backup and a report of the differences.
+    Import(crate::migrate::ImportArgs),
+    /// Turn manifests and a backup into Mosquitto's files.
+    Export(crate::migrate::ExportArgs),
     /// Print the CustomResourceDefinitions, for `kubectl apply --server-side -f -`.
     Crds,
+    /// Run one step of a backup or restore. The operator starts this in a Job.
+    #[command(hide = true)]
+    BackupJob(crate::backup::job::JobArgs),
 }
 
 const LOCAL_HELP: &str = "\
-`local up` reads MqttCluster, MqttUser, MqttAcl and Secret from the *.yaml, *.yml and *.json of a folder, starts the brokers as \
+`local up` reads MqttCluster, MqttUser, MqttAcl, MqttBackup and Secret from the *.yaml, *.yml and *.json of a folder, starts the brokers as \
 child processes on loopback, and keeps watching the folder: save a file, and the change is enforced. Everything it makes (keys, \
 passwords, data, logs, the objects' status) is below the state folder, by default ./.dunlin; start again and it goes on from there.";
 
@@ -63,9 +74,21 @@ pub struct RunArgs {
     /// How many objects of a kind are reconciled at the same time.
     #[arg(long, value_name = "COUNT", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub concurrency: u16,
+    /// How many clusters may restart brokers at the same time. Repairs and reverts don't count.
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    pub concurrent_rollouts: u16,
     /// A namespace to look after; may be given several times. Default: all of them.
     #[arg(long = "watch-namespace", value_name = "NAMESPACE")]
     pub watch_namespaces: Vec<String>,
+    /// A label for the PodMonitors, PrometheusRules and dashboards of all clusters; may be given several times.
+    #[arg(long = "monitoring-label", value_name = "KEY=VALUE", value_parser = operator_core::monitoring::parse_label)]
+    pub monitoring_labels: Vec<(String, String)>,
+    /// The only namespace whose Prometheus may reach the brokers' metrics. Default: any.
+    #[arg(long, value_name = "NAMESPACE")]
+    pub prometheus_namespace: Option<String>,
+    /// The address of your copy of docs/alerts.md, which alerts link to.
+    #[arg(long, value_name = "URL")]
+    pub runbook_url: Option<String>,
     /// This process's name among the candidates for leadership.
     #[arg(long, value_name = "NAME", env = "POD_NAME", default_value = "mqtt-operator")]
     pub identity: String,
@@ -176,7 +199,7 @@ pub struct DownArgs {
     pub state: StateArgs,
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     operator_api::measure::duration(text)
         .ok_or_else(|| "must be whole hours, minutes and seconds, as in 60s or 2m".to_owned())
 }

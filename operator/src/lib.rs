@@ -1,13 +1,17 @@
 //! The operator's two platforms, Kubernetes and `local`, around the decisions of `operator-core`.
 
 pub mod args;
+pub mod backup;
 pub mod broker_admin;
+pub mod ctl;
 mod error_chain;
 pub mod health;
 pub mod kubernetes;
 pub mod local;
 mod membership_change;
 pub mod metrics;
+pub mod migrate;
+pub mod plan;
 pub mod policy_sync;
 mod random;
 pub mod telemetry;

@@ -24,6 +24,17 @@ fn main() -> ExitCode {
             telemetry::start(filter, args.log_format.unwrap_or(LogFormat::Text))
                 .and_then(|()| local::main(&command))
         }
+        Command::Plan(plan) => {
+            plan.render().and_then(|text| print(&text)).map(|()| ExitCode::SUCCESS)
+        }
+        Command::BackupJob(job) => operator::backup::job::main(&job).map(|()| ExitCode::SUCCESS),
+        Command::Ctl(ctl) => Ok(operator::ctl::main(&ctl)),
+        Command::Import(import) => {
+            import.run().and_then(|text| print(&text)).map(|()| ExitCode::SUCCESS)
+        }
+        Command::Export(export) => {
+            export.run().and_then(|text| print(&text)).map(|()| ExitCode::SUCCESS)
+        }
         Command::Crds => print_crds().map(|()| ExitCode::SUCCESS),
     };
     outcome.unwrap_or_else(|error| {
@@ -38,6 +49,10 @@ fn print_crds() -> anyhow::Result<()> {
         text.push_str("---\n");
         text.push_str(&serde_saphyr::to_string(&serde_json::to_value(crd)?)?);
     }
+    print(&text)
+}
+
+fn print(text: &str) -> anyhow::Result<()> {
     match std::io::stdout().write_all(text.as_bytes()) {
         // A reader such as `head` has seen enough.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),

@@ -1,4 +1,4 @@
-//! Writes the CustomResourceDefinitions, generated from the types of operator-api. IO.
+//! Writes the CustomResourceDefinitions, generated from the types of operator-api, and the chart's dashboards and alerts. IO.
 
 use std::path::Path;
 
@@ -8,13 +8,19 @@ use serde_json::Value;
 /// The chart has a copy, because Helm packages only the chart's own folder.
 const FOLDERS: [&str; 2] = ["crds", "charts/mqtt-operator/definitions"];
 
-/// Writes `<plural>.yaml` for each kind, or checks that each is up to date.
+/// Writes `<plural>.yaml` for each kind and the chart's `monitoring/`, or checks that each is up to date.
 pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
-    let mut stale = Vec::new();
+    let mut files = Vec::new();
     let crds = operator_api::crds();
     for (folder, crd) in crds.iter().flat_map(|crd| FOLDERS.map(|folder| (folder, crd))) {
         let path = root.join(folder).join(format!("{}.yaml", crd.spec.names.plural));
-        let wanted = yaml(&serde_json::to_value(crd)?);
+        files.push((path, yaml(&serde_json::to_value(crd)?)));
+    }
+    for (name, text) in operator_core::monitoring::chart_files() {
+        files.push((root.join("charts/mqtt-operator/monitoring").join(name), text));
+    }
+    let mut stale = Vec::new();
+    for (path, wanted) in files {
         if std::fs::read_to_string(&path).is_ok_and(|found| found == wanted) {
             continue;
         }

@@ -16,7 +16,9 @@ const FILE_LINES_MAX: usize = 500;
 const LONG_FILES: [(&str, usize); 0] = [];
 
 /// Crates that know no socket, clock or runtime, and a package that their dependencies must not contain.
-const PURE: [(&str, &str); 5] = [
+const PURE: [(&str, &str); 7] = [
+    ("broker-backup", "tokio"),
+    ("operator-mosquitto", "openraft"),
     ("broker-core", "tokio"),
     ("broker-core", "openraft"),
     ("broker-policy", "tokio"),
@@ -25,7 +27,8 @@ const PURE: [(&str, &str); 5] = [
 ];
 
 /// Folders of pure code, and words that must not stand in it.
-const LAYERS: [(&str, &[&str]); 8] = [
+const LAYERS: [(&str, &[&str]); 9] = [
+    ("operator/mosquitto/src", &["tokio::", "Timestamp::now", "std::fs::"]),
     ("broker/client/src/protocol", PURE_FILE),
     (
         "broker/core/src",

@@ -32,6 +32,9 @@ pub struct BrokerStatus {
     pub policy: PolicyStatus,
     /// Network connections of MQTT clients that are open now.
     pub connections: u64,
+    /// How clients' attempts to connect have ended; `None`: an older broker that does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connects: Option<Connects>,
     /// Sessions held here, connected or not.
     pub sessions: u64,
     /// How far a drain has come.
@@ -47,6 +50,18 @@ pub struct BrokerStatus {
     pub started_at: i64,
     /// Seconds since the process started.
     pub uptime_seconds: u64,
+    /// How full the broker is; `None` from an older broker.
+    #[serde(default)]
+    pub usage: Option<crate::Usage>,
+}
+
+/// Clients' attempts to connect since the process started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Connects {
+    /// Accepted CONNECT packets.
+    pub accepted: u64,
+    /// Refused CONNECT packets and failed TLS handshakes.
+    pub failed: u64,
 }
 
 /// Where a broker stands in its life.

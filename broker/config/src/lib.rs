@@ -40,7 +40,7 @@ pub use config::{
 pub use discovery::{Discovery, EtcdPeers, KubernetesPeers, Server, StaticPeer};
 pub use error::{ConfigError, ParseError};
 pub use features::{AutoSubscription, Delayed, DurabilityRule, Redirect, Rewrite, RewriteAction};
-pub use limits::{DURABLE_CACHE_BYTES, Limits, Retained, Sessions};
+pub use limits::{BUDGET_PERCENT, DURABLE_CACHE_BYTES, Limits, Retained, Sessions};
 pub use listener::{
     Authentication, Bind, CertificateUsername, ClientCertificates, Listener, ListenerLimits,
     ListenerMqtt, ListenerPolicy, Protocol, ProtocolVersion,

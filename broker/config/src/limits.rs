@@ -66,6 +66,10 @@ pub struct Limits {
     pub memory_bytes_max: u64,
 }
 
+/// The default memory budget, in percent of the system's limit. The rest is for the page cache of
+/// the log, and for messages that arrive before a threshold is noticed.
+pub const BUDGET_PERCENT: u64 = 75;
+
 /// Percent of the memory budget that all queues of sessions that are not durable may have.
 const QUEUED_PERCENT: u64 = 20;
 /// The same for durable sessions.

@@ -9,6 +9,7 @@ use axum::extract::{Query, Request, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use broker_admin_api::{BackupHeader, Reason, Restored};
+use broker_backup::{BackupError, BackupReader, BackupWriter};
 use futures::{Stream, StreamExt as _};
 use serde::Deserialize;
 use tokio::runtime::Handle;
@@ -17,7 +18,6 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use super::refusal::Refusal;
 use super::routes::Answer;
 use super::{AdminContext, status};
-use crate::backup::{BackupError, BackupReader, BackupWriter};
 use crate::cluster::meta::{CheckedState, MembershipError, MetaPhase, MetaStatus, StateCopy};
 
 /// Pieces of a backup that are written and not sent yet.

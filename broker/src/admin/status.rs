@@ -1,8 +1,8 @@
 //! `GET /v1/status`: the facts of one moment.
 
 use broker_admin_api::{
-    BrokerState, BrokerStatus, Member, NodeId, PeerLink, PolicyCounts, PolicyStatus, RaftStatus,
-    Role,
+    BrokerState, BrokerStatus, Connects, Member, NodeId, PeerLink, PolicyCounts, PolicyStatus,
+    RaftStatus, Role,
 };
 
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
@@ -36,6 +36,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         raft: raft(&meta),
         policy: policy(context),
         connections: readings().map(|engine| engine.connections).sum(),
+        connects: Some(connects(context)),
         sessions: readings().map(|engine| engine.sessions).sum(),
         drain: super::drain::read(context),
         config_digest: context.facts.config_digest.clone(),
@@ -43,7 +44,17 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         peers: peers(context, &meta),
         started_at: context.facts.started_at,
         uptime_seconds: context.facts.started.elapsed().as_secs(),
+        usage: Some(super::usage::read(context)),
     }
+}
+
+fn connects(context: &AdminContext) -> Connects {
+    let mut sum = Connects::default();
+    for reading in context.workers.iter().map(|worker| worker.counters.read()) {
+        sum.accepted += reading.engine.connects_accepted;
+        sum.failed += reading.engine.connects_refused + reading.tls_handshakes_failed;
+    }
+    sum
 }
 
 /// Why clients may not come in; `None` when they may.

@@ -45,12 +45,14 @@ pub(super) async fn start(
 /// What the admin API reads and changes.
 pub(super) fn parts(
     broker: &Broker,
+    config: &Arc<Config>,
     facts: Facts,
     listeners: Vec<(String, Arc<ListenerCounters>)>,
     gate: Gate,
     watch: &Watch,
 ) -> AdminParts {
     AdminParts {
+        config: Arc::clone(config),
         version: facts.version,
         identity: facts.identity,
         config_digest: facts.config_digest,

@@ -1,5 +1,6 @@
 //! A broker that stands alone: it founds its cluster of one, and puts the policy into force. IO.
 
+use std::path::Path;
 use std::time::Duration;
 
 use broker_core::cluster_state::{Command, FEATURE_LEVEL_MAX, Outcome};
@@ -7,6 +8,7 @@ use broker_mosquitto::Faults;
 use broker_policy::record::RecordKind;
 use broker_policy::{Record, RecordKey, RecordSet, Revision};
 
+use super::mosquitto_db::first_state;
 use super::policy_files::PolicyFiles;
 use crate::cluster::meta::{MembershipError, MetaGroup, MetaPhase, ProposeError};
 use crate::hub::Hub;
@@ -86,9 +88,14 @@ pub(super) async fn start(
     meta: &MetaGroup,
     hub: &Hub,
     policy: &RecordSet,
+    database: Option<&Path>,
 ) -> Result<(), AloneError> {
     if meta.status().phase == MetaPhase::Uninitialised {
-        match meta.bootstrap().await {
+        let founded = match database.and_then(|path| first_state(path, policy)) {
+            Some(state) => meta.restore(state).await,
+            None => meta.bootstrap().await,
+        };
+        match founded {
             // What there is says so a moment later than the disk.
             Ok(_) | Err(MembershipError::AlreadyInitialised) => {}
             Err(source) => return Err(AloneError::Found { source }),

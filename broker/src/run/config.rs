@@ -40,6 +40,8 @@ pub struct LoadedConfig {
     pub(super) transient: Option<TransientFolder>,
     /// The folder in which an earlier version has left this broker's data.
     pub(super) earlier_data_dir: Option<PathBuf>,
+    /// The `mosquitto.db` that an empty data folder begins with.
+    pub(super) database: Option<PathBuf>,
 }
 
 /// The configuration can't be used.
@@ -105,6 +107,7 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
         warnings: Vec::new(),
         transient: None,
         earlier_data_dir: None,
+        database: None,
     })
 }
 
@@ -133,6 +136,7 @@ pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
         warnings,
         transient,
         earlier_data_dir,
+        database: translation.database,
     })
 }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_config::BUDGET_PERCENT;
 use broker_core::cluster_state::RetainedStore;
 use broker_core::durable_sessions::SessionStore;
 use broker_core::memory_budget::{MemoryBudget, MemoryUse, Pressure};
@@ -23,15 +24,11 @@ const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// Bytes that a worker takes in a millisecond at most.
 const WORKER_BYTES_PER_MILLI: u64 = 1_000_000;
 
-/// Percent of what the system lets the process have that is its budget, where the configuration
-/// says nothing: the rest is for the page cache of the log, and for what a mark is passed by.
-const SHARE_PERCENT: u64 = 75;
-
 /// What the process may use, in bytes: as configured (0: a share of what the system lets it have).
 /// `None`: neither is known.
 pub(super) fn budget(configured: u64) -> Option<u64> {
     match configured {
-        0 => system_limit().map(|bytes| bytes / 100 * SHARE_PERCENT),
+        0 => system_limit().map(|bytes| bytes / 100 * BUDGET_PERCENT),
         bytes => Some(bytes),
     }
 }
@@ -163,7 +160,7 @@ mod tests {
     fn the_system_says_what_there_is_and_what_is_used() {
         let (limit, used) = (system_limit().unwrap(), resident().unwrap());
         assert!(used > 0 && used < limit, "{used} of {limit}");
-        assert_eq!(budget(0), Some(limit / 100 * SHARE_PERCENT));
+        assert_eq!(budget(0), Some(limit / 100 * BUDGET_PERCENT));
         assert_eq!(budget(5), Some(5));
         assert_eq!(kibibytes("MemTotal:   7 kB\n", "MemTotal:"), Some(7 * 1024));
         assert_eq!(kibibytes("MemTotal: x kB\n", "MemTotal:"), None);

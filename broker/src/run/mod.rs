@@ -19,6 +19,7 @@ mod listeners;
 mod memory;
 mod mend;
 mod mosquitto;
+mod mosquitto_db;
 mod pid_file;
 mod policy_files;
 mod prepare;
@@ -255,12 +256,12 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let admission = Arc::clone(&watch.admission);
     let mut broker =
         Broker { tls, cluster, workers, policy, keeps, admission, tasks: JoinSet::new() };
-    let parts = admin::parts(&broker, facts, counters, gate.clone(), &watch);
+    let parts = admin::parts(&broker, &config, facts, counters, gate.clone(), &watch);
     watch.counters.set_damaged_set_aside(count_set_aside(&config.data_dir));
     let admin = admin::start(&mut broker, &config, parts).await?;
     if let Some(records) = records {
         let Cluster { meta, hub, .. } = &broker.cluster;
-        if let Err(source) = alone::start(meta, hub, &records).await {
+        if let Err(source) = alone::start(meta, hub, &records, prepared.database.as_deref()).await {
             stop::stop(broker).await;
             return Err(StartError::Alone { source });
         }

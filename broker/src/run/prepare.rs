@@ -36,6 +36,8 @@ pub(super) struct Prepared {
     /// Where the policy comes from, and what it says; `None` in a cluster.
     pub(super) policy: Option<(PolicyFiles, RecordSet)>,
     pub(super) directory: DataDirectory,
+    /// The `mosquitto.db` that an empty data folder begins with.
+    pub(super) database: Option<std::path::PathBuf>,
     pub(super) tls: Arc<TlsStore>,
     /// Each with the addresses beside its own.
     pub(super) listeners: Vec<(BoundListener, Vec<BoundListener>)>,
@@ -92,7 +94,8 @@ pub(super) async fn prepare(
         tracing::info!(user, "the rights of the superuser are given up");
         tell_unreadable(&config, user);
     }
-    Ok(Prepared { config, facts, watch, policy, directory, tls, listeners, pid_file })
+    let database = loaded.database;
+    Ok(Prepared { config, facts, watch, policy, directory, database, tls, listeners, pid_file })
 }
 
 /// Tries again for a while where another process holds what is wanted.

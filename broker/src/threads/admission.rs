@@ -109,6 +109,10 @@ impl Admission {
         })
     }
 
+    pub(crate) const fn limits(&self) -> &AdmissionLimits {
+        &self.limits
+    }
+
     /// What was refused so far.
     #[must_use]
     pub fn read(&self) -> AdmissionReading {

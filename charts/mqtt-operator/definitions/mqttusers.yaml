@@ -59,6 +59,21 @@ spec:
                     password:
                       description: "By a password."
                       properties:
+                        hashSecretRef:
+                          description: "As `secretRef`, for a password of which only the hash is known: `$7$`, `$6$` or `$argon2id$`,\nas Mosquitto writes them. The user's own Secret then holds no password."
+                          properties:
+                            "key":
+                              description: "The key within the Secret."
+                              maxLength: 253
+                              type: "string"
+                            name:
+                              description: "The name of the Secret."
+                              maxLength: 253
+                              minLength: 1
+                              type: "string"
+                          required:
+                            - "name"
+                          type: "object"
                         scram:
                           description: "Whether clients may also prove the password by SCRAM-SHA-256 (MQTT 5.0), without sending it. The\nbrokers then hold a credential from which a weak password is guessed faster than from a hash."
                           type: "boolean"
@@ -78,6 +93,13 @@ spec:
                             - "name"
                           type: "object"
                       type: "object"
+                      x-kubernetes-validations:
+                        -
+                          message: "password takes secretRef or hashSecretRef, not both: leave one out"
+                          rule: "!has(self.hashSecretRef) || !has(self.secretRef)"
+                        -
+                          message: "scram needs the password itself: use secretRef in place of hashSecretRef"
+                          rule: "!has(self.hashSecretRef) || !has(self.scram) || !self.scram"
                     "x509":
                       description: "By a client certificate."
                       properties:

@@ -46,7 +46,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 {{/* What the operator may do in the namespaces it watches: nothing that a reconcile does not use. */}}
 {{- define "mqtt-operator.rules" -}}
 - apiGroups: [mqtt.dunlin.io]
-  resources: [mqttclusters, mqttacls]
+  resources: [mqttclusters, mqttacls, mqttbackups]
   verbs: [list, watch]
 - apiGroups: [mqtt.dunlin.io] # patch: their finalizer
   resources: [mqttusers]
@@ -55,16 +55,16 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
   resources: [mqttclusters/status]
   verbs: [patch, update]
 - apiGroups: [mqtt.dunlin.io]
-  resources: [mqttusers/status, mqttacls/status]
+  resources: [mqttusers/status, mqttacls/status, mqttbackups/status]
   verbs: [patch]
 - apiGroups: [mqtt.dunlin.io] # blockOwnerDeletion, where OwnerReferencesPermissionEnforcement is on
   resources: [mqttclusters/finalizers, mqttusers/finalizers]
   verbs: [update]
 - apiGroups: [""]
-  resources: [secrets, services]
+  resources: [secrets, services, configmaps]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
-  resources: [configmaps, serviceaccounts]
+  resources: [serviceaccounts]
   verbs: [get, list, watch, create, patch]
 - apiGroups: [""]
   resources: [pods]
@@ -75,12 +75,18 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch]
+- apiGroups: [batch] # backups and restores
+  resources: [jobs]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
-  verbs: [get, list, watch, create, patch]
+  verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [monitoring.coreos.com]
+  resources: [podmonitors, prometheusrules]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [rbac.authorization.k8s.io] # what brokers may read, with spec.discovery: kubernetes
   resources: [roles, rolebindings]
   verbs: [get, list, watch, create, patch, delete]

@@ -32,14 +32,26 @@ spec:
           args:
             - run
             - --concurrency={{ .Values.concurrency }}
+            - --concurrent-rollouts={{ .Values.concurrentRollouts | default 1 }}
             {{- range .Values.watchNamespaces }}
             - --watch-namespace={{ . }}
+            {{- end }}
+            {{- range $key, $value := .Values.metrics.labels }}
+            - {{ printf "--monitoring-label=%s=%s" $key $value | quote }}
+            {{- end }}
+            {{- with .Values.metrics.prometheusNamespace }}
+            - --prometheus-namespace={{ . }}
+            {{- end }}
+            {{- with .Values.metrics.runbookUrl }}
+            - {{ printf "--runbook-url=%s" . | quote }}
             {{- end }}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: DUNLIN_OPERATOR_IMAGE # backups and restores run it as Jobs
+              value: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
             - {name: DUNLIN_LOG, value: {{ .Values.log.level | quote }}}
             - {name: DUNLIN_LOG_FORMAT, value: {{ .Values.log.format | quote }}}
           ports:

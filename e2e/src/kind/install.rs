@@ -81,6 +81,9 @@ pub(super) async fn objects(cluster: &Cluster) -> Result<()> {
             "{broker} enforces the revision"
         );
     }
+    let wide = cluster.kubectl(&["get", "mqttcluster", NAME, "-o", "wide"])?;
+    ensure!(wide.contains("CAPACITY") && wide.contains("0%"), "no capacity line in: {wide}");
+    cluster.kubectl(&["wait", "mqttcluster", NAME, "--for=condition=QueuesFit"])?;
     let events = cluster.kubectl(&["get", "events", "-o", "name"])?;
     ensure!(!events.trim().is_empty(), "what happened is told by Events");
     steady(cluster).await

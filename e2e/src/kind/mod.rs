@@ -1,11 +1,15 @@
 //! The scenarios on a kind cluster that `e2e/kind.sh` made: each is a promise to a user, and each leaves the cluster as it found it.
 
+mod backup;
 mod cluster;
 mod diagnostics;
 mod discovery;
 mod faults;
+mod import;
 mod install;
+mod monitoring;
 mod once;
+mod plugin;
 mod policy;
 mod removal;
 mod replacement;
@@ -66,10 +70,12 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     r.scenario("objects are as promised", minutes(2), install::objects(c)).await;
     r.scenario("mqtt over tls from outside", minutes(3), policy::traffic(c)).await;
     r.scenario("passwords are in secrets only", minutes(2), install::secrets(c)).await;
+    r.scenario("the plugin inspects and operates", minutes(3), plugin::run(c)).await;
     let name = "bad manifests are refused with a sentence";
     r.scenario(name, minutes(2), policy::refused(c)).await;
     let name = "an edited rule is enforced on all brokers";
     r.scenario(name, edits_take, policy::edits(c, args.edits)).await;
+    r.scenario("monitoring installs itself", minutes(5), monitoring::run(c)).await;
     r.scenario("a deleted user is refused", minutes(3), policy::deleted_user(c)).await;
     let fault = faults::under_traffic(c, faults::kill_pod(c));
     r.scenario("a killed broker comes back", minutes(10), fault).await;
@@ -79,14 +85,16 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     r.scenario("an operator restart disturbs nobody", minutes(6), fault).await;
     let name = "brokers find each other by endpoint slices (discovery)";
     r.scenario(name, minutes(5), discovery::by_endpoint_slices(v.from)).await;
+    r.scenario("an import from mosquitto", minutes(5), import::from_mosquitto()).await;
+    r.scenario("backup and restore drill", minutes(8), backup::drill(v.from)).await;
     let name = "scaled from 3 to 5 and back under traffic";
     r.scenario(name, minutes(15), scale::up_and_down(c)).await;
     let name = "upgrade under traffic with an operator restart";
     r.scenario(name, minutes(12), upgrade::roll(c, v)).await;
-    let name = "a version without an image stops the upgrade and goes back";
-    r.scenario(name, minutes(8), upgrade::bad_version(c, v.from, ABSENT_VERSION)).await;
-    let name = "a version that starts and does not become ready stops the upgrade and goes back";
-    r.scenario(name, minutes(8), upgrade::bad_version(c, v.from, v.broken)).await;
+    let name = "a version without an image waits for its window and stops the upgrade";
+    r.scenario(name, minutes(8), upgrade::stop(c, v.from, ABSENT_VERSION)).await;
+    let name = "an upgrade to a version that crashes is reverted under traffic";
+    r.scenario(name, minutes(8), upgrade::revert(c, v.from, v.broken)).await;
     let fault = faults::under_traffic(c, faults::stop_node(c));
     r.scenario("a stopped node", minutes(10), fault).await;
     r.scenario("deleted and applied again", minutes(8), removal::again(c)).await;

@@ -48,7 +48,9 @@ impl Before {
         .await?;
         println!("     plan: {}", Value::from(plan.clone()));
         let mut order = Vec::new();
-        for step in &plan {
+        let (finish, plan) = plan.split_last().context("no step")?;
+        ensure!(finish["reason"] == "Compatible", "the plan ends with {finish}");
+        for step in plan {
             let broker = text(&step["broker"]).with_context(|| format!("broker of {step}"))?;
             match (step["action"].as_str(), step["reason"].as_str()) {
                 (Some("Restart"), Some("VersionChanged")) => order.push(broker),

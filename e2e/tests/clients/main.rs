@@ -2,14 +2,19 @@
 //! others wrote: Paho (Python), Mosquitto's command-line clients, rumqttc; and by bare packets where the last bytes of a connection count.
 //! MQTT.js and mosquitto_rr meet a broker that stands alone, over TLS and secure WebSocket.
 
+mod alerts;
 mod alone;
 mod anew;
+mod archives;
 mod backup;
 mod bare;
 mod cluster;
+mod dashboards;
 mod edit;
+mod migration;
 mod mosquitto_rr;
 mod mqttjs;
+mod plugin;
 mod restart;
 mod rumqttc_checks;
 mod rumqttc_client;

@@ -35,7 +35,12 @@ impl People {
 
     /// The same credentials, for brokers that may have other ports now.
     pub(crate) fn at(self, up: &LocalUp) -> Result<Self> {
-        Ok(Self { brokers: up.endpoints("fleet")?, ..self })
+        self.of_cluster(up, "fleet")
+    }
+
+    /// The same credentials, for the brokers of another cluster.
+    pub(crate) fn of_cluster(self, up: &LocalUp, cluster: &str) -> Result<Self> {
+        Ok(Self { brokers: up.endpoints(cluster)?, ..self })
     }
 
     pub(crate) fn options<'a>(&'a self, version: Version, client_id: &'a str) -> Options<'a> {

@@ -13,7 +13,7 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client, Config, ResourceExt};
 use operator_api::admit::Admission;
-use operator_api::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -34,6 +34,9 @@ fn admit(manifest: &Value, old: Option<&Value>) -> Result<Value, String> {
         }
         Some("MqttUser") => {
             Admission::of::<MqttUser>().admit::<MqttUser>(manifest, old).map(to_value)
+        }
+        Some("MqttBackup") => {
+            Admission::of::<MqttBackup>().admit::<MqttBackup>(manifest, old).map(to_value)
         }
         _ => Admission::of::<MqttAcl>().admit::<MqttAcl>(manifest, old).map(to_value),
     };

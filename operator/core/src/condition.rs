@@ -97,6 +97,17 @@ pub fn set_conditions(
     }
 }
 
+/// Restores the times of conditions that changed and changed back while a status was put together.
+pub fn keep_transition_times(conditions: &mut [Condition], before: &[Condition]) {
+    for is in conditions {
+        if let Some(was) =
+            before.iter().find(|was| was.type_ == is.type_ && was.status == is.status)
+        {
+            is.last_transition_time = was.last_transition_time.clone();
+        }
+    }
+}
+
 /// Whether a condition is True for this generation of the object.
 #[must_use]
 pub fn is_true(conditions: &[Condition], type_: &str, generation: Option<i64>) -> bool {
@@ -108,7 +119,8 @@ pub fn is_true(conditions: &[Condition], type_: &str, generation: Option<i64>) -
 }
 
 /// The API server keeps whole seconds only.
-fn whole_seconds(time: Timestamp) -> Timestamp {
+#[must_use]
+pub fn whole_seconds(time: Timestamp) -> Timestamp {
     Timestamp::from_second(time.as_second()).unwrap_or(time)
 }
 

@@ -5,12 +5,17 @@
 //! random bytes are passed in. Kubernetes and the local platform use the same functions.
 
 pub mod acl_status;
+pub mod backup;
+pub mod capacity;
 pub mod cluster;
 pub mod condition;
+pub mod diagnosis;
 pub mod live;
 pub mod membership;
+pub mod monitoring;
 pub mod news;
 pub mod policy;
 pub mod rights;
 pub mod rollout;
+pub mod schedule;
 pub mod user;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use broker_config::{Config, ParseError};
 use broker_policy::{Action, Policy};
 use operator_api::admit::Admission;
-use operator_api::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
 use operator_core::cluster::{ClusterFacts, validate};
 use operator_core::policy::{PolicyInput, UserCredential, UserInput, compile};
 use serde::Deserialize as _;
@@ -55,6 +55,9 @@ fn refusal(manifest: &Value) -> Option<String> {
         }
         Some("MqttAcl") => {
             Admission::of::<MqttAcl>().admit::<MqttAcl>(manifest, None).map(|_| None)
+        }
+        Some("MqttBackup") => {
+            Admission::of::<MqttBackup>().admit::<MqttBackup>(manifest, None).map(|_| None)
         }
         _ => Admission::of::<MqttCluster>().admit::<MqttCluster>(manifest, None).map(Some),
     };

@@ -300,7 +300,7 @@ fn root_params(cluster_name: &str, now: Timestamp) -> Result<CertificateParams, 
     authority_params(&name, BasicConstraints::Unconstrained, now, ROOT_LIFETIME)
 }
 
-fn sign_intermediate(
+pub(crate) fn sign_intermediate(
     name: &str,
     purpose: Purpose,
     key: &KeyPair,

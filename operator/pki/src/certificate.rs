@@ -106,14 +106,14 @@ pub(crate) fn is_authority(pem: &[u8]) -> Result<bool, String> {
     Ok(parse(&der)?.is_ca())
 }
 
-fn first_certificate(pem: &[u8]) -> Result<CertificateDer<'static>, String> {
+pub(crate) fn first_certificate(pem: &[u8]) -> Result<CertificateDer<'static>, String> {
     CertificateDer::pem_slice_iter(pem)
         .next()
         .ok_or_else(|| "there is no PEM certificate in it".to_owned())?
         .map_err(|_| "the PEM text is damaged".to_owned())
 }
 
-fn parse<'a>(der: &'a CertificateDer<'static>) -> Result<X509Certificate<'a>, String> {
+pub(crate) fn parse<'a>(der: &'a CertificateDer<'static>) -> Result<X509Certificate<'a>, String> {
     x509_parser::parse_x509_certificate(der)
         .map(|(_, certificate)| certificate)
         .map_err(|_| "the certificate is damaged".to_owned())

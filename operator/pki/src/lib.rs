@@ -16,6 +16,7 @@
 //! is the random numbers that new keys and serial numbers need. Nothing here reads or writes a
 //! Secret or a file.
 
+mod adopt;
 mod authority;
 mod certificate;
 mod ensure;
@@ -25,6 +26,7 @@ mod leaf;
 mod purpose;
 mod renewal;
 
+pub use adopt::{ForeignRoot, adopt_root};
 pub use authority::{Authority, AuthorityRequest, ensure_authority};
 pub use certificate::{CertificateFacts, KeyPairPem};
 pub use ensure::{Ensured, IssueReason, SecretData};

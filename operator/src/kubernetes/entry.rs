@@ -45,7 +45,13 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
             operator_namespace: args.namespace.clone(),
             identity: args.identity.clone(),
             cluster_domain: cluster_domain(),
+            monitoring: operator_core::monitoring::Settings {
+                labels: args.monitoring_labels.iter().cloned().collect(),
+                prometheus_namespace: args.prometheus_namespace.clone(),
+                runbook_url: args.runbook_url.clone(),
+            },
             concurrency: args.concurrency,
+            fleet: super::Fleet::new(args.concurrent_rollouts),
         },
         namespaces: args.watch_namespaces.clone(),
         lease: Some(LEASE.into()),

@@ -2,6 +2,7 @@
 
 mod apply;
 mod backoff;
+pub(crate) mod backup;
 mod cache;
 mod cluster;
 mod connect;
@@ -10,15 +11,22 @@ mod ending;
 mod entry;
 mod error;
 mod events;
+mod fleet;
 pub mod lease;
+mod monitoring;
 mod rights;
 mod run;
 mod scope;
 mod secrets;
+mod status_writer;
 
 pub use apply::APPLIED_ANNOTATION;
+pub(crate) use cluster::data_of;
+pub(crate) use cluster::observe::failure as pod_failure;
 pub use connect::{Clients, clients};
 pub use entry::main;
 pub use error::Error;
+pub use fleet::Fleet;
 pub use run::{Options, Process, run, run_scope};
 pub use scope::{AdminFactory, Settings};
+pub use status_writer::StatusWriter;

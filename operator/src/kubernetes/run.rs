@@ -16,12 +16,14 @@ use operator_core::cluster::names::{INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, W
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::backup::{self, Backups};
 use super::cache::{Cached, Change, Seen, Watches};
 use super::cluster;
 use super::connect::Clients;
 use super::dirty::DirtySet;
 use super::ending;
 use super::lease::{Election, LEASE_DURATION, Lost};
+use super::monitoring;
 use super::rights::{self, Rights};
 use super::scope::{AdminFactory, Caches, ClusterKey, Scope, Settings};
 use super::secrets::Secrets;
@@ -77,6 +79,7 @@ pub async fn run(
         [] => vec![None],
         some => some.iter().cloned().map(Some).collect(),
     };
+    settings.fleet.await_scopes(namespaces.len());
     readiness.await_parts(namespaces.len());
     for namespace in namespaces {
         let (client, settings) = (clients.work.clone(), settings.clone());
@@ -138,6 +141,7 @@ pub async fn run_scope(
     process: Process,
     mut shutdown: watch::Receiver<bool>,
 ) {
+    let fleet = &settings.fleet;
     loop {
         let (client, settings) = (kube_client.clone(), settings.clone());
         let work =
@@ -145,7 +149,7 @@ pub async fn run_scope(
         let Some(namespace) = &namespace else { return work.await };
         tokio::select! {
             () = work => return,
-            () = ending::begins(&kube_client, namespace) => {}
+            () = ending::begins(&kube_client, namespace) => fleet.forget_namespace(namespace),
         }
         tokio::select! {
             () = ending::see_off(&kube_client, namespace) => {}
@@ -163,7 +167,7 @@ async fn look_after(
 ) {
     let clusters = DirtySet::default();
     let rights = Arc::new(Rights::new(clusters.clone()));
-    let mut watches = Watches::new(kube_client.clone(), namespace);
+    let mut watches = Watches::new(kube_client.clone(), namespace.clone());
     let caches = caches(&mut watches, &clusters, &rights);
     let _watching = watches.into_tasks();
     let ready = wait_until_ready(&caches);
@@ -171,6 +175,7 @@ async fn look_after(
         () = ready => {}
         () = stopped(&mut shutdown) => return,
     }
+    settings.fleet.recall(&caches);
     readiness.part_is_ready();
     count_objects(&metrics, &caches);
     let concurrency = settings.concurrency;
@@ -202,6 +207,8 @@ async fn look_after(
             .for_each(|_| std::future::ready(()));
     tokio::select! {
         () = controller => {}
+        () = monitoring::run(Arc::clone(&scope), namespace) => {}
+        () = backup::run(Arc::clone(&scope)) => {}
         () = rights::run(scope) => {}
     }
 }
@@ -275,6 +282,7 @@ fn caches(watches: &mut Watches, clusters: &DirtySet, rights: &Arc<Rights>) -> C
         clusters: watch_clusters(watches, clusters, rights),
         users: watch_users(watches, rights),
         acls: watch_acls(watches, rights),
+        backups: Backups::watch(watches, own),
         own_secrets: {
             let (clusters, rights) = (clusters.clone(), Arc::clone(rights));
             Secrets::watch(watches, &label, move |change| {

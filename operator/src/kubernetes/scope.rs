@@ -74,8 +74,12 @@ pub struct Settings {
     pub identity: String,
     /// The DNS domain of the Kubernetes cluster; empty for none.
     pub cluster_domain: String,
+    /// Settings for the monitoring objects of all clusters.
+    pub monitoring: operator_core::monitoring::Settings,
     /// How many objects of a kind are worked on at the same time.
     pub concurrency: u16,
+    /// The limit on rollouts, which all scopes share.
+    pub fleet: super::Fleet,
 }
 
 /// What was last seen of every kind that the operator looks at; nothing is asked for twice.
@@ -87,6 +91,8 @@ pub(crate) struct Caches {
     pub users: Store<MqttUser>,
     /// Rules.
     pub acls: Store<MqttAcl>,
+    /// MqttBackups and their Jobs.
+    pub backups: super::backup::Backups,
     /// Secrets that the operator made.
     pub own_secrets: Secrets,
     /// Secrets that people made for the operator to see.
@@ -133,6 +139,8 @@ pub(crate) struct Scope {
     pub backoff: Backoff,
     /// Objects that applying does not change.
     pub unchangeable: Unchangeable,
+    /// Writes statuses.
+    pub status_writer: super::StatusWriter,
     counters_written: Mutex<HashMap<ClusterKey, Instant>>,
 }
 
@@ -161,6 +169,7 @@ impl Scope {
             rights,
             backoff: Backoff::default(),
             unchangeable: Unchangeable::default(),
+            status_writer: super::StatusWriter::default(),
             counters_written: Mutex::default(),
         }
     }
@@ -177,6 +186,7 @@ impl Scope {
     /// Forgets all that is remembered of a cluster that is gone.
     pub(super) fn forget(&self, key: &ClusterKey) {
         self.brokers.forget(key);
+        self.settings.fleet.forget(key);
         self.backoff.succeeded(&key.to_string());
         self.counters_written.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
     }

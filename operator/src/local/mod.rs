@@ -5,6 +5,7 @@
 //! `status` and `down` (`inspect`) meet the running operator there and nowhere else.
 
 mod address;
+pub(crate) mod backup;
 mod cluster;
 mod console;
 mod edits;
@@ -13,6 +14,7 @@ mod inspect;
 mod manifest;
 mod ports;
 mod process;
+mod samples;
 mod state;
 mod store;
 mod up;
@@ -22,6 +24,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 
+pub(crate) use self::inspect::{StateFolder, table};
 use crate::args::LocalCommand;
 
 /// Does what `mqtt-operator local …` says.

@@ -221,7 +221,9 @@ impl World {
             operator_namespace: "dunlin-system".into(),
             identity: "operator-0".into(),
             cluster_domain: "cluster.local".into(),
+            monitoring: Default::default(),
             concurrency: 4,
+            fleet: Default::default(),
         };
         let (stop, stopped) = watch::channel(false);
         let (client, namespace) = (self.operator.clone(), Some(self.namespace.clone()));

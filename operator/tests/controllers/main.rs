@@ -2,15 +2,23 @@
 //! from manifests to Ready, edits, upgrades, deletions, and a restart that writes nothing.
 
 mod api_server;
+mod api_server_backups;
 mod api_server_edits;
+mod api_server_old_crds;
 mod api_server_rights;
 mod api_server_volumes;
 mod api_server_waits;
+mod backups;
+mod capacity;
 mod certificates;
 mod ending;
+mod idle;
+mod imported;
+mod monitoring;
 mod peer_discovery;
 mod refusals;
 mod rights;
+mod rollout;
 mod volumes;
 mod world;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use mock_api::MockApi;
 use operator::health::Readiness;
-use operator::kubernetes::{AdminFactory, Process, Settings, run_scope};
+use operator::kubernetes::{AdminFactory, Fleet, Process, Settings, run_scope};
 use operator::metrics::Metrics;
 use operator::test_support::FakeBrokers;
 use serde_json::{Value, json};
@@ -14,12 +14,11 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 const GROUP: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces/iot";
-const STATEFUL_SET: &str = "/apis/apps/v1/namespaces/iot/statefulsets/fleet";
 /// Where the claims of the brokers' volumes are.
 pub(crate) const CLAIMS: &str = "/api/v1/namespaces/iot/persistentvolumeclaims";
 const DEADLINE: Duration = Duration::from_secs(60);
 /// The version of which there is no image.
-pub(crate) const MISSING_VERSION: &str = "9.9.9";
+pub(crate) const MISSING_VERSION: &str = "0.1.99";
 
 /// Everything around the operator.
 pub(crate) struct World {
@@ -36,6 +35,31 @@ pub(crate) struct Running {
 }
 
 impl Running {
+    /// Looks after one namespace, or after all.
+    pub(crate) fn start(
+        client: kube::Client,
+        namespace: Option<&str>,
+        brokers: &Arc<FakeBrokers>,
+        fleet: Fleet,
+    ) -> Self {
+        let metrics = Metrics::new().expect("metrics");
+        let brokers = Arc::clone(brokers);
+        let factory: AdminFactory = Arc::new(move |_| brokers.clone());
+        let settings = Settings {
+            operator_namespace: "dunlin-system".into(),
+            identity: "operator-0".into(),
+            cluster_domain: "cluster.local".into(),
+            monitoring: Default::default(),
+            concurrency: 4,
+            fleet,
+        };
+        let (stop, stopped) = watch::channel(false);
+        let (metrics, readiness) = (metrics, Readiness::default());
+        let process = Process { metrics: metrics.clone(), readiness, factory };
+        let running = run_scope(client, namespace.map(str::to_owned), settings, process, stopped);
+        Running { metrics, stop, task: tokio::spawn(running) }
+    }
+
     /// Policy records that it sent: `upsert` or `removal`.
     pub(crate) fn records_sent(&self, change: &str) -> u64 {
         let start = format!("mqtt_operator_policy_records_sent_total{{change=\"{change}\"}} ");
@@ -68,26 +92,12 @@ impl World {
         let names: Vec<String> = (0..count).map(|ordinal| format!("fleet-{ordinal}")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let brokers = Arc::new(FakeBrokers::new("", &names));
-        let kubelet = tokio::spawn(kubelet(server.clone(), Arc::clone(&brokers)));
+        let kubelet = tokio::spawn(kubelet(server.clone(), Arc::clone(&brokers), "iot"));
         Self { server, brokers, kubelet }
     }
 
     pub(crate) fn start(&self) -> Running {
-        let metrics = Metrics::new().expect("metrics");
-        let brokers = Arc::clone(&self.brokers);
-        let factory: AdminFactory = Arc::new(move |_| brokers.clone());
-        let settings = Settings {
-            operator_namespace: "dunlin-system".into(),
-            identity: "operator-0".into(),
-            cluster_domain: "cluster.local".into(),
-            concurrency: 4,
-        };
-        let (stop, stopped) = watch::channel(false);
-        let client = self.server.client();
-        let (metrics, readiness) = (metrics, Readiness::default());
-        let process = Process { metrics: metrics.clone(), readiness, factory };
-        let running = run_scope(client, None, settings, process, stopped);
-        Running { metrics, stop, task: tokio::spawn(running) }
+        Running::start(self.server.client(), None, &self.brokers, Fleet::default())
     }
 
     pub(crate) async fn until(&self, what: &str, holds: impl Fn(&Self) -> bool) {
@@ -195,9 +205,17 @@ impl World {
 
     /// Has the cluster looked at, by an edit that is nobody's business.
     pub(crate) fn touch(&self) {
-        self.server.put("/api/v1/namespaces/iot/services/fleet-brokers", |service| {
-            service["metadata"]["annotations"]["touched"] = json!(Timestamp::now().to_string());
-        });
+        self.touch_in("iot");
+    }
+
+    /// The same for the cluster of any namespace.
+    pub(crate) fn touch_in(&self, namespace: &str) {
+        self.server.put(
+            &format!("/api/v1/namespaces/{namespace}/services/fleet-brokers"),
+            |service| {
+                service["metadata"]["annotations"]["touched"] = json!(Timestamp::now().to_string());
+            },
+        );
     }
 
     /// The Events about the cluster, each as "Type Reason: note".
@@ -288,7 +306,7 @@ impl World {
     }
 }
 
-fn fill(object: &mut Value, kind: &str, spec: Value) {
+pub(crate) fn fill(object: &mut Value, kind: &str, spec: Value) {
     object["apiVersion"] = json!("mqtt.dunlin.io/v1alpha1");
     object["kind"] = json!(kind);
     object["spec"] = spec;
@@ -300,32 +318,40 @@ fn condition<'a>(object: &'a Value, type_: &str) -> Option<&'a Value> {
 }
 
 /// Makes the pods of the StatefulSet and keeps its status, as the controllers of Kubernetes do.
-async fn kubelet(server: MockApi, brokers: Arc<FakeBrokers>) {
+pub(crate) async fn kubelet(server: MockApi, brokers: Arc<FakeBrokers>, namespace: &str) {
     loop {
         tokio::time::sleep(Duration::from_millis(5)).await;
-        if let Some(cluster) = server.object(&format!("{GROUP}/mqttclusters/fleet")) {
-            brokers.set_cluster_id(cluster["status"]["clusterID"].as_str().unwrap_or_default());
-        }
-        let Some(set) = server.object(STATEFUL_SET) else { continue };
-        let template = &set["spec"]["template"];
-        let revision = format!("r{}", hash(&template.to_string()));
-        let generation = &set["metadata"]["generation"];
-        if set["status"]["observedGeneration"] != *generation {
-            server.put(STATEFUL_SET, |set| {
-                set["status"] = json!({"observedGeneration": generation,
+        run_pods(&server, &brokers, namespace);
+    }
+}
+
+/// One pass of the [`kubelet`].
+pub(crate) fn run_pods(server: &MockApi, brokers: &FakeBrokers, namespace: &str) {
+    let set_path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/fleet");
+    let path = format!("/apis/mqtt.dunlin.io/v1alpha1/namespaces/{namespace}/mqttclusters/fleet");
+    if let Some(cluster) = server.object(&path) {
+        brokers.set_cluster_id(cluster["status"]["clusterID"].as_str().unwrap_or_default());
+    }
+    let Some(set) = server.object(&set_path) else { return };
+    let template = &set["spec"]["template"];
+    let revision = format!("r{}", hash(&template.to_string()));
+    let generation = &set["metadata"]["generation"];
+    if set["status"]["observedGeneration"] != *generation {
+        server.put(&set_path, |set| {
+            set["status"] = json!({"observedGeneration": generation,
                     "updateRevision": revision, "replicas": set["spec"]["replicas"]});
-            });
+        });
+    }
+    for ordinal in 0..set["spec"]["replicas"].as_i64().unwrap_or(0) {
+        let name = format!("fleet-{ordinal}");
+        put_volume_claim(server, &set, namespace, &name);
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
+        if server.object(&path).is_some() {
+            continue;
         }
-        for ordinal in 0..set["spec"]["replicas"].as_i64().unwrap_or(0) {
-            let name = format!("fleet-{ordinal}");
-            put_volume_claim(&server, &set, &name);
-            let path = format!("/api/v1/namespaces/iot/pods/{name}");
-            if server.object(&path).is_some() {
-                continue;
-            }
-            let version = &template["metadata"]["annotations"]["mqtt.dunlin.io/version"];
-            brokers.set_version(&name, version.as_str().unwrap_or_default());
-            server.put(&path, |pod| {
+        let version = &template["metadata"]["annotations"]["mqtt.dunlin.io/version"];
+        brokers.set_version(&name, version.as_str().unwrap_or_default());
+        server.put(&path, |pod| {
                 *pod = json!({
                     "apiVersion": "v1",
                     "kind": "Pod",
@@ -351,13 +377,12 @@ async fn kubelet(server: MockApi, brokers: Arc<FakeBrokers>) {
                             "image": "", "imageID": "", "state": {"waiting": waiting}}]);
                 }
             });
-        }
     }
 }
 
 /// Makes the claim of a broker's volume where there is none, as the StatefulSet controller does.
-fn put_volume_claim(server: &MockApi, set: &Value, broker: &str) {
-    let path = format!("{CLAIMS}/data-{broker}");
+fn put_volume_claim(server: &MockApi, set: &Value, namespace: &str, broker: &str) {
+    let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/data-{broker}");
     if server.object(&path).is_some() {
         return;
     }

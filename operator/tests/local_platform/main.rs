@@ -5,7 +5,10 @@
 mod support;
 
 mod broken_programs;
+mod capacity;
 mod inspection;
 mod lifecycle;
 mod manifests;
+mod migration;
+mod rollout;
 mod secrecy;

@@ -10,17 +10,17 @@ use serde_json::Value;
 /// Brokers are started by one test at a time.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-const OPERATOR: &str = env!("CARGO_BIN_EXE_mqtt-operator");
+pub(crate) const OPERATOR: &str = env!("CARGO_BIN_EXE_mqtt-operator");
 
 /// The broker program beside the operator's, when it is built.
-fn broker() -> Option<PathBuf> {
+pub(crate) fn broker() -> Option<PathBuf> {
     let named = std::env::var_os("DUNLIN_BROKER_BINARY").map(PathBuf::from);
     let beside = Path::new(OPERATOR).with_file_name("mqtt-broker");
     named.or_else(|| beside.is_file().then_some(beside))
 }
 
 /// Says that a test is left out; where everything is installed (`DUNLIN_TEST_REQUIRE` is `all`), that fails it.
-fn left_out(why: &str) {
+pub(crate) fn left_out(why: &str) {
     let all = std::env::var_os("DUNLIN_TEST_REQUIRE").is_some_and(|what| what == "all");
     assert!(!all, "DUNLIN_TEST_REQUIRE=all, but this test would be left out: {why}");
     eprintln!("left out: {why}");
@@ -42,6 +42,12 @@ impl Desk {
             return None;
         };
         Some(Self::with_program(broker))
+    }
+
+    /// With real brokers, each started after a line of shell.
+    pub(crate) fn with_brokers_after(line: &str) -> Option<Self> {
+        let broker = Self::with_brokers()?.broker.clone();
+        Some(Self::with_script(&format!("#!/bin/sh\n{line}\nexec {broker:?} \"$@\"\n")))
     }
 
     /// With a script in the broker's place.

@@ -8,6 +8,7 @@
 mod apply;
 mod command;
 mod feature_level;
+mod plain;
 mod retained_journal;
 mod retained_store;
 mod secret;
@@ -18,6 +19,7 @@ mod testing;
 pub use apply::{BatchResult, ClusterState, Effect};
 pub use command::{Command, CommandBatch, CommandError, Outcome, RetainedLimits};
 pub use feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};
+pub use plain::PlainState;
 pub use retained_store::{RetainedRefusal, RetainedStore, RetainedTotals};
 pub use secret::{CLUSTER_SECRET_BYTES, ClusterSecret, SharedSecret};
 pub use snapshot::{SnapshotError, StateSnapshot};

@@ -30,11 +30,11 @@ const FIRST_LEVEL_VERSION: u8 = 3;
 /// The state as of one moment: cheap to take, expensive to write, so that another thread can.
 #[derive(Debug, Clone)]
 pub struct StateSnapshot {
-    policy: Policy,
-    chunks: Chunks,
-    sessions: SessionsSnapshot,
-    secret: Option<ClusterSecret>,
-    feature_level: u16,
+    pub(super) policy: Policy,
+    pub(super) chunks: Chunks,
+    pub(super) sessions: SessionsSnapshot,
+    pub(super) secret: Option<ClusterSecret>,
+    pub(super) feature_level: u16,
 }
 
 /// The bytes hold no state that this version can read.

@@ -145,7 +145,7 @@ pub(super) struct SessionRecord {
 }
 
 /// Numbers that a session's queue may span: as many as there are Packet Identifiers.
-const SPAN_MAX: usize = 65_535;
+pub(super) const SPAN_MAX: usize = 65_535;
 
 impl SessionRecord {
     pub(super) fn new(client_id: ClientId) -> Self {

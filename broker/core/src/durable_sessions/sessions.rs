@@ -1,6 +1,7 @@
 //! The sessions of one shard, and which of their Subscriptions match a topic. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use slab::Slab;
@@ -163,6 +164,12 @@ impl Shard {
     /// All sessions, in the order of their Client Identifiers.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<SessionRecord>> {
         self.by_id.values().filter_map(|slot| self.sessions.get(*slot))
+    }
+
+    /// The sessions behind this Client Identifier, in the same order.
+    pub(super) fn iter_after(&self, id: Option<&str>) -> impl Iterator<Item = &Arc<SessionRecord>> {
+        let range = (id.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        self.by_id.range::<str, _>(range).filter_map(|(_, slot)| self.sessions.get(*slot))
     }
 
     /// When something is due in a session next.

@@ -20,6 +20,8 @@ pub(super) enum Fault {
     State(&'static str),
     /// Its code says it.
     Code(ReasonCode),
+    /// An administrator ends the connection.
+    Administrator,
 }
 
 pub(super) const ALIAS_UNSET: &str =
@@ -52,6 +54,7 @@ impl Fault {
             Self::Packet(error) => error.reason_code(),
             Self::State(_) => ReasonCode::ProtocolError,
             Self::Code(reason_code) => *reason_code,
+            Self::Administrator => ReasonCode::AdministrativeAction,
         }
     }
 
@@ -64,6 +67,7 @@ impl Fault {
             Self::Packet(error) => Some(error.to_string().into()),
             Self::State(text) => Some((*text).into()),
             Self::Code(reason_code) => text(packet, *reason_code, config),
+            Self::Administrator => Some("an administrator disconnected this client".into()),
         }
     }
 }

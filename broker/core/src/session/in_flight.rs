@@ -129,6 +129,11 @@ impl InFlight {
             && self.entries.front().is_none_or(|front| front.packet_id != self.next_packet_id)
     }
 
+    /// Messages that were sent and are not acknowledged.
+    pub(crate) const fn unacknowledged(&self) -> usize {
+        self.unacknowledged
+    }
+
     /// Bytes of the messages that are kept until they are acknowledged.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes

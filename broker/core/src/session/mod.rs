@@ -8,6 +8,7 @@ mod durable_view;
 mod handover;
 mod in_flight;
 mod inbound;
+pub(crate) mod inspect;
 mod new_subscriptions;
 mod on_demand;
 mod queue;

@@ -56,6 +56,11 @@ impl Sessions {
         self.slots.get_mut(slot as usize)
     }
 
+    /// Every slot in use is below this number.
+    pub(crate) fn slot_count(&self) -> usize {
+        self.slots.capacity()
+    }
+
     /// Sessions with a name.
     pub(crate) fn len(&self) -> usize {
         self.by_client_id.len()

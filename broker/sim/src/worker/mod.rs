@@ -217,6 +217,7 @@ impl Worker {
             | ToWorker::Listeners(_)
             | ToWorker::Sys(_)
             | ToWorker::Pressure(_)
+            | ToWorker::Inspect(_)
             | ToWorker::Stop => {}
         }
     }

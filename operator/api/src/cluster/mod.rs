@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 mod discovery;
 mod durability;
+mod founded_from;
 mod limits;
 mod listener;
 mod monitoring;
@@ -18,6 +19,7 @@ mod workload;
 
 pub use discovery::Discovery;
 pub use durability::{Durability, DurabilityRule};
+pub use founded_from::{BackupSource, FoundedFrom};
 pub use limits::{PartitionPolicy, Retained, Sessions};
 pub use listener::{
     AuthenticationMethod, ClientCertificates, Listener, ListenerLimits, ListenerService, Protocol,
@@ -25,7 +27,7 @@ pub use listener::{
 };
 pub use monitoring::{Monitoring, Presence};
 pub use policy::{Access, DefaultAccess, PolicySettings};
-pub use rollout::{OnFailure, Rollout};
+pub use rollout::{MaintenanceWindow, OnFailure, Rollout};
 pub use status::{BrokerReport, Endpoint, MqttClusterStatus, PlannedStep, PolicyReport};
 pub use tls::{Authority, Tls};
 pub use workload::{DEFAULT_IMAGE_REPOSITORY, Image, PullPolicy, Resources, Storage, WhenDeleted};
@@ -67,6 +69,7 @@ use crate::schema;
         priority = 1,
         json_path = r#".status.conditions[?(@.type=="Ready")].reason"#
     ),
+    printcolumn(name = "Capacity", type_ = "string", priority = 1, json_path = ".status.capacity"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = (
         "self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
@@ -109,7 +112,9 @@ pub struct MqttClusterSpec {
      "message": "voters must be 1, 3, 5 or 7: an even number survives no more failures than one fewer"},
 ]))]
     pub voters: Option<i32>,
-    /// What the cluster is founded from, once: nothing, or a backup. Has no effect afterwards.
+    /// The cluster's first state. `New`: empty. `backup: {name: nightly, at: latest}`: an archive of
+    /// an MqttBackup. `Backup`: the brokers wait for `kubectl mqtt restore`. It never replaces the
+    /// data of a founded cluster.
     #[serde(default)]
     pub founded_from: FoundedFrom,
     /// The brokers' image.
@@ -163,8 +168,7 @@ pub struct MqttClusterSpec {
     /// How brokers are replaced.
     #[serde(default)]
     pub rollout: Rollout,
-    /// Objects for the monitoring system. No effect yet: none is made. docs/metrics.md has a
-    /// PodMonitor to apply.
+    /// Objects for Prometheus and Grafana, made where the Prometheus operator is installed.
     #[serde(default)]
     pub monitoring: Monitoring,
     /// Metadata and spec that are merged over the pod template that the operator builds.
@@ -200,16 +204,6 @@ impl MqttClusterSpec {
 
 /// How many brokers vote where nothing is said, and there are as many.
 pub const VOTERS_DEFAULT: i32 = 3;
-
-/// What a cluster is founded from.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum FoundedFrom {
-    /// Nothing: it begins empty.
-    #[default]
-    New,
-    /// A backup: the brokers wait until one is restored into the first of them (docs/runbook.md).
-    Backup,
-}
 
 fn default_replicas() -> i32 {
     3

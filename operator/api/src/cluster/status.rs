@@ -35,8 +35,11 @@ pub struct MqttClusterStatus {
     /// How many MQTT clients are connected to all brokers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<i64>,
-    /// Ready, Available, QuorumHealthy, MembersAligned, PolicyInSync, CertificatesValid, Upgrading
-    /// and Paused.
+    /// How full the fullest broker is, in steps of 10%, as `queues 40%, disk 10%`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<String>,
+    /// Ready, Available, QuorumHealthy, MembersAligned, PolicyInSync, CertificatesValid, Upgrading,
+    /// Reverted and Paused. QueuesFit is a warning, and does not affect Ready.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

@@ -31,6 +31,17 @@ pub struct Image {
     pub pull_secrets: Vec<SecretName>,
 }
 
+impl Image {
+    /// The image of a version, with tag or digest.
+    #[must_use]
+    pub fn reference(&self, version: &str) -> String {
+        match &self.digest {
+            Some(digest) => format!("{}@{digest}", self.repository),
+            None => format!("{}:{version}", self.repository),
+        }
+    }
+}
+
 impl Default for Image {
     fn default() -> Self {
         Self {

@@ -74,3 +74,8 @@
     - {effect: Allow, actions: [Subscribe, Receive], topics: ["fleet/%u/commands/+", "fleet/all/#"]}
     - {effect: Allow, actions: [Subscribe, Unsubscribe], match: Literal, topics: ["fleet/+/x"]}
     - {effect: Deny, actions: [Publish], topics: ["fleet/+/commands/#"], priority: 10}
+- {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: New}}
+- {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: Backup}}
+- {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: {backup: {name: nightly, at: latest}}}}
+- {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: b}}}}
+- {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b, prefix: mqtt/a, credentialsSecretRef: {name: s}}}}}

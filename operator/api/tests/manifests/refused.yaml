@@ -126,3 +126,27 @@
 - says: "clusterRef can't change"
   replaces: {kind: MqttAcl, metadata: {name: moved}, spec: {clusterRef: {name: a}, subjects: [{user: u}], rules: [{effect: Allow, actions: [Publish], topics: [a]}]}}
   manifest: {kind: MqttAcl, metadata: {name: moved}, spec: {clusterRef: {name: b}, subjects: [{user: u}], rules: [{effect: Allow, actions: [Publish], topics: [a]}]}}
+- says: spec.foundedFrom
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: backup}}
+- says: spec.foundedFrom
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: 3}}
+- says: spec.foundedFrom
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: true}}
+- says: spec.foundedFrom
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: [New]}}
+- says: spec.foundedFrom
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: {name: nightly}}}
+- says: spec.foundedFrom
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: {backup: {at: latest}}}}
+- says: exactly one of volumeClaim and s3
+  manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {}}}
+- says: the name of a PersistentVolumeClaim
+  manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: ../b}}}}
+- says: timeZone needs a schedule
+  manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: b}}, timeZone: UTC}}
+- says: endpoint must be a URL
+  manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "s3.example", bucket: b, prefix: a, credentialsSecretRef: {name: s}}}}}
+- says: a folder goes into prefix
+  manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b/a, prefix: a, credentialsSecretRef: {name: s}}}}}
+- says: prefix must be a plain path
+  manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b, prefix: ../a, credentialsSecretRef: {name: s}}}}}

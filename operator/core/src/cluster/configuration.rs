@@ -106,6 +106,12 @@ pub fn render(cluster: &ValidatedCluster, placement: &Placement) -> Result<Confi
     Ok(Configuration { text, digest })
 }
 
+/// The settings that the brokers read from the rendered file; `None` where [`render`] fails.
+pub(crate) fn effective(cluster: &ValidatedCluster) -> Option<Config> {
+    let raw = merged(raw(cluster, &Placement::kubernetes(cluster)), &cluster.broker_config);
+    Config::try_from(raw.ok()?).ok()
+}
+
 fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
     let asks_for_certificates = cluster
         .listeners

@@ -9,6 +9,7 @@ use operator_api::cluster::{BrokerReport, Endpoint, PlannedStep};
 use super::findings::Found;
 use super::names::ClusterNames;
 use super::validate::ValidatedCluster;
+use crate::capacity::{fullness, queues_fit};
 use crate::condition::set_conditions;
 use crate::membership::Step;
 use crate::rollout::{NextStep, Observed, Wanted};
@@ -97,6 +98,8 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     status.selector = Some(cluster.names.selector());
     let connections: u64 = found.answers().map(|answer| answer.connections).sum();
     status.connections = i64::try_from(connections).ok();
+    let usage = found.answers().filter_map(|answer| answer.usage);
+    status.capacity = fullness(usage, before.capacity.as_deref());
     status.brokers = brokers.iter().map(report).collect();
     let mut policy = before.policy.clone().unwrap_or_default();
     policy.revision = found.common_revision().map(|revision| short_revision(&revision));
@@ -109,6 +112,7 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     status.ca_secret_name = Some(ClusterNames::new(&*cluster.name).ca_bundle_secret());
     status.plan = input.plan.to_vec();
     set_conditions(&mut status.conditions, &found.findings(), generation, input.now);
+    set_conditions(&mut status.conditions, queues_fit(cluster).as_slice(), generation, input.now);
     status
 }
 
@@ -121,12 +125,15 @@ pub fn add_to_ready(status: &mut MqttClusterStatus, note: &str) {
     }
 }
 
-/// Whether two statuses differ in more than in how many clients are connected.
+/// Whether two statuses differ in more than the numbers of clients and the capacity line.
 #[must_use]
 pub fn differs_beyond_counters(before: &MqttClusterStatus, after: &MqttClusterStatus) -> bool {
     let without_counters = |status: &MqttClusterStatus| {
         let mut status = status.clone();
         status.connections = None;
+        // They count clients too. Their other news change `Upgrading` or the generation.
+        status.plan.iter_mut().for_each(|step| step.message.clear());
+        status.capacity = None;
         status.brokers.iter_mut().for_each(|broker| broker.connections = None);
         status
     };

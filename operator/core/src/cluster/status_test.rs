@@ -66,6 +66,7 @@ fn broker(ordinal: u64) -> Observed {
             connections: 5,
             sessions: 5,
             drain: Default::default(),
+            connects: None,
             config_digest: "d".into(),
             certificates: CertificateStatus {
                 server: Some(ServedCertificate {
@@ -77,6 +78,7 @@ fn broker(ordinal: u64) -> Observed {
             peers: Vec::new(),
             started_at: 0,
             uptime_seconds: 1,
+            usage: None,
         }),
     }
 }
@@ -238,4 +240,13 @@ fn counters_alone_are_no_difference() {
     assert!(!differs_beyond_counters(&before, &after));
     after.brokers[0].role = Some("Leader".into());
     assert!(differs_beyond_counters(&before, &after));
+}
+
+#[test]
+fn the_capacity_line_is_written_as_rarely_as_the_counters() {
+    let mut case = well();
+    let disk = broker_admin_api::Fill { used: 1, max: 2 };
+    case.brokers[2].status.as_mut().unwrap().usage.get_or_insert_default().disk = disk;
+    assert_eq!(case.status().capacity.as_deref(), Some("disk 50%"));
+    assert!(!differs_beyond_counters(&well().status(), &case.status()));
 }

@@ -6,14 +6,15 @@
 use std::time::Duration;
 
 use operator_api::cluster::{
-    Discovery, Durability, DurabilityRule, FoundedFrom, Listener, OnFailure, PartitionPolicy,
-    PolicySettings, PullPolicy, Resources, Retained, WhenDeleted,
+    Discovery, Durability, DurabilityRule, FoundedFrom, Listener, PartitionPolicy, PolicySettings,
+    PullPolicy, Resources, Retained, WhenDeleted,
 };
 use operator_api::{MqttCluster, measure};
 
 use super::build::pod_template::check_overlay;
 use super::configuration::{self, Placement};
 use super::names::ClusterNames;
+use crate::rollout::ValidatedRollout;
 
 /// What the operator knows beside the spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,6 +42,12 @@ pub enum ProblemReason {
     InvalidConfiguration,
     /// A value is outside of what the schema should have held it to.
     InvalidValue,
+    /// The version can't form a cluster with the running one.
+    VersionSkipRefused,
+    /// The version can't read the cluster's data.
+    DowngradeRefused,
+    /// The image failed in another cluster.
+    ImageFailedElsewhere,
 }
 
 impl ProblemReason {
@@ -53,6 +60,9 @@ impl ProblemReason {
             Self::InvalidPodTemplate => "InvalidPodTemplate",
             Self::InvalidConfiguration => "InvalidConfiguration",
             Self::InvalidValue => "InvalidValue",
+            Self::VersionSkipRefused => "VersionSkipRefused",
+            Self::DowngradeRefused => "DowngradeRefused",
+            Self::ImageFailedElsewhere => "ImageFailedElsewhere",
         }
     }
 }
@@ -174,19 +184,6 @@ pub struct ValidatedRetained {
     pub bytes_max: Option<u64>,
 }
 
-/// How brokers are replaced.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ValidatedRollout {
-    /// Whether nothing disruptive may be done.
-    pub paused: bool,
-    /// Clients asked to reconnect each second.
-    pub clients_moved_per_second: u32,
-    /// How long a replaced broker must be well.
-    pub minimum_stable: Duration,
-    /// What is done when it doesn't become well.
-    pub on_failure: OnFailure,
-}
-
 impl ValidatedCluster {
     /// The address inside Kubernetes at which clients reach a listener, without the domain.
     #[must_use]
@@ -255,10 +252,6 @@ fn typed(
     let namespace = cluster.metadata.namespace.clone().unwrap_or_else(|| "default".into());
     let names = ClusterNames::new(&*name);
     let mut read = Reader { problems };
-    let image = match &spec.image.digest {
-        Some(digest) => format!("{}@{digest}", spec.image.repository),
-        None => format!("{}:{}", spec.image.repository, spec.version),
-    };
     ValidatedCluster {
         uid: cluster.metadata.uid.clone().unwrap_or_default(),
         generation: cluster.metadata.generation,
@@ -267,8 +260,8 @@ fn typed(
         version: spec.version.clone(),
         replicas: read.replicas(spec.replicas),
         voters: read.voters(spec.effective_voters(), spec.replicas),
-        awaits_backup: spec.founded_from == FoundedFrom::Backup,
-        image,
+        awaits_backup: spec.founded_from != FoundedFrom::New,
+        image: spec.image.reference(&spec.version),
         pull_policy: spec.image.pull_policy,
         pull_secrets: spec.image.pull_secrets.iter().map(|secret| secret.name.clone()).collect(),
         resources: spec.resources.clone(),
@@ -295,12 +288,7 @@ fn typed(
         },
         retained: retained(&spec.retained, &mut read),
         policy: spec.policy.clone(),
-        rollout: ValidatedRollout {
-            paused: spec.rollout.paused,
-            clients_moved_per_second: spec.rollout.clients_moved_per_second,
-            minimum_stable: read.duration("rollout.minimumStable", &spec.rollout.minimum_stable),
-            on_failure: spec.rollout.on_failure,
-        },
+        rollout: ValidatedRollout::read(spec, &mut read),
         pod_template: spec.pod_template.clone(),
         broker_config: spec.broker_config.clone(),
         names,
@@ -361,16 +349,16 @@ fn server_names(
 }
 
 /// Reads single values and notes what can't be read.
-struct Reader<'a> {
-    problems: &'a mut Vec<Problem>,
+pub(crate) struct Reader<'a> {
+    pub(crate) problems: &'a mut Vec<Problem>,
 }
 
 impl Reader<'_> {
-    fn note(&mut self, message: String) {
+    pub(crate) fn note(&mut self, message: String) {
         self.problems.push(Problem::new(ProblemReason::InvalidValue, message));
     }
 
-    fn duration(&mut self, field: &str, text: &str) -> Duration {
+    pub(crate) fn duration(&mut self, field: &str, text: &str) -> Duration {
         measure::duration(text).unwrap_or_else(|| {
             self.note(format!("{field} {text:?} is no duration: write it as in 168h or 10s"));
             Duration::ZERO

@@ -277,11 +277,13 @@ impl SimulatedCluster {
                 requested_by: broker.is_draining.then(|| DrainRequest::BY_OPERATOR.to_owned()),
                 ..DrainStatus::default()
             },
+            connects: None,
             config_digest: String::new(),
             certificates: CertificateStatus::default(),
             peers: self.links_of(broker),
             started_at: 0,
             uptime_seconds: 0,
+            usage: None,
         }
     }
 

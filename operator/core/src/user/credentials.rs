@@ -10,7 +10,9 @@ use operator_api::MqttUser;
 use operator_api::cluster::{AuthenticationMethod, Listener};
 
 use crate::cluster::ValidatedCluster;
-use crate::policy::{PasswordOrigin, Problem, ProblemReason, hash_password, salt_of_user};
+use crate::policy::{
+    PasswordOrigin, Problem, ProblemReason, given_hash, hash_password, salt_of_user,
+};
 
 /// The entries of a Secret.
 pub type SecretData = BTreeMap<String, Vec<u8>>;
@@ -24,11 +26,11 @@ const USERNAME: &str = "username";
 const PASSWORD: &str = "password";
 const PASSWORD_HASH: &str = "passwordHash";
 const SCRAM: &str = "scramCredential";
-const URI: &str = "uri";
-const CA: &str = "ca.crt";
-const CERTIFICATE: &str = "tls.crt";
+pub(crate) const URI: &str = "uri";
+pub(crate) const CA: &str = "ca.crt";
+pub(crate) const CERTIFICATE: &str = "tls.crt";
 /// When the user's first certificate begins. Absent where that was issued before it was noted.
-const CERTIFICATES_SINCE: &str = "certificatesSince";
+pub(crate) const CERTIFICATES_SINCE: &str = "certificatesSince";
 
 /// What a user's password Secret is made from.
 #[derive(Clone, Copy)]
@@ -43,7 +45,7 @@ pub struct PasswordRequest<'a> {
     pub ca: &'a str,
     /// What its Secret holds now.
     pub existing: Option<&'a SecretData>,
-    /// The password that a person chose; `None`: one is generated.
+    /// The password that a person chose, or its hash; `None`: one is generated.
     pub chosen: Option<&'a [u8]>,
     /// Random bytes for a new password.
     pub random: [u8; PASSWORD_RANDOM_BYTES],
@@ -55,6 +57,9 @@ pub struct PasswordRequest<'a> {
 /// # Errors
 /// The chosen password can't be one.
 pub fn password_secret(request: &PasswordRequest<'_>) -> Result<SecretData, Problem> {
+    if let Some(hash) = given_hash(request.user, request.chosen)? {
+        return Ok(hash_secret(request, &hash));
+    }
     let existing = |key: &str| request.existing.and_then(|data| data.get(key));
     let before = existing(PASSWORD).filter(|password| is_usable(password));
     let (password, origin) = match (request.chosen, before) {
@@ -83,17 +88,22 @@ pub fn password_secret(request: &PasswordRequest<'_>) -> Result<SecretData, Prob
         true => Some(scram_credential(request, &password, &hash)?),
         false => None,
     };
-    let mut data = SecretData::from([
-        (USERNAME.into(), request.user.username().into_bytes()),
-        (PASSWORD.into(), password),
-        (PASSWORD_HASH.into(), hash.as_str().as_bytes().to_vec()),
-        (URI.into(), request.uri.as_bytes().to_vec()),
-        (CA.into(), request.ca.as_bytes().to_vec()),
-    ]);
+    let mut data = hash_secret(request, &hash);
+    data.insert(PASSWORD.into(), password);
     if let Some(scram) = scram {
         data.insert(SCRAM.into(), scram.as_str().as_bytes().to_vec());
     }
     Ok(data)
+}
+
+/// The Secret without the password itself.
+fn hash_secret(request: &PasswordRequest<'_>, hash: &PasswordHash) -> SecretData {
+    SecretData::from([
+        (USERNAME.into(), request.user.username().into_bytes()),
+        (PASSWORD_HASH.into(), hash.as_str().as_bytes().to_vec()),
+        (URI.into(), request.uri.as_bytes().to_vec()),
+        (CA.into(), request.ca.as_bytes().to_vec()),
+    ])
 }
 
 fn wants_scram(user: &MqttUser) -> bool {

@@ -16,6 +16,8 @@ use super::super::scope::Scope;
 pub(super) struct Outcome {
     /// `Unchanged` when every one was as it shall be.
     pub(super) applied: Applied,
+    /// Whether the cache shows the StatefulSet as it was built, and the ConfigMap is stored.
+    pub(super) is_set_applied: bool,
     /// Those that could not be applied.
     pub(super) problems: Vec<Error>,
     /// Why a volume can't have the size that the spec says, and the way back.
@@ -25,7 +27,12 @@ pub(super) struct Outcome {
 impl Outcome {
     /// Nothing applied yet.
     pub(super) fn new() -> Self {
-        Self { applied: Applied::Unchanged, problems: Vec::new(), not_grown: None }
+        Self {
+            applied: Applied::Unchanged,
+            is_set_applied: false,
+            problems: Vec::new(),
+            not_grown: None,
+        }
     }
 
     /// Notes what came of one object.
@@ -76,7 +83,9 @@ pub(super) async fn apply(
     outcome.note(put_budget(scope, cluster, pod_disruption_budget.as_ref()).await);
     // The brokers come last: pods without configuration, names or walls would be worse than none.
     if has_all_that_brokers_need {
-        outcome.note(put(scope, &caches.stateful_sets, &stateful_set).await);
+        let applied = put(scope, &caches.stateful_sets, &stateful_set).await;
+        outcome.is_set_applied = matches!(applied, Ok(Applied::Unchanged));
+        outcome.note(applied);
     }
     outcome
 }

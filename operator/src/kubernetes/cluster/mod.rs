@@ -17,6 +17,7 @@ use operator_core::membership;
 use operator_pki::Purpose;
 
 use super::apply::Applied;
+use super::backup::founding::Founding;
 use super::error::Error;
 use super::scope::{ClusterKey, Scope};
 
@@ -28,14 +29,14 @@ mod dereference;
 mod identity;
 mod in_force;
 mod kept_authority;
-mod observe;
+pub(super) mod observe;
 mod plan;
 mod report;
 mod volumes;
 
 use act::Acted;
 use brokers::Prepared;
-pub(super) use certificates::data_of;
+pub(crate) use certificates::data_of;
 use in_force::InForce;
 use plan::Plan;
 
@@ -91,6 +92,11 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
             return Ok(Action::requeue(INVALID));
         }
     };
+    let founding = Founding::advance(scope, cluster, &in_force.cluster).await?;
+    if founding.is_blocking {
+        report::write(scope, cluster, &before, &founding.explain(before.clone(), cluster)).await?;
+        return Ok(Action::requeue(BUSY));
+    }
     let certificates = certificates::ensure(scope, &key, &in_force.cluster, now).await;
     let prepared = match scope.brokers.prepare(&key, &in_force.cluster, &certificates) {
         Ok(prepared) => prepared,
@@ -106,17 +112,18 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
     let brokers = observe::observe(scope, &key, &prepared).await;
     let applied = apply_objects(scope, &key, &prepared, &in_force, &before, &brokers).await;
     scope.rights.wake_if_new(&key, &in_force.cluster);
-    let plan = Plan::make(scope, &key, &in_force.cluster, &before, brokers, now);
+    let plan = Plan::make(scope, &key, &in_force.cluster, &before, brokers, applied.is_set_applied);
+    let Some(plan) = plan else { return Ok(Action::requeue(Duration::ZERO)) };
     let founded = before.founded || plan.membership == membership::Step::RecordFounded;
     let acted = act::act(scope, cluster, &prepared, &plan).await;
     let problems = report::Problems { in_force, certificates: certificates.problems, applied };
     let base = MqttClusterStatus { founded, ..before.clone() };
-    let after = problems.status(&plan, cluster, &base, now);
+    let after = founding.explain(problems.status(&plan, cluster, &base, now), cluster);
     report::write(scope, cluster, &before, &after).await?;
     let is_ready =
         operator_core::condition::is_true(&after.conditions, "Ready", cluster.metadata.generation);
     let is_written = problems.applied.applied == Applied::Written || founded != before.founded;
-    let is_at_rest = is_ready || plan.is_settled() && problems.are_any();
+    let is_at_rest = is_ready || plan.is_held() || plan.is_settled() && problems.are_any();
     let pass = Pass {
         acted,
         is_refused: problems.are_of_api_server(),

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use operator_api::{Condition, MqttCluster, MqttClusterStatus};
+use operator_core::capacity::QUEUES_FIT;
 use operator_core::cluster::refused;
 use operator_core::cluster::status::{add_to_ready, differs_beyond_counters};
+use operator_core::condition::keep_transition_times;
 
 use super::super::apply::write_status;
 use super::super::error::Error;
@@ -71,6 +73,7 @@ impl Problems {
         if !self.in_force.problems.is_empty() {
             refused::refuse_spec(&mut after, &self.in_force.problems, generation, now);
         }
+        keep_transition_times(&mut after.conditions, &before.conditions);
         after
     }
 }
@@ -118,6 +121,7 @@ pub(super) async fn write(
                     && was.message != condition.message;
                 was.status != condition.status || was.reason != condition.reason || is_another
             }
+            None if condition.type_ == QUEUES_FIT => condition.status == "False",
             // Of a new cluster, only what is missing is worth an Event.
             None => condition.type_ == "Ready",
         };
@@ -130,7 +134,10 @@ pub(super) async fn write(
 
 async fn say(scope: &Scope, cluster: &MqttCluster, condition: &Condition) {
     let is_good = match condition.type_.as_str() {
-        "Upgrading" | "Paused" => condition.reason != "BrokerNotReady",
+        "Upgrading" | "Paused" => {
+            !matches!(&*condition.reason, "BrokerNotReady" | "ClientsRefused")
+        }
+        "Reverted" => condition.reason == "NotReverted",
         _ => condition.status == "True",
     };
     let note = format!("{} is {}: {}", condition.type_, condition.status, condition.message);

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::{
-    MqttAcl, MqttAclStatus, MqttCluster, MqttClusterStatus, MqttUser, MqttUserStatus,
+    MqttAcl, MqttAclStatus, MqttBackup, MqttCluster, MqttClusterStatus, MqttUser, MqttUserStatus,
 };
 use operator_core::user::SecretData;
 
@@ -19,6 +19,8 @@ pub(crate) struct Desired {
     pub(crate) cluster: Arc<MqttCluster>,
     pub(crate) users: Vec<Arc<MqttUser>>,
     pub(crate) acls: Vec<Arc<MqttAcl>>,
+    /// All MqttBackups of the namespace.
+    pub(crate) backups: Vec<Arc<MqttBackup>>,
     /// Secrets of the manifests, by name.
     pub(crate) secrets: BTreeMap<String, GivenSecret>,
     /// What was edited since the message before.

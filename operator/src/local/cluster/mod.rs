@@ -3,16 +3,19 @@
 //! A pass derives everything from what is there: certificates, configurations, processes, rights, then what the brokers report and the one
 //! step that the planners choose from it. What it needs to remember is in the state folder.
 
+mod backups;
 mod brokers;
 mod certificates;
 mod configuration;
 mod crashes;
 mod credentials;
 pub(crate) mod desired;
+mod founding;
 mod pass;
 pub(crate) mod record;
 mod report;
 mod rights;
+mod rollout;
 mod summary;
 #[cfg(test)]
 mod summary_test;
@@ -114,6 +117,8 @@ pub(crate) struct ClusterTask {
     brokers: Brokers,
     exits: mpsc::Receiver<Exited>,
     rights: Rights,
+    backups: backups::Backups,
+    founding: founding::Founding,
     statuses: Statuses,
     /// Whether the manifests were not looked at since they changed.
     is_desired_new: bool,
@@ -153,6 +158,8 @@ impl ClusterTask {
             brokers: Brokers::new(exit),
             exits,
             rights: Rights::new(),
+            backups: backups::Backups::new(),
+            founding: founding::Founding::default(),
             statuses,
             is_desired_new: true,
             edits: Vec::new(),
@@ -163,11 +170,14 @@ impl ClusterTask {
     /// Runs until the ending says so or the wishes end; then stops the brokers.
     pub(crate) async fn run(mut self) {
         let mut stop = self.ending.stop.clone();
+        let seconds = self.platform.metrics.reconcile_seconds.with_label_values(&["cluster"]);
         loop {
+            let timer = seconds.start_timer();
             let pause = tokio::select! {
                 pause = self.pass() => pause,
                 () = told(&mut stop) => break,
             };
+            timer.observe_duration();
             if let Some(started) = self.started.take() {
                 let _ = started.send(()).await;
             }

@@ -8,7 +8,7 @@ use operator_api::MqttCluster;
 use operator_api::cluster::AuthenticationMethod;
 use operator_core::cluster::{ClusterFacts, Problem, ProblemReason, ValidatedCluster, validate};
 use operator_core::membership::{self, Step};
-use operator_core::rollout::{self, HaltReason, NextStep, Observed, Settings, Wanted};
+use operator_core::rollout::{NextStep, Wanted};
 use operator_core::user::credentials::client_listener;
 
 use super::configuration::{Request, assign_ports, write};
@@ -36,6 +36,9 @@ impl ClusterTask {
             }
         }
         let Some(cluster) = self.cluster.clone() else { return AT_REST };
+        if self.waits_for_archive(&cluster) {
+            return UNDER_WAY;
+        }
         self.prepare(&cluster);
         self.brokers.start(&program(&self.platform, &self.namespace));
         let Some(admin) = self.admin.clone() else { return AT_REST };
@@ -44,8 +47,13 @@ impl ClusterTask {
         self.brokers.observe(&*admin).await;
         let is_enforced = self.rights.observe(&self.brokers);
         let found = self.found(&cluster);
+        if self.remember(&found.rollout) {
+            return Duration::ZERO;
+        }
         self.shrink(&cluster, &found);
         let acted = self.act(&admin, &cluster, &found).await;
+        self.close_restore(is_enforced);
+        self.back_up(&cluster);
         self.report(&cluster, &found, is_enforced);
         if acted {
             return Duration::ZERO;
@@ -55,14 +63,16 @@ impl ClusterTask {
 
     fn pause(&self, found: &Found, is_enforced: bool) -> Duration {
         let behind = self.rights.driver().behind_for(policy_sync::now());
-        let is_settled =
-            found.membership == Step::Aligned && found.rollout == NextStep::Done && is_enforced;
+        let is_settled = found.membership == Step::Aligned
+            && found.rollout.step == NextStep::Done
+            && is_enforced;
         match behind {
             Some(elapsed) if elapsed < EDIT_FRESH && found.membership == Step::Aligned => {
                 EDIT_UNDER_WAY
             }
-            _ if is_settled => AT_REST,
-            _ if matches!(found.rollout, NextStep::Halt { .. }) && is_enforced => AT_REST,
+            _ if self.backups.values().any(Option::is_some) => UNDER_WAY,
+            _ if is_settled || found.rollout.is_held() && is_enforced => AT_REST,
+            _ if matches!(found.rollout.step, NextStep::Halt { .. }) && is_enforced => AT_REST,
             _ => UNDER_WAY,
         }
     }
@@ -85,7 +95,10 @@ impl ClusterTask {
                 .is_some_and(|name| self.desired.secrets.contains_key(name)),
             ..ClusterFacts::default()
         };
-        let cluster = validate(&manifest, &facts)?;
+        let mut cluster = validate(&manifest, &facts)?;
+        if let Some(reverted) = self.reverted(&manifest) {
+            cluster = validate(&reverted, &facts)?;
+        }
         let replicas = self.brokers_now(&cluster);
         self.configure(&cluster, replicas)
             .map_err(|message| vec![Problem::new(ProblemReason::InvalidConfiguration, message)])?;
@@ -262,29 +275,8 @@ impl ClusterTask {
             policy_revision: self.rights.driver().revision().map(|revision| revision.to_string()),
             is_membership_aligned: membership == Step::Aligned,
         };
-        let (rollout, plan) = self.roll(cluster, &wanted, &observed);
-        Found { observed, wanted, membership, rollout, plan }
-    }
-
-    fn roll(
-        &self,
-        cluster: &ValidatedCluster,
-        wanted: &Wanted,
-        observed: &[Observed],
-    ) -> (NextStep, Vec<operator_api::cluster::PlannedStep>) {
-        let settings = Settings::of(cluster);
-        let halt =
-            |reason, message: String| NextStep::Halt { broker: String::new(), reason, message };
-        let available = &self.platform.version;
-        let plan = rollout::plan(wanted, observed, &settings, now());
-        if cluster.version != *available {
-            let message = format!(
-                "laptop mode has the version of its broker program only, which is {available}: set spec.version to that, \
-                 or start `local up` with --broker-binary"
-            );
-            return (halt(HaltReason::VersionNotAvailable, message), plan);
-        }
-        (rollout::next_step(wanted, observed, &settings, now()), plan)
+        let rollout = self.roll(cluster, &wanted, &observed);
+        Found { observed, wanted, membership, rollout }
     }
 
     /// Takes one step at most; whether one was taken.
@@ -313,12 +305,12 @@ impl ClusterTask {
             }
             return false;
         }
-        match &found.rollout {
+        match &found.rollout.step {
             NextStep::TransferLeadership { broker, .. }
             | NextStep::Drain { broker }
             | NextStep::EndDrain { broker } => {
                 let at = |name: &str| self.endpoint(name);
-                match membership_change::make_way(admin, at, cluster, &found.rollout).await {
+                match membership_change::make_way(admin, at, cluster, &found.rollout.step).await {
                     Ok(Some(changed)) => {
                         self.platform.console.step(&changed.broker, &changed.what);
                     }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use operator_api::MqttCluster;
-use operator_api::cluster::{Endpoint, PlannedStep};
+use operator_api::cluster::Endpoint;
+use operator_core::capacity::queue_warning;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::{self, StatusInput};
-use operator_core::condition::is_true;
+use operator_core::condition::{is_true, keep_transition_times};
 use operator_core::membership::Step;
-use operator_core::rollout::{NextStep, Observed, Wanted};
+use operator_core::rollout::{Decision, NextStep, Observed, Wanted};
 
 use super::super::console::human;
 use super::super::manifest::{Identity, Kind};
@@ -26,8 +27,7 @@ pub(super) struct Found {
     pub(super) observed: Vec<Observed>,
     pub(super) wanted: Wanted,
     pub(super) membership: Step,
-    pub(super) rollout: NextStep,
-    pub(super) plan: Vec<PlannedStep>,
+    pub(super) rollout: Decision,
 }
 
 /// What was told already, so that it is told once.
@@ -42,6 +42,7 @@ pub(super) struct Told {
     /// Since when the membership planner refuses.
     refused_since: Option<Instant>,
     halt: String,
+    queue_warning: Option<String>,
     objects: BTreeSet<String>,
     /// Of which compilation those were told.
     objects_of: u64,
@@ -64,14 +65,18 @@ impl ClusterTask {
             brokers: &found.observed,
             wanted: &found.wanted,
             membership: &found.membership,
-            rollout: &found.rollout,
-            plan: &found.plan,
+            rollout: &found.rollout.step,
+            plan: &found.rollout.plan,
             policy: &policy,
             certificate_problems: &self.certificate_problems,
             endpoints: &endpoints,
             now,
         });
+        self.tell_queues(queue_warning(&status.conditions));
+        found.rollout.report(&mut status, now);
+        keep_transition_times(&mut status.conditions, &before.conditions);
         status.founded = self.record.as_ref().is_some_and(|record| record.founded);
+        self.explain_restore(&mut status);
         let generation = self.desired.cluster.metadata.generation;
         let is_ready = is_true(&status.conditions, "Ready", generation);
         let problem = status
@@ -121,6 +126,13 @@ impl ClusterTask {
         }
     }
 
+    fn tell_queues(&mut self, warning: Option<&str>) {
+        if let Some(new) = warning.filter(|_| warning != self.told.queue_warning.as_deref()) {
+            self.say(&format!("warning: {new}"));
+        }
+        self.told.queue_warning = warning.map(str::to_owned);
+    }
+
     fn tell_brokers(&mut self, found: &Found) {
         let serving: BTreeSet<String> = found
             .observed
@@ -141,7 +153,7 @@ impl ClusterTask {
         } else {
             self.told.refused_since = None;
         }
-        let halt = match &found.rollout {
+        let halt = match &found.rollout.step {
             NextStep::Halt { message, .. } => message.as_str(),
             _ => "",
         };
@@ -159,9 +171,9 @@ impl ClusterTask {
         if self.edits.is_empty() || !is_enforced || !self.told.was_ever_ready {
             return;
         }
-        let is_rolling = !matches!(found.rollout, NextStep::Done | NextStep::Halt { .. })
+        let is_rolling = !matches!(found.rollout.step, NextStep::Done | NextStep::Halt { .. })
             || found.membership != Step::Aligned;
-        let is_halted = matches!(found.rollout, NextStep::Halt { .. });
+        let is_halted = matches!(found.rollout.step, NextStep::Halt { .. });
         let (of_cluster, of_rights): (Vec<Edit>, Vec<Edit>) = std::mem::take(&mut self.edits)
             .into_iter()
             .partition(|edit| edit.kind == "MqttCluster");

@@ -86,6 +86,7 @@ impl Summary<'_> {
         let folder = self.folder(&user.secret_name());
         match user.spec.authentication.x509 {
             Some(_) => format!("certificate {folder}/tls.crt, key {folder}/tls.key"),
+            None if has_hash_only(user) => "keeps its own password".to_owned(),
             None => format!("password in {folder}/password"),
         }
     }
@@ -97,17 +98,18 @@ impl Summary<'_> {
         let Some(pair) = self.pair(&policy) else { return Vec::new() };
         let mut lines = Vec::new();
         let host = self.client_address.host();
-        let ca = quoted(&self.ca());
+        let is_tls = self.cluster.listeners.iter().any(|listener| listener.protocol.is_tls());
+        let ca = if is_tls { format!(" --cafile {}", quoted(&self.ca())) } else { String::new() };
         if let Some((subscriber, filter)) = pair.subscription {
             let (port, login, filter) = (self.port(1), self.login(subscriber), quoted(&filter));
             lines.push(format!(
-                "mosquitto_sub -V mqttv5 -h {host} -p {port} --cafile {ca} {login} -t {filter} -v"
+                "mosquitto_sub -V mqttv5 -h {host} -p {port}{ca} {login} -t {filter} -v"
             ));
         }
         let (publisher, topic) = pair.publication;
         let (port, login, topic) = (self.port(0), self.login(publisher), quoted(&topic));
         lines.push(format!(
-            "mosquitto_pub -V mqttv5 -h {host} -p {port} --cafile {ca} {login} -q 1 -t {topic} -m hello"
+            "mosquitto_pub -V mqttv5 -h {host} -p {port}{ca} {login} -q 1 -t {topic} -m hello"
         ));
         lines
     }
@@ -151,6 +153,9 @@ impl Summary<'_> {
             Some(_) => {
                 let (crt, key) = (format!("{folder}/tls.crt"), format!("{folder}/tls.key"));
                 format!("--cert {} --key {}{client_id}", quoted(&crt), quoted(&key))
+            }
+            None if has_hash_only(user) => {
+                format!("-u {} -P \"$PASSWORD\"{client_id}", quoted(&user.username()))
             }
             None => {
                 let password = format!("{folder}/password");
@@ -248,4 +253,8 @@ fn quoted(text: &str) -> String {
     } else {
         format!("'{}'", text.replace('\'', r"'\''"))
     }
+}
+
+fn has_hash_only(user: &MqttUser) -> bool {
+    user.spec.authentication.password.as_ref().is_some_and(|own| own.hash_secret_ref.is_some())
 }

@@ -56,6 +56,7 @@ impl Scene {
             acls: acls.iter().map(|acl| &**acl).collect(),
         });
         let desired = Desired {
+            backups: Vec::new(),
             cluster: Arc::new(cluster),
             users,
             acls,

@@ -123,11 +123,13 @@ impl State {
             connections: broker.connections,
             sessions: 0,
             drain: broker.drain.clone(),
+            connects: None,
             config_digest: String::new(),
             certificates: CertificateStatus::default(),
             peers: self.links(name),
             started_at: 0,
             uptime_seconds: 1,
+            usage: None,
         })
     }
 

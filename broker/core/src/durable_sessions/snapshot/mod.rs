@@ -9,6 +9,7 @@
 
 mod earlier;
 mod form;
+mod plain;
 mod read;
 mod write;
 
@@ -22,6 +23,7 @@ use super::store::SessionStore;
 use crate::stored::StoredMessage;
 
 use form::ControlForm;
+pub use plain::PlainSession;
 
 /// Durable sessions as of one moment: cheap to take, expensive to write.
 #[derive(Debug, Clone, Default)]

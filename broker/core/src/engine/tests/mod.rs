@@ -17,6 +17,7 @@ mod durable_session;
 mod durable_shared;
 mod exchange;
 mod handover;
+mod inspect;
 mod limits;
 mod listener;
 mod malformed;

@@ -15,7 +15,7 @@ use super::validate::ValidatedCluster;
 
 mod config_map;
 mod container;
-mod network_policy;
+pub(crate) mod network_policy;
 mod peer_discovery;
 pub mod pod_template;
 mod service;

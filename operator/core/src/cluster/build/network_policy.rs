@@ -14,7 +14,7 @@ use crate::cluster::ValidatedCluster;
 use crate::cluster::names::{ADMIN_PORT, PEER_PORT};
 
 /// The label that Kubernetes puts on each namespace.
-const NAMESPACE_NAME_LABEL: &str = "kubernetes.io/metadata.name";
+pub(crate) const NAMESPACE_NAME_LABEL: &str = "kubernetes.io/metadata.name";
 
 /// Clients reach the listeners, brokers reach brokers, the operator's namespace reaches the admin API.
 /// The kubelet's probes are not subject to policies.
@@ -52,11 +52,11 @@ pub(super) fn build(cluster: &ValidatedCluster) -> NetworkPolicy {
     }
 }
 
-fn selector(labels: BTreeMap<String, String>) -> LabelSelector {
+pub(crate) fn selector(labels: BTreeMap<String, String>) -> LabelSelector {
     LabelSelector { match_labels: Some(labels), ..LabelSelector::default() }
 }
 
-fn port(port: i32) -> NetworkPolicyPort {
+pub(crate) fn port(port: i32) -> NetworkPolicyPort {
     NetworkPolicyPort {
         port: Some(IntOrString::Int(port)),
         protocol: Some("TCP".into()),
