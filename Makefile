@@ -50,7 +50,7 @@ fuzz: ## every fuzz target for a minute (SECONDS=600), two at a time
 e2e: ## the tests on kind: images, chart, Debian package, upgrade under traffic, node loss
 	./e2e/kind.sh
 
-install-test: ## install both programs from this repository's last commit, and run a cluster with them
+install-test: ## install the programs from this repository's last commit, and run a cluster with them
 	./e2e/install/git.sh
 
 bench: build ## the figures: CPU per message beside Mosquitto, a cluster's costs and failover, edit to enforced

@@ -104,7 +104,11 @@ impl Brokers {
 
     /// The brokers that have caught up, so that their copy of the state counts. There is at least one.
     pub(super) async fn current(&self) -> Result<Vec<&BrokerEndpoint>> {
-        let answers = self.statuses().await.into_iter().map(|(broker, status)| match status? {
+        let mut statuses = self.statuses().await;
+        // The leader comes first, because a follower may lack the last acknowledged messages.
+        let leads = |status: &BrokerStatus| status.raft.role == broker_admin_api::Role::Leader;
+        statuses.sort_by_key(|(_, status)| !status.as_ref().is_ok_and(leads));
+        let answers = statuses.into_iter().map(|(broker, status)| match status? {
             status if status.raft.caught_up => Ok(broker),
             status => bail!("{} has not caught up: {}", broker.name, status.ready_message),
         });

@@ -52,7 +52,7 @@ fn a_client_with_any_identifier_is_found_and_disconnected() -> Result<()> {
         ensure!(ctl.json(&format!("disconnect {id}"))?["client_id"] == id);
         client.prints("0x98").await?;
         ctl.says(&format!("disconnect {id}"), 2, &["is not connected"])?;
-        ctl.says(&format!("clients {id}"), 2, &["has no session"]).map(drop)
+        ctl.soon_says(&format!("clients {id}"), 2, &["has no session"]).await.map(drop)
     })
 }
 

@@ -10,10 +10,11 @@ use crate::cluster::{binaries, secret_entry};
 #[test]
 fn status_and_why_describe_a_healthy_cluster() -> Result<()> {
     check(async |ctl, _| {
-        let screen = ctl.says("status", 0, &["default/fleet is Healthy", "Leader", "fleet-2"])?;
+        let screen =
+            ctl.soon_says("status", 0, &["default/fleet is Healthy", "Leader", "fleet-2"]).await?;
         ensure!(screen.lines().count() <= 24, "{screen}");
-        ensure!(ctl.json("status fleet")?["brokers"][2]["status"]["ready"] == true);
-        ensure!(ctl.json("status -A")?["items"][0]["health"] == "Healthy");
+        ensure!(ctl.soon_json("status fleet").await?["brokers"][2]["status"]["ready"] == true);
+        ensure!(ctl.soon_json("status -A").await?["items"][0]["health"] == "Healthy");
         for object in ["fleet", "pod/fleet-1", "mqu pump-17", "mqttacls.mqtt.dunlin.io/pumps"] {
             ctl.soon_says(&format!("why {object}"), 0, &["waits for nothing"]).await?;
         }
@@ -52,10 +53,10 @@ fn logs_are_merged_by_time_and_followed() -> Result<()> {
         ensure!(ctl.json("logs fleet-1 --tail 1")?["pod"] == "fleet-1");
         let following = ctl.start("logs -f --tail 1")?;
         following.prints("fleet-2 ").await?;
-        ctl.says("publish -u pump-17 --broker fleet-2 followed/topic x", 2, &[])?;
+        ctl.logs_denial("fleet-2", "followed/topic").await?;
         following.prints("followed/topic").await?;
         let found = ctl.says("logs --since 1h --grep followed/topic", 0, &["fleet-2 "])?;
-        ensure!(found.lines().count() == 1, "{found}");
+        ensure!(found.lines().all(|line| line.contains("followed/topic")), "{found}");
         ctl.says("logs fleet-5", 2, &["there is no broker fleet-5"]).map(drop)
     })
 }
@@ -65,8 +66,7 @@ fn a_report_holds_no_secret_of_the_cluster() -> Result<()> {
     check(async |ctl, up| {
         // A careless device gets its password into a broker's log.
         let password = String::from_utf8(secret_entry(up, "pump-17-mqtt", "password")?)?;
-        ctl.says(&format!("publish -u pump-17 --broker fleet-1 leak/{password} x"), 2, &[])?;
-        ctl.soon_says("logs fleet-1", 0, &[&password]).await?;
+        ctl.logs_denial("fleet-1", &format!("leak/{password}")).await?;
         let written = ctl.json("report")?;
         let name = written["file"].as_str().context("a file")?;
         ctl.says(&format!("report -f {name}"), 2, &["exists"])?;

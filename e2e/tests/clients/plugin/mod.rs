@@ -49,8 +49,21 @@ impl Ctl {
         eventually(line, WITHIN, async || self.says(line, code, parts)).await
     }
 
+    /// Publishes without the right until the broker logs it: it logs only five denials a second.
+    async fn logs_denial(&self, broker: &str, topic: &str) -> Result<()> {
+        eventually("the denial is logged", WITHIN, async || {
+            self.says(&format!("publish -u pump-17 --broker {broker} {topic} x"), 2, &[])?;
+            self.says(&format!("logs {broker}"), 0, &[topic]).map(drop)
+        })
+        .await
+    }
+
     fn json(&self, line: &str) -> Result<Value> {
         Ok(serde_json::from_str(&self.says(&format!("{line} -o json"), 0, &[])?)?)
+    }
+
+    async fn soon_json(&self, line: &str) -> Result<Value> {
+        eventually(line, WITHIN, async || self.json(line)).await
     }
 
     fn start(&self, line: &str) -> Result<Background> {

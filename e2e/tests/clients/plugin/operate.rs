@@ -33,13 +33,13 @@ async fn drain(ctl: &Ctl) -> Result<()> {
     ctl.says("drain fleet-0", 0, &["has 0 clients"])?;
     client.prints("0x8b").await?;
     let first = ["is Degraded", "1. broker/fleet-0: it was drained", "ctl drain fleet-0 --undo"];
-    ctl.says("status", 1, &first)?;
-    ctl.says("why fleet-0", 1, &first[1..])?;
+    ctl.soon_says("status", 1, &first).await?;
+    ctl.soon_says("why fleet-0", 1, &first[1..]).await?;
     ctl.says("publish -u pump-17 fleet/pump-17/telemetry/a x", 0, &[])?;
     ctl.says("drain fleet-1 --no-wait", 0, &[])?;
     ctl.says("drain fleet-2", 2, &["no other broker serves"])?;
     ctl.says("drain fleet-2 --force", 0, &[])?;
-    ctl.says("status", 1, &["is Down"])?;
+    ctl.soon_says("status", 1, &["is Down"]).await?;
     for broker in 0..3 {
         ctl.says(&format!("drain fleet-{broker} --undo"), 0, &["takes clients again"])?;
     }
@@ -101,9 +101,8 @@ fn brokers_of_the_previous_version_are_called_too_old_where_they_are() -> Result
     for line in ["clients", "clients a", "disconnect a", "can pump-17 publish a"] {
         ctl.says(line, 2, &["is too old for this command: upgrade"])?;
     }
-    for line in
-        ["status", "publish -u pump-17 fleet/pump-17/telemetry/a x", "backup", "drain fleet-1"]
-    {
+    tokio::runtime::Runtime::new()?.block_on(ctl.soon_says("status", 0, &[]))?;
+    for line in ["publish -u pump-17 fleet/pump-17/telemetry/a x", "backup", "drain fleet-1"] {
         ctl.says(line, 0, &[])?;
     }
     Ok(())
