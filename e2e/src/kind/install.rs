@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use base64::Engine as _;
 
 use super::cluster::{Cluster, NAME, OPERATOR_NAMESPACE};
+use super::policy::TELEMETRY;
 use crate::program::{self, eventually};
 
 /// Installs everything and waits until all is Ready.
@@ -38,7 +39,24 @@ pub(super) async fn run(cluster: &Cluster, chart: &str) -> Result<()> {
         "     figure: kubectl apply to Ready on every object: {:.1} s",
         started.elapsed().as_secs_f64()
     );
+    eventually("a first message", Duration::from_secs(60), async || first_message(cluster).await)
+        .await?;
+    let seconds = started.elapsed().as_secs_f64();
+    println!("     figure: kubectl apply to the first message: {seconds:.1} s");
     print!("{}", cluster.kubectl(&["get", "mqttclusters,mqttusers,mqttacls"])?);
+    Ok(())
+}
+
+/// Sends a message from a pump to the control room.
+async fn first_message(cluster: &Cluster) -> Result<()> {
+    let [first, second, _] = cluster.brokers();
+    let mut control = cluster.device("control-room", "control-room-1", &first).await?;
+    control.device.subscribe("fleet/#").await?;
+    let mut pump = cluster.device("pump-17", "pump-17", &second).await?;
+    pump.device.publish(TELEMETRY, b"first", false).await?;
+    control.device.receive(Duration::from_secs(10)).await?;
+    pump.device.leave().await;
+    control.device.leave().await;
     Ok(())
 }
 
