@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
+use broker_config::{Config, ConfigError};
 use broker_mosquitto::{
     Fault, Faults, Line, Options, Source, Survey, decode, find, is_database, survey,
 };
@@ -62,12 +63,19 @@ pub(super) fn read(
                     format!("{at}: {name}"),
                 );
             }
+            Fault::Line { problem, .. } if is_shared_port(&survey, problem) => {}
             fault => wrong.push(fault.clone()),
         }
     }
     Faults(wrong).into_result()?;
     report_lines(&survey, report);
     Ok((survey, stand_in.is_none()))
+}
+
+/// Mosquitto opens one port for IPv4 and again for IPv6. The cluster's ports are chosen later.
+fn is_shared_port(survey: &Survey, problem: &str) -> bool {
+    matches!(Config::try_from(survey.translation.config.clone()),
+        Err(error @ ConfigError::DuplicateAddress { .. }) if error.to_string() == problem)
 }
 
 /// The directive that names a file with this content; `None` for a configuration.

@@ -86,12 +86,29 @@ fn shares_rights(own: &Security, first: &Security) -> bool {
         && (own.by_certificate || path(&own.password_file) == path(&first.password_file))
 }
 
+/// Whether both offer the same on the same port, as one listener for each address does.
+fn is_twin(one: &RawListener, other: &RawListener) -> bool {
+    let offer = |own: &RawListener| (own.port, own.protocol, own.client_certificates);
+    offer(one) == offer(other) && one.authentication == other.authentication
+}
+
 /// The entries of `spec.listeners`.
 pub(super) fn convert(survey: &Survey, kept: &[usize], report: &mut Report) -> Vec<Value> {
     let mut taken = vec![PEER_PORT, ADMIN_PORT];
     let mut listeners = Vec::new();
-    for index in kept {
-        let listener = &survey.translation.config.listeners[*index];
+    let all = &survey.translation.config.listeners;
+    for (at, index) in kept.iter().enumerate() {
+        let listener = &all[*index];
+        if let Some(host) = &survey.model.listeners[*index].host
+            && !listener.address.is_unspecified()
+        {
+            let text =
+                "These listeners were bound to one address. Every pod can reach their Services";
+            report.about(Wider, text, format!("{} {host}", label(listener)));
+        }
+        if kept[..at].iter().any(|earlier| is_twin(&all[*earlier], listener)) {
+            continue;
+        }
         let wanted = listener.port.unwrap_or_default();
         let mut ports = std::iter::once(wanted).chain(MOVED_PORTS + wanted % MOVED_PORTS..);
         let port = ports.find(|port| *port >= PORT_MIN && !taken.contains(port)).unwrap_or(wanted);
@@ -99,13 +116,6 @@ pub(super) fn convert(survey: &Survey, kept: &[usize], report: &mut Report) -> V
         if port != wanted {
             let text = "These ports are taken or below 1024. Map the old port to the new one in your load balancer";
             report.about(Gap, text, format!("{wanted} is now {port}"));
-        }
-        if let Some(host) = &survey.model.listeners[*index].host
-            && !listener.address.is_unspecified()
-        {
-            let text =
-                "These listeners were bound to one address. Every pod can reach their Services";
-            report.about(Wider, text, format!("{} {host}", label(listener)));
         }
         let by_certificate = listener.authentication == [Authentication::X509];
         let protocol = json!(listener.protocol);
@@ -118,6 +128,10 @@ pub(super) fn convert(survey: &Survey, kept: &[usize], report: &mut Report) -> V
             "acknowledgePlaintext": listener.acknowledge_plaintext,
             "limits": {"connections": listener.limits.connections},
         }));
+    }
+    if listeners.is_empty() {
+        report
+            .add(Gap, "No listener is left, so the cluster gets the default one: TLS on port 8883");
     }
     report.add(Note, "Devices outside Kubernetes need `service.type: LoadBalancer` or `NodePort` on their listener");
     listeners

@@ -84,7 +84,9 @@ pub fn import(
     users::add(&mut manifests, &policy, rights.has_certificates, &mut report);
     acls::add(&mut manifests, &policy, &mut report)?;
     let (users, acls) = (manifests.users.len(), manifests.acls.len());
-    report.carried.push(format!("listeners: {}, users: {users}, MqttAcls: {acls}", kept.len()));
+    report
+        .carried
+        .push(format!("listeners: {}, users: {users}, MqttAcls: {acls}", listeners.len()));
     manifests.validated()?;
     let compiled = manifests.compile();
     if let Some((name, facts)) = compiled.acls.iter().find(|(_, facts)| !facts.problems.is_empty())

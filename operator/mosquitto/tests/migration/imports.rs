@@ -106,6 +106,27 @@ fn listeners_that_would_open_the_cluster_are_left_out() {
 }
 
 #[test]
+fn one_port_on_several_addresses_becomes_one_listener() {
+    for (conf, expected) in [
+        ("listener 1883 0.0.0.0\nlistener 1883 ::\n", "mqtt-1883"),
+        ("listener 1883\nsocket_domain ipv4\nlistener 1883\nsocket_domain ipv6\n", "mqtt-1883"),
+        ("listener 1883 192.0.2.1\nlistener 1883 192.0.2.2\n", "mqtt-1883"),
+        ("listener 1883 0.0.0.0\nlistener 1883 ::\nprotocol websockets\n", "mqtt-1883 ws-11883"),
+    ] {
+        let listeners = imported(&[("conf", conf)]).manifests.cluster.spec.listeners;
+        let names: Vec<&str> = listeners.iter().map(|own| own.name.as_str()).collect();
+        assert_eq!(names.join(" "), expected, "{conf}");
+    }
+}
+
+#[test]
+fn the_report_names_the_default_listener_if_no_other_is_left() {
+    let there = imported(&[("conf", "listener 1883\nmount_point tenant/\n")]);
+    assert_eq!(there.manifests.cluster.spec.listeners[0].port, 8883);
+    assert_says(&there.report, Gap, &["TLS on port 8883"]);
+}
+
+#[test]
 fn limits_are_carried_over_and_bridges_and_unknown_lines_are_gaps() {
     let conf = "max_queued_messages 77\npersistent_client_expiration 2d\nmax_packet_size 99999999\nnovelty hunter2\n\
         connection cloud\naddress example.org\nremote_password hunter2\ntopic # out\n";
