@@ -23,8 +23,8 @@ pub struct PlanArgs {
     /// The number of devices.
     #[arg(long, value_name = "COUNT", value_parser = count)]
     devices: u64,
-    /// Messages a second for each device: 0.1 is one in ten seconds.
-    #[arg(long)]
+    /// Messages a second for each device: 0.1 is one in ten seconds, and 1/60 one a minute.
+    #[arg(long, value_parser = rate)]
     rate: f64,
     /// The size of a payload, as 512 or 4Ki.
     #[arg(long, value_name = "BYTES", default_value = "256", value_parser = bytes)]
@@ -76,6 +76,13 @@ enum Output {
 
 fn count(text: &str) -> Result<u64, &'static str> {
     text.parse().map_err(|_| "write a whole number above 0, as in 50000")
+}
+
+fn rate(text: &str) -> Result<f64, &'static str> {
+    let (messages, seconds) = text.split_once('/').unwrap_or((text, "1"));
+    let advice = "write messages a second, as in 0.1, or 1/60 for one a minute";
+    let number = |text: &str| text.parse::<f64>().map_err(|_| advice);
+    Ok(number(messages)? / number(seconds)?)
 }
 
 fn bytes(text: &str) -> Result<u64, &'static str> {

@@ -47,6 +47,11 @@ fn a_plan_has_the_same_sizes_as_text_json_and_manifest() {
 }
 
 #[test]
+fn a_rate_may_be_a_fraction() {
+    assert!(plan("--devices 600 --rate 1/60").unwrap().contains(" 10 deliveries a second"));
+}
+
+#[test]
 fn a_plan_says_when_one_cluster_is_not_enough() {
     let text = plan("--devices 5000000 --rate 0").unwrap();
     assert!(text.starts_with("One cluster can't serve this fleet: each of 7 brokers"), "{text}");
@@ -60,7 +65,8 @@ fn bad_input_to_a_plan_gets_a_message() {
     };
     refused("--devices 0 --rate 1", "--devices must be from 1");
     refused("--devices -5 --rate 1", "a whole number above 0");
-    for rate in ["-1", "NaN", "inf"] {
+    refused("--devices 5 --rate 0,1", "as in 0.1");
+    for rate in ["-1", "NaN", "inf", "1/0"] {
         refused(&format!("--devices 5 --rate {rate}"), "--rate must be from 0");
     }
     for (arguments, message) in [
