@@ -106,6 +106,20 @@ pub async fn save(
     tasks::write(&files(), &name, pieces, revision, Timestamp::now()).await
 }
 
+/// Fails if the operator has found a mistake that no waiting mends.
+fn check_spec(backup: &MqttBackup) -> Result<(), Failure> {
+    let conditions = backup.status.iter().flat_map(|status| &status.conditions);
+    for ready in conditions.filter(|one| one.observed_generation == backup.metadata.generation) {
+        let reason = match &*ready.reason {
+            "InvalidSchedule" => Reason::InvalidSchedule,
+            "UnknownCluster" => Reason::UnknownCluster,
+            _ => continue,
+        };
+        return Err(reason.because(&ready.message).within("the backup can't start"));
+    }
+    Ok(())
+}
+
 /// Runs an MqttBackup now and waits for its end.
 ///
 /// # Errors
@@ -115,7 +129,7 @@ pub async fn run_now(
     namespace: &str,
     name: &str,
 ) -> Result<ArchiveReport, Failure> {
-    platform.backup(namespace, name).await?;
+    check_spec(&platform.backup(namespace, name).await?)?;
     let request = Timestamp::now().to_string();
     match platform {
         Platform::Kubernetes(client) => remote::request(client, namespace, name, &request).await?,

@@ -162,7 +162,7 @@ pub(super) struct ClientsArgs {
     #[arg(short, long)]
     pub(super) user: Option<String>,
     /// Only the clients of this broker.
-    #[arg(long, value_parser = name)]
+    #[arg(long, value_parser = broker)]
     pub(super) broker: Option<String>,
     /// Only connected clients.
     #[arg(long, conflicts_with = "offline")]
@@ -196,7 +196,7 @@ pub(super) struct LoginArgs {
     #[arg(short = 'i', long)]
     pub(super) client_id: Option<String>,
     /// The broker to connect to [default: any].
-    #[arg(long, value_parser = name)]
+    #[arg(long, value_parser = broker)]
     pub(super) broker: Option<String>,
     /// The QoS. A broker does not report a denied message of QoS 0.
     #[arg(short, long, default_value_t = 1, value_parser = value_parser!(u8).range(0..=2))]
@@ -241,7 +241,7 @@ pub(super) struct SubscribeArgs {
 #[derive(Debug, Args)]
 pub(super) struct DrainArgs {
     /// The broker, such as fleet-1.
-    #[arg(value_parser = name)]
+    #[arg(value_parser = broker)]
     pub(super) broker: String,
     /// Let the broker take clients again.
     #[arg(long, conflicts_with_all = ["rate", "server_reference"])]
@@ -266,7 +266,7 @@ pub(super) struct BackupArgs {
     #[arg(value_name = "CLUSTER", value_parser = name)]
     pub(super) name: Option<String>,
     /// The archive to write [default: CLUSTER-TIME.backup].
-    #[arg(short, long)]
+    #[arg(short, long, value_parser = archive)]
     pub(super) file: Option<PathBuf>,
     /// Run this MqttBackup now, and write no file.
     #[arg(long, value_name = "BACKUP", value_parser = name, conflicts_with_all = ["file", "name"])]
@@ -279,7 +279,7 @@ pub(super) struct RestoreArgs {
     #[arg(value_name = "CLUSTER", value_parser = name)]
     pub(super) name: Option<String>,
     /// The archive.
-    #[arg(short, long)]
+    #[arg(short, long, value_parser = archive)]
     pub(super) file: PathBuf,
     /// Accept the archive of a cluster with another name or namespace.
     #[arg(long)]
@@ -292,7 +292,7 @@ pub(super) struct ReportArgs {
     #[arg(value_name = "CLUSTER", value_parser = name)]
     pub(super) name: Option<String>,
     /// The archive to write [default: CLUSTER-TIME.report.tar.gz].
-    #[arg(short, long)]
+    #[arg(short, long, value_parser = archive)]
     pub(super) file: Option<PathBuf>,
     /// Leave out the logs, which name clients, addresses and topics.
     #[arg(long)]
@@ -302,7 +302,7 @@ pub(super) struct ReportArgs {
 #[derive(Debug, Args)]
 pub(super) struct LogsArgs {
     /// One broker, or an MqttCluster [default: all brokers].
-    #[arg(value_name = "BROKER", value_parser = name)]
+    #[arg(value_name = "BROKER", value_parser = broker)]
     pub(super) name: Option<String>,
     /// The operator's log instead.
     #[arg(long, conflicts_with = "name")]
@@ -322,6 +322,16 @@ pub(super) struct LogsArgs {
     /// The log of the container before its last restart.
     #[arg(short, long)]
     pub(super) previous: bool,
+}
+
+/// `backup -f - | gpg` must not leave the keys in a file with the name `-`.
+fn archive(text: &str) -> Result<PathBuf, &'static str> {
+    (text != "-").then(|| text.into()).ok_or("an archive can't go through a pipe: name a file")
+}
+
+/// A broker's name, also as `status` and kubectl print it.
+fn broker(text: &str) -> Result<String, &'static str> {
+    name(text.strip_prefix("broker/").or(text.strip_prefix("pod/")).unwrap_or(text))
 }
 
 /// Checks the name of an object, which becomes part of a URL or a path.

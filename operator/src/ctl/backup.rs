@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use indicatif::HumanBytes;
 use kube::ResourceExt as _;
 use operator_core::cluster::names::ClusterNames;
 use serde_json::json;
 
 use super::args::{BackupArgs, RestoreArgs};
-use super::brokers::Brokers;
+use super::brokers::{Brokers, leads};
 use super::output::{Answer, file_name, relative};
 use super::platform::Platform;
 use super::session::Session;
@@ -40,7 +40,11 @@ pub(super) async fn backup(session: &Session, args: &BackupArgs) -> Result<Answe
     }
     let cluster = session.cluster(args.name.as_deref()).await?;
     let brokers = Brokers::of(session, &cluster).await?;
-    let broker = brokers.current().await?[0];
+    let able = brokers.current().await?.into_iter().find(|(_, raft)| leads(raft) || raft.caught_up);
+    let (broker, _) = able.with_context(|| {
+        let (command, name) = (session.command(), cluster.name_any());
+        format!("a backup needs a quorum, and no broker that answers has one: see `{command} status {name}`")
+    })?;
     let file = args.file.clone().unwrap_or_else(|| file_name(&cluster.name_any(), "backup"));
     let progress = counting(session, format!("saving from {}", broker.name));
     let archive =

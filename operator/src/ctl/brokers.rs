@@ -1,11 +1,12 @@
 //! The way to a cluster's brokers: a port-forward on Kubernetes, and loopback without it.
 
+use std::cmp::Reverse;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
-use broker_admin_api::{BrokerStatus, Reason};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use broker_admin_api::{BrokerState, BrokerStatus, RaftStatus, Reason};
 use futures::future::{BoxFuture, join_all};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt as _};
@@ -19,6 +20,9 @@ use super::session::Session;
 use crate::broker_admin::{
     AdminError, AdminIdentity, BrokerAdmin as _, BrokerEndpoint, Dial, HttpsAdmin, Tcp, Wire,
 };
+
+/// A leader has lost its quorum after this silence.
+const QUORUM_SILENT_MS_MAX: u64 = 3_000;
 
 /// Connects to a broker's pod through the API server. It opens no local port.
 #[derive(Debug)]
@@ -68,6 +72,11 @@ pub(super) fn broker_names(cluster: &MqttCluster) -> Vec<String> {
     (0..REPLICAS_MAX).filter(exists).map(|ordinal| names.broker(ordinal)).collect()
 }
 
+/// Whether the broker is a leader with a quorum.
+pub(super) fn leads(raft: &RaftStatus) -> bool {
+    raft.quorum_acknowledged_ms_ago.is_some_and(|ago| ago <= QUORUM_SILENT_MS_MAX)
+}
+
 /// The admin APIs of one cluster.
 pub(super) struct Brokers {
     pub(super) admin: HttpsAdmin,
@@ -102,17 +111,22 @@ impl Brokers {
         self.all.iter().zip(answers.into_iter().map(|answer| answer.map_err(plain))).collect()
     }
 
-    /// The brokers that have caught up, so that their copy of the state counts. There is at least one.
-    pub(super) async fn current(&self) -> Result<Vec<&BrokerEndpoint>> {
-        let mut statuses = self.statuses().await;
-        // The leader comes first, because a follower may lack the last acknowledged messages.
-        let leads = |status: &BrokerStatus| status.raft.role == broker_admin_api::Role::Leader;
-        statuses.sort_by_key(|(_, status)| !status.as_ref().is_ok_and(leads));
-        let answers = statuses.into_iter().map(|(broker, status)| match status? {
-            status if status.raft.caught_up => Ok(broker),
-            status => bail!("{} has not caught up: {}", broker.name, status.ready_message),
+    /// The brokers that have the cluster's state, the newest copy first. There is at least one.
+    /// `caught_up` alone would not do: it is false without a quorum, and often under load.
+    pub(super) async fn current(&self) -> Result<Vec<(&BrokerEndpoint, RaftStatus)>> {
+        let answers = self.statuses().await.into_iter().map(|(broker, status)| {
+            let BrokerStatus { state, raft, ready_message, .. } = status?;
+            let has_joined = matches!(state, BrokerState::Serving | BrokerState::Draining);
+            ensure!(
+                has_joined || raft.caught_up,
+                "{} has not caught up: {ready_message}",
+                broker.name
+            );
+            Ok((broker, raft))
         });
-        Ok(Answers::of(answers)?.given)
+        let mut current = Answers::of(answers)?.given;
+        current.sort_by_key(|(_, raft)| Reverse((leads(raft), raft.last_applied_index)));
+        Ok(current)
     }
 
     pub(super) async fn ask<T: DeserializeOwned>(

@@ -31,7 +31,8 @@ pub(super) async fn can(session: &Session, args: &CanArgs) -> Result<Answer> {
     let request = request(args, user.as_ref());
     let brokers = Brokers::of(session, &cluster).await?;
     let current = brokers.current().await?;
-    let asked = current.iter().map(|broker| brokers.ask(broker, path::POLICY_EXPLAIN, &request));
+    let asked =
+        current.iter().map(|(broker, _)| brokers.ask(broker, path::POLICY_EXPLAIN, &request));
     let mut decisions: Vec<AccessDecision<Explanation>> = Answers::of(join_all(asked).await)?.given;
     let decision = decisions.remove(0);
     if decisions.iter().any(|other| other.revision != decision.revision) {

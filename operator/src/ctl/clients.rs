@@ -57,7 +57,7 @@ async fn keep_able(brokers: &mut Brokers) -> Result<Vec<String>> {
     let nobody = ClientRequest { client_id: String::new() };
     let able = brokers.ask_all::<Option<ClientDetail>>(path::CLIENTS_DESCRIBE, &nobody).await?;
     brokers.all.retain(|broker| able.given.iter().any(|(name, _)| *name == broker.name));
-    let current = brokers.current().await.ok().map(|current| current[0].name.clone());
+    let current = brokers.current().await.ok().map(|current| current[0].0.name.clone());
     brokers.all.sort_by_key(|broker| Some(&broker.name) != current.as_ref());
     Ok(able.missing)
 }
@@ -120,7 +120,9 @@ async fn describe(session: &Session, brokers: &Brokers, client_id: &str) -> Resu
         brokers.ask_all::<Option<ClientDetail>>(path::CLIENTS_DESCRIBE, &request).await?;
     // A broker that lags has an old copy of a durable session.
     if let Ok(current) = brokers.current().await {
-        answers.given.sort_by_key(|(name, _)| current.iter().any(|broker| broker.name == *name));
+        answers.given.sort_by_key(|(name, _)| {
+            current.iter().rev().position(|(broker, _)| broker.name == *name)
+        });
     }
     let found = answers.given.into_iter().filter_map(|(_, detail)| detail);
     let detail = found.max_by_key(|detail| detail.connection.is_some());

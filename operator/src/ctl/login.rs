@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use broker_admin_api::BrokerState;
 use kube::ResourceExt as _;
 use mqtt_client::{Connection, Options, ProtocolVersion, ReasonCode};
 use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Listener, Protocol};
@@ -51,6 +52,8 @@ pub(super) async fn connect(session: &Session, args: &LoginArgs) -> Result<Link>
     let mut brokers = endpoints(session, &cluster, listener);
     brokers.retain(|broker| args.broker.as_ref().is_none_or(|name| *name == broker.name));
     ensure!(!brokers.is_empty(), "the cluster {} runs no such broker", cluster.name_any());
+    // A broker that hangs would use up its whole time before the next one is tried.
+    brokers.sort_by_key(|broker| !is_said_to_serve(&cluster, &broker.name));
     let (dial, mut failures) = (dial(session)?, Vec::new());
     for broker in &brokers {
         session.progress.say(&format!("connecting to {}", broker.name));
@@ -75,6 +78,13 @@ pub(super) async fn connect(session: &Session, args: &LoginArgs) -> Result<Link>
         failures.push(format!("{}: {error:#}", broker.name));
     }
     bail!("no broker took the connection\n{}", failures.join("\n"))
+}
+
+fn is_said_to_serve(cluster: &MqttCluster, broker: &str) -> bool {
+    let mut reports = cluster.status.iter().flat_map(|status| &status.brokers);
+    reports.any(|one| {
+        one.name == broker && one.state.as_deref() == Some(BrokerState::Serving.as_str())
+    })
 }
 
 /// A Reason Code with its name.

@@ -72,8 +72,11 @@ pub(super) async fn publish(session: &Session, args: &PublishArgs) -> Result<Ans
     if reason.is_error() {
         return Err(refused(&args.login, "publish", topic, reason));
     }
-    let note =
-        if reason == ReasonCode::NoMatchingSubscribers { "; nobody is subscribed" } else { "" };
+    let note = match (message.qos, reason) {
+        (QoS::AtMostOnce, _) => "; at QoS 0 the broker does not report a denial",
+        (_, ReasonCode::NoMatchingSubscribers) => "; nobody is subscribed",
+        _ => "",
+    };
     let json = json!({"topic": topic, "bytes": payload.len(), "reason_code": reason.as_u8()});
     Ok(Answer::done(&format!("published {} bytes to {topic}{note}", payload.len()), json))
 }

@@ -72,7 +72,7 @@ fn finish(command: impl Future<Output = Result<bool>>) -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            eprint!("error: {}", printable_lines(&format!("{error:#}")));
+            progress::write_error(printable_lines(&format!("error: {error:#}")).trim_end());
             ExitCode::from(FAILED)
         }
     }

@@ -62,7 +62,7 @@ impl Progress {
     }
 }
 
-fn write_error(line: &str) {
+pub(super) fn write_error(line: &str) {
     // Without a standard error, the answer still counts.
     let _ = writeln!(std::io::stderr(), "{line}");
 }

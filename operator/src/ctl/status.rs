@@ -142,7 +142,6 @@ pub(super) fn summary(evidence: &Evidence) -> String {
         Some(version) if version == *wanted => version,
         version => format!("{} (the spec says {wanted})", or_dash(version)),
     };
-    let quorum = status.conditions.iter().find(|condition| condition.type_ == "QuorumHealthy");
     let rights = status.policy.map(|policy| {
         format!(
             "{} users, {} rules, revision {}",
@@ -154,7 +153,7 @@ pub(super) fn summary(evidence: &Evidence) -> String {
     let endpoints: Vec<_> = status.endpoints.iter().map(|endpoint| &*endpoint.address).collect();
     let mut lines = vec![
         ("Version", version),
-        ("Quorum", or_dash(quorum.map(|quorum| &quorum.message))),
+        ("Quorum", or_dash(evidence.quorum())),
         ("Rights", or_dash(rights)),
         ("Capacity", or_dash(status.capacity)),
         ("Endpoints", endpoints.join(", ")),

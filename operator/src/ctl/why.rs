@@ -110,11 +110,16 @@ async fn resolve(session: &Session, text: &str) -> Result<Object> {
         name = rest;
     }
     let (mut found, mut names) = (Vec::new(), Vec::new());
-    for (kind, words) in kinds {
+    for &(kind, words) in &kinds {
         if let Some(object) = find(session, kind, name).await? {
             found.push(object);
             names.push(format!("{}/{name}", words[0]));
         }
+    }
+    // Logs and `clients` show usernames. The name of an object comes first.
+    if found.is_empty() && kinds.iter().any(|(kind, _)| matches!(kind, Kind::User)) {
+        let user = session.user(name).await?.map(Box::new).map(Dependent::User);
+        found.extend(user.map(Object::Dependent));
     }
     if found.len() > 1 {
         bail!("several objects have this name: say {}", names.join(" or "));

@@ -12,3 +12,4 @@ mod manifests;
 mod migration;
 mod rollout;
 mod secrecy;
+mod trouble;

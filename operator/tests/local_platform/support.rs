@@ -153,6 +153,14 @@ impl Desk {
         self.command(what).args(arguments).output().unwrap()
     }
 
+    /// `mqtt-operator ctl`. The line is split at its blanks.
+    pub(crate) fn ctl(&self, line: &str) -> Command {
+        let mut command = Command::new(OPERATOR);
+        command.arg("ctl").args(line.split(' ')).env("DUNLIN_STATE", self.state(""));
+        command.current_dir(self.dir.path());
+        command
+    }
+
     /// A command in another folder, which says nothing of the state folder.
     pub(crate) fn run_in(&self, folder: &Path, what: &str) -> Output {
         let mut command = Command::new(OPERATOR);

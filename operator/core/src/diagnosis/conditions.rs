@@ -1,8 +1,10 @@
 //! The symptoms in a cluster's own status. Pure.
 
 use operator_api::Condition;
+use operator_api::cluster::FoundedFrom;
 
 use super::{Area, Evidence, Symptom};
+use crate::backup;
 
 pub(super) const UNSEEN: &str = "the operator has not processed the latest edit";
 pub(super) const CHECK_OPERATOR: &str =
@@ -24,6 +26,15 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
     symptoms.extend(evidence.refusals.iter().map(|refusal| {
         Symptom::problem(Area::Spec, "manifests", refusal, "correct the file").into_warning()
     }));
+    if let Some((left, all)) = evidence.unreported_loss().filter(|(left, all)| *left <= all / 2) {
+        let message = format!("it has no quorum: {left} of {all} voters answer");
+        symptoms.push(Symptom::problem(
+            Area::Quorum,
+            &object,
+            message,
+            "bring the other brokers back",
+        ));
+    }
     let unready = ready.filter(|ready| ready.status != "True");
     let mut is_explained = false;
     for condition in conditions {
@@ -43,6 +54,23 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
         symptoms.push(of_condition(area, &object, ready));
     }
     symptoms
+}
+
+/// A cluster that waits for its backup has no leader by design. Its empty brokers would advise a
+/// bootstrap, which rules the restore out.
+pub(super) fn reduce_to_restore(evidence: &Evidence, symptoms: &mut Vec<Symptom>) {
+    let Some(awaited) = symptoms.iter_mut().find(|one| one.message.starts_with("BackupAwaited:"))
+    else {
+        return;
+    };
+    if evidence.cluster.spec.founded_from == FoundedFrom::Backup {
+        let name = evidence.cluster.metadata.name.as_deref().unwrap_or_default();
+        awaited.advice = format!("{} restore {name} -f FILE", evidence.command);
+    }
+    symptoms.retain(|one| {
+        !matches!(one.area, Area::Quorum | Area::Readiness)
+            && !one.message.starts_with("NoBrokerServes:")
+    });
 }
 
 /// The area of a condition that deserves attention, and whether it is a problem by itself.
@@ -65,6 +93,12 @@ fn meaning(condition: &Condition) -> Option<(Area, bool)> {
 
 pub(super) fn of_condition(area: Area, object: &str, condition: &Condition) -> Symptom {
     let Condition { type_, reason, message, .. } = condition;
-    let advice = format!("see {type_}: {reason} in the runbook (docs/runbook.md)");
+    // A restore has the reasons of a backup. Users and rules share `UnknownCluster` with it.
+    let is_of_restore = area == Area::Spec
+        && serde_json::from_value::<backup::Reason>(reason.as_str().into()).is_ok();
+    let advice = match area == Area::Backup || is_of_restore {
+        true => format!("see {reason} under Conditions in docs/backup.md"),
+        false => format!("see {type_}: {reason} in the runbook (docs/runbook.md)"),
+    };
     Symptom::problem(area, object, format!("{reason}: {message}"), &advice)
 }

@@ -68,6 +68,39 @@ impl Evidence {
         self.cluster.status.as_ref().map_or(&[], |status| &status.conditions)
     }
 
+    /// The quorum in words. The status speaks unless the brokers contradict it.
+    #[must_use]
+    pub fn quorum(&self) -> Option<String> {
+        let said = self.said_of_quorum().filter(|_| self.stopped.is_none())?;
+        Some(match self.unreported_loss() {
+            Some((left, voters)) => format!("{left} of {voters} voters answer"),
+            None => said.message.clone(),
+        })
+    }
+
+    fn said_of_quorum(&self) -> Option<&Condition> {
+        self.conditions().iter().find(|condition| condition.type_ == "QuorumHealthy")
+    }
+
+    /// The numbers of remaining voters and of all, if the status does not know of the loss yet.
+    pub(super) fn unreported_loss(&self) -> Option<(usize, usize)> {
+        let said = self.said_of_quorum().filter(|said| said.status == "True")?;
+        let answers = self.brokers.iter().filter_map(BrokerEvidence::status);
+        let voters: Vec<&String> = match answers.max_by_key(|one| one.raft.membership_log_index) {
+            Some(newest) => {
+                newest.raft.members.iter().filter(|one| one.voter).map(|one| &one.name).collect()
+            }
+            None => self.brokers.iter().map(|one| &one.name).collect(),
+        };
+        let lost = self.brokers.iter().filter(|one| {
+            matches!(one.answer, Some(Err(_)))
+                && one.serves() == Some(false)
+                && voters.contains(&&one.name)
+        });
+        let (left, all) = (voters.len() - lost.count(), voters.len());
+        (left < all && (left <= all / 2 || said.reason == "AllVotersAnswer")).then_some((left, all))
+    }
+
     pub(super) fn is_available(&self) -> bool {
         let seen = self.brokers.iter().filter_map(BrokerEvidence::serves).max();
         let said = |one: &Condition| one.type_ == "Available" && one.status == "True";

@@ -123,6 +123,7 @@ pub fn diagnose(evidence: &Evidence) -> Diagnosis {
     // A broken user or backup does not keep the cluster from serving.
     let dependents = evidence.dependents.iter().flat_map(|one| one.symptoms(evidence.now));
     symptoms.extend(dependents.map(Symptom::into_warning));
+    conditions::reduce_to_restore(evidence, &mut symptoms);
     symptoms.sort_by_key(|symptom| (symptom.severity, symptom.area));
     let health = if !evidence.is_available() {
         Health::Down

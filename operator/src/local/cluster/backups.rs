@@ -40,6 +40,10 @@ pub(super) type Backups = HashMap<String, Option<Running>>;
 impl ClusterTask {
     /// Starts the backups that are due, and reports those that have ended.
     pub(super) fn back_up(&mut self, cluster: &ValidatedCluster) {
+        // An MqttBackup that was deleted during this pass has no status, so it would run as a new one.
+        if !self.wishes.is_empty() {
+            return;
+        }
         let mut before = std::mem::take(&mut self.backups);
         for backup in self.desired.backups.clone() {
             if backup.spec.cluster_ref.name == cluster.name {

@@ -23,7 +23,6 @@ pub(super) fn row(name: String, object: &Value, columns: &[Column], now: Timesta
     let cell = |column: &Column| {
         let found = find(object, &column.json_path);
         match (found, column.type_.as_str()) {
-            (None, "date") => "<unknown>".to_owned(),
             (None, _) => String::new(),
             (Some(value), "date") => age(&value, now),
             (Some(Value::String(text)), _) => text,
@@ -114,7 +113,7 @@ mod tests {
         let now = "2026-11-22T10:05:00Z".parse().unwrap();
         let columns = columns(&crd::<MqttUser>(), true);
         let row = row("a".into(), &json!({}), &columns, now);
-        assert_eq!(row, ["a", "", "", "", "", "", "<unknown>"]);
+        assert_eq!(row, ["a", "", "", "", "", "", ""]);
     }
 
     #[test]

@@ -1,0 +1,138 @@
+//! `mqtt-operator ctl` and backups, while brokers hang and people make mistakes.
+
+use crate::support::{Desk, signal};
+
+/// A process that hangs until this is dropped.
+struct Hung(u32);
+
+impl Hung {
+    fn new(pid: u32) -> Self {
+        signal("STOP", pid);
+        Self(pid)
+    }
+}
+
+impl Drop for Hung {
+    fn drop(&mut self) {
+        signal("CONT", self.0);
+    }
+}
+
+fn running(replicas: u8) -> Option<Desk> {
+    let mut desk = Desk::with_brokers()?;
+    desk.edit("cluster.yaml", "replicas: 3", &format!("replicas: {replicas}"));
+    desk.up();
+    desk.is_ready_within("60s");
+    Some(desk)
+}
+
+/// Both outputs of a command.
+fn said(desk: &Desk, line: &str) -> String {
+    let output = desk.ctl(line).output().unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+#[track_caller]
+fn assert_says(desk: &Desk, line: &str, part: &str) {
+    let text = said(desk, line);
+    assert!(text.contains(part), "{line}: {text}");
+}
+
+fn apply_backup(desk: &Desk, name: &str, cluster: &str, schedule: &str) {
+    let text = format!(
+        "{{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttBackup, metadata: {{name: {name}}}, \
+         spec: {{clusterRef: {{name: {cluster}}}, schedule: '{schedule}', \
+         destination: {{volumeClaim: {{name: {name}}}}}}}}}"
+    );
+    desk.write(&format!("{name}.yaml"), &text);
+    desk.until("the backup's status", || !desk.condition("mqk", name, "Ready").0.is_empty());
+}
+
+#[test]
+fn a_backup_that_is_deleted_during_a_slow_pass_does_not_run_again() {
+    let Some(desk) = running(3) else { return };
+    apply_backup(&desk, "gone", "fleet", "@yearly");
+    desk.until_printed("read back");
+    let _hung = Hung::new(desk.broker_pids()[2]);
+    desk.until_printed("not Ready: 2 of 3");
+    desk.remove("gone.yaml");
+    desk.until("the deletion", || desk.object("mqk", "gone").is_null());
+    apply_backup(&desk, "later", "fleet", "@yearly");
+    let printed = desk.printed();
+    assert_eq!(printed.matches("volume gone is running").count(), 1, "{printed}");
+}
+
+#[test]
+fn a_backup_with_a_mistake_is_not_waited_for() {
+    let Some(desk) = running(1) else { return };
+    apply_backup(&desk, "never", "fleet", "0 3 30 2 *");
+    apply_backup(&desk, "stray", "flet", "@yearly");
+    assert_says(&desk, "backup --run never", "can't start: the schedule");
+    assert_says(&desk, "backup --run stray", "can't start");
+}
+
+#[test]
+fn a_failed_restore_and_its_backup_point_to_the_page_with_their_reasons() {
+    let Some(mut desk) = Desk::with_brokers() else { return };
+    desk.edit("cluster.yaml", "replicas: 3", "foundedFrom: {backup: {name: empty}}");
+    desk.up();
+    apply_backup(&desk, "empty", "fleet", "@yearly");
+    for reason in ["ArchiveMissing", "ClusterNotReady"] {
+        let advice = format!("{reason} under Conditions in docs/backup.md");
+        desk.until(&advice, || said(&desk, "status").contains(&advice));
+    }
+}
+
+#[test]
+fn the_last_broker_answers_for_a_cluster_without_quorum_and_operator() {
+    let Some(desk) = running(3) else { return };
+    let (_operator, brokers) = (Hung::new(desk.operator_pid()), desk.broker_pids());
+    signal("KILL", brokers[0]);
+    desk.until("one loss", || said(&desk, "status").contains("  2 of 3 voters answer"));
+    signal("KILL", brokers[1]);
+    desk.until("no leader", || said(&desk, "status -o json").contains("\"caught_up\": false"));
+    assert_says(&desk, "status", "it has no quorum: 1 of 3 voters answer");
+    assert_says(&desk, "can pump-17 publish fleet/pump-17/telemetry/a", "yes\n");
+    desk.until("a refusal", || said(&desk, "backup -f m").contains("a backup needs a quorum"));
+}
+
+#[test]
+fn a_publisher_passes_over_a_broker_that_hangs() {
+    let Some(desk) = running(3) else { return };
+    let _hung = Hung::new(desk.broker_pids()[0]);
+    desk.until("the report", || {
+        desk.object("mqc", "fleet")["status"]["brokers"][0]["state"] != "Serving"
+    });
+    let text = said(&desk, "publish -u pump-17 -q 0 denied x");
+    assert!(text.contains("does not report a denial") && !text.contains("fleet-0"), "{text}");
+}
+
+#[test]
+fn names_are_taken_as_the_commands_print_them() {
+    let Some(desk) = running(1) else { return };
+    desk.edit("users.yaml", "password: {}", "password: {}\n  username: Pump_17");
+    desk.until("the username", || said(&desk, "why Pump_17").contains("mqttuser/pump-17"));
+    assert_says(&desk, "why user Pump_17", "mqttuser/pump-17");
+    assert_says(&desk, "drain broker/fleet-0 --undo", "fleet-0 takes clients");
+    assert_says(&desk, "logs pod/fleet-0", "listening");
+}
+
+#[test]
+fn a_pipe_gets_no_archive_and_a_closed_one_changes_no_exit_status() {
+    let desk = Desk::with_script("");
+    for command in ["backup", "restore", "report"] {
+        assert_says(&desk, &format!("{command} -f -"), "name a file");
+    }
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    assert_eq!(desk.ctl("status").stderr(writer).status().unwrap().code(), Some(2));
+}
+
+#[test]
+fn a_cluster_that_awaits_a_file_has_one_problem_and_names_the_command() {
+    let Some(mut desk) = Desk::with_brokers() else { return };
+    desk.edit("cluster.yaml", "replicas: 3", "replicas: 1\n  foundedFrom: Backup");
+    desk.up();
+    desk.until("one problem", || said(&desk, "status").contains("ctl restore fleet -f FILE\n\n"));
+    assert_says(&desk, "status", "1. mqttcluster/fleet: BackupAwaited");
+}
