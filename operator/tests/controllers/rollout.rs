@@ -105,6 +105,22 @@ async fn a_refused_skip_leaves_the_running_cluster_in_force() {
     running.stop().await;
 }
 
+#[tokio::test]
+async fn a_downgrade_below_the_feature_level_is_refused_also_after_a_restart() {
+    let (world, running) = ready().await;
+    world.apply_cluster(spec("0.2.0", json!({})));
+    world.until("it is rolled out", World::is_all_ready).await;
+    world.brokers.set_feature_level(2);
+    writes_of_passes(&world, &running).await;
+    running.stop().await;
+
+    world.apply_cluster(spec("0.1.0", json!({})));
+    let running = world.start();
+    until_reason(&world, "Ready", "DowngradeRefused").await;
+    assert_eq!((&*image(&world, "iot"), world.deleted_pods().len()), ("0.2.0", 3));
+    running.stop().await;
+}
+
 /// The tag of the image that a new pod would get.
 fn image(world: &World, namespace: &str) -> String {
     let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/fleet");

@@ -39,7 +39,7 @@ impl Others<'_> {
     /// it yet.
     #[must_use]
     pub fn withhold(&self, own: &History, spec: &MqttClusterSpec) -> Option<Problem> {
-        if own.is_mixed || own.is_reverted() {
+        if own.is_mixed || own.is_reverted() || own.outgrown().is_some() {
             return None;
         }
         let message = self.warning(own, &Release::of(spec).image(), spec.rollout.attempt)?;

@@ -94,7 +94,7 @@ fn turns_go_up_to_the_limit_once_all_namespaces_are_read() {
 #[test]
 fn a_failed_image_stays_out_of_other_clusters_unless_they_insist() {
     let (mut first, mut second) = (Supervised::begun(3, NEXT), Supervised::edited(3, NEXT));
-    first.roll.crashes(2, "CrashLoopBackOff");
+    first.crashes(2, "CrashLoopBackOff");
     first.after(30);
     first.object = cluster("{version: 0.1.0}");
     first.step();
@@ -103,4 +103,16 @@ fn a_failed_image_stays_out_of_other_clusters_unless_they_insist() {
     says(&second.status.plan[0].message, "failed in iot/other");
     second.object.spec.rollout.attempt = 1;
     assert_eq!(second.after(0), "restart b-2");
+}
+
+#[test]
+fn a_failure_elsewhere_takes_no_cluster_below_its_feature_level() {
+    let (mut first, mut second) = (Supervised::begun(3, NEXT), Supervised::edited(1, NEXT));
+    first.crashes(2, "CrashLoopBackOff");
+    first.after(30);
+    let others = Others { clusters: vec![("a/a", &first.history)], ..Others::NONE };
+    assert!(others.withhold(&second.history, &second.object.spec).is_some());
+    // Its pod got the new image while no operator ran.
+    second.history.level = 2;
+    assert!(others.withhold(&second.history, &second.object.spec).is_none());
 }

@@ -86,6 +86,10 @@ pub struct History {
     /// The old brokers' counters when the first new broker appeared.
     pub(super) baseline: BTreeMap<String, Connects>,
     pub(super) suspect: Option<Suspect>,
+    /// Whether the rollout waits for a window or a person, after its new brokers have settled.
+    pub(super) is_resting: bool,
+    /// An outdated broker that is ready but not settled, and since when.
+    pub(super) straggler: Option<(String, Timestamp)>,
     pub(super) reverted: Option<Reverted>,
     /// The image of the newest spec, when it was first asked for.
     pub(super) asked: Option<Attempt>,
@@ -133,6 +137,11 @@ impl History {
             } = proven.release.clone();
         }
         cluster
+    }
+
+    /// The last good release, if it can't read the cluster's data any more.
+    pub(super) fn outgrown(&self) -> Option<&Proven> {
+        self.proven.as_ref().filter(|proven| proven.level < self.level)
     }
 
     /// Notes the feature levels that the brokers report.

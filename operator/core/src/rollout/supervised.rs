@@ -49,6 +49,12 @@ impl Supervised {
         it
     }
 
+    /// A broker can't start, and the operator sees that at once.
+    pub(super) fn crashes(&mut self, at: usize, failure: &str) {
+        self.roll.crashes(at, failure);
+        self.step();
+    }
+
     /// The step after so many seconds, in short.
     pub(super) fn after(&mut self, time: i64) -> String {
         self.roll.pass(seconds(time));

@@ -69,6 +69,7 @@ impl Situation<'_> {
         } else {
             step = self.gate(&roll, &mut history, step);
         }
+        step = replace_straggler(&roll, &mut history, &step).unwrap_or(step);
         if let Some(trouble) = trouble.filter(|trouble| trouble.is_final) {
             no_way_back = self.fail(&roll, &mut history, &trouble);
             if let NextStep::Wait { reason: WaitReason::BrokerNotSettled, .. } = step {
@@ -78,6 +79,7 @@ impl Situation<'_> {
             }
         }
         self.tend_turn(&roll, &mut history, &step);
+        history.is_resting = self.is_resting(&roll, &history, &step);
         Decision { plan: roll.plan(&step, &history), step, history, no_way_back }
     }
 
@@ -116,6 +118,16 @@ impl Situation<'_> {
         history.proven = Some(Proven { release: self.release().clone(), level });
         history.is_mixed = false;
         history.failed.take_if(|failed| failed.image == self.cluster.image);
+    }
+
+    /// A rest begins when a held rollout has only settled brokers, and ends with its next turn.
+    fn is_resting(&self, roll: &Roll<'_>, history: &History, step: &NextStep) -> bool {
+        use WaitReason::{Paused, WindowClosed};
+        let is_held = matches!(step, NextStep::Wait { reason: Paused | WindowClosed, .. });
+        let begins = is_held && roll.replaced().next().is_some() && roll.unsettled().is_none();
+        // A new pod may be missing for a moment, but after another edit all brokers are outdated.
+        let goes_on = history.is_resting && roll.outdated().count() < roll.observed.len();
+        self.is_new(history) && history.turn.is_none() && (begins || goes_on)
     }
 
     fn try_release(&self, roll: &Roll<'_>, history: &mut History) -> Option<Trouble> {
@@ -157,7 +169,7 @@ impl Situation<'_> {
 
     /// Says so if the old release can't read the cluster's data any more.
     fn outgrown(&self, history: &History) -> Option<String> {
-        let proven = history.proven.as_ref().filter(|proven| proven.level < history.level)?;
+        let proven = history.outgrown()?;
         Some(format!(
             "{} has written feature level {}, which {} can't read: set spec.version to a newer one",
             self.cluster.name, history.level, proven.release.version
@@ -183,9 +195,24 @@ fn replace_failed(roll: &Roll<'_>, history: &History, step: &NextStep) -> Option
     let failed = &history.reverted.as_ref()?.failure.broker;
     let (broker, _) = roll.unsettled().filter(|(broker, _)| broker.name == *failed)?;
     let reason = broker.outdated(roll.wanted)?;
-    let is_safe = roll.observed.iter().any(Observed::is_leader) && roll.may_go(broker);
-    (is_safe && !broker.instance.as_ref()?.is_terminating)
+    (can_spare(roll, broker) && !broker.instance.as_ref()?.is_terminating)
         .then(|| NextStep::Restart { broker: failed.clone(), reason })
+}
+
+/// An abandoned release may leave brokers that are ready and never settle. The planner would wait for
+/// them for ever, so each is repaired after the deadline.
+fn replace_straggler(roll: &Roll<'_>, history: &mut History, step: &NextStep) -> Option<NextStep> {
+    let before = history.straggler.take();
+    let NextStep::Wait { reason: WaitReason::BrokerNotSettled, .. } = step else { return None };
+    let (broker, reason) = roll.straggler().filter(|_| history.is_mixed)?;
+    let since = before.filter(|(name, _)| *name == broker.name).map_or(roll.now, |(_, at)| at);
+    history.straggler = Some((broker.name.clone(), since));
+    (roll.now.duration_since(since) >= roll.patience(broker) && can_spare(roll, broker))
+        .then(|| NextStep::Restart { broker: broker.name.clone(), reason })
+}
+
+fn can_spare(roll: &Roll<'_>, broker: &Observed) -> bool {
+    roll.observed.iter().any(Observed::is_leader) && roll.may_go(broker)
 }
 
 impl Decision {

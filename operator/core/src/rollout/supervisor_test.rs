@@ -12,7 +12,7 @@ const NEXT: &str = "{version: 0.2.0}";
 #[test]
 fn a_crashing_version_goes_back_and_stays_back_until_the_next_attempt() {
     let mut it = Supervised::begun(3, NEXT);
-    it.roll.crashes(2, "CrashLoopBackOff");
+    it.crashes(2, "CrashLoopBackOff");
     assert_eq!(it.after(29), "BrokerNotReady");
     assert_eq!(it.after(1), "restart b-2");
     assert_eq!(it.roll.brokers[2].version, "0.1.0");
@@ -33,7 +33,7 @@ fn a_crashing_version_goes_back_and_stays_back_until_the_next_attempt() {
 fn a_bad_image_goes_back_together_with_its_settings() {
     let spec = "{version: 0.1.0, image: {repository: typo}, brokerConfig: {workers: 1}}";
     let mut it = Supervised::begun(3, spec);
-    it.roll.crashes(2, "ErrImagePull");
+    it.crashes(2, "ErrImagePull");
     assert_eq!(it.after(30), "restart b-2");
     says(&it.reverted(), "the image typo:0.1.0 failed");
     assert_eq!(it.history.with_proven(&it.object).spec, cluster("{version: 0.1.0}").spec);
@@ -54,7 +54,7 @@ fn a_slow_pull_and_a_missing_node_have_the_whole_deadline() {
 #[test]
 fn stop_leaves_the_broker_warns_others_and_goes_on_if_it_heals() {
     let mut it = Supervised::begun(3, "{version: 0.2.0, rollout: {onFailure: Stop}}");
-    it.roll.crashes(2, "ErrImagePull");
+    it.crashes(2, "ErrImagePull");
     assert_eq!(it.after(30), "BrokerNotReady");
     assert!(it.history.failed.is_some() && it.history.turn.is_none());
     it.roll.becomes_ready(2);
@@ -73,7 +73,7 @@ fn a_later_broker_takes_the_earlier_ones_back_without_a_window_or_a_turn() {
         "{version: 0.2.0, rollout: {maintenanceWindows: [{schedule: '@yearly', duration: 1h}]}}",
     );
     it.other = it.history.clone();
-    it.roll.crashes(1, "CrashLoopBackOff");
+    it.crashes(1, "CrashLoopBackOff");
     assert_eq!([it.after(0), it.after(30)], ["BrokerNotReady", "restart b-1"]);
     it.roll.becomes_ready(1);
     assert_eq!(it.after(10), "restart b-2");
@@ -85,6 +85,64 @@ fn a_ready_broker_that_never_catches_up_goes_back() {
     it.roll.becomes_ready(2);
     it.roll.cluster.brokers[2].matched = 3;
     assert_eq!([it.after(309), it.after(1)], ["BrokerNotSettled", "restart b-2"]);
+}
+
+#[test]
+fn a_pull_that_fails_after_a_long_wait_has_its_whole_grace() {
+    let mut it = Supervised::begun(3, NEXT);
+    it.after(120);
+    it.crashes(2, "ErrImagePull");
+    it.roll.brokers[2].failure = None;
+    it.after(10);
+    it.crashes(2, "ImagePullBackOff");
+    it.after(19);
+    says(&it.reverted(), "NotReverted");
+    assert_eq!(it.after(1), "restart b-2");
+}
+
+#[test]
+fn a_resting_rollout_goes_back_for_a_crash_but_not_for_a_lost_node() {
+    for rest in ["paused: true", "maintenanceWindows: [{schedule: '@yearly', duration: 1h}]"] {
+        let mut it = Supervised::begun(3, NEXT);
+        it.object = cluster(&format!("{{version: 0.2.0, rollout: {{{rest}}}}}"));
+        it.roll.becomes_ready(2);
+        it.after(86_400);
+        it.crashes(2, "Unschedulable: no node");
+        it.roll.brokers[2].failure = None;
+        it.after(3_600);
+        says(&it.reverted(), "NotReverted");
+        assert_eq!(it.history.failed, None);
+        it.crashes(2, "CrashLoopBackOff");
+        it.after(30);
+        says(&it.reverted(), "True BrokerNotReady");
+    }
+}
+
+#[test]
+fn a_ready_broker_that_never_settles_is_replaced_after_an_edit_of_the_version() {
+    for version in ["0.1.0", "0.2.1"] {
+        let mut it = Supervised::begun(3, "{version: 0.2.0, rollout: {onFailure: Stop}}");
+        it.roll.becomes_ready(2);
+        it.roll.cluster.brokers[2].matched = 3;
+        assert_eq!(it.after(310), "BrokerNotReady");
+        it.object.spec.version = version.into();
+        it.step();
+        assert_eq!([it.after(309), it.after(1)], ["BrokerNotSettled", "restart b-2"]);
+    }
+}
+
+#[test]
+fn a_revert_replaces_every_broker_that_never_settles_and_one_at_a_time() {
+    let mut it = Supervised::begun(3, NEXT);
+    it.roll.becomes_ready(2);
+    assert_eq!(it.after(10), "restart b-1");
+    it.crashes(1, "CrashLoopBackOff");
+    it.roll.cluster.brokers[2].matched = 3;
+    assert_eq!(it.after(30), "restart b-1");
+    assert_eq!([it.after(0), it.after(400)], ["BrokerNotSettled", "BrokerNotReady"]);
+    it.roll.becomes_ready(1);
+    it.roll.cluster.brokers[2].matched = 3;
+    assert_eq!([it.after(10), it.after(310)], ["BrokerNotSettled", "restart b-2"]);
 }
 
 #[test]
@@ -101,8 +159,7 @@ fn nothing_goes_back_after_the_feature_level_has_risen() {
     let mut it = Supervised::begun(3, NEXT);
     it.roll.run_to_the_end();
     it.roll.cluster.feature_level = 2;
-    it.roll.crashes(0, "CrashLoopBackOff");
-    it.step();
+    it.crashes(0, "CrashLoopBackOff");
     assert_eq!(it.after(30), "BrokerNotReady");
     says(&it.reverted(), "False NoWayBack");
     says(&it.reverted(), "feature level 2, which 0.1.0 can't read");
@@ -112,7 +169,7 @@ fn nothing_goes_back_after_the_feature_level_has_risen() {
 fn a_single_broker_goes_back_only_if_the_new_version_never_ran() {
     for (failure, verdict) in [("CrashLoopBackOff", "False NoWayBack"), ("ErrImagePull", "True")] {
         let mut it = Supervised::begun(1, NEXT);
-        it.roll.crashes(0, failure);
+        it.crashes(0, failure);
         it.after(30);
         says(&it.reverted(), verdict);
     }

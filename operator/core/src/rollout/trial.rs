@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::history::History;
 use super::input::{Observed, Readiness};
-use super::planner::{HaltReason, Roll};
+use super::planner::{HaltReason, RestartReason, Roll};
 
 /// How long a clear fault may last. The kubelet tries a pull or a start again within this time.
 const FAULT_GRACE: SignedDuration = SignedDuration::from_secs(30);
@@ -32,6 +32,8 @@ pub(super) struct Suspect {
     broker: String,
     reason: HaltReason,
     since: Timestamp,
+    /// When it first had a clear fault. The kubelet hides one during each new try.
+    fault: Option<Timestamp>,
 }
 
 /// The trouble of a new broker.
@@ -58,6 +60,10 @@ impl Observed {
 
     fn fails_with(&self, reasons: &[&str]) -> bool {
         self.failure().is_some_and(|text| reasons.iter().any(|reason| text.starts_with(reason)))
+    }
+
+    fn cannot_start(&self) -> bool {
+        self.failure().is_some() && !self.fails_with(&NO_NODE)
     }
 
     fn connects(&self) -> Option<Connects> {
@@ -95,22 +101,38 @@ impl<'a> Roll<'a> {
         })?;
         let name = broker.name.clone();
         let before = before.filter(|before| before.broker == name && before.reason == reason);
-        let since = before.map_or(self.now, |before| before.since);
-        history.suspect = Some(Suspect { broker: name.clone(), reason, since });
+        let (since, fault) = before.map_or((self.now, None), |before| (before.since, before.fault));
+        let has_fault = broker.cannot_start() || reason == HaltReason::ClientsRefused;
+        let fault = fault.or(has_fault.then_some(self.now));
+        history.suspect = Some(Suspect { broker: name.clone(), reason, since, fault });
+        let lasts = |since, time| self.now.duration_since(since) >= time;
+        let grace = FAULT_GRACE.min(self.settings.ready_within);
+        // A rest may last for days, and a node that fails meanwhile says nothing about the release.
+        let is_excused = history.is_resting && !broker.is_serving();
+        let is_late = !is_excused && lasts(since, self.patience(broker));
         Some(Trouble {
-            is_final: self.now.duration_since(since) >= self.patience(broker, reason),
+            is_final: is_late || has_fault && fault.is_some_and(|fault| lasts(fault, grace)),
             blames_image: is_new_image && !broker.fails_with(&NO_NODE),
             failure: Failure { message: format!("broker {name} {what}"), broker: name, reason },
         })
     }
 
-    /// How long a broker's trouble may last.
-    fn patience(&self, broker: &Observed, reason: HaltReason) -> SignedDuration {
+    /// An outdated broker with trouble of its own, while all brokers are ready and the replaced ones
+    /// are settled.
+    pub(super) fn straggler(&self) -> Option<(&'a Observed, RestartReason)> {
+        let stays = |broker: &Observed| {
+            let is_stopped = broker.instance.as_ref().is_none_or(|pod| pod.is_terminating);
+            broker.is_ready_for_platform() && !is_stopped
+        };
+        let is_settled =
+            |broker: &Observed| broker.unsettled(self.wanted, self.settings, self.now).is_none();
+        let is_calm = self.observed.iter().all(stays) && self.replaced().all(is_settled);
+        self.outdated().find(|(broker, _)| is_calm && self.own_trouble(broker).is_some())
+    }
+
+    /// How long a broker may take to settle.
+    pub(super) fn patience(&self, broker: &Observed) -> SignedDuration {
         let deadline = self.settings.ready_within;
-        let cannot_start = broker.failure().is_some() && !broker.fails_with(&NO_NODE);
-        if cannot_start || reason == HaltReason::ClientsRefused {
-            return deadline.min(FAULT_GRACE);
-        }
         match broker.instance.as_ref().map(|instance| instance.readiness) {
             Some(Readiness::Ready(_)) => deadline.saturating_add(self.settings.minimum_stable),
             _ => deadline,
