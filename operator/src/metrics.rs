@@ -5,7 +5,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use jiff::Timestamp;
-use operator_api::MqttCluster;
+use operator_api::{MqttBackup, MqttCluster};
+use operator_core::backup::status::is_failing;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
     TextEncoder,
@@ -37,6 +38,7 @@ pub struct Metrics {
     pub leader: IntGauge,
     counts: Sources<(&'static str, usize)>,
     clusters: Sources<ClusterSample>,
+    backups: Sources<Arc<MqttBackup>>,
 }
 
 /// One cluster at the time of a scrape.
@@ -112,6 +114,7 @@ impl Metrics {
             leader: IntGauge::new("mqtt_operator_leader", "1 while this process leads.")?,
             counts: Sources(Arc::default()),
             clusters: Sources(Arc::default()),
+            backups: Sources(Arc::default()),
             registry,
         };
         metrics.register()?;
@@ -141,6 +144,11 @@ impl Metrics {
         self.clusters.add(Box::new(clusters));
     }
 
+    /// Adds a source of MqttBackups, which is asked whenever the metrics are printed.
+    pub fn report_backups(&self, backups: impl Fn() -> Vec<Arc<MqttBackup>> + Send + 'static) {
+        self.backups.add(Box::new(backups));
+    }
+
     /// The series of each cluster. They are built for each scrape, so none outlives its cluster or its reason.
     ///
     /// The labels are not `namespace` and `cluster`, because Prometheus sets those itself.
@@ -153,9 +161,20 @@ impl Metrics {
             Opts::new("mqtt_operator_certificate_not_after_seconds", "End of validity, Unix time."),
             &["mqtt_namespace", "mqtt_cluster", "certificate"],
         )?;
+        let failing = IntGaugeVec::new(
+            Opts::new("mqtt_operator_failing_backups", "Scheduled MqttBackups that fail."),
+            &["mqtt_namespace", "mqtt_cluster"],
+        )?;
+        for backup in self.backups.read() {
+            let namespace = backup.metadata.namespace.as_deref().unwrap_or_default();
+            let labels = [namespace, &backup.spec.cluster_ref.name];
+            failing.with_label_values(&labels).add(is_failing(&backup).into());
+        }
         for ClusterSample { cluster, authority_not_after } in self.clusters.read() {
             let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
             let name = cluster.metadata.name.as_deref().unwrap_or_default();
+            // A cluster without backups reports 0.
+            failing.with_label_values(&[namespace, name]);
             for found in cluster.status.iter().flat_map(|status| &status.conditions) {
                 let labels = [namespace, name, &found.type_, &found.status, &found.reason];
                 conditions.with_label_values(&labels).set(1);
@@ -167,6 +186,7 @@ impl Metrics {
         let registry = Registry::new();
         registry.register(Box::new(conditions))?;
         registry.register(Box::new(ends))?;
+        registry.register(Box::new(failing))?;
         Ok(registry)
     }
 

@@ -167,3 +167,12 @@
     - operator cluster_condition{condition="Reverted",status="False"} 1x9
   minute: 6
   quiet: [MqttRolloutStopped]
+
+- name: a backup keeps failing, also across a restart of the operator
+  series: ['operator failing_backups{} 1x30 stale _ 1x40']
+  minute: 61
+  fires: [MqttBackupFailing]
+- name: a retry succeeds, and a later backup has only just failed
+  series: ['operator failing_backups{} 1x30 0x20 1x20']
+  minute: 65
+  quiet: [MqttBackupFailing]

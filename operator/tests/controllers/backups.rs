@@ -1,8 +1,9 @@
-//! An operator whose rights don't cover backups yet.
+//! Backups follow their schedule. Their failures are reported, and harm no cluster.
 
+use operator_api::backup::Destination;
 use serde_json::json;
 
-use crate::world::World;
+use crate::world::{World, fill};
 
 const NIGHTLY: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces/iot/mqttbackups/nightly";
 
@@ -25,7 +26,73 @@ async fn clusters_work_while_backups_or_jobs_cannot_be_listed() {
         world.until("everything else is ready", World::is_all_ready).await;
         let said = |world: &World| World::message(&world.server.object(NIGHTLY).unwrap(), "Ready");
         world.until("the backup says why not", |world| said(world).contains(advice)).await;
-        assert!(!world.server.refusals().is_empty());
+        world.until("it was refused", |world| !world.server.refusals().is_empty()).await;
         running.stop().await;
     }
+}
+
+#[tokio::test]
+async fn rights_are_enforced_while_a_leftover_of_a_restore_cannot_be_deleted() {
+    const ROLE: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/iot/roles/fleet.restore";
+    let world = World::new();
+    world.apply_quickstart();
+    let running = world.start();
+    world.until("everything is ready", World::is_all_ready).await;
+    running.stop().await;
+    let owned = world.secret("fleet-ca")["metadata"].take();
+    world.server.put(ROLE, |role| {
+        role["metadata"]["labels"] = owned["labels"].clone();
+        role["metadata"]["ownerReferences"] = owned["ownerReferences"].clone();
+    });
+    world.server.refuse(&format!("DELETE {ROLE}"));
+
+    let running = world.start();
+    world.edit_rule("still/%u");
+    world.until("the rule is enforced", |world| world.is_enforced("still/")).await;
+    world.until("it was refused", |world| !world.server.refusals().is_empty()).await;
+    world.server.allow_all();
+    world.touch();
+    world.until("the leftover is gone", |world| world.server.object(ROLE).is_none()).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_failing_backup_is_a_metric_while_its_schedule_is_in_force() {
+    let world = World::new();
+    let running = world.start();
+    let series = r#"failing_backups{mqtt_cluster="gone",mqtt_namespace="iot"}"#;
+    for (mut spec, value) in [
+        (json!({"schedule": "@daily"}), 1),
+        (json!({}), 0),
+        (json!({"schedule": "never"}), 1),
+        (json!({"schedule": "never", "suspended": true}), 0),
+    ] {
+        spec["clusterRef"] = json!({"name": "gone"});
+        spec["destination"] = json!({"volumeClaim": {"name": "b"}});
+        world.server.put(NIGHTLY, |backup| fill(backup, "MqttBackup", spec));
+        let line = format!("{series} {value}");
+        world.until(&line, |_| running.metrics.text().unwrap().contains(&line)).await;
+    }
+    world.delete(NIGHTLY);
+    world.until("it is gone", |_| !running.metrics.text().unwrap().contains(series)).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_schedule_that_is_due_starts_a_job() {
+    let world = World::new();
+    world.apply_quickstart();
+    let to: Destination = serde_json::from_value(json!({"volumeClaim": {"name": "b"}})).unwrap();
+    let spec = json!({"clusterRef": {"name": "fleet"}, "schedule": "@daily", "destination": to});
+    world.server.put(NIGHTLY, |backup| {
+        fill(backup, "MqttBackup", spec);
+        // After a success at this destination, only the schedule makes a backup due.
+        backup["status"]["attempt"] = json!({"generation": 1, "failures": 0,
+            "startedAt": "2020-01-01T00:00:00Z", "endedAt": "2020-01-01T00:01:00Z",
+            "destination": to.to_string()});
+    });
+    let running = world.start();
+    let has_job = |world: &World| world.server.paths().concat().contains("/jobs/nightly-backup-");
+    world.until("its Job exists", has_job).await;
+    running.stop().await;
 }

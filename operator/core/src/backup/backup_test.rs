@@ -8,7 +8,7 @@ use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus, MqttUser};
 
 use super::founding::{Step, next_step};
 use super::job::{Progress, progress};
-use super::status::{advance, finish, obstacle, running};
+use super::status::{advance, finish, is_failing, obstacle, running};
 use super::{At, Handover, Identities, Reason, Series};
 use crate::cluster::fixture::{cluster, validated};
 use crate::user::SecretData;
@@ -82,6 +82,21 @@ fn a_failure_is_tried_again_ever_later_and_at_once_after_an_edit() {
     backup.metadata.generation = Some(3);
     advance(status, &backup, None, at("01T12:00:47"));
     assert_eq!(running(status).unwrap().generation, 3, "an edit replaces a hanging attempt");
+}
+
+#[test]
+fn a_schedule_is_failing_from_a_failure_until_the_next_success() {
+    let (backup, status) = (backup("schedule: '@daily'"), &mut MqttBackupStatus::default());
+    let fails = |status: &MqttBackupStatus| {
+        is_failing(&MqttBackup { status: Some(status.clone()), ..backup.clone() })
+    };
+    advance(status, &backup, None, at("01T12:00"));
+    assert!(!fails(status), "the first backup is running");
+    runs(status, &backup, "01T12:01", Some(Reason::AccessDenied));
+    advance(status, &backup, None, at("01T12:02"));
+    assert!(running(status).is_some() && fails(status), "a retry must not reset the alert");
+    runs(status, &backup, "01T12:03", None);
+    assert!(!fails(status));
 }
 
 #[test]

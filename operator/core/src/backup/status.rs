@@ -16,6 +16,8 @@ use crate::schedule::Schedule;
 /// The pause after the first failure. It doubles with each further one.
 const RETRY_FIRST: SignedDuration = SignedDuration::from_secs(15);
 const RETRY_MAX: SignedDuration = SignedDuration::from_hours(1);
+/// The reason of `Ready` while a backup without an earlier verdict runs.
+const RUNNING: &str = "Running";
 
 /// Why the cluster of `backup` can't be backed up now. `cluster` is `None` if it does not exist.
 #[must_use]
@@ -48,6 +50,15 @@ pub fn no_authority() -> Failure {
 #[must_use]
 pub fn running(status: &MqttBackupStatus) -> Option<&Attempt> {
     status.attempt.as_ref().filter(|attempt| attempt.ended_at.is_none())
+}
+
+/// Whether a schedule is in force and gives no archives: its newest backup failed or can't start.
+#[must_use]
+pub fn is_failing(backup: &MqttBackup) -> bool {
+    let mut conditions = backup.status.iter().flat_map(|status| &status.conditions);
+    backup.spec.schedule.is_some()
+        && !backup.spec.suspended
+        && conditions.any(|c| c.type_ == "Ready" && c.status == "False" && c.reason != RUNNING)
 }
 
 /// Brings the status up to `now`, and starts an attempt if one is due.
@@ -150,7 +161,7 @@ fn start(status: &mut MqttBackupStatus, backup: &MqttBackup, now: Timestamp) {
     // A routine run leaves the verdict of the previous one in place.
     if !has_failed(status, backup) {
         let message = format!("a backup to {destination} is running");
-        let running = Finding::new("Ready", false, "Running", message);
+        let running = Finding::new("Ready", false, RUNNING, message);
         let ready = success(status, backup).unwrap_or(running);
         say(status, ready, now);
     }

@@ -77,6 +77,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     if subject.is_founded {
         alerts.extend(consensus());
         alerts.extend(changes());
+        alerts.push(backups());
     }
     alerts.extend(certificates(subject.leaf_lifetime));
     alerts.extend(disk(subject.volume_bytes));
@@ -269,4 +270,15 @@ fn changes() -> [Alert; 2] {
             summary: "A rollout has stopped or was reverted.",
         },
     ]
+}
+
+fn backups() -> Alert {
+    Alert {
+        name: "MqttBackupFailing",
+        severity: WARNING,
+        // The range bridges a restart of the operator, which would restart the pending time.
+        expression: "max(max_over_time(mqtt_operator_failing_backups{$cluster}[5m])) > 0".into(),
+        pending_seconds: HOUR,
+        summary: "A scheduled backup keeps failing, so a restore would lose more and more.",
+    }
 }

@@ -42,6 +42,11 @@ struct Known {
 
 /// Runs until it is dropped.
 pub(in super::super) async fn run(scope: Arc<Scope>) {
+    // The scope of a deleted namespace must stop reporting.
+    let weak = Arc::downgrade(&scope);
+    scope.metrics.report_backups(move || {
+        weak.upgrade().map_or_else(Vec::new, |scope| scope.caches.backups.objects.state())
+    });
     let mut all: HashMap<Option<String>, Known> = HashMap::new();
     loop {
         tokio::time::sleep(TICK).await;

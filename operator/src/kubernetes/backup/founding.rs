@@ -44,6 +44,22 @@ impl Founding {
         object: &MqttCluster,
         cluster: &ValidatedCluster,
     ) -> Result<Self, Error> {
+        match Self::take_step(scope, object, cluster).await {
+            // Only leftovers remain. The cluster's rights and certificates must not wait for them.
+            Err(error) if object.status.as_ref().is_some_and(|status| status.founded) => {
+                scope.metrics.reconcile_errors.with_label_values(&["backup", error.as_str()]).inc();
+                tracing::warn!(error = error.chain(), "a leftover of a restore was not removed");
+                Ok(Self::default())
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn take_step(
+        scope: &Scope,
+        object: &MqttCluster,
+        cluster: &ValidatedCluster,
+    ) -> Result<Self, Error> {
         let Some(status) = &object.status else { return Ok(Self::default()) };
         let claim = |name: &str| {
             scope.caches.volume_claims.get(&ObjectRef::new(name).within(&cluster.namespace))
