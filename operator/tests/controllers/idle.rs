@@ -1,7 +1,8 @@
-//! All calls of a leader and a standby with 200 idle clusters, in virtual time.
+//! All calls of a leader and a standby with 200 idle, monitored clusters, in virtual time.
 //!
 //! With `DUNLIN_IDLE_APISERVER=kubeconfig` the same test measures a real API server in real time. Give
 //! it one of its own (`e2e/apiserver.sh`): it watches all namespaces and leaves its objects behind.
+//! Install the Prometheus operator's CRDs there to count their watches too.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -22,6 +23,7 @@ use operator_api::MqttCluster;
 use serde_json::{from_value, json};
 use tokio::time::{interval, sleep, timeout};
 
+use super::monitoring::install_crds;
 use super::world::{Running, World, run_pods};
 
 const CLUSTERS: u64 = 200;
@@ -66,11 +68,15 @@ fn two_hundred_idle_clusters_cost_at_most_one_call_a_second() -> Result<()> {
             return count(&client, &brokers, async || start_real_pods(&client).await).await;
         }
         let server = MockApi::new();
+        install_crds(&server);
         let kubelet = async || {
             namespaces().for_each(|namespace| run_pods(&server, &brokers, &namespace));
             Ok(())
         };
-        count(&server.client(), &brokers, kubelet).await
+        count(&server.client(), &brokers, kubelet).await?;
+        let rules = server.paths().into_iter().filter(|path| path.contains("/prometheusrules/"));
+        assert_eq!(rules.count(), namespaces().count(), "every cluster is monitored");
+        Ok(())
     })
 }
 
@@ -83,7 +89,11 @@ async fn count(
     let calls = Calls::default();
     let counted = counting(client.clone(), Arc::clone(&calls));
     let running = Running::start(counted.clone(), None, brokers, Fleet::default());
-    timeout(Duration::from_mins(10), until_ready(client, kubelet)).await??;
+    timeout(Duration::from_mins(10), until_ready(client, &kubelet)).await??;
+    // In this time the monitoring objects follow the last cluster.
+    for _ in 0..3 {
+        until_ready(client, &kubelet).await?;
+    }
     let [mut leader, mut standby] = ["leader", "standby"].map(|name| {
         Election::new(Api::default_namespaced(counted.clone()), "idle", name, LEASE_DURATION)
     });

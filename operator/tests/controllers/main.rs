@@ -194,7 +194,7 @@ async fn clients_are_moved_away_before_a_pod_is_replaced() {
     world
         .until("its clients are moved", |world| {
             world.has_event("Normal Drain: fleet-2 moves its 300 clients away, 200 a second")
-                && world.condition_message("Upgrading").contains("300 clients are still at fleet-2")
+                && world.cluster_message("Upgrading").contains("300 clients are still at fleet-2")
         })
         .await;
     assert!(world.deleted_pods().is_empty(), "its clients are there still");
@@ -235,7 +235,7 @@ async fn a_scale_up_and_back_changes_one_member_at_a_time() {
     scale(3);
     world
         .until("the clients of the last are moved", |world| {
-            world.condition_message("MembersAligned") == "9 clients are still at fleet-4"
+            world.cluster_message("MembersAligned") == "9 clients are still at fleet-4"
         })
         .await;
     world.brokers.set_connections("fleet-4", 0);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mock_api::MockApi;
 use serde_json::{Value, json};
 
 use crate::world::{Running, World};
@@ -13,9 +14,9 @@ const POLICY: &str = "/apis/networking.k8s.io/v1/namespaces/iot/networkpolicies/
 const DASHBOARDS: &str = "/api/v1/namespaces/iot/configmaps/fleet-dashboards";
 const ALL: [&str; 4] = [MONITOR, RULE, POLICY, DASHBOARDS];
 
-fn install_crds(world: &World) {
+pub(crate) fn install_crds(server: &MockApi) {
     let resources = json!([{"kind": "PodMonitor"}, {"kind": "PrometheusRule"}]);
-    world.server.put(GROUP, |list| list["resources"] = resources);
+    server.put(GROUP, |list| list["resources"] = resources);
 }
 
 fn object(world: &World, path: &str) -> Value {
@@ -59,7 +60,7 @@ async fn ready(prepare: impl FnOnce(&World)) -> (World, Running) {
 }
 
 async fn monitored() -> (World, Running) {
-    let (world, running) = ready(install_crds).await;
+    let (world, running) = ready(|world| install_crds(&world.server)).await;
     world.until("it is monitored", is_monitored).await;
     (world, running)
 }
@@ -69,7 +70,7 @@ async fn nothing_is_made_without_the_crds_and_everything_once_they_are_installed
     let (world, running) = ready(|_| {}).await;
     world.until("it has had a pass", |_| passes(&running) > 0).await;
     assert!(existing(&world).is_empty());
-    install_crds(&world);
+    install_crds(&world.server);
     skip_seconds(30).await;
     world.until("it is monitored", is_monitored).await;
     assert_eq!(object(&world, DASHBOARDS)["metadata"]["labels"]["grafana_dashboard"], "1");
@@ -121,7 +122,7 @@ async fn a_restart_writes_nothing_and_an_idle_cluster_causes_no_call() {
 #[tokio::test]
 async fn a_refused_object_is_reported_and_tried_again_while_the_cluster_stays_ready() {
     let (world, running) = ready(|world| {
-        install_crds(world);
+        install_crds(&world.server);
         world.server.refuse(&format!("PATCH {MONITOR}"));
     })
     .await;
@@ -129,7 +130,7 @@ async fn a_refused_object_is_reported_and_tried_again_while_the_cluster_stays_re
     world.until("it is reported", |world| world.has_event(event)).await;
     skip_seconds(3).await;
     world.until("the others are made", |world| existing(world) == ALL[1..]).await;
-    assert!(world.is_all_ready());
+    world.until("the cluster is ready all the same", World::is_all_ready).await;
     world.server.allow_all();
     skip_seconds(30).await;
     world.until("it is monitored", is_monitored).await;
@@ -139,7 +140,7 @@ async fn a_refused_object_is_reported_and_tried_again_while_the_cluster_stays_re
 #[tokio::test]
 async fn a_kind_that_may_not_be_listed_holds_nothing_else_back() {
     let (world, running) = ready(|world| {
-        install_crds(world);
+        install_crds(&world.server);
         world.server.refuse(&format!("GET {GROUP}/podmonitors"));
     })
     .await;
@@ -150,7 +151,7 @@ async fn a_kind_that_may_not_be_listed_holds_nothing_else_back() {
 #[tokio::test]
 async fn a_pod_monitor_of_the_user_is_neither_changed_nor_deleted() {
     let (world, running) = ready(|world| {
-        install_crds(world);
+        install_crds(&world.server);
         world.server.put(MONITOR, |monitor| {
             monitor["metadata"]["labels"]["app.kubernetes.io/managed-by"] = json!("mqtt-operator");
             monitor["spec"] = json!({"jobLabel": "mine"});

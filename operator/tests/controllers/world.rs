@@ -280,13 +280,6 @@ impl World {
         found.and_then(|c| c["reason"].as_str()).unwrap_or_default().to_owned()
     }
 
-    /// What a condition of the cluster says in words.
-    pub(crate) fn condition_message(&self, type_: &str) -> String {
-        let cluster = self.cluster();
-        let found = condition(&cluster, type_);
-        found.and_then(|c| c["message"].as_str()).unwrap_or_default().to_owned()
-    }
-
     pub(crate) fn is_all_ready(&self) -> bool {
         [self.cluster(), self.user("pump-1"), self.user("pump-2"), self.acl("pumps")]
             .iter()

@@ -150,3 +150,7 @@
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b/a, prefix: a, credentialsSecretRef: {name: s}}}}}
 - says: prefix must be a plain path
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b, prefix: ../a, credentialsSecretRef: {name: s}}}}}
+- says: secretRef or hashSecretRef, not both
+  manifest: {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: a}, authentication: {password: {hashSecretRef: {name: h}, secretRef: {name: s}}}}}
+- says: scram needs the password itself
+  manifest: {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: a}, authentication: {password: {hashSecretRef: {name: h}, scram: true}}}}
