@@ -79,4 +79,4 @@
 - {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: {backup: {name: nightly, at: latest}}}}
 - {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: b}}}}
 - {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b, prefix: mqtt/a, credentialsSecretRef: {name: s}}}}}
-- {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: a}, authentication: {password: {hashSecretRef: {name: h}, scram: false}}}}
+- {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: a}, authentication: {password: {hashSecretRef: {name: h}}}}}
