@@ -39,7 +39,10 @@ pub const STATE_BYTES_MAX: u64 = 4 << 30;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
     /// It is something else.
-    #[error("this is no backup: it does not begin as what GET /v1/backup gives")]
+    #[error(
+        "this is no backup: use a file from an MqttBackup, `kubectl mqtt backup`, \
+         `mqtt-operator import` or GET /v1/backup"
+    )]
     Foreign,
     /// A later version wrote it.
     #[error(

@@ -13,6 +13,14 @@ use crate::metrics::{ClusterSample, Metrics};
 pub(super) fn report(metrics: &Metrics, store: Store) {
     // This process holds the lock of the state folder, which stands for the Lease.
     metrics.leader.set(1);
+    let backups = store.clone();
+    metrics.report_backups(move || {
+        let found = backups.load_kind(Kind::Backup).into_values().filter_map(|stored| {
+            let ManifestObject::Backup(backup) = stored.object else { return None };
+            Some(backup)
+        });
+        found.collect()
+    });
     metrics.report_clusters(move || {
         let samples = store.load_kind(Kind::Cluster).into_values().filter_map(|stored| {
             let ManifestObject::Cluster(cluster) = stored.object else { return None };

@@ -8,6 +8,7 @@ use operator_mosquitto::{Difference, ImportOptions, Imported, import};
 
 use super::disk::Disk;
 use super::{manifests, output, read};
+use crate::shell::quoted;
 
 const BACKUP: &str = "state.backup";
 
@@ -85,7 +86,7 @@ impl ImportArgs {
     }
 
     fn steps(&self, has_backup: bool) -> String {
-        let folder = self.output.display();
+        let folder = quoted(&self.output.to_string_lossy());
         let mut steps = format!(
             "1. `kubectl apply -f {folder}`, or on this machine `mqtt-operator local up -f {folder}`\n"
         );

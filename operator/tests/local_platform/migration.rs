@@ -141,3 +141,9 @@ fn an_export_takes_one_cluster_from_a_list_and_refuses_a_cut_backup() {
     let conf = String::from_utf8(folder.read("exported/mosquitto.conf")).unwrap();
     assert!(conf.contains("password_file /etc/m/passwords\n"), "{conf}");
 }
+
+#[test]
+fn the_next_steps_quote_the_folder_for_a_shell() {
+    let printed = Folder::with_volume().run("import volume -o a;b").unwrap();
+    assert!(printed.contains("kubectl apply -f 'a;b'"), "{printed}");
+}

@@ -12,6 +12,7 @@ use super::super::address::ClientAddress;
 use super::super::store::Store;
 use super::configuration::Configured;
 use super::desired::Desired;
+use crate::shell::quoted;
 
 /// Users and brokers that are listed; of more there is a count.
 const LISTED_MAX: usize = 8;
@@ -243,16 +244,6 @@ fn filled(topic: &str, user: &MqttUser) -> String {
 /// A topic name that the filter matches.
 fn concrete(filter: &str) -> String {
     filter.replace(['+', '#'], "demo")
-}
-
-/// As a shell takes it for one word.
-fn quoted(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+=,".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
 }
 
 fn has_hash_only(user: &MqttUser) -> bool {
