@@ -7,6 +7,8 @@ cd "$(dirname "$0")/../.."
 target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target"; target=$(cd "$target" && pwd)
 command -v mosquitto_pub >/dev/null || { echo "make install-test needs mosquitto_pub and mosquitto_sub on PATH" >&2; exit 1; }
 
+# Cargo would take this project's crates of an earlier commit for fresh ones. The libraries stay.
+"${CARGO:-cargo}" clean --quiet --workspace --profile quick --target-dir "$target/installed/build"
 "${CARGO:-cargo}" install --quiet --force --locked --profile quick --root "$target/installed" --target-dir "$target/installed/build" \
 	--git "file://$PWD" --rev "$(git rev-parse HEAD)" operator broker
 export PATH=$target/installed/bin:$PATH
