@@ -243,3 +243,24 @@ fn refused_get(broker: &Broker) -> ErrorBody {
     assert_eq!(code, 503);
     serde_json::from_slice(&answer).unwrap()
 }
+
+#[test]
+fn questions_for_the_status_never_block_a_restore() {
+    let backup = backup(&full());
+    // A question seldom falls into the moment at which the state is installed.
+    for _ in 0..60 {
+        let broker = Broker::start();
+        std::thread::scope(|threads| {
+            let restore = Arc::new(threads.spawn(|| restored(&broker, path::RESTORE, &backup)));
+            for restore in [Arc::clone(&restore), Arc::clone(&restore), restore] {
+                let broker = &broker;
+                threads.spawn(move || {
+                    while !restore.is_finished() {
+                        broker.status();
+                    }
+                });
+            }
+        });
+        assert_eq!(broker.status().raft.role, Role::Leader);
+    }
+}

@@ -12,6 +12,7 @@ use crate::cluster::meta::{MetaMember, MetaRole, MetaStatus};
 const META: &str = "meta";
 
 pub(super) async fn cluster(State(context): State<AdminContext>) -> Json<ClusterView> {
+    let level = *context.meta.feature_level().borrow();
     let meta = context.meta.status();
     let voters = meta.members.iter().filter(|member| member.is_voter).count() as u64;
     let mut members: Vec<MemberView> =
@@ -26,7 +27,7 @@ pub(super) async fn cluster(State(context): State<AdminContext>) -> Json<Cluster
         membership_settled: meta.is_membership_settled,
         last_log_index: meta.last_log_index,
         last_applied_index: meta.last_applied_index,
-        feature_level: (*context.meta.feature_level().borrow()).into(),
+        feature_level: level.into(),
         losses_tolerated: voters.saturating_sub(1) / 2,
         members,
     })

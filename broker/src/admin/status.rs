@@ -17,13 +17,14 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
     let draining = context.drain.borrow().is_some();
     let readings = || context.workers.iter().map(|worker| worker.counters.read().engine);
     let ready_message = readiness(context);
+    let level = *context.meta.feature_level().borrow();
     BrokerStatus {
         name: context.links.name().to_owned(),
         node_id: NodeId(context.links.node_id().0),
         cluster_id: context.facts.cluster_id.clone(),
         version: context.facts.version.clone(),
         feature_level: FEATURE_LEVEL_MAX.into(),
-        cluster_feature_level: (*context.meta.feature_level().borrow()).into(),
+        cluster_feature_level: level.into(),
         state: match meta.phase {
             _ if draining => BrokerState::Draining,
             MetaPhase::Uninitialised => BrokerState::Uninitialised,

@@ -69,7 +69,11 @@ pub(super) struct Growth {
 pub(super) struct StateMachine<E: Environment = Process> {
     pub(super) group: GroupId,
     pub(super) store: E::Snapshots,
+    /// The watches below are written under this lock, so nobody may take it while borrowing one.
     inner: Arc<Mutex<Inner>>,
+    /// The state's stores, which other threads reach without that lock.
+    retained: Arc<RetainedStore>,
+    sessions: Arc<SessionStore>,
     /// Held while the snapshot file is replaced: one that is being made must not overwrite a
     /// newer one that the leader sent meanwhile, as the log before that one is gone.
     pub(super) file: Arc<tokio::sync::Mutex<()>>,
@@ -93,6 +97,8 @@ impl<E: Environment> StateMachine<E> {
         let machine = Self {
             group,
             store,
+            retained: Arc::clone(state.retained()),
+            sessions: Arc::clone(state.sessions()),
             inner: Arc::new(Mutex::new(Inner {
                 state,
                 applied: None,
@@ -127,12 +133,12 @@ impl<E: Environment> StateMachine<E> {
 
     /// The retained messages; the store stays the same over restores.
     pub(super) fn retained(&self) -> Arc<RetainedStore> {
-        Arc::clone(lock(&self.inner).state.retained())
+        Arc::clone(&self.retained)
     }
 
     /// The durable sessions; the store stays the same over restores.
     pub(super) fn sessions(&self) -> Arc<SessionStore> {
-        Arc::clone(lock(&self.inner).state.sessions())
+        Arc::clone(&self.sessions)
     }
 
     /// The cluster's secret, once it has one; the place stays the same over restores.
