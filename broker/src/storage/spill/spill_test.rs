@@ -48,16 +48,18 @@ fn what_the_cache_has_no_room_for_is_read_from_disk_and_the_oldest_goes_first() 
     let messages: Vec<StoredMessage> = (0..4000).map(|n| message(n, 1000)).collect();
     messages.iter().for_each(|message| store.kept(message));
     wait_for(|| store.stats().cached_bytes.load(Ordering::Relaxed) <= 1 << 20);
-    let first = messages.iter().position(|message| message.in_memory().is_some()).unwrap();
+    wait_for(|| messages[2999].in_memory().is_none());
+    // The writer may still be at work, so the search runs against its direction.
+    let first = messages.iter().rposition(|message| message.in_memory().is_none()).unwrap() + 1;
     assert!((3000..4000).contains(&first), "{first}");
-    assert!(messages[first..].iter().all(|message| message.in_memory().is_some()));
+    assert!(messages[..first].iter().all(|message| message.in_memory().is_none()));
     for (expected, message) in (0..).zip(&messages) {
         assert_eq!(number(message), expected);
     }
     let stats = store.stats();
-    let on_disk = stats.disk_bytes.load(Ordering::Relaxed);
-    assert_eq!(on_disk, stats.spilled_bytes.load(Ordering::Relaxed));
-    assert!(on_disk > 3_000_000 && files(directory.path()) == 1);
+    let on_disk = || stats.disk_bytes.load(Ordering::Relaxed);
+    wait_for(|| on_disk() == stats.spilled_bytes.load(Ordering::Relaxed));
+    assert!(on_disk() > 3_000_000 && files(directory.path()) == 1);
 }
 
 #[test]
