@@ -238,6 +238,7 @@ fn an_archive_on_a_volume_founds_a_second_cluster_beside_the_original() -> Resul
         })
         .await?;
         wait_until_ready(&up)?;
+        ensure!(up.printed().contains("copy: made 5 certificates with the existing authority"));
         let at_copy = people.of_cluster(&up, "copy")?;
         ensure!(at_copy.pump(Version::V5, 0).await.is_err(), "no MqttUser, no password");
         ensure!(at_copy.control_room(Version::V5, 0).await.is_err(), "no MqttUser, no certificate");

@@ -24,7 +24,7 @@ const QUEUE_LENGTH: usize = 50;
 /// Measures the cost of connections, traffic and queues, and writes the figures for `mqtt-operator plan`.
 ///
 /// Traffic runs through a cluster of three on loopback. Clients speak TLS and send one message at a time, as devices do. The run
-/// takes about 90 seconds. Use a release build on a quiet machine.
+/// takes about a minute. Use a release build on a quiet machine.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench capacity --file figures.json

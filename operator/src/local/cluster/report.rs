@@ -118,9 +118,12 @@ impl ClusterTask {
     /// The first certificates are one line; later each has its own.
     pub(super) fn tell_issued(&self, issued: &[String]) {
         if self.certificates.is_none() && issued.len() > 1 {
-            let text =
-                format!("made a certificate authority and {} certificates", issued.len() - 1);
-            self.say(&text);
+            let count = issued.len();
+            // A restored authority, or one that the user brings, is not among them.
+            self.say(&match issued[0].starts_with("certificate authority") {
+                true => format!("made a certificate authority and {} certificates", count - 1),
+                false => format!("made {count} certificates with the existing authority"),
+            });
         } else {
             issued.iter().for_each(|line| self.say(line));
         }
