@@ -54,7 +54,7 @@ fn a_backup_that_is_deleted_during_a_slow_pass_does_not_run_again() {
     apply_backup(&desk, "gone", "fleet", "@yearly");
     desk.until_printed("read back");
     let _hung = Hung::new(desk.broker_pids()[2]);
-    desk.until_printed("not Ready: 2 of 3");
+    desk.until_printed("fleet: not Ready");
     desk.remove("gone.yaml");
     desk.until("the deletion", || desk.object("mqk", "gone").is_null());
     apply_backup(&desk, "later", "fleet", "@yearly");
