@@ -143,6 +143,10 @@ pub(super) async fn stop_node(cluster: &Cluster) -> Result<()> {
     let pod = &leader(cluster)?;
     let node =
         cluster.get("pod", pod)?["spec"]["nodeName"].as_str().context("nodeName")?.to_owned();
+    for other in cluster.brokers().iter().filter(|other| *other != pod) {
+        let is_apart = cluster.get("pod", other)?["spec"]["nodeName"] != node.as_str();
+        ensure!(is_apart, "{pod} and {other} share the node {node}");
+    }
     leave_session(cluster, pod, "node").await?;
     run("docker", &["stop", "--time", "5", &node])?;
     let outcome = while_away(cluster, pod, "node").await;

@@ -8,10 +8,11 @@ use k8s_openapi::api::apps::v1::{
     StatefulSetUpdateStrategy,
 };
 use k8s_openapi::api::core::v1::{
-    ConfigMapProjection, KeyToPath, LocalObjectReference, PersistentVolumeClaim,
-    PersistentVolumeClaimSpec, PodSecurityContext, PodSpec, PodTemplateSpec, ProjectedVolumeSource,
-    SeccompProfile, SecretProjection, TopologySpreadConstraint, Volume, VolumeProjection,
-    VolumeResourceRequirements,
+    Affinity, ConfigMapProjection, KeyToPath, LocalObjectReference, PersistentVolumeClaim,
+    PersistentVolumeClaimSpec, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec,
+    PodTemplateSpec, ProjectedVolumeSource, SeccompProfile, SecretProjection,
+    TopologySpreadConstraint, Volume, VolumeProjection, VolumeResourceRequirements,
+    WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -28,6 +29,8 @@ const USER_ID: i64 = 10001;
 const TERMINATION_GRACE_SECONDS: i64 = 60;
 /// Files are readable by the broker's group and nobody else.
 const FILE_MODE: i32 = 0o440;
+/// The label that tells nodes apart.
+const NODE_LABEL: &str = "kubernetes.io/hostname";
 
 pub(super) fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> StatefulSet {
     let when_deleted = match cluster.storage.when_deleted {
@@ -110,10 +113,27 @@ fn pod(cluster: &ValidatedCluster) -> PodSpec {
         volumes: Some([settings(cluster)].into_iter().chain(token).collect()),
         topology_spread_constraints: Some(vec![
             spread(cluster, "topology.kubernetes.io/zone"),
-            spread(cluster, "kubernetes.io/hostname"),
+            spread(cluster, NODE_LABEL),
         ]),
+        affinity: Some(apart(cluster)),
         ..PodSpec::default()
     }
+}
+
+/// Brokers prefer nodes of their own. The scheduler ignores both spread constraints for nodes
+/// without a zone, so those are not enough.
+fn apart(cluster: &ValidatedCluster) -> Affinity {
+    let pod_affinity_term = PodAffinityTerm {
+        label_selector: Some(selector(cluster)),
+        topology_key: NODE_LABEL.into(),
+        ..PodAffinityTerm::default()
+    };
+    let preferred = vec![WeightedPodAffinityTerm { weight: 100, pod_affinity_term }];
+    let apart = PodAntiAffinity {
+        preferred_during_scheduling_ignored_during_execution: Some(preferred),
+        ..PodAntiAffinity::default()
+    };
+    Affinity { pod_anti_affinity: Some(apart), ..Affinity::default() }
 }
 
 fn spread(cluster: &ValidatedCluster, topology_key: &str) -> TopologySpreadConstraint {
