@@ -1,0 +1,1 @@
+//! The commands below `$CONTROL`, and their answers. Pure.

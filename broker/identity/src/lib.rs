@@ -1,0 +1,1 @@
+//! Decisions about identity sources: chain, cache, circuit breaker and limits. Pure.

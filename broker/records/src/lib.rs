@@ -1,0 +1,1 @@
+//! The replicated catalogue: records with owners, digests, changes and their audit. Pure.
