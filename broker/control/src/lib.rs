@@ -1,1 +1,38 @@
 //! The commands below `$CONTROL`, and their answers. Pure.
+//!
+//! A message is a [`Batch`]. [`Batch::run`] gives the new records, the [`Responses`] and the users
+//! to disconnect. The caller commits the records, waits until they are enforced, and publishes the
+//! answer. Commands, fields and errors are those of Mosquitto 2.1.
+
+mod about;
+mod batch;
+mod dynsec;
+mod failure;
+mod response;
+mod start;
+mod state;
+
+#[cfg(test)]
+mod tests;
+
+pub use about::{About, ListenerFacts};
+pub use batch::{Batch, COMMANDS_MAX, MESSAGE_BYTES_MAX, Salt, hash_password};
+pub use dynsec::{Context, Outcome, Sender};
+pub use failure::Failure;
+pub use response::{Connections, Responses, refusal};
+pub use start::{FIRST_USERS, first_import, first_records};
+pub use state::State;
+
+/// The endpoint that edits clients, groups and roles.
+pub const DYNAMIC_SECURITY_TOPIC: &str = "$CONTROL/dynamic-security/v1";
+/// The endpoint that describes the broker.
+pub const BROKER_TOPIC: &str = "$CONTROL/broker/v1";
+/// The answer of every other endpoint.
+pub const NO_ENDPOINT: &[u8] = br#"{"error": "endpoint not available"}"#;
+/// In a cluster, names with this prefix belong to the operator.
+pub const OPERATOR_PREFIX: &str = "k8s:";
+
+/// The topic of an endpoint's answers.
+pub fn response_topic(endpoint: &str) -> String {
+    format!("{endpoint}/response")
+}

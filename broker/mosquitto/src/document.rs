@@ -40,14 +40,19 @@ pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolic
     });
     let warnings = warnings.collect();
     let mut records = imported.records;
-    for record in &mut records {
+    adapt_document(&mut records, texts.admits_anonymous);
+    Ok(ReadPolicy { records, warnings })
+}
+
+/// Turns records of a document, all or some, into records that are enforced as the plugin would.
+pub fn adapt_document(records: &mut Vec<Record>, admits_anonymous: bool) {
+    for record in records.iter_mut() {
         if let Record::Role(role) = record {
             role.extends_to_shared = role.acls.iter().any(allows_every_subscription);
             add_dollar_topics(&mut role.acls);
         }
     }
-    admit_anonymous(&mut records, texts);
-    Ok(ReadPolicy { records, warnings })
+    admit_anonymous(records, admits_anonymous);
 }
 
 fn allows_every_subscription(acl: &Acl) -> bool {
@@ -82,13 +87,13 @@ fn add_dollar_topics(acls: &mut Vec<Acl>) {
 }
 
 /// Whether clients without a name come in is `allow_anonymous`; the document only says what they may.
-fn admit_anonymous(records: &mut Vec<Record>, texts: &PolicyTexts<'_>) {
+fn admit_anonymous(records: &mut Vec<Record>, admits_anonymous: bool) {
     let settings = records.iter_mut().find_map(|record| match record {
         Record::Settings(settings) => Some(settings),
         _ => None,
     });
     let Some(settings) = settings else { return };
-    if !texts.admits_anonymous {
+    if !admits_anonymous {
         settings.anonymous_group = None;
     } else if settings.anonymous_group.is_none() {
         settings.anonymous_group = Some(ANONYMOUS_GROUP.to_owned());

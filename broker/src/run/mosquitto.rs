@@ -4,14 +4,12 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use broker_mosquitto::{Faults, Options, Source, Translation, decode, translate};
+use broker_mosquitto::{Faults, Options, Source, Translation, translate};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 use super::{LoadError, earlier_data};
 use crate::args::MosquittoArgs;
-
-/// Longest file that is read, in bytes: a million users.
-pub(super) const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
+use crate::text_file::read_text;
 
 /// A folder that goes with the process: for a broker that keeps nothing.
 #[derive(Debug)]
@@ -125,16 +123,4 @@ impl Source for Disk {
         let address = found.next().ok_or_else(|| "the name has no address".to_owned())?;
         Ok(address.ip())
     }
-}
-
-/// A text file of bounded length, whatever editor saved it.
-pub(super) fn read_text(path: &Path) -> Result<String, String> {
-    use std::io::Read as _;
-    let file = std::fs::File::open(path).map_err(|error| error.to_string())?;
-    let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("it is longer than {FILE_BYTES_MAX} bytes; shorten it"));
-    }
-    Ok(decode(bytes))
 }

@@ -5,11 +5,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_config::{Authentication, Config, Listener, PolicyPaths};
-use broker_mosquitto::{Fault, Faults, Named, PolicyTexts, ReadPolicy, Warning, policy_records};
+use broker_mosquitto::{
+    Fault, Faults, Named, PolicyTexts, ReadPolicy, Warning, adapt_document, policy_records,
+};
 use broker_policy::realm::{RealmSettings, enter};
-use broker_policy::{Record, RecordSet, Settings};
+use broker_policy::{Edit, Policy, Record, RecordKey, RecordKind, RecordSet, Settings};
+use broker_records::{Actor, Owner, Via};
 
-use super::mosquitto::read_text;
+use crate::control::{check_writable, create_document};
+use crate::text_file::read_text;
 
 /// Where the policy comes from.
 #[derive(Debug, Clone)]
@@ -25,6 +29,7 @@ struct Part {
     paths: PolicyPaths,
     admits_anonymous: bool,
     admits_guests: bool,
+    has_sources: bool,
 }
 
 impl PolicyFiles {
@@ -40,6 +45,7 @@ impl PolicyFiles {
             Part {
                 admits_anonymous: own().any(|listener| listener.anonymous),
                 admits_guests: own().any(|l| l.authentication.iter().any(names_guests)),
+                has_sources: !config.authentication.is_empty(),
                 realm,
                 paths,
             }
@@ -59,8 +65,28 @@ impl PolicyFiles {
         records
     }
 
+    /// Reads the files as a start would, but creates no document.
+    pub(super) fn test(mut self, config: &Config) -> Result<Vec<Warning>, Faults> {
+        let mut warnings = Vec::new();
+        for path in self.edited_documents(config).iter().filter(|path| is_missing(path)) {
+            let message = format!("{} is missing: the start creates it", path.display());
+            warnings.push(Warning { at: None, message });
+            for part in &mut self.parts {
+                part.paths.document.take_if(|own| own == path);
+            }
+        }
+        self.read_with(&mut warnings).map(|_| warnings)
+    }
+
+    /// The files, as the audit names them.
+    pub(super) fn actor(&self) -> Actor {
+        let files: BTreeSet<_> = self.parts.iter().flat_map(Part::files).collect();
+        let names: Vec<_> = files.iter().map(|path| path.to_string_lossy()).collect();
+        Actor::new(Via::File, names.join(", "))
+    }
+
     /// Reads the files, and adds a warning for each line that is left out.
-    pub(super) fn read_with(&self, warnings: &mut Vec<Warning>) -> Result<RecordSet, Faults> {
+    fn read_with(&self, warnings: &mut Vec<Warning>) -> Result<RecordSet, Faults> {
         let (mut records, mut realms, mut faults) = (Vec::new(), BTreeMap::new(), Vec::new());
         for part in &self.parts {
             let read = part.read().map(|ReadPolicy { records, warnings: more }| {
@@ -94,6 +120,68 @@ impl PolicyFiles {
         let reason = format!("{key} is the name of another listener's own too: rename one");
         Some(Fault::Unreadable { at: None, path, reason })
     }
+}
+
+/// The documents that `$CONTROL` edits.
+impl PolicyFiles {
+    fn edited_documents(&self, config: &Config) -> BTreeSet<PathBuf> {
+        let is_on = config.control.as_ref().is_some_and(|control| control.dynamic_security);
+        self.parts.iter().filter(|_| is_on).filter_map(|part| part.paths.document.clone()).collect()
+    }
+
+    /// Creates the missing ones, and warns of those that can't be written.
+    pub(super) fn prepare_documents(&self, config: &Config) -> Result<(), Faults> {
+        let password_file = config.control.as_ref().and_then(|c| c.password_init_file.as_deref());
+        for document in self.edited_documents(config) {
+            let path = document.to_string_lossy().into_owned();
+            if is_missing(&document) {
+                create_document(&document, password_file).map_err(|reason| {
+                    let reason = format!("it is missing and can't be created: {reason}");
+                    Faults(vec![Fault::Unreadable { at: None, path, reason }])
+                })?;
+            } else if let Err(error) = check_writable(&document) {
+                let advice = "let the broker's user write to the file's folder";
+                tracing::warn!(path, %error, "$CONTROL will refuse every change: {advice}");
+            }
+        }
+        Ok(())
+    }
+
+    /// The document that holds the users of a realm.
+    pub(super) fn document_of(&self, realm: Option<&str>) -> Option<&PathBuf> {
+        self.parts.iter().find(|part| part.realm.as_deref() == realm)?.paths.document.as_ref()
+    }
+
+    /// The beginnings of the names that the broker makes up for groups and roles.
+    pub(super) fn reserved_prefixes(&self) -> Vec<String> {
+        let realms = self.parts.iter().filter_map(|part| part.realm.as_ref());
+        realms.map(|realm| format!("{realm}/")).chain(["mosquitto:".to_owned()]).collect()
+    }
+
+    /// The edit of the enforced records that follows from a change of these keys in a document.
+    pub(super) fn edit(
+        &self,
+        document: &Path,
+        keys: &[RecordKey],
+        [before, after]: [&Policy; 2],
+        enforced: &Policy,
+    ) -> Edit {
+        let (mut edit, mut settings) = (Edit::new(Owner::File), enforced.settings().clone());
+        for part in self.parts.iter().filter(|p| p.paths.document.as_deref() == Some(document)) {
+            edit.removals
+                .extend(part.enforced(before, keys, &mut settings).iter().map(Record::key));
+            edit.upserts.extend(part.enforced(after, keys, &mut settings));
+        }
+        let kept: BTreeSet<_> = edit.upserts.iter().map(Record::key).collect();
+        edit.removals.retain(|key| !kept.contains(key));
+        edit.upserts
+            .extend((settings != *enforced.settings()).then_some(Record::Settings(settings)));
+        edit
+    }
+}
+
+fn is_missing(path: &Path) -> bool {
+    path.symlink_metadata().is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
 }
 
 /// Most lines of files that are named in the log one by one: whoever gave the wrong file needs no
@@ -152,12 +240,41 @@ impl Part {
             admits_anonymous: self.admits_anonymous,
             admits_guests: self.admits_guests,
             trusts_anonymous: self.paths.trust_anonymous,
+            go_auth: self.paths.go_auth,
+            has_sources: self.has_sources,
         })
     }
 
-    fn place(&self) -> &Path {
+    fn files(&self) -> impl Iterator<Item = &PathBuf> {
         let paths = &self.paths;
-        let files = [&paths.document, &paths.acl_file, &paths.password_file];
-        files.into_iter().flatten().next().map_or(Path::new("[policy]"), PathBuf::as_path)
+        [&paths.document, &paths.acl_file, &paths.password_file].into_iter().flatten()
+    }
+
+    /// Some records of this part's document, as they are enforced. Its settings are merged into
+    /// `settings`.
+    fn enforced(
+        &self,
+        document: &Policy,
+        keys: &[RecordKey],
+        settings: &mut Settings,
+    ) -> Vec<Record> {
+        let keys = keys.iter().filter(|key| key.kind() != RecordKind::Other);
+        let records = keys.filter_map(|key| document.records().get(key));
+        let mut records: Vec<_> = records.map(|record| Record::clone(record)).collect();
+        adapt_document(&mut records, self.admits_anonymous);
+        let at = records.iter().position(|record| matches!(record, Record::Settings(_)));
+        if let Some(realm) = &self.realm {
+            let (records, own) = enter(realm, records);
+            settings.realms.extend(at.map(|_| (realm.to_string(), own)));
+            return records;
+        }
+        if let Some(Record::Settings(own)) = at.map(|at| records.swap_remove(at)) {
+            *settings = Settings { realms: std::mem::take(&mut settings.realms), ..own };
+        }
+        records
+    }
+
+    fn place(&self) -> &Path {
+        self.files().next().map_or(Path::new("[policy]"), PathBuf::as_path)
     }
 }

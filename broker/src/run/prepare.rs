@@ -53,8 +53,12 @@ pub(super) async fn prepare(
 ) -> Result<Prepared, StartError> {
     let budget = memory::budget(loaded.config.limits.memory_bytes_max);
     let config = config::within(loaded.config, budget);
-    // Before anything is touched: a file that is wrong ends the start at once.
+    // Before the data is touched: a file that is wrong ends the start at once.
     let policy = PolicyFiles::of(&config);
+    if let Some(files) = &policy {
+        let created = rights.as_user(|| files.prepare_documents(&config))?;
+        created.map_err(|faults| StartError::Alone { source: faults.into() })?;
+    }
     let policy = policy.map(|files| files.read().map(|records| (files, records))).transpose();
     let policy = policy.map_err(|faults| StartError::Alone { source: faults.into() })?;
     let files = tls_files(&config, name)?;
@@ -157,7 +161,7 @@ fn tls_files(config: &Config, name: &str) -> Result<TlsFiles, StartError> {
     let own = (0u8..).zip(&config.listeners);
     let own = own.filter_map(|(number, listener)| Some((number, listener.tls.clone()?)));
     TlsFiles::new(config.tls.as_ref(), cluster, name)
-        .map(|files| files.with_own(own))
+        .map(|files| files.with_own(own).with_sources(config))
         .ok_or_else(|| StartError::NoOrdinal { name: name.to_owned() })
 }
 

@@ -39,9 +39,8 @@ impl<'a> Reload<'a> {
             }
         };
         let new = PolicyFiles::of(&config).filter(|_| has_same_listeners(&self.config, &config));
-        let is_in_force =
-            new.as_ref().unwrap_or(policy).reload(&broker.cluster.meta, &broker.cluster.hub).await;
-        if is_in_force && new.is_some() {
+        let is_new = new.is_some();
+        if policy.reload(new).await && is_new {
             let listeners: Arc<[Listener]> = config.listeners.clone().into();
             for worker in &*broker.workers.handles() {
                 // One that has ended ends the process.

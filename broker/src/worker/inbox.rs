@@ -132,6 +132,7 @@ impl Worker {
             }
             ToWorker::Pressure(pressure) => engine.set_pressure(now, pressure),
             ToWorker::Inspect(question) => self.inspect(&mut engine, question),
+            ToWorker::Control(order) => self.obey(&mut engine, order),
             ToWorker::Stop => return true,
         }
         false

@@ -120,6 +120,8 @@ pub struct EngineConfig {
     /// Whether the QoS of a Subscription raises that of its messages, where the replicated state does not
     /// keep the session.
     pub upgrades_qos: bool,
+    /// Whether the driver takes commands below `$CONTROL`. They are refused otherwise.
+    pub takes_commands: bool,
     /// Whose habits it has.
     pub profile: Profile,
 }
@@ -166,6 +168,7 @@ impl Default for EngineConfig {
             server_reference: None,
             refuses_connects: false,
             upgrades_qos: false,
+            takes_commands: false,
             profile: Profile::Dunlin,
         }
     }

@@ -102,6 +102,8 @@ pub enum Effect {
         /// The topic, or the topic filter.
         topic: Box<str>,
     },
+    /// Carry out a client's commands; answer with [`answer_command`](super::Engine::answer_command).
+    Control(Box<ControlMessage>),
     /// A session begins to lose messages, as its client takes them more slowly than they come: say so.
     /// It is told again once its queue has been empty.
     Dropping {
@@ -161,6 +163,30 @@ pub enum Effect {
         /// The connection.
         connection: ConnectionId,
     },
+}
+
+/// A PUBLISH below `$CONTROL`, from a client that has the right to it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ControlMessage {
+    /// The sender's connection.
+    pub connection: ConnectionId,
+    /// Its Client Identifier.
+    pub client_id: ClientId,
+    /// Its user, as the session stores the name.
+    pub username: Option<Arc<str>>,
+    /// The endpoint.
+    pub topic: Box<str>,
+    /// The commands. Secret: they may hold passwords.
+    pub payload: Box<[u8]>,
+}
+
+impl fmt::Debug for ControlMessage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ControlMessage")
+            .field("client_id", &self.client_id)
+            .field("topic", &self.topic)
+            .finish_non_exhaustive()
+    }
 }
 
 /// Whether the driver should go on reading from a connection.

@@ -1,20 +1,20 @@
 //! Writes a dynamic-security document, keys in Mosquitto's order, arrays sorted by name. Pure.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
 
 use crate::record::{
-    Acl, AclType, Client, ClientIdPattern, DefaultAccess, Group, PRIORITY_UNSET, Quotas, Record,
-    Role, RoleAssignment,
+    Acl, AclType, Client, ClientIdPattern, DefaultAccess, Group, PRIORITY_UNSET, Quotas, Role,
+    RoleAssignment,
 };
 use crate::snapshot::Policy;
 
 /// Which Mosquitto the document is for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum DocumentForm {
     /// 2.0: `password`, `salt` and `iterations`. Other hashes than `$7$` are written as for 2.1;
-    /// 2.0 ignores them, so those clients can't log in there. `allowwildcardsubs` is left out.
+    /// 2.0 ignores them, so those clients can't log in there. `allowwildcardsubs` is written only
+    /// where it is false. 2.1 reads this form too.
+    #[default]
     V2_0,
     /// 2.1: `encoded_password`, `allowwildcardsubs`.
     V2_1,
@@ -22,17 +22,19 @@ pub enum DocumentForm {
 
 /// Writes the policy as one document.
 pub fn export(policy: &Policy, form: DocumentForm) -> String {
-    let mut parts = Parts::default();
-    for record in policy.records().records() {
-        parts.add(record);
-    }
+    export_at(policy, form, None)
+}
+
+/// As [`export`], with a `changeIndex`. Mosquitto 2.0 ignores that.
+pub fn export_at(policy: &Policy, form: DocumentForm, change_index: Option<u64>) -> String {
     let settings = policy.settings();
     let document = Document {
+        change_index,
         default_access: settings.default_access.into(),
-        clients: parts.clients.values().map(|client| client_entry(client, form)).collect(),
-        groups: parts.groups.values().map(|group| parts.group_entry(group)).collect(),
+        clients: policy.clients().map(|client| client_entry(client, form)).collect(),
+        groups: policy.groups().map(|group| group_entry(policy, group)).collect(),
         anonymous_group: settings.anonymous_group.as_deref(),
-        roles: parts.roles.values().map(|role| role_entry(role, form)).collect(),
+        roles: policy.roles().map(|role| role_entry(role, form)).collect(),
     };
     let mut json = serde_json::to_string_pretty(&document)
         .expect("invariant: the document has string keys and no fallible part");
@@ -40,46 +42,17 @@ pub fn export(policy: &Policy, form: DocumentForm) -> String {
     json
 }
 
-/// The records by kind and name, and the groups' members.
-#[derive(Default)]
-struct Parts<'a> {
-    clients: BTreeMap<&'a str, &'a Client>,
-    groups: BTreeMap<&'a str, &'a Group>,
-    roles: BTreeMap<&'a str, &'a Role>,
-    members: BTreeMap<&'a str, BTreeMap<&'a str, i32>>,
-}
-
-impl<'a> Parts<'a> {
-    fn add(&mut self, record: &'a Record) {
-        match record {
-            Record::Client(client) => {
-                self.clients.insert(&client.username, client);
-                for group in &client.groups {
-                    let members = self.members.entry(&group.name).or_default();
-                    members.insert(&client.username, group.priority);
-                }
-            }
-            Record::Group(group) => {
-                self.groups.insert(&group.name, group);
-            }
-            Record::Role(role) => {
-                self.roles.insert(&role.name, role);
-            }
-            Record::Settings(_) => {}
-        }
-    }
-
-    fn group_entry(&self, group: &'a Group) -> GroupEntry<'a> {
-        let members = self.members.get(group.name.as_str()).into_iter().flatten();
-        GroupEntry {
-            groupname: &group.name,
-            textname: &group.text_name,
-            textdescription: &group.text_description,
-            roles: assignments(&group.roles),
-            clients: members
-                .map(|(username, priority)| Member { username, priority: *priority })
-                .collect(),
-        }
+fn group_entry<'a>(policy: &'a Policy, group: &'a Group) -> GroupEntry<'a> {
+    let members = policy.members_of(&group.name).filter_map(|client| {
+        let membership = client.groups.iter().find(|own| own.name == group.name)?;
+        Some(Member { username: &client.username, priority: membership.priority })
+    });
+    GroupEntry {
+        groupname: &group.name,
+        textname: &group.text_name,
+        textdescription: &group.text_description,
+        roles: assignments(&group.roles),
+        clients: members.collect(),
     }
 }
 
@@ -109,23 +82,27 @@ fn client_entry(client: &Client, form: DocumentForm) -> ClientEntry<'_> {
     entry
 }
 
-fn role_entry(role: &Role, form: DocumentForm) -> RoleEntry<'_> {
+/// A role in the words of a document.
+pub fn role_entry(role: &Role, form: DocumentForm) -> RoleEntry<'_> {
     RoleEntry {
         rolename: &role.name,
         textname: &role.text_name,
         textdescription: &role.text_description,
-        allowwildcardsubs: (form == DocumentForm::V2_1)
+        allowwildcardsubs: (form == DocumentForm::V2_1 || !role.allow_wildcard_subscriptions)
             .then_some(role.allow_wildcard_subscriptions),
         acls: role.acls.iter().map(AclEntry::from).collect(),
     }
 }
 
-fn assignments(roles: &[RoleAssignment]) -> Vec<Assignment<'_>> {
+/// Held roles in the words of a document.
+pub fn assignments(roles: &[RoleAssignment]) -> Vec<Assignment<'_>> {
     roles.iter().map(|role| Assignment { rolename: &role.name, priority: role.priority }).collect()
 }
 
 #[derive(Serialize)]
 struct Document<'a> {
+    #[serde(rename = "changeIndex", skip_serializing_if = "Option::is_none")]
+    change_index: Option<u64>,
     #[serde(rename = "defaultACLAccess")]
     default_access: AccessEntry,
     clients: Vec<ClientEntry<'a>>,
@@ -225,15 +202,17 @@ struct Member<'a> {
     priority: i32,
 }
 
+/// An element of `roles` in a client or a group.
 #[derive(Serialize)]
-struct Assignment<'a> {
+pub struct Assignment<'a> {
     rolename: &'a str,
     #[serde(skip_serializing_if = "is_unset")]
     priority: i32,
 }
 
+/// An element of a document's `roles`.
 #[derive(Serialize)]
-struct RoleEntry<'a> {
+pub struct RoleEntry<'a> {
     rolename: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     textname: &'a str,

@@ -6,10 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::DocumentForm;
+use super::fields::{allows, field, flag, objects, priority, text, texts};
 use crate::password::PasswordHash;
 use crate::record::{
     AccessKind, Acl, AclType, Client, ClientIdPattern, DefaultAccess, Group, GroupMembership,
-    PRIORITY_UNSET, Quotas, Record, RecordKey, Role, RoleAssignment, Settings, clamp_priority,
+    PRIORITY_UNSET, Quotas, Record, RecordKey, Role, RoleAssignment, Settings,
 };
 
 /// The document is not what it should be as a whole.
@@ -35,6 +37,10 @@ pub struct Imported {
     pub skipped: Vec<SkippedEntry>,
     /// The paths of all ACLs that deny, and of their roles. Leaving one out may grant access.
     pub denials: BTreeSet<String>,
+    /// The form that its passwords have.
+    pub form: DocumentForm,
+    /// The number of commands that have changed it.
+    pub change_index: u64,
 }
 
 /// An entry that was left out, or a part of it.
@@ -61,7 +67,13 @@ pub fn import(json: &str) -> Result<Imported, DocumentError> {
     reader.read_clients(document);
     reader.read_groups(document);
     let settings = reader.read_settings(document);
-    Ok(Imported { denials: denials(document), ..reader.finish(settings) })
+    let has = |name| objects(document, "clients").any(|(_, client)| text(client, name).is_some());
+    let form = match has("encoded_password") && !has("salt") {
+        true => DocumentForm::V2_1,
+        false => DocumentForm::V2_0,
+    };
+    let change_index = field(document, "changeIndex").and_then(Value::as_u64).unwrap_or(0);
+    Ok(Imported { denials: denials(document), form, change_index, ..reader.finish(settings) })
 }
 
 #[derive(Default)]
@@ -90,7 +102,7 @@ impl Reader {
             }
             let mut role = Role::new(name.clone());
             (role.text_name, role.text_description) = texts(entry);
-            let allow_wildcards = field(entry, "allowwildcardsubs").and_then(Value::as_bool);
+            let allow_wildcards = flag(entry, "allowwildcardsubs");
             role.allow_wildcard_subscriptions = allow_wildcards.unwrap_or(true);
             role.acls = self.read_acls(&path, &name, entry);
             self.places.insert(RecordKey::role(&name), path);
@@ -132,7 +144,7 @@ impl Reader {
             }
             let mut client = Client { username: username.clone(), ..Client::default() };
             (client.text_name, client.text_description) = texts(entry);
-            client.disabled = field(entry, "disabled").and_then(Value::as_bool).unwrap_or(false);
+            client.disabled = flag(entry, "disabled").unwrap_or(false);
             client.password = self.read_password(&path, &what, entry);
             client.roles = self.read_assignments(&path, &what, entry);
             if let Some(client_id) = text(entry, "clientid").filter(|text| !text.is_empty()) {
@@ -251,7 +263,7 @@ impl Reader {
         };
         if let Some(access) = field(document, "defaultACLAccess").and_then(Value::as_object) {
             for kind in AccessKind::ALL {
-                let allow = field(access, kind.as_str()).and_then(Value::as_bool);
+                let allow = flag(access, kind.as_str());
                 default_access.set(kind, allow.unwrap_or(false));
             }
         }
@@ -315,42 +327,6 @@ struct Extras {
     client_ids: Vec<ClientIdPattern>,
     #[serde(default)]
     quotas: Quotas,
-}
-
-/// A field by its name in any case, as Mosquitto's parser finds it.
-fn field<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
-    let any_case = || object.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
-    object.get(name).or_else(|| any_case().map(|(_, value)| value))
-}
-
-fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a str> {
-    field(object, name).and_then(Value::as_str)
-}
-
-fn texts(object: &Map<String, Value>) -> (String, String) {
-    let owned = |name| text(object, name).unwrap_or_default().to_owned();
-    (owned("textname"), owned("textdescription"))
-}
-
-/// The objects of a list, each with its place there.
-fn objects<'a>(
-    object: &'a Map<String, Value>,
-    name: &str,
-) -> impl Iterator<Item = (usize, &'a Map<String, Value>)> {
-    let list = field(object, name).and_then(Value::as_array);
-    let entries = list.into_iter().flatten().enumerate();
-    entries.filter_map(|(index, entry)| Some((index, entry.as_object()?)))
-}
-
-fn priority(object: &Map<String, Value>, unset: i32) -> i32 {
-    // As a float, so that a number too large for an integer is clamped as any other.
-    let number = field(object, "priority").and_then(Value::as_f64);
-    number.map_or(unset, |number| clamp_priority(number as i64))
-}
-
-/// An ACL without `allow` denies.
-fn allows(acl: &Map<String, Value>) -> bool {
-    field(acl, "allow").and_then(Value::as_bool).unwrap_or(false)
 }
 
 /// See [`Imported::denials`].

@@ -6,12 +6,13 @@
 //! within the client, which Mosquitto ignores.
 
 mod export;
+pub mod fields;
 mod import;
 mod place;
 
 #[cfg(test)]
 mod document_test;
 
-pub use export::{DocumentForm, export};
+pub use export::{Assignment, DocumentForm, RoleEntry, assignments, export, export_at, role_entry};
 pub use import::{DocumentError, Imported, SkippedEntry, import};
 pub use place::line_of;

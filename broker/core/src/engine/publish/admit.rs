@@ -24,8 +24,8 @@ pub(super) enum Verdict {
     Accept(Box<Route>),
     /// It is held until its time has come.
     Delay,
-    /// Nobody gets it, and its acknowledgement says why.
-    Refuse(ReasonCode),
+    /// No subscriber gets it: it is refused, or it is a command. Its acknowledgement has this code.
+    Answer(ReasonCode),
     /// It came before, and its PUBREC may have been lost.
     Repeated(PacketId),
 }
@@ -64,7 +64,7 @@ impl Engine {
         if self.listeners().is_payload_too_large(slot, publish) {
             self.counters.dropped.count(DropReason::TooLarge);
             // Mosquitto's code is none of PUBACK's.
-            return Ok(Verdict::Refuse(match self.config.profile {
+            return Ok(Verdict::Answer(match self.config.profile {
                 Profile::Dunlin => ReasonCode::QuotaExceeded,
                 Profile::Mosquitto => ReasonCode::PacketTooLarge,
             }));
@@ -77,9 +77,12 @@ impl Engine {
             return Ok(Verdict::Accept(route));
         }
         self.router.put_route(route);
+        if self.take_command(slot, session, publish) {
+            return Ok(Verdict::Answer(ReasonCode::Success));
+        }
         self.counters.dropped.count(DropReason::PublishDenied);
         self.deliveries().tell_denied(session, Action::Publish, publish.topic);
-        Ok(Verdict::Refuse(ReasonCode::NotAuthorized))
+        Ok(Verdict::Answer(ReasonCode::NotAuthorized))
     }
 
     /// Whether the client may publish to the route's topic. The answer for the last two topics is

@@ -3,6 +3,7 @@
 
 mod acknowledge;
 mod admit;
+mod command;
 mod route;
 
 pub(super) use admit::expiry;
@@ -17,7 +18,7 @@ use crate::codec::packet::Publish;
 use crate::connection::{ConnectionSlot, Connections, slot_of};
 use crate::types::{ConnectionId, Millis, QoS};
 
-/// Topics of commands to the broker, which this version does not take.
+/// Topics of commands to the broker. No message of a client is routed there.
 pub(super) const CONTROL_PREFIX: &str = "$CONTROL";
 
 /// What the acknowledgement of a PUBLISH says, and when it may leave.
@@ -74,7 +75,7 @@ impl Engine {
                 let (reason_code, proposal) = self.delay(now, session, publish);
                 Outcome { reason_code, proposal, is_awaited: true }
             }
-            Verdict::Refuse(reason_code) => {
+            Verdict::Answer(reason_code) => {
                 Outcome { reason_code, proposal: None, is_awaited: true }
             }
             Verdict::Repeated(packet_id) => {

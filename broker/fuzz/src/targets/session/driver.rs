@@ -382,6 +382,7 @@ impl Driver {
             Effect::Withdraw { .. }
             | Effect::Dropping { .. }
             | Effect::Refused { .. }
+            | Effect::Control(_)
             | Effect::Denied { .. }
             | Effect::Release { .. }
             | Effect::Rest { .. }

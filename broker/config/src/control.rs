@@ -1,0 +1,89 @@
+//! `[control]`: the commands that clients may publish below `$CONTROL`. Pure.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use crate::raw::RawConfig;
+
+/// `[control]`. A broker without the table refuses every PUBLISH below `$CONTROL`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Control {
+    /// Whether `$CONTROL/dynamic-security/v1` is served.
+    pub dynamic_security: bool,
+    /// Whether `$CONTROL/broker/v1` is served.
+    pub broker: bool,
+    /// Whether a command disconnects the clients whose rights it changes, as Mosquitto does.
+    /// Otherwise they get their new rights in place.
+    pub kick: bool,
+    /// A dynamic-security file whose clients, groups and roles a cluster imports once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub initial_document: Option<PathBuf>,
+    /// Holds the password of `admin`, for a stand-alone broker that creates its missing document.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password_init_file: Option<PathBuf>,
+}
+
+impl Default for Control {
+    fn default() -> Self {
+        Self {
+            dynamic_security: true,
+            broker: true,
+            kick: true,
+            initial_document: None,
+            password_init_file: None,
+        }
+    }
+}
+
+/// `[control]` does not fit the rest of the file.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ControlError {
+    /// A stand-alone broker has no file to store changes in.
+    #[error(
+        "control.dynamic_security needs a file for its changes: set policy.document, or write \
+         dynamic_security = false"
+    )]
+    NoDocument,
+    /// A stand-alone broker has a key of clusters.
+    #[error("control.initial_document is for clusters: name the file in policy.document")]
+    InitialDocumentAlone,
+    /// A cluster has a key of stand-alone brokers.
+    #[error("control.password_init_file is for stand-alone brokers: use control.initial_document")]
+    PasswordFileInCluster,
+}
+
+/// The checked table; `None` if it serves nothing.
+pub(crate) fn control(raw: &RawConfig) -> Result<Option<Control>, ControlError> {
+    let Some(control) = &raw.control else { return Ok(None) };
+    let own = raw.listeners.iter().filter_map(|listener| listener.policy.as_ref());
+    let has_document = raw.policy.iter().chain(own).any(|policy| policy.document.is_some());
+    match raw.cluster {
+        Some(_) if control.password_init_file.is_some() => Err(ControlError::PasswordFileInCluster),
+        None if control.initial_document.is_some() => Err(ControlError::InitialDocumentAlone),
+        None if control.dynamic_security && !has_document => Err(ControlError::NoDocument),
+        _ => Ok((control.dynamic_security || control.broker).then(|| control.clone())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_must_fit_a_stand_alone_broker_or_a_cluster() {
+        let is_on = |tables: &str| {
+            let raw = toml::from_str(&format!("data_dir = 'd'\nlisteners = []\n{tables}")).unwrap();
+            control(&raw).map(|control| control.is_some())
+        };
+        assert_eq!(is_on("[policy]\ndocument = 'a'"), Ok(false));
+        assert_eq!(is_on("[policy]\ndocument = 'a'\n[control]"), Ok(true));
+        assert_eq!(is_on("[control]\ndynamic_security = false\nbroker = false"), Ok(false));
+        assert_eq!(is_on("[control]"), Err(ControlError::NoDocument));
+        let initial = "[control]\ninitial_document = 'a'";
+        assert_eq!(is_on(initial), Err(ControlError::InitialDocumentAlone));
+        let password = "[cluster]\nname = 'a'\nid = 'b'\n[control]\npassword_init_file = 'a'";
+        assert_eq!(is_on(password), Err(ControlError::PasswordFileInCluster));
+    }
+}

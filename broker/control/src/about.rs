@@ -1,0 +1,52 @@
+//! `$CONTROL/broker/v1`: the listeners and plugins of one broker.
+
+use serde_json::{Value, json};
+
+use crate::DYNAMIC_SECURITY_TOPIC;
+use crate::batch::Batch;
+use crate::failure::Failure;
+use crate::response::{Data, Responses};
+
+/// A listener, in the words of `listListeners`.
+#[derive(Debug, Clone, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct ListenerFacts {
+    /// Its port; 0 for a Unix socket.
+    pub port: u16,
+    /// `mqtt` or `mqtt+websockets`.
+    pub protocol: &'static str,
+    /// Its address, unless it listens on all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bind_address: Option<String>,
+    /// The path of a Unix socket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub socket_path: Option<String>,
+    /// Whether it uses TLS.
+    pub tls: bool,
+}
+
+/// The facts that a broker gives about itself.
+#[derive(Debug, Clone)]
+pub struct About {
+    listeners: Value,
+    plugins: Value,
+}
+
+impl About {
+    /// Dynamic security is listed as a plugin, because tools look for it there.
+    pub fn new(listeners: &[ListenerFacts], has_dynamic_security: bool) -> Self {
+        let plugin =
+            json!({"name": "dynamic-security", "control-endpoints": [DYNAMIC_SECURITY_TOPIC]});
+        let plugins = Vec::from_iter(has_dynamic_security.then_some(plugin));
+        Self { listeners: json!({"listeners": listeners}), plugins: json!({"plugins": plugins}) }
+    }
+
+    /// Answers `listListeners` and `listPlugins`.
+    pub fn answer(&self, batch: &Batch) -> Responses {
+        let table = [("listListeners", &self.listeners), ("listPlugins", &self.plugins)];
+        batch.answer(|command| {
+            let (name, data) = command.find(&table).ok_or(Failure::UnknownCommand)?;
+            Ok(Some((name, Data::Ready(data.clone()))))
+        })
+    }
+}

@@ -1,0 +1,137 @@
+//! The records as a batch has changed them so far. Every change passes the guards here.
+
+use std::collections::BTreeSet;
+
+use broker_policy::document::fields::{field, priority, text};
+use broker_policy::record::PRIORITY_UNSET;
+use broker_policy::{Client, Edit, Group, Policy, Record, RecordKey, Role, RoleAssignment};
+
+use super::Context;
+use crate::batch::Command;
+use crate::failure::Failure;
+use crate::state::State;
+
+pub(super) const INVALID_ROLES: Failure =
+    Failure::Text("'roles' not an array or missing/invalid rolename");
+
+pub(super) struct Draft<'a> {
+    pub(super) policy: Policy,
+    pub(super) kicks: BTreeSet<String>,
+    context: Context<'a>,
+    /// The sender's rights before the batch.
+    rights: [bool; 3],
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn new(policy: &Policy, context: Context<'a>) -> Self {
+        let rights = context.sender.rights(policy);
+        Self { policy: policy.clone(), kicks: BTreeSet::new(), context, rights }
+    }
+
+    /// Applies the whole change of one command, or none of it.
+    pub(super) fn apply(
+        &mut self,
+        upserts: impl IntoIterator<Item = Record>,
+        removal: Option<RecordKey>,
+        kicks: Vec<String>,
+    ) -> Result<(), Failure> {
+        let mut state = State::of(&self.policy);
+        state.change_index = state.change_index.saturating_add(1);
+        let mut edit = Edit::new(self.context.owner).put(state.record());
+        edit.upserts.extend(upserts);
+        if let Some(key) = removal {
+            // The answer names the record that was asked for, not one that refers to it.
+            let owned = self.policy.records().check(edit.owner, &key);
+            owned.map_err(|ownership| Failure::Store(ownership.to_string()))?;
+            edit.removals.push(key);
+        }
+        let edited =
+            self.policy.edited(&edit).map_err(|error| Failure::Store(error.to_string()))?;
+        let rights = self.context.sender.rights(&edited);
+        if self.rights.into_iter().zip(rights).any(|(had, has)| had && !has) {
+            return Err(Failure::LockOut);
+        }
+        self.policy = edited;
+        self.kicks.extend(kicks);
+        Ok(())
+    }
+
+    /// Adds a record under a name that is not reserved.
+    pub(super) fn create(&mut self, record: Record) -> Result<(), Failure> {
+        let key = record.key();
+        match self.context.reserved.iter().find(|prefix| key.name().starts_with(prefix.as_str())) {
+            Some(prefix) => Err(Failure::Reserved(prefix.clone())),
+            None => self.apply([record], None, Vec::new()),
+        }
+    }
+
+    /// Replaces a client and kicks it.
+    pub(super) fn put_client(&mut self, client: Client) -> Result<(), Failure> {
+        let kicks = vec![client.username.clone()];
+        self.apply([Record::Client(client)], None, kicks)
+    }
+
+    pub(super) fn client(&self, username: &str) -> Result<&Client, Failure> {
+        self.policy.client(username).ok_or(Failure::NotFound("Client"))
+    }
+
+    pub(super) fn group(&self, name: &str) -> Result<&Group, Failure> {
+        self.policy.group(name).ok_or(Failure::NotFound("Group"))
+    }
+
+    pub(super) fn role(&self, name: &str) -> Result<&Role, Failure> {
+        self.policy.role(name).ok_or(Failure::NotFound("Role"))
+    }
+
+    /// The members of a group, with the empty name if it is the anonymous group.
+    pub(super) fn members(&self, group: &str) -> Vec<String> {
+        let members = self.policy.members_of(group).map(|client| client.username.clone());
+        members.chain(self.is_anonymous(group).then(String::new)).collect()
+    }
+
+    pub(super) fn is_anonymous(&self, group: &str) -> bool {
+        self.policy.settings().anonymous_group.as_deref() == Some(group)
+    }
+
+    /// The command's list `roles`, if it has one.
+    pub(super) fn listed_roles(
+        &self,
+        command: &Command,
+    ) -> Result<Option<Vec<RoleAssignment>>, Failure> {
+        let Some(list) = field(&command.fields, "roles") else { return Ok(None) };
+        let roles = list.as_array().ok_or(INVALID_ROLES)?.iter().map(|entry| {
+            let entry = entry.as_object().ok_or(INVALID_ROLES)?;
+            let role = self.role(text(entry, "rolename").ok_or(INVALID_ROLES)?)?;
+            Ok(RoleAssignment::with_priority(&role.name, priority(entry, PRIORITY_UNSET)))
+        });
+        roles.collect::<Result<_, _>>().map(Some)
+    }
+
+    /// Adds the command's role to a list. `held` is the answer if the list has it.
+    pub(super) fn assign(
+        &self,
+        roles: &mut Vec<RoleAssignment>,
+        command: &Command,
+        held: Failure,
+    ) -> Result<(), Failure> {
+        let name = &self.role(command.rolename()?)?.name;
+        if roles.iter().any(|role| role.name == *name) {
+            return Err(held);
+        }
+        roles.push(RoleAssignment::with_priority(name, priority(&command.fields, PRIORITY_UNSET)));
+        Ok(())
+    }
+
+    /// Takes a role from a list, even one that its owner has deleted.
+    pub(super) fn withdraw(
+        &self,
+        roles: &mut Vec<RoleAssignment>,
+        name: &str,
+    ) -> Result<(), Failure> {
+        if roles.iter().all(|role| role.name != name) {
+            self.role(name)?;
+        }
+        roles.retain(|role| role.name != name);
+        Ok(())
+    }
+}

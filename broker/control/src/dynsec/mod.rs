@@ -1,0 +1,120 @@
+//! `$CONTROL/dynamic-security/v1`: commands turn records into new records, answers and kicks.
+
+mod clients;
+mod draft;
+mod groups;
+mod query;
+mod roles;
+mod settings;
+
+use std::collections::BTreeSet;
+
+use broker_policy::{Action, Policy};
+use broker_records::Owner;
+
+use crate::batch::{Batch, Command};
+use crate::failure::Failure;
+use crate::response::{Data, Responses};
+use crate::{DYNAMIC_SECURITY_TOPIC, response_topic};
+
+use draft::Draft;
+pub(crate) use query::{Query, View};
+
+type Change = fn(&mut Draft<'_>, &Command) -> Result<(), Failure>;
+
+const CHANGES: &[(&str, Change)] = &[
+    ("createClient", clients::create),
+    ("deleteClient", clients::delete),
+    ("enableClient", clients::enable),
+    ("disableClient", clients::disable),
+    ("setClientId", clients::set_id),
+    ("setClientPassword", clients::set_password),
+    ("modifyClient", clients::modify),
+    ("addClientRole", clients::add_role),
+    ("removeClientRole", clients::remove_role),
+    ("createGroup", groups::create),
+    ("deleteGroup", groups::delete),
+    ("modifyGroup", groups::modify),
+    ("addGroupRole", groups::add_role),
+    ("removeGroupRole", groups::remove_role),
+    ("addGroupClient", groups::add_client),
+    ("removeGroupClient", groups::remove_client),
+    ("createRole", roles::create),
+    ("deleteRole", roles::delete),
+    ("modifyRole", roles::modify),
+    ("addRoleACL", roles::add_acl),
+    ("removeRoleACL", roles::remove_acl),
+    ("setAnonymousGroup", settings::set_anonymous_group),
+    ("setDefaultACLAccess", settings::set_default_access),
+];
+
+/// The client that gives commands.
+#[derive(Debug, Clone, Copy)]
+pub struct Sender<'a> {
+    /// Its user, by the name that the records know.
+    pub username: Option<&'a str>,
+    /// Its Client Identifier.
+    pub client_id: &'a str,
+}
+
+impl Sender<'_> {
+    /// Whether these records let it give commands.
+    pub fn may_command(self, policy: &Policy) -> bool {
+        self.rights(policy)[0]
+    }
+
+    /// Whether it may give commands, subscribe to the answers, and receive them.
+    fn rights(self, policy: &Policy) -> [bool; 3] {
+        let is_admitted = policy.admits(self.username, self.client_id).is_ok();
+        let authorizer = policy.authorizer(self.username, self.client_id);
+        let answers = response_topic(DYNAMIC_SECURITY_TOPIC);
+        let needed = [
+            (Action::Publish, DYNAMIC_SECURITY_TOPIC),
+            (Action::Subscribe, &answers),
+            (Action::Receive, &answers),
+        ];
+        needed.map(|(action, topic)| is_admitted && authorizer.allows(action, topic))
+    }
+}
+
+/// The terms on which a batch runs.
+#[derive(Debug, Clone, Copy)]
+pub struct Context<'a> {
+    /// The client that sent it.
+    pub sender: Sender<'a>,
+    /// The owner whose records it may change.
+    pub owner: Owner,
+    /// Prefixes that no new name may have.
+    pub reserved: &'a [String],
+}
+
+/// The results of a batch beside the new records.
+#[derive(Debug)]
+pub struct Outcome {
+    /// The answers.
+    pub responses: Responses,
+    /// The users to disconnect. The empty name stands for clients without one.
+    pub kicks: BTreeSet<String>,
+}
+
+impl From<Responses> for Outcome {
+    fn from(responses: Responses) -> Self {
+        Self { responses, kicks: BTreeSet::new() }
+    }
+}
+
+impl Batch {
+    /// Runs the commands of dynamic security in order. A command that fails changes nothing, and
+    /// the next one runs. The cost is that of the records touched and the users kicked.
+    pub fn run(&self, policy: &Policy, context: Context<'_>) -> (Policy, Outcome) {
+        let mut draft = Draft::new(policy, context);
+        let responses = self.answer(|command| {
+            if let Some((_, change)) = command.find(CHANGES) {
+                return change(&mut draft, command).map(|()| None);
+            }
+            let (name, read) = command.find(query::QUERIES).ok_or(Failure::UnknownCommand)?;
+            Ok(Some((name, Data::Deferred(Box::new(draft.policy.clone()), read(command)?))))
+        });
+        (draft.policy, Outcome { responses, kicks: draft.kicks })
+    }
+}

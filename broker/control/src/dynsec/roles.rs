@@ -1,0 +1,97 @@
+//! The commands that change a role.
+
+use broker_policy::document::fields::{allows, field, flag, objects, priority, text};
+use broker_policy::topic::validate_filter;
+use broker_policy::{Acl, AclType, Record, RecordKey, Role};
+use serde_json::{Map, Value};
+
+use super::Draft;
+use crate::batch::{Command, mqtt_text};
+use crate::failure::Failure;
+
+pub(super) fn create(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
+    let mut role = Role::new(command.rolename()?);
+    if role.name.is_empty() {
+        return Err("Empty rolename".into());
+    }
+    (role.text_name, role.text_description) = command.texts()?;
+    if let Some(allow) = field(&command.fields, "allowwildcardsubs") {
+        role.allow_wildcard_subscriptions = allow.as_bool().ok_or("Invalid allowwildcardsubs")?;
+    }
+    if draft.role(&role.name).is_ok() {
+        return Err("Role already exists".into());
+    }
+    role.acls = listed_acls(command)?;
+    draft.create(Record::Role(role))
+}
+
+pub(super) fn delete(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
+    let name = command.rolename()?;
+    draft.role(name)?;
+    let mut records = Vec::new();
+    for mut client in draft.policy.clients_with_role(name).cloned() {
+        draft.withdraw(&mut client.roles, name)?;
+        records.push(Record::Client(client));
+    }
+    for mut group in draft.policy.groups_with_role(name).cloned() {
+        draft.withdraw(&mut group.roles, name)?;
+        records.push(Record::Group(group));
+    }
+    draft.apply(records, Some(RecordKey::role(name)), holders(draft, name))
+}
+
+pub(super) fn modify(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
+    let mut role = draft.role(command.rolename()?).map_err(|_| "Role does not exist")?.clone();
+    command.modify_texts(&mut role.text_name, &mut role.text_description);
+    let mut changes_rights = command.has_list("acls");
+    if changes_rights {
+        role.acls = listed_acls(command)?;
+    }
+    if let Some(allow) = flag(&command.fields, "allowwildcardsubs") {
+        changes_rights |= allow != role.allow_wildcard_subscriptions;
+        role.allow_wildcard_subscriptions = allow;
+    }
+    let kicks = if changes_rights { holders(draft, &role.name) } else { Vec::new() };
+    draft.apply([Record::Role(role)], None, kicks)
+}
+
+pub(super) fn add_acl(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
+    let name = command.rolename()?;
+    let (mut role, acl) = (draft.role(name)?.clone(), acl(&command.fields)?);
+    if position(&role, &acl).is_some() {
+        return Err("ACL with this topic already exists".into());
+    }
+    role.acls.push(acl);
+    draft.apply([Record::Role(role)], None, holders(draft, name))
+}
+
+pub(super) fn remove_acl(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
+    let name = command.rolename()?;
+    let (mut role, acl) = (draft.role(name)?.clone(), acl(&command.fields)?);
+    role.acls.remove(position(&role, &acl).ok_or(Failure::NotFound("ACL"))?);
+    draft.apply([Record::Role(role)], None, holders(draft, name))
+}
+
+/// The users that hold a role, directly or through a group.
+fn holders(draft: &Draft<'_>, role: &str) -> Vec<String> {
+    let direct = draft.policy.clients_with_role(role).map(|client| client.username.clone());
+    let members = draft.policy.groups_with_role(role).flat_map(|group| draft.members(&group.name));
+    direct.chain(members).collect()
+}
+
+fn position(role: &Role, acl: &Acl) -> Option<usize> {
+    role.acls.iter().position(|own| own.acl_type == acl.acl_type && own.topic == acl.topic)
+}
+
+/// Mosquitto skips a malformed entry in silence. That could drop a denial, so it is an error here.
+fn listed_acls(command: &Command) -> Result<Vec<Acl>, Failure> {
+    objects(&command.fields, "acls").map(|(_, entry)| acl(entry)).collect()
+}
+
+fn acl(object: &Map<String, Value>) -> Result<Acl, Failure> {
+    let required = |key| text(object, key).ok_or(Failure::Invalid(key));
+    let acl_type = AclType::parse(required("acltype")?).ok_or("Unknown acltype")?;
+    let topic = mqtt_text(required("topic")?, "Topic")?.to_owned();
+    validate_filter(&topic).map_err(|_| "Invalid ACL topic")?;
+    Ok(Acl { acl_type, topic, priority: priority(object, 0), allow: allows(object) })
+}

@@ -1,0 +1,41 @@
+//! The record in which dynamic security keeps its own state.
+
+use broker_policy::{Policy, Record};
+use broker_records::Kind;
+use serde::{Deserialize, Serialize};
+
+const NAME: &str = "v1";
+
+/// The state of dynamic security beside clients, groups and roles.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct State {
+    /// The number of successful commands that were no questions.
+    pub change_index: u64,
+    /// Whether the cluster has imported its initial document.
+    pub is_imported: bool,
+}
+
+impl Kind for State {
+    const KIND: &'static str = "dynsec-state";
+
+    fn name(&self) -> &str {
+        NAME
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+impl State {
+    /// The state that these records hold.
+    pub fn of(policy: &Policy) -> Self {
+        policy.get(NAME).unwrap_or_default()
+    }
+
+    /// The state as a record.
+    pub fn record(self) -> Record {
+        Record::of(&self).expect("invariant: every state is a valid record")
+    }
+}

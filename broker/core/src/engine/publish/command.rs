@@ -1,0 +1,106 @@
+//! Commands below `$CONTROL`: they go to the driver and to no subscriber. Their answers and kicks
+//! come back here.
+
+use std::collections::HashSet;
+
+use broker_policy::Action;
+
+use super::super::close::WillFate;
+use super::super::outgoing::Outgoing;
+use super::super::{ControlMessage, Effect, Engine};
+use super::{CONTROL_PREFIX, Publisher, Scope};
+use crate::codec::ReasonCode;
+use crate::codec::packet::{Publish, PublishProperties};
+use crate::connection::ConnectionSlot;
+use crate::session::SessionSlot;
+use crate::types::{ConnectionId, Millis, QoS};
+
+impl Engine {
+    /// Hands the message to the driver if it is a command that its client may give. Only messages
+    /// that may not be routed get here, so others pay nothing for it.
+    #[cold]
+    pub(super) fn take_command(
+        &mut self,
+        slot: ConnectionSlot,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+    ) -> bool {
+        let (Some(connection), Some(session)) =
+            (self.connections.at(slot), self.sessions.get(session))
+        else {
+            return false;
+        };
+        let is_command = self.config.takes_commands
+            && publish.topic.starts_with(CONTROL_PREFIX)
+            && session.authorizer.allows(Action::Publish, publish.topic);
+        if is_command {
+            self.effects.push(Effect::Control(Box::new(ControlMessage {
+                connection: connection.id,
+                client_id: session.client_id.clone(),
+                username: session.identity.username.clone(),
+                topic: publish.topic.into(),
+                payload: publish.payload.into(),
+            })));
+        }
+        is_command
+    }
+
+    /// Publishes the answer to a command at QoS 0, to every subscriber that may receive it. With
+    /// `only`, no other connection gets it.
+    pub fn answer_command(
+        &mut self,
+        now: Millis,
+        topic: &str,
+        payload: &[u8],
+        only: Option<ConnectionId>,
+    ) {
+        let publish = Publish {
+            dup: false,
+            qos: QoS::AtMostOnce,
+            retain: false,
+            topic,
+            packet_id: None,
+            properties: PublishProperties::default(),
+            payload,
+        };
+        let Some(only) = only else {
+            return self.route(now, &publish, Publisher::Gone(0), Scope::All);
+        };
+        let session = self.connections.get(only).and_then(|connection| connection.session);
+        let route = self.router.take_route(topic, &self.sessions);
+        if let Some(target) = route.targets.iter().find(|target| Some(target.session) == session) {
+            self.frames.clear();
+            self.deliveries().deliver_one(now, &mut Outgoing::new(&publish, Millis::NEVER), target);
+        }
+        self.router.put_route(route);
+    }
+
+    /// The connections of these users. The empty name stands for clients without one.
+    pub fn connections_of<'a>(&self, users: &'a HashSet<String>) -> Vec<(&'a str, ConnectionId)> {
+        let found = self.sessions.iter().filter_map(|(_, session)| {
+            let user = users.get(session.identity.username.as_deref().unwrap_or_default())?;
+            Some((user.as_str(), self.connections.at(session.connection?)?.id))
+        });
+        found.collect()
+    }
+
+    /// Ends a connection with 0x98 and drops its will. A [spared](Self::spare) one ends later.
+    pub fn kick(&mut self, now: Millis, connection: ConnectionId) {
+        match &mut self.spared {
+            Some((spared, is_kicked)) if *spared == connection => *is_kicked = true,
+            _ => {
+                let fault = Some(ReasonCode::AdministrativeAction.into());
+                self.close(now, connection, fault, WillFate::Dropped);
+            }
+        }
+    }
+
+    /// Defers the kick of one connection, so that it gets the answer to the command that causes the
+    /// kick. The next call ends the delay.
+    pub fn spare(&mut self, now: Millis, connection: Option<ConnectionId>) {
+        let spared = connection.map(|connection| (connection, false));
+        if let Some((earlier, true)) = std::mem::replace(&mut self.spared, spared) {
+            self.kick(now, earlier);
+        }
+    }
+}

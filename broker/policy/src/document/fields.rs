@@ -1,0 +1,48 @@
+//! Reads the fields of a document or a command as Mosquitto does. Pure.
+
+use serde_json::{Map, Value};
+
+use crate::record::clamp_priority;
+
+/// A field by its name in any case, as Mosquitto's parser finds it.
+pub fn field<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+    let any_case = || object.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
+    object.get(name).or_else(|| any_case().map(|(_, value)| value))
+}
+
+/// A field that is a string.
+pub fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a str> {
+    field(object, name).and_then(Value::as_str)
+}
+
+pub(super) fn texts(object: &Map<String, Value>) -> (String, String) {
+    let owned = |name| text(object, name).unwrap_or_default().to_owned();
+    (owned("textname"), owned("textdescription"))
+}
+
+/// The objects of a list, each with its place there.
+pub fn objects<'a>(
+    object: &'a Map<String, Value>,
+    name: &str,
+) -> impl Iterator<Item = (usize, &'a Map<String, Value>)> {
+    let list = field(object, name).and_then(Value::as_array);
+    let entries = list.into_iter().flatten().enumerate();
+    entries.filter_map(|(index, entry)| Some((index, entry.as_object()?)))
+}
+
+/// The field `priority`, clamped.
+pub fn priority(object: &Map<String, Value>, unset: i32) -> i32 {
+    // As a float, so that a number too large for an integer is clamped as any other.
+    let number = field(object, "priority").and_then(Value::as_f64);
+    number.map_or(unset, |number| clamp_priority(number as i64))
+}
+
+/// An ACL without `allow` denies.
+pub fn allows(acl: &Map<String, Value>) -> bool {
+    flag(acl, "allow").unwrap_or(false)
+}
+
+/// A field that is a boolean.
+pub fn flag(object: &Map<String, Value>, name: &str) -> Option<bool> {
+    field(object, name).and_then(Value::as_bool)
+}

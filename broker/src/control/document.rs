@@ -1,0 +1,136 @@
+//! The JSON file of a stand-alone broker's dynamic security: created, read and replaced. IO.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_control::{FIRST_USERS, State, first_records, hash_password};
+use broker_policy::Policy;
+use broker_policy::document::{DocumentForm, export_at, import};
+
+use super::random;
+use crate::storage::sync_parent;
+use crate::telemetry::Chain;
+use crate::text_file::read_text;
+
+/// Holds the password of `admin` in a new document.
+const PASSWORD_VARIABLE: &str = "MOSQUITTO_DYNSEC_PASSWORD";
+const PASSWORD_CHARACTERS_MIN: usize = 12;
+const NO_RANDOM: &str = "the system gives no random numbers";
+
+/// A document as its file has it. The enforced records differ: see `adapt_document`.
+pub(crate) struct Document {
+    pub(crate) policy: Policy,
+    path: PathBuf,
+    form: DocumentForm,
+    stamp: Option<Stamp>,
+}
+
+/// Changes when a file is written or replaced.
+type Stamp = (u64, u64, i64, i64);
+
+fn stamp(path: &Path) -> Option<Stamp> {
+    let file = fs::metadata(path).ok()?;
+    Some((file.ino(), file.len(), file.ctime(), file.ctime_nsec()))
+}
+
+impl Document {
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+        let stamp = stamp(path);
+        let mut read = import(&read_text(path)?).map_err(|error| Chain(&error).to_string())?;
+        read.records.push(State { change_index: read.change_index, ..State::default() }.record());
+        let policy = Policy::from_records(read.records).map_err(|error| error.to_string())?;
+        Ok(Self { policy, path: path.to_owned(), form: read.form, stamp })
+    }
+
+    /// Whether the file is as it was last read or written here.
+    pub(crate) fn is_current(&self) -> bool {
+        stamp(&self.path) == self.stamp
+    }
+
+    /// Stores new records, in the form that the file had.
+    pub(crate) fn write(&mut self, policy: Policy) -> io::Result<()> {
+        replace(&self.path, &export_at(&policy, self.form, Some(State::of(&policy).change_index)))?;
+        (self.policy, self.stamp) = (policy, stamp(&self.path));
+        Ok(())
+    }
+}
+
+/// Writes a new document with the user `admin`, as Mosquitto 2.1 does.
+pub(crate) fn create_document(path: &Path, password_file: Option<&Path>) -> Result<(), String> {
+    let passwords = match given_password(password_file)? {
+        Some(password) => vec![password],
+        None => generate_passwords(&path.with_added_extension("pw"))?,
+    };
+    let hashes = passwords.iter().map(|password| Some(hash_password(password, &random()?)));
+    let policy = first_records(hashes.collect::<Option<_>>().ok_or(NO_RANDOM)?);
+    replace(path, &export_at(&policy, DocumentForm::V2_0, Some(0))).map_err(|e| e.to_string())?;
+    tracing::warn!(path = %path.display(), "created the missing dynamic-security file");
+    Ok(())
+}
+
+fn given_password(file: Option<&Path>) -> Result<Option<String>, String> {
+    if let Some(file) = file {
+        let text = read_text(file).map_err(|reason| format!("{}: {reason}", file.display()))?;
+        return match text.lines().next().unwrap_or_default().trim_end() {
+            "" => Err(format!("{}: write the password on the first line", file.display())),
+            password => Ok(Some(password.to_owned())),
+        };
+    }
+    match std::env::var(PASSWORD_VARIABLE) {
+        Err(std::env::VarError::NotPresent) => Ok(None),
+        Ok(password) if password.chars().count() >= PASSWORD_CHARACTERS_MIN => Ok(Some(password)),
+        _ => Err(format!("{PASSWORD_VARIABLE} needs {PASSWORD_CHARACTERS_MIN} characters or more")),
+    }
+}
+
+/// Makes a password of 20 characters for each first user, and lists them in a file.
+fn generate_passwords(list: &Path) -> Result<Vec<String>, String> {
+    let (mut passwords, mut lines) = (Vec::new(), String::new());
+    for (username, _) in FIRST_USERS {
+        let password = STANDARD.encode(random::<15>().ok_or(NO_RANDOM)?);
+        lines.extend([username, " ", &password, "\n"]);
+        passwords.push(password);
+    }
+    replace(list, &lines).map_err(|error| error.to_string())?;
+    tracing::warn!(path = %list.display(), "this file has the first passwords: delete it after use");
+    Ok(passwords)
+}
+
+/// Fails if the file could not be replaced for lack of rights in its folder.
+pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
+    fs::remove_file(temporary(&fs::canonicalize(path)?)?.0)
+}
+
+/// Replaces a user's file, so that a crash leaves the old text or the new one. A symbolic link
+/// stays, and so do mode and owner. A new file is for its owner alone.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let (name, mut file) = temporary(&path)?;
+    let mut write = || {
+        // Only the superuser may give a file away. Without its group, the file stays private.
+        if let Ok(old) = fs::metadata(&path)
+            && [Some(old.uid()), None]
+                .iter()
+                .any(|uid| fchown(&file, *uid, Some(old.gid())).is_ok())
+        {
+            file.set_permissions(old.permissions())?;
+        }
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&name, &path)
+    };
+    write().inspect_err(|_| drop(fs::remove_file(&name)))?;
+    sync_parent(&path)
+}
+
+/// A new file beside this one. It replaces the remains of a crash, and follows no link.
+fn temporary(path: &Path) -> io::Result<(PathBuf, File)> {
+    let name = path.with_added_extension("dunlin-new");
+    let _ = fs::remove_file(&name);
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&name)?;
+    Ok((name, file))
+}

@@ -1,0 +1,138 @@
+//! Serves the commands below `$CONTROL`, one message at a time. IO; [`broker_control`] decides.
+//!
+//! It runs on a thread of its own, because it hashes passwords and writes files. An answer leaves
+//! when the change is committed, every broker enforces it, and the kicks are done.
+
+mod cluster;
+mod document;
+mod users;
+
+use broker_control::{
+    About, BROKER_TOPIC, Batch, DYNAMIC_SECURITY_TOPIC, Failure, NO_ENDPOINT, Outcome, Responses,
+    Sender, response_topic,
+};
+use broker_policy::realm::{self, name_of};
+use broker_records::{Actor, Via};
+use ring::rand::{SecureRandom as _, SystemRandom};
+use tokio::sync::mpsc;
+
+use crate::audit::{Attempt, Refused, refused};
+use crate::records::RecordsError;
+use crate::telemetry::Chain;
+use crate::threads::{ControlOrder, ControlRequest, ToWorker};
+
+pub(crate) use cluster::import_once;
+pub(crate) use document::{Document, check_writable, create_document};
+pub(crate) use users::Users;
+
+/// Keeps the records that dynamic security edits: a cluster's log, or a stand-alone broker's file.
+pub(crate) trait Store {
+    /// Runs a batch, and waits until its change is stored and enforced. `None`: the sender's
+    /// listener has no dynamic security.
+    async fn run(
+        &self,
+        batch: &Batch,
+        sender: Sender<'_>,
+        actor: &Actor,
+    ) -> Result<Option<Outcome>, Failure>;
+}
+
+/// The endpoints of one broker.
+pub(crate) struct Service<S> {
+    /// `None`: dynamic security is off.
+    pub(crate) store: Option<S>,
+    /// `None`: `$CONTROL/broker/v1` is off.
+    pub(crate) about: Option<About>,
+    pub(crate) users: Users,
+    pub(crate) kicks: bool,
+}
+
+impl<S: Store> Service<S> {
+    /// Answers requests until the workers have ended.
+    pub(crate) async fn serve(self, mut requests: mpsc::Receiver<ControlRequest>) {
+        while let Some(request) = requests.recv().await {
+            let message = &request.message;
+            let responses = match (&*message.topic, &self.store, &self.about) {
+                (DYNAMIC_SECURITY_TOPIC, Some(store), _) => self.run(store, &request).await,
+                (BROKER_TOPIC, _, Some(about)) => {
+                    Some(about.answer(&Batch::parse(&message.payload)))
+                }
+                _ => None,
+            };
+            let (payload, only) = match responses {
+                Some(responses) => (self.conclude(&request, &responses).await, None),
+                None => (NO_ENDPOINT.to_vec(), Some(message.connection)),
+            };
+            let topic = response_topic(&message.topic);
+            order(&request, ControlOrder::Answer { topic, payload, only }).await;
+        }
+    }
+
+    async fn run(&self, store: &S, request: &ControlRequest) -> Option<Responses> {
+        let message = &request.message;
+        let (username, client_id) = (message.username.as_deref(), message.client_id.as_str());
+        let user = realm::split(username);
+        let name = user.name.unwrap_or_default();
+        let actor = Actor {
+            address: request.address,
+            client_id: Some(client_id.to_owned()),
+            ..Actor::new(Via::Control, name)
+        };
+        let mut batch = Batch::parse(&message.payload);
+        batch.hash_passwords(random);
+        // The commit of a new password disconnects its user. Other kicks come after the commit.
+        let is_spared = batch.sets_password_of(name);
+        if is_spared {
+            order(request, ControlOrder::Spare(message.connection)).await;
+        }
+        let outcome = match store.run(&batch, Sender { username, client_id }, &actor).await {
+            Ok(outcome) => outcome?,
+            Err(failure) => return Some(batch.fail(&failure)),
+        };
+        if self.kicks {
+            if !is_spared && outcome.kicks.contains(name) {
+                order(request, ControlOrder::Spare(message.connection)).await;
+            }
+            self.users.kick(user.realm, outcome.kicks.iter().map(String::as_str)).await;
+        }
+        Some(outcome.responses)
+    }
+
+    /// Audits the refused commands, and writes the answer.
+    async fn conclude(&self, request: &ControlRequest, responses: &Responses) -> Vec<u8> {
+        let username = request.message.username.as_deref();
+        for (command, failure) in responses.failures() {
+            refused(Refused {
+                attempt: Attempt::Control,
+                name: name_of(username),
+                client_id: Some(request.message.client_id.as_str()),
+                address: request.address,
+                target: command,
+                reason: &failure.to_string(),
+            });
+        }
+        let realm = realm::split(username).realm;
+        responses.render(&self.users.locate(realm, responses.described_users()).await)
+    }
+}
+
+async fn order(request: &ControlRequest, order: ControlOrder) {
+    // A worker that has stopped has no client to tell.
+    let _ = request.worker.inbox.send(ToWorker::Control(order)).await;
+}
+
+/// The answer to commands whose change the log did not confirm.
+pub(crate) fn unconfirmed(error: RecordsError) -> Failure {
+    let reason = Chain(&error);
+    Failure::Store(match error {
+        RecordsError::Propose(_) | RecordsError::Contended => {
+            format!("Not confirmed ({reason}): check the result before you send it again")
+        }
+        _ => reason.to_string(),
+    })
+}
+
+fn random<const BYTES: usize>() -> Option<[u8; BYTES]> {
+    let mut bytes = [0; BYTES];
+    SystemRandom::new().fill(&mut bytes).ok().map(|()| bytes)
+}

@@ -1,0 +1,132 @@
+//! Reaches the connections of users on every worker of every broker.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_control::Connections;
+use broker_core::types::NodeId;
+use broker_policy::realm::{name_of, user_in};
+use bytes::Bytes;
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+
+use crate::cluster::{FrameKind, LinkEvent, Links, PeerHandler, Replier};
+use crate::threads::{ControlOrder, ToWorker, UserAddresses, WorkerHandle};
+
+/// A broker that takes longer is left out. Its clients are held to the new rights all the same.
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Bytes of names in one frame.
+const PART_BYTES: usize = 512 << 10;
+
+/// The body of a frame is this and a list of names, as JSON.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+enum Verb {
+    Kick,
+    Locate,
+}
+
+/// The connected users of a cluster.
+pub(crate) struct Users {
+    here: Workers,
+    links: Links,
+}
+
+impl Users {
+    /// Also serves the requests of other brokers from now on. Call it before clients get in.
+    pub(crate) fn new(workers: Arc<[WorkerHandle]>, links: Links) -> Self {
+        let here = Workers(workers);
+        links.serve(FrameKind::CONTROL..=FrameKind::CONTROL, Arc::new(here.clone()));
+        Self { here, links }
+    }
+
+    /// Disconnects these users of a realm. The empty name stands for clients without one.
+    pub(super) async fn kick(&self, realm: Option<&str>, names: impl IntoIterator<Item = &str>) {
+        self.ask(Verb::Kick, realm, names).await;
+    }
+
+    /// The connections of these users of a realm.
+    pub(super) async fn locate(
+        &self,
+        realm: Option<&str>,
+        names: impl IntoIterator<Item = &str>,
+    ) -> Connections {
+        let mut connections = Connections::new();
+        for (user, address) in self.ask(Verb::Locate, realm, names).await {
+            let name = name_of(Some(&user)).unwrap_or_default();
+            connections.entry(name.to_owned()).or_default().push(address);
+        }
+        connections
+    }
+
+    async fn ask(
+        &self,
+        verb: Verb,
+        realm: Option<&str>,
+        names: impl IntoIterator<Item = &str>,
+    ) -> UserAddresses {
+        let (mut found, mut part, mut bytes) = (Vec::new(), HashSet::new(), 0);
+        let mut names = names.into_iter().peekable();
+        while let Some(name) = names.next() {
+            bytes += name.len();
+            part.insert(match realm {
+                Some(realm) => user_in(realm, Some(name).filter(|n| !n.is_empty())).to_string(),
+                None => name.to_owned(),
+            });
+            if bytes >= PART_BYTES || names.peek().is_none() {
+                bytes = 0;
+                found.extend(self.ask_all(verb, std::mem::take(&mut part)).await);
+            }
+        }
+        found
+    }
+
+    async fn ask_all(&self, verb: Verb, users: HashSet<String>) -> UserAddresses {
+        let body = serde_json::to_vec(&(verb, &users)).unwrap_or_default();
+        let peers = self.links.live().into_iter().map(|node| {
+            tokio::time::timeout(PEER_TIMEOUT, self.links.request(node, FrameKind::CONTROL, &body))
+        });
+        let (answers, mut found) = tokio::join!(join_all(peers), self.here.ask(verb, users));
+        for answer in answers.into_iter().flatten().flatten() {
+            found.extend(serde_json::from_slice::<UserAddresses>(&answer).unwrap_or_default());
+        }
+        found
+    }
+}
+
+/// The workers of this broker.
+#[derive(Clone)]
+struct Workers(Arc<[WorkerHandle]>);
+
+impl Workers {
+    async fn ask(&self, verb: Verb, users: HashSet<String>) -> UserAddresses {
+        let users = &Arc::new(users);
+        let answers = self.0.iter().map(|worker| async move {
+            let (reply, answer) = oneshot::channel();
+            let order = match verb {
+                Verb::Kick => ControlOrder::Kick(Arc::clone(users), reply),
+                Verb::Locate => ControlOrder::Locate(Arc::clone(users), reply),
+            };
+            // A worker that has stopped drops the order, and has no connections.
+            let _ = worker.inbox.send(ToWorker::Control(order)).await;
+            answer.await.unwrap_or_default()
+        });
+        join_all(answers).await.concat()
+    }
+}
+
+impl PeerHandler for Workers {
+    fn peer_frame(&self, _from: NodeId, _kind: u8, body: Bytes, replier: Replier) {
+        let Ok((verb, users)) = serde_json::from_slice(&body) else {
+            return replier.fail("the request about users is malformed");
+        };
+        let workers = self.clone();
+        tokio::spawn(async move {
+            let found = workers.ask(verb, users).await;
+            replier.reply(&serde_json::to_vec(&found).unwrap_or_default());
+        });
+    }
+
+    fn link_event(&self, _event: &LinkEvent) {}
+}

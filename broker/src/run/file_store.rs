@@ -1,0 +1,137 @@
+//! The policy files of a running stand-alone broker. HUP and `$CONTROL` take turns at them. IO.
+//!
+//! The file is the truth: a command's change is written first and enforced afterwards.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use broker_control::{Batch, Context, Failure, Outcome, Sender};
+use broker_policy::{RecordSet, realm};
+use broker_records::{Actor, Owner};
+use tokio::sync::Mutex;
+
+use super::AloneError;
+use super::policy_files::PolicyFiles;
+use crate::cluster::meta::MetaGroup;
+use crate::control::{Document, Store, unconfirmed};
+use crate::records::Records;
+use crate::telemetry::Chain;
+
+/// A clone shares the files.
+#[derive(Clone)]
+pub(super) struct FileStore {
+    records: Records,
+    state: Arc<Mutex<InForce>>,
+}
+
+struct InForce {
+    files: PolicyFiles,
+    /// The documents that commands have used. The enforced records agree with each one.
+    documents: BTreeMap<PathBuf, Document>,
+}
+
+impl FileStore {
+    pub(super) fn new(files: PolicyFiles, meta: &MetaGroup) -> Self {
+        let state = Arc::new(Mutex::new(InForce { files, documents: BTreeMap::new() }));
+        Self { records: Records::new(meta.clone()), state }
+    }
+
+    /// Puts the records into force that the files had at the start.
+    pub(super) async fn start(&self, records: &RecordSet) -> Result<(), AloneError> {
+        self.enforce(&self.state.lock().await.files, records).await
+    }
+
+    /// Reads the files again, or other files in their place, and says whether they are in force.
+    /// Faults are logged, and the old policy stays.
+    pub(super) async fn reload(&self, other: Option<PolicyFiles>) -> bool {
+        let mut state = self.state.lock().await;
+        state.documents.clear();
+        let files = other.unwrap_or_else(|| state.files.clone());
+        let is_in_force = self.read_again(&files).await;
+        if is_in_force {
+            state.files = files;
+        }
+        is_in_force
+    }
+
+    async fn read_again(&self, files: &PolicyFiles) -> bool {
+        let records = match files.read() {
+            Ok(records) => records,
+            Err(faults) => {
+                for fault in faults.0 {
+                    tracing::error!(error = %fault, "policy files are refused, the old policy stays");
+                }
+                return false;
+            }
+        };
+        if let Err(error) = self.enforce(files, &records).await {
+            let error = Chain(&error).to_string();
+            tracing::error!(error, "policy files are not in force, the old policy stays");
+            return false;
+        }
+        tracing::info!(revision = records.revision().short(), "policy files are in force");
+        true
+    }
+
+    async fn enforce(&self, files: &PolicyFiles, wanted: &RecordSet) -> Result<(), AloneError> {
+        let replaced = self.records.replace(&files.actor(), wanted).await;
+        let reason = |error| AloneError::Refused { reason: Chain(&error).to_string() };
+        self.enforced(replaced.map_err(reason)?.serial).await
+    }
+
+    async fn enforced(&self, serial: u64) -> Result<(), AloneError> {
+        self.records.enforced(serial).await.is_empty().then_some(()).ok_or(AloneError::NotEnforced)
+    }
+
+    /// Takes a document out of the state. An edit by hand is put into force first, so that no
+    /// command overwrites it.
+    async fn take(&self, state: &mut InForce, path: &Path) -> Result<Document, Failure> {
+        if let Some(document) = state.documents.remove(path).filter(Document::is_current) {
+            return Ok(document);
+        }
+        let unusable = |why| Failure::Store(format!("Can't use {}: {why}", path.display()));
+        let document = Document::read(path).map_err(unusable)?;
+        match self.read_again(&state.files).await {
+            true => Ok(document),
+            false => Err(unusable("a policy file is refused; see the broker's log".to_owned())),
+        }
+    }
+}
+
+impl Store for FileStore {
+    async fn run(
+        &self,
+        batch: &Batch,
+        mut sender: Sender<'_>,
+        actor: &Actor,
+    ) -> Result<Option<Outcome>, Failure> {
+        let mut state = self.state.lock().await;
+        let user = realm::split(sender.username);
+        let Some(path) = state.files.document_of(user.realm).cloned() else { return Ok(None) };
+        let mut document = self.take(&mut state, &path).await?;
+        if !sender.may_command(&self.records.current()) {
+            state.documents.insert(path, document);
+            return Err(Failure::NotAuthorized);
+        }
+        if user.realm.is_some() {
+            // A document knows no realms.
+            sender.username = user.name;
+        }
+        let (before, reserved) = (document.policy.clone(), &state.files.reserved_prefixes());
+        let (after, outcome) = batch.run(&before, Context { sender, owner: Owner::File, reserved });
+        let changed = after.records().keys_changed_since(before.records());
+        if !changed.is_empty() {
+            document.write(after).map_err(|error| {
+                Failure::Store(format!("Can't write {}: {error}", path.display()))
+            })?;
+            let versions = [&before, &document.policy];
+            let plan = |enforced: &_| (state.files.edit(&path, &changed, versions, enforced), ());
+            let edited = self.records.edit(actor, plan).await.map_err(unconfirmed)?;
+            self.enforced(edited.serial).await.map_err(|e| Failure::Store(e.to_string()))?;
+        }
+        // After a failure above, the next command starts from the file again.
+        state.documents.insert(path, document);
+        Ok(Some(outcome))
+    }
+}

@@ -1,0 +1,109 @@
+//! Commands on any broker of a cluster.
+
+use std::path::Path;
+
+use broker_admin_api::path;
+use broker_config::Control;
+use serde_json::json;
+use tempfile::NamedTempFile;
+
+use super::*;
+use crate::support::broker::Broker;
+use crate::support::eventually;
+
+/// Brokers that have imported this document, and their addresses.
+pub(crate) fn cluster(size: usize, document: &Path, kick: bool) -> (Vec<Broker>, Vec<SocketAddr>) {
+    let control = Control { initial_document: Some(document.into()), kick, ..Control::default() };
+    let brokers = Broker::cluster_with(size, |raw| raw.control = Some(control.clone()));
+    let addresses = brokers.iter().map(ready).collect();
+    (brokers, addresses)
+}
+
+fn ready(broker: &Broker) -> SocketAddr {
+    let address = broker.process.listener("plain");
+    eventually("admin gets in", || {
+        (Client::plain(address).connect("", Some("admin"), b"secret") == 0).then_some(address)
+    })
+}
+
+fn file() -> NamedTempFile {
+    let file = NamedTempFile::new().unwrap();
+    std::fs::write(&file, document(DocumentForm::V2_1)).unwrap();
+    file
+}
+
+#[test]
+fn a_change_on_any_broker_holds_on_all_when_its_answer_arrives() {
+    let file = file();
+    let (_brokers, addresses) = cluster(3, file.path(), false);
+    administrator(addresses[1]).ok(CREATE_ANN);
+    let mut devices: Vec<_> = addresses.iter().map(|at| log_in(*at, "ann", "secret")).collect();
+    for address in addresses.iter().cycle().take(9) {
+        let mut admin = administrator(*address);
+        for (verb, code) in [("remove", NOT_AUTHORIZED), ("add", NO_SUBSCRIBERS)] {
+            admin.ok(&format!(r#"{verb}ClientRole "username":"ann","rolename":"client""#));
+            for device in &mut devices {
+                assert_eq!(device.publish_acknowledged("t", b""), code);
+            }
+        }
+    }
+}
+
+#[test]
+fn kicks_and_connections_span_the_cluster_and_a_dead_broker_catches_up() {
+    let file = file();
+    let (mut brokers, addresses) = cluster(3, file.path(), true);
+    let mut admin = administrator(addresses[1]);
+    admin.ok(CREATE_ANN);
+    let mut devices: Vec<_> = addresses.iter().map(|at| log_in(*at, "ann", "secret")).collect();
+    let mut bystander = brokers[0].plain("p");
+    let ann = admin.ok(r#"getClient "username":"ann""#);
+    assert_eq!(ann["client"]["connections"], json!(vec![json!({"address": "127.0.0.1"}); 3]));
+    admin.ok(r#"modifyRole "rolename":"client","allowwildcardsubs":false"#);
+    devices.iter_mut().for_each(Client::expect_kick);
+    admin.fails(r#"deleteClient "username":"pump""#, "operator");
+    bystander.ping();
+
+    brokers[2].process.signal("KILL");
+    brokers[2].process.wait();
+    admin.ok(r#"deleteRole "rolename":"client""#);
+    brokers[2].restart();
+    administrator(ready(&brokers[2])).fails(r#"getRole "rolename":"client""#, "Role not found");
+    eventually("the audit has the change and the refusal", || {
+        let (_, trail) = brokers[0].call("GET", path::AUDIT, "");
+        (trail.contains("\"ann\"") && trail.contains("deleteClient")).then_some(())
+    });
+}
+
+#[test]
+fn commands_on_three_brokers_at_once_lose_no_update() {
+    let file = file();
+    let (_brokers, addresses) = cluster(3, file.path(), true);
+    let mut watcher = administrator(addresses[0]);
+    watcher.ok(r#"createRole "rolename":"r""#);
+    let mut admins: Vec<_> = addresses.iter().map(|at| log_in(*at, "admin", "secret")).collect();
+    for n in 0..150 {
+        let line =
+            format!(r#"addRoleACL "rolename":"r","acltype":"subscribeLiteral","topic":"{n}""#);
+        admins[n % 3].publish(DYNAMIC_SECURITY_TOPIC, &message(&line));
+    }
+    for _ in 0..150 {
+        assert_eq!(watcher.answer(), json!({"command": "addRoleACL"}));
+    }
+    let role = watcher.ok(r#"getRole "rolename":"r""#);
+    assert_eq!(role["role"]["acls"].as_array().unwrap().len(), 150);
+    assert_eq!(watcher.ok("getDetails")["changeIndex"], 151);
+}
+
+#[test]
+fn a_broker_without_the_table_refuses_an_administrators_command() {
+    let file = file();
+    let mut broker = cluster(1, file.path(), true).0.remove(0);
+    broker.process.signal("TERM");
+    assert!(broker.process.wait().success());
+    broker.raw.control = None;
+    broker.restart();
+    let mut admin = administrator(ready(&broker));
+    let code = admin.publish_acknowledged(DYNAMIC_SECURITY_TOPIC, &message("listRoles"));
+    assert_eq!(code, NOT_AUTHORIZED);
+}
