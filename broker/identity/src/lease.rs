@@ -1,0 +1,79 @@
+//! How long an outside user stays connected, and when its source is asked again.
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+use broker_config::Source;
+use broker_policy::RefusalReason;
+use broker_policy::outside::LoginEnd;
+
+use crate::finding::{Finding, Reply, User};
+use crate::millis;
+
+/// Stands for the cache's time where a source has no cache.
+const UNCACHED_MILLIS: u64 = 60_000;
+
+/// The standing of one connection with its source.
+#[derive(Debug)]
+pub struct Lease {
+    user: User,
+    confirmed_at: u64,
+    due_at: u64,
+    /// The time between two checks.
+    interval: u64,
+    /// How long a confirmation lasts while the source is down.
+    patience: u64,
+}
+
+impl Lease {
+    /// Starts from an answer to a question that left at `confirmed_at`.
+    pub fn new(source: &Source, user: User, confirmed_at: u64) -> Self {
+        let period = if source.cache.is_zero() { UNCACHED_MILLIS } else { millis(source.cache) };
+        // Users who came at once spread over 50 to 90 % of the period. The rest is for the answer.
+        let spread = BuildHasherDefault::<DefaultHasher>::default().hash_one(&user.stored_name);
+        let interval = period / 2 + spread % (period * 2 / 5 + 1);
+        let patience = period + millis(source.grace);
+        Self { user, confirmed_at, due_at: confirmed_at + interval, interval, patience }
+    }
+
+    /// The user as the source last described it.
+    pub const fn user(&self) -> &User {
+        &self.user
+    }
+
+    /// When the source last confirmed the user. Only a newer reply renews the lease.
+    pub const fn confirmed_at(&self) -> u64 {
+        self.confirmed_at
+    }
+
+    /// When the source is to be asked again.
+    pub const fn due_at(&self) -> u64 {
+        self.due_at
+    }
+
+    /// Takes the source's new reply.
+    ///
+    /// # Errors
+    /// The reason why the connection must end.
+    pub fn renew(&mut self, now: u64, reply: Reply) -> Result<(), LoginEnd> {
+        let deadline = self.confirmed_at + self.patience;
+        match reply.finding {
+            Finding::User(user) if user.hash != self.user.hash => Err(LoginEnd::Revoked),
+            Finding::User(user) if user.stored_name != self.user.stored_name => {
+                Err(LoginEnd::Changed)
+            }
+            Finding::User(user) => {
+                self.user.expires_at = user.expires_at;
+                self.confirmed_at = reply.asked_at;
+                self.due_at = reply.asked_at + self.interval;
+                Ok(())
+            }
+            Finding::Refused(RefusalReason::CredentialExpired) => Err(LoginEnd::Expired),
+            Finding::Refused(_) | Finding::NotMine => Err(LoginEnd::Revoked),
+            Finding::Unavailable if now >= deadline => Err(LoginEnd::Unconfirmed),
+            Finding::Unavailable => {
+                self.due_at = deadline.min(now + self.interval);
+                Ok(())
+            }
+        }
+    }
+}

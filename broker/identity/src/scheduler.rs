@@ -1,0 +1,225 @@
+//! Decides which questions reach one source, and when.
+//!
+//! The cache answers first. Equal questions share one request. The questions about one user take turns.
+//! All others leave in the order of their arrival, within the limit and while the breaker allows it.
+
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+
+use broker_config::Source;
+use broker_policy::RefusalReason;
+
+use crate::breaker::Breaker;
+use crate::cache::Cache;
+use crate::finding::{Finding, Reply, User};
+use crate::key::{Key, Query};
+use crate::millis;
+use crate::question::Question;
+
+/// The memory of waiting logins: room for about 100,000. Further ones find the source unavailable.
+pub(crate) const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// What a waiting login counts for, beside its texts.
+const WAITER_BYTES: usize = 256;
+
+/// Different questions that wait for one user. Further ones find the source unavailable.
+pub(crate) const QUESTIONS_PER_USER_MAX: usize = 64;
+
+/// A login that waits for a reply.
+pub trait Waiter {
+    /// Whether it has given up.
+    fn is_gone(&self) -> bool;
+    /// Hands the reply over.
+    fn tell(self, reply: Reply);
+}
+
+/// The numbers of one source.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Load {
+    /// Questions that the source got.
+    pub questions: u64,
+    /// Questions that it failed to answer.
+    pub failures: u64,
+    /// Questions that the cache answered.
+    pub cache_hits: u64,
+    /// Answers and refusals in the cache.
+    pub cache_entries: u64,
+    /// Questions under way.
+    pub requests: u64,
+    /// Questions that wait for their turn.
+    pub waiting: u64,
+    /// Whether the circuit breaker is open.
+    pub is_breaker_open: bool,
+}
+
+/// A question that waits or is under way.
+struct Request<W> {
+    question: Question,
+    user: Key,
+    waiters: Vec<W>,
+    bytes: usize,
+}
+
+/// The cache, the queue and the circuit breaker of one source.
+pub struct Scheduler<W> {
+    answers: Cache,
+    /// Kept apart, so that a flood of unknown names pushes no user out.
+    refusals: Cache,
+    breaker: Breaker,
+    requests: HashMap<Key, Request<W>>,
+    /// For each user with a request: the requests that wait behind it.
+    turns: HashMap<Key, VecDeque<Key>>,
+    ready: VecDeque<Key>,
+    waiting_bytes: usize,
+    requests_max: u64,
+    load: Load,
+}
+
+impl<W: Waiter> Scheduler<W> {
+    /// An idle scheduler with the source's limits.
+    pub fn new(source: &Source) -> Self {
+        let cache = |lifetime| Cache::new(millis(lifetime), source.cache_entries_max as usize);
+        Self {
+            answers: cache(source.cache),
+            refusals: cache(source.refusal_cache),
+            breaker: Breaker::default(),
+            requests: HashMap::new(),
+            turns: HashMap::new(),
+            ready: VecDeque::new(),
+            waiting_bytes: 0,
+            requests_max: source.requests_max.into(),
+            load: Load::default(),
+        }
+    }
+
+    /// The cached reply, if its question left at `since` or later.
+    pub fn cached(&mut self, now: u64, key: Key, since: u64) -> Option<Reply> {
+        let reply = self.answers.get(now, key).or_else(|| self.refusals.get(now, key));
+        let reply = reply.filter(|reply| reply.asked_at >= since)?.clone();
+        self.load.cache_hits += 1;
+        Some(reply)
+    }
+
+    /// Queues a question. Call [`Self::next_question`] afterwards.
+    pub fn enqueue(&mut self, now: u64, query: &Query, waiter: W) {
+        let Question { username, client_id, password } = &query.question;
+        let bytes = WAITER_BYTES
+            + username.len()
+            + client_id.len()
+            + password.as_ref().map_or(0, |password| password.len());
+        let is_new = !self.requests.contains_key(&query.key);
+        let behind = self.turns.get(&query.user).map_or(0, VecDeque::len);
+        let is_blocked = behind >= QUESTIONS_PER_USER_MAX || !self.breaker.allows(now);
+        if is_new && is_blocked || self.waiting_bytes + bytes > WAITING_BYTES_MAX {
+            return waiter.tell(Reply { finding: Finding::Unavailable, asked_at: now });
+        }
+        let request = self.requests.entry(query.key).or_insert_with(|| {
+            match self.turns.entry(query.user) {
+                Entry::Occupied(mut turns) => turns.get_mut().push_back(query.key),
+                Entry::Vacant(turns) => {
+                    turns.insert(VecDeque::new());
+                    self.ready.push_back(query.key);
+                }
+            }
+            Request {
+                question: query.question.clone(),
+                user: query.user,
+                waiters: Vec::new(),
+                bytes: 0,
+            }
+        });
+        request.waiters.push(waiter);
+        request.bytes += bytes;
+        self.waiting_bytes += bytes;
+    }
+
+    /// A question that may leave now. Each one needs a call of [`Self::answered`].
+    pub fn next_question(&mut self, now: u64) -> Option<(Key, Question)> {
+        loop {
+            let key = *self.ready.front()?;
+            let request = self.requests.get_mut(&key)?;
+            if !self.breaker.allows(now) || request.waiters.iter().rev().all(W::is_gone) {
+                self.ready.pop_front();
+                self.finish(key, &Reply { finding: Finding::Unavailable, asked_at: now });
+                continue;
+            }
+            if self.load.requests >= self.requests_max {
+                return None;
+            }
+            self.ready.pop_front();
+            self.breaker.asked();
+            self.load.requests += 1;
+            self.load.questions += 1;
+            return Some((key, std::mem::take(&mut request.question)));
+        }
+    }
+
+    /// Keeps the reply and tells all who wait for it. Call [`Self::next_question`] afterwards.
+    pub fn answered(&mut self, now: u64, key: Key, reply: Reply) {
+        self.load.requests -= 1;
+        self.breaker.answered(now, reply.finding == Finding::Unavailable);
+        self.finish(key, &reply);
+        match reply.finding {
+            Finding::Unavailable => self.load.failures += 1,
+            Finding::User(_) => {
+                self.refusals.remove(key);
+                self.answers.insert(now, key, reply);
+            }
+            Finding::NotMine | Finding::Refused(_) => {
+                self.answers.remove(key);
+                self.refusals.insert(now, key, reply);
+            }
+        }
+    }
+
+    fn finish(&mut self, key: Key, reply: &Reply) {
+        let Some(request) = self.requests.remove(&key) else { return };
+        self.waiting_bytes -= request.bytes;
+        match self.turns.get_mut(&request.user).and_then(VecDeque::pop_front) {
+            Some(next) => self.ready.push_back(next),
+            None => drop(self.turns.remove(&request.user)),
+        }
+        request.waiters.into_iter().for_each(|waiter| waiter.tell(reply.clone()));
+    }
+
+    /// Keeps the fact that a password does not fit a hash, for as long as a refusal.
+    pub fn note_wrong(&mut self, now: u64, attempt: Key) {
+        let finding = Finding::Refused(RefusalReason::WrongPassword);
+        self.refusals.insert(now, attempt, Reply { finding, asked_at: now });
+    }
+
+    /// Whether this attempt has failed lately.
+    pub fn is_wrong(&self, now: u64, attempt: Key) -> bool {
+        self.refusals.get(now, attempt).is_some()
+    }
+
+    /// Drops an answer if its question left before `since`.
+    pub fn invalidate(&mut self, now: u64, key: Key, since: u64) {
+        if self.answers.get(now, key).is_some_and(|reply| reply.asked_at < since) {
+            self.answers.remove(key);
+        }
+    }
+
+    /// The newest answer about this user. It reads the whole cache.
+    pub fn user_named(&self, now: u64, name: &str) -> Option<User> {
+        let replies = self.answers.replies(now);
+        let users = replies.filter_map(|reply| Some((reply.asked_at, reply.user_named(name)?)));
+        users.max_by_key(|(asked_at, _)| *asked_at).map(|(_, user)| user.clone())
+    }
+
+    /// Drops the answers about this user. Refusals hold no names, so all of them go.
+    pub fn forget(&mut self, name: &str) {
+        self.answers.retain(|reply| reply.user_named(name).is_none());
+        self.refusals.retain(|_| false);
+    }
+
+    /// The numbers now.
+    pub fn load(&self) -> Load {
+        Load {
+            cache_entries: (self.answers.len() + self.refusals.len()) as u64,
+            waiting: self.requests.len() as u64 - self.load.requests,
+            is_breaker_open: self.breaker.is_open(),
+            ..self.load
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! From a source's answer to the end of a connection.
+
+use broker_policy::RefusalReason::{
+    CredentialExpired, SourceUnavailable, UnknownUser, WrongPassword,
+};
+use broker_policy::outside::{LoginEnd, OutsideUser};
+use broker_policy::{PasswordHash, Quotas};
+
+use super::{source, user};
+use crate::Finding::{NotMine, Refused, Unavailable};
+use crate::{Chain, Finding, Identity, Lease, Reply, UnusableIdentity, User};
+
+#[test]
+fn the_first_source_that_knows_the_user_or_fails_decides() {
+    let ann = || Finding::User(user("ann", &[]));
+    for (findings, goes_on, expected) in [
+        ([NotMine, ann()], false, Ok(())),
+        ([NotMine, NotMine], false, Err(UnknownUser)),
+        ([Refused(WrongPassword), ann()], false, Err(WrongPassword)),
+        ([Unavailable, ann()], false, Err(SourceUnavailable)),
+        ([Unavailable, ann()], true, Ok(())),
+        ([Refused(WrongPassword), NotMine], true, Err(WrongPassword)),
+        ([Unavailable, Refused(WrongPassword)], true, Err(SourceUnavailable)),
+    ] {
+        let mut chain = Chain::default();
+        let found = findings.iter().find_map(|one| chain.step(one.clone(), goes_on).break_value());
+        assert_eq!(found.flatten().map(drop).ok_or(chain.refusal()), expected, "{findings:?}");
+    }
+}
+
+#[test]
+fn reserved_groups_are_left_out_and_the_sources_own_are_added() {
+    let ann = user("ann", &["z", "$user:bob", "k8s:anonymous", "", "a\0b", "/a + #", "z"]);
+    assert_eq!(OutsideUser::of(&ann.stored_name).unwrap().groups, ["/a + #", "devices", "z"]);
+}
+
+#[test]
+fn a_broken_identity_is_unusable() {
+    let ann = || Identity::named("ann");
+    let quotas = Quotas { bytes_per_second: Some(0), ..Quotas::default() };
+    for (identity, expected) in [
+        (Identity::named(""), UnusableIdentity::Name),
+        (Identity::named("ann\0staff\0{}"), UnusableIdentity::Name),
+        (Identity::named("a".repeat(5_000)), UnusableIdentity::Name),
+        (Identity { quotas, ..ann() }, UnusableIdentity::ZeroRate),
+        (Identity { groups: vec!["g".repeat(70_000)], ..ann() }, UnusableIdentity::TooLarge),
+    ] {
+        assert_eq!(User::new(&source(), identity, None), Err(expected));
+    }
+}
+
+#[test]
+fn checks_are_spread_and_all_come_within_the_caches_time() {
+    let mut by_second = [0; 60];
+    for number in 0..1_000 {
+        let lease = Lease::new(&source(), user(&format!("pump-{number}"), &[]), 0);
+        assert!((30_000..=54_000).contains(&lease.due_at()));
+        by_second[lease.due_at() as usize / 1_000] += 1;
+    }
+    assert!(by_second.iter().all(|checks| *checks < 100), "{by_second:?}");
+}
+
+#[test]
+fn only_the_same_identity_renews_a_lease() {
+    let ann = user("ann", &["a", "b"]);
+    let hash = PasswordHash::pbkdf2_sha512(b"new", &[1; 16], 1).ok();
+    for (finding, expected) in [
+        (Finding::User(user("ann", &["b", "a"])), Ok(())),
+        (Finding::User(user("ann", &["a"])), Err(LoginEnd::Changed)),
+        (Finding::User(User { hash, ..ann.clone() }), Err(LoginEnd::Revoked)),
+        (NotMine, Err(LoginEnd::Revoked)),
+        (Refused(CredentialExpired), Err(LoginEnd::Expired)),
+    ] {
+        let mut lease = Lease::new(&source(), ann.clone(), 0);
+        assert_eq!(lease.renew(55_000, Reply { finding, asked_at: 55_000 }), expected);
+        assert_eq!(lease.due_at() > 55_000, expected.is_ok());
+    }
+}
+
+#[test]
+fn an_outage_ends_a_lease_after_the_caches_time_and_the_grace_period() {
+    let mut lease = Lease::new(&source(), user("ann", &[]), 0);
+    let end = (0..10).find_map(|_| {
+        let now = lease.due_at();
+        Some((now, lease.renew(now, Reply { finding: Unavailable, asked_at: now }).err()?))
+    });
+    assert_eq!(end, Some((160_000, LoginEnd::Unconfirmed)));
+}

@@ -1,0 +1,27 @@
+//! The decisions under virtual time.
+
+mod login;
+mod scheduler;
+
+use broker_config::{FileSource, RawSource, Source};
+
+use crate::{Identity, User};
+
+/// Keeps answers for 60 s and refusals for 10 s, three of each. Takes two requests at a time.
+fn source() -> Source {
+    let raw = RawSource {
+        name: "registry".into(),
+        cache_entries_max: Some(3),
+        requests_max: Some(2),
+        grace_seconds: Some(100),
+        groups: vec!["devices".into()],
+        file: Some(FileSource { path: "/passwords".into(), ..FileSource::default() }),
+        ..RawSource::default()
+    };
+    raw.try_into().unwrap()
+}
+
+fn user(name: &str, groups: &[&str]) -> User {
+    let groups = groups.iter().map(ToString::to_string).collect();
+    User::new(&source(), Identity { groups, ..Identity::named(name) }, None).unwrap()
+}
