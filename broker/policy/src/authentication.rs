@@ -66,6 +66,27 @@ pub enum RefusalReason {
     /// No username, and the policy names no anonymous group.
     #[error("anonymous clients are refused")]
     AnonymousRefused,
+    /// The source of identity has disabled or locked the account.
+    #[error("the user is disabled at its source")]
+    DisabledAtSource,
+    /// The token, the account or the certificate has expired.
+    #[error("the credential has expired")]
+    CredentialExpired,
+    /// The token's signature, algorithm or claims are wrong.
+    #[error("the token is invalid")]
+    TokenInvalid,
+    /// The source refuses the user without a reason.
+    #[error("the source refuses the user")]
+    DeniedBySource,
+    /// The source's entry for this user is broken.
+    #[error("the source's entry for this user is unusable: see the broker's log")]
+    UnusableIdentity,
+    /// A source that might know the user gives no answer.
+    #[error("a source of identity is unavailable")]
+    SourceUnavailable,
+    /// A source names a user who has a client record.
+    #[error("the name belongs to one of the broker's own users")]
+    NameTaken,
 }
 
 impl RefusalReason {
@@ -82,6 +103,13 @@ impl RefusalReason {
             Self::CertificateMissing => "CertificateMissing",
             Self::WrongPassword => "WrongPassword",
             Self::AnonymousRefused => "AnonymousRefused",
+            Self::DisabledAtSource => "DisabledAtSource",
+            Self::CredentialExpired => "CredentialExpired",
+            Self::TokenInvalid => "TokenInvalid",
+            Self::DeniedBySource => "DeniedBySource",
+            Self::UnusableIdentity => "UnusableIdentity",
+            Self::SourceUnavailable => "SourceUnavailable",
+            Self::NameTaken => "NameTaken",
         }
     }
 }
@@ -130,12 +158,16 @@ impl Policy {
     /// connection is asked again after a change. A name that no record holds is a guest's.
     ///
     /// # Errors
-    /// `UnknownUser`, `Suspended`, `ClientIdNotAllowed` or `AnonymousRefused`.
+    /// `UnknownUser`, `Suspended`, `ClientIdNotAllowed`, `AnonymousRefused` or `NameTaken`.
     pub fn admits(&self, username: Option<&str>, client_id: &str) -> Result<(), RefusalReason> {
         let Some(username) = username.filter(|_| realm::name_of(username).is_some()) else {
             let is_open = self.strangers(username).anonymous_group.is_some();
             return if is_open { Ok(()) } else { Err(RefusalReason::AnonymousRefused) };
         };
+        if realm::split(Some(username)).source.is_some() {
+            let is_taken = self.client(realm::record_name(username)).is_some();
+            return if is_taken { Err(RefusalReason::NameTaken) } else { Ok(()) };
+        }
         let Some(client) = self.client(username) else {
             let is_open = self.strangers(Some(username)).guest_group.is_some();
             return if is_open { Ok(()) } else { Err(RefusalReason::UnknownUser) };

@@ -6,6 +6,8 @@
 //! NUL in a user name, and so do password files and certificates, so nobody can write another realm's.
 //! A session keeps the whole name, whereby it is held to the rights of the listener that its client
 //! came in by last. Spec: MQTT 5.0 section 1.5.4 [MQTT-1.5.4-2].
+//!
+//! The name of an [outside user](crate::outside) has two more parts.
 
 use std::sync::Arc;
 
@@ -13,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::{DefaultAccess, Record};
 
-const MARK: char = '\0';
+pub(crate) const MARK: char = '\0';
 
 /// What a realm's name and its own names are put together with, in names of groups and roles.
 const SEPARATOR: &str = "/";
@@ -25,17 +27,40 @@ pub struct RealmUser<'a> {
     pub realm: Option<&'a str>,
     /// What the client calls itself; `None` for one without user name.
     pub name: Option<&'a str>,
+    /// The source of identity that vouches for the user; `None` for the broker's own users.
+    pub source: Option<&'a str>,
 }
 
 /// Takes a user's name apart.
 pub fn split(username: Option<&str>) -> RealmUser<'_> {
     let Some(rest) = username.and_then(|username| username.strip_prefix(MARK)) else {
-        return RealmUser { realm: None, name: username };
+        return RealmUser { realm: None, name: username, source: None };
     };
-    match rest.split_once(MARK) {
-        Some((realm, name)) => RealmUser { realm: Some(realm), name: Some(name) },
-        None => RealmUser { realm: Some(rest), name: None },
+    let mut parts = rest.split(MARK);
+    let realm = parts.next().filter(|realm| !realm.is_empty());
+    RealmUser { realm, name: parts.next(), source: parts.next() }
+}
+
+/// The name that this user's client record has. For an outside user: the name that it would have.
+pub fn record_name(username: &str) -> &str {
+    match split(Some(username)) {
+        RealmUser { realm: None, name: Some(name), .. } => name,
+        RealmUser { realm: Some(realm), name: Some(name), .. } => {
+            &username[..realm.len() + name.len() + 2 * MARK.len_utf8()]
+        }
+        RealmUser { name: None, .. } => username,
     }
+}
+
+/// A name that is the same for all logins of one user, whatever groups its source gave each time.
+pub fn without_attributes(username: &Arc<str>) -> Arc<str> {
+    let outside = split(Some(username)).source.and_then(|_| username.rsplit_once(MARK));
+    outside.map_or_else(|| Arc::clone(username), |(user, _)| user.into())
+}
+
+/// The name that a group or a role has in a realm.
+pub(crate) fn name_in(realm: &str, name: &str) -> String {
+    [realm, SEPARATOR, name].concat()
 }
 
 /// What the client calls itself.
@@ -51,9 +76,15 @@ pub fn user_in(realm: &str, name: Option<&str>) -> Arc<str> {
     }
 }
 
-/// Whether the names are those of one user: who comes in by another listener is the same.
-pub fn is_same_user(one: Option<&str>, other: Option<&str>) -> bool {
-    name_of(one) == name_of(other)
+/// Whether `user` may resume a session of `owner`. The listener and the groups make no difference, but
+/// namesakes from two sources are two users.
+///
+/// An owner without a source may come from `mosquitto.db`. An outside user can't reach an own user's
+/// session that way: it is refused while the record exists, and the session ends with the record.
+pub fn may_resume(owner: Option<&str>, user: Option<&str>) -> bool {
+    let (owner, user) = (split(owner), split(user));
+    let is_imported = owner.source.is_none() && owner.realm == user.realm;
+    owner.name == user.name && (owner.source == user.source || is_imported)
 }
 
 /// What holds for a realm in place of the settings' own.
@@ -74,7 +105,7 @@ pub struct RealmSettings {
 /// Puts records into a realm: users, groups and roles are named as its own, and what the settings
 /// say is given apart.
 pub fn enter(realm: &str, records: Vec<Record>) -> (Vec<Record>, RealmSettings) {
-    let own = |name: &mut String| *name = [realm, SEPARATOR, name.as_str()].concat();
+    let own = |name: &mut String| *name = name_in(realm, name);
     let mut settings = RealmSettings::default();
     let mut entered = Vec::with_capacity(records.len());
     for record in records {
@@ -94,6 +125,7 @@ pub fn enter(realm: &str, records: Vec<Record>) -> (Vec<Record>, RealmSettings) 
                 own(&mut role.name);
                 Record::Role(role)
             }
+            other @ Record::Other(_) => other,
             Record::Settings(all) => {
                 settings = RealmSettings {
                     default_access: all.default_access,

@@ -1,6 +1,6 @@
 //! Users of one realm are none of another's.
 
-use crate::realm::{RealmUser, enter, is_same_user, name_of, split, user_in};
+use crate::realm::{RealmUser, enter, may_resume, name_of, split, user_in};
 use crate::record::DefaultAccess;
 use crate::{
     Acl, AclType, Action, AuthDecision, Client, Credential, Group, Policy, Record, RefusalReason,
@@ -46,11 +46,11 @@ fn policy() -> Policy {
 fn a_name_is_taken_apart_as_it_was_put_together() {
     for name in [Some("bob"), Some(""), None] {
         let user = user_in("inner", name);
-        assert_eq!(split(Some(&user)), RealmUser { realm: Some("inner"), name });
-        assert!(is_same_user(Some(&user), name) && name_of(Some(&user)) == name);
-        assert_eq!(split(name), RealmUser { realm: None, name });
+        assert_eq!(split(Some(&user)), RealmUser { realm: Some("inner"), name, source: None });
+        assert!(may_resume(Some(&user), name) && name_of(Some(&user)) == name);
+        assert_eq!(split(name), RealmUser { realm: None, name, source: None });
     }
-    assert!(!is_same_user(Some(&user_in("inner", None)), Some("inner")));
+    assert!(!may_resume(Some(&user_in("inner", None)), Some("inner")));
 }
 
 #[test]

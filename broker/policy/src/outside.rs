@@ -1,0 +1,137 @@
+//! Users whom a source of identity vouches for. Pure.
+//!
+//! Such a user has no record. The source's answer travels in the stored user name:
+//! `NUL realm NUL name NUL source NUL JSON`, where the realm may be empty. So every broker derives the
+//! same rights for a session, a will or a delayed message, without asking the source.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::realm::{self, MARK};
+use crate::record::{Acl, AclType, Quotas, Role, Substitution};
+
+/// The group of all outside users.
+pub const EVERYONE: &str = "$outside";
+
+/// The group whose only member is the outside user with this name.
+pub fn group_of_user(name: &str) -> String {
+    format!("$user:{name}")
+}
+
+/// Whether a source may put its users into this group. The broker and the operator reserve the others.
+pub fn is_open_group(group: &str) -> bool {
+    let is_reserved = group.starts_with('$') || group.starts_with("k8s:");
+    !is_reserved && !group.is_empty() && !group.contains(char::is_control)
+}
+
+/// A right from a table of mosquitto-go-auth.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Grant {
+    /// The action that it allows.
+    pub acl_type: AclType,
+    /// A topic filter. `%u` and `%c` may stand anywhere in a level.
+    pub topic: String,
+}
+
+/// What a source has said about a user.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct OutsideUser {
+    /// The source's name.
+    #[serde(skip)]
+    pub source: String,
+    /// The user's groups, sorted.
+    #[serde(skip_serializing_if = "is_default")]
+    pub groups: Vec<String>,
+    /// Limits on the user's connections and messages.
+    #[serde(skip_serializing_if = "is_default")]
+    pub quotas: Quotas,
+    /// Rights that are asked before those of the groups, sorted.
+    #[serde(skip_serializing_if = "is_default")]
+    pub grants: Vec<Grant>,
+    /// Whether the user may use every topic but `$CONTROL`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_superuser: bool,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl OutsideUser {
+    /// Reads a stored user name. `None`: it is no outside user's, or it is damaged.
+    pub fn of(username: &str) -> Option<Self> {
+        let source = realm::split(Some(username)).source?.to_owned();
+        let (_, json) = username.rsplit_once(MARK)?;
+        Some(Self { source, ..serde_json::from_str(json).ok()? })
+    }
+
+    /// The user name that sessions store, outside any realm. `name` must not hold NUL.
+    pub fn stored_name(&self, name: &str) -> Arc<str> {
+        let json = serde_json::to_string(self).unwrap_or_default();
+        format!("{MARK}{MARK}{name}{MARK}{}{MARK}{json}", self.source).into()
+    }
+
+    /// The role that holds the rights of a superuser.
+    pub(crate) fn superuser_role(&self) -> Option<Role> {
+        let types = AclType::ALL.into_iter().filter(|acl_type| !acl_type.is_literal());
+        let rights = types.flat_map(|kind| ["#", "$SYS/#", "$share/#"].map(|topic| (kind, topic)));
+        self.is_superuser.then(|| self.role("superuser", rights))
+    }
+
+    /// The role that holds the grants.
+    pub(crate) fn granted_role(&self) -> Option<Role> {
+        let rights = self.grants.iter().map(|grant| (grant.acl_type, grant.topic.as_str()));
+        (!self.grants.is_empty()).then(|| self.role("grants", rights))
+    }
+
+    fn role<'a>(&self, what: &str, rights: impl Iterator<Item = (AclType, &'a str)>) -> Role {
+        let acls = rights.map(|(acl_type, topic)| Acl {
+            acl_type,
+            topic: topic.to_owned(),
+            priority: 0,
+            allow: true,
+        });
+        Role {
+            acls: acls.collect(),
+            substitution: Substitution::Anywhere,
+            ..Role::new(format!("$source:{}:{what}", self.source))
+        }
+    }
+}
+
+/// Moves a name from [`OutsideUser::stored_name`] into a listener's realm.
+pub fn in_realm(realm: Option<&str>, username: &Arc<str>) -> Arc<str> {
+    match realm.zip(username.strip_prefix(MARK)) {
+        Some((realm, rest)) => format!("{MARK}{realm}{rest}").into(),
+        None => Arc::clone(username),
+    }
+}
+
+/// Why the connection of an outside user ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LoginEnd {
+    /// The token, the account or the certificate has expired.
+    Expired,
+    /// The source no longer accepts the user or the credential.
+    Revoked,
+    /// The source gives other groups or quotas. The next login gets them.
+    Changed,
+    /// The source has been down for longer than its grace period.
+    Unconfirmed,
+}
+
+impl LoginEnd {
+    /// The reason, for the client and the log.
+    #[must_use]
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::Expired => "the credential has expired: connect with a new one",
+            Self::Revoked => "the source of identity no longer accepts this login",
+            Self::Changed => "the user's groups or quotas have changed: connect again",
+            Self::Unconfirmed => "the source of identity has been unavailable for too long",
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The rights of users whom a source vouches for.
+
+use std::sync::Arc;
+
+use crate::outside::{EVERYONE, Grant, OutsideUser, group_of_user, in_realm};
+use crate::realm::{enter, may_resume, name_of, record_name, user_in, without_attributes};
+use crate::{
+    Acl, AclType, Action, Client, Group, Policy, Record, RefusalReason, Role, RoleAssignment,
+    Settings,
+};
+
+fn said(groups: &[&str]) -> OutsideUser {
+    let groups = groups.iter().map(ToString::to_string).collect();
+    OutsideUser { source: "staff".into(), groups, ..OutsideUser::default() }
+}
+
+/// A group with one rule about publishing.
+fn group(name: &str, priority: i32, topic: &str, allow: bool) -> [Record; 2] {
+    let acl = Acl { acl_type: AclType::PublishClientSend, topic: topic.into(), priority: 0, allow };
+    let roles = vec![RoleAssignment::with_priority(name, priority)];
+    [
+        Record::Role(Role { acls: vec![acl], ..Role::new(name) }),
+        Record::Group(Group { name: name.into(), roles, ..Group::default() }),
+    ]
+}
+
+fn may(policy: &Policy, user: &Arc<str>, topic: &str) -> bool {
+    policy.authorizer(Some(user), "c").allows(Action::Publish, topic)
+}
+
+#[test]
+fn a_stored_name_keeps_odd_groups_in_any_realm() {
+    let user = said(&["a\0b", "\"],\"isSuperuser\":true", "CN=Ops,OU=+/#"]);
+    for (realm, record) in [(None, "änn".into()), (Some("inner"), user_in("inner", Some("änn")))]
+    {
+        let stored = in_realm(realm, &user.stored_name("änn"));
+        assert_eq!(OutsideUser::of(&stored).as_ref(), Some(&user));
+        assert_eq!((name_of(Some(&stored)), record_name(&stored)), (Some("änn"), &*record));
+        assert_eq!(OutsideUser::of(&record), None);
+    }
+}
+
+#[test]
+fn the_stored_format_stays_readable() {
+    let stored = "\0\0ann\0staff\0{\"groups\":[\"a\"],\"ofLaterVersion\":1}";
+    assert_eq!(OutsideUser::of(stored), Some(said(&["a"])));
+}
+
+#[test]
+fn priority_decides_across_all_groups() {
+    let personal = group(&group_of_user("bob"), 200, "valve", true);
+    let groups = [group("a", 0, "#", true), group("z", 100, "valve", false), personal];
+    let policy = Policy::from_records(groups.concat()).unwrap();
+    let user = said(&["a", "unknown", "z"]);
+    assert!(may(&policy, &user.stored_name("ann"), "news"));
+    assert!(!may(&policy, &user.stored_name("ann"), "valve"));
+    assert!(may(&policy, &user.stored_name("bob"), "valve"));
+}
+
+#[test]
+fn an_odd_name_reaches_no_topic_of_another_user() {
+    let policy = Policy::from_records(group(EVERYONE, 0, "home/%u/#", true)).unwrap();
+    for (name, is_allowed) in [("ann", true), ("ann/door", false), ("+", false), ("#", false)] {
+        assert_eq!(
+            may(&policy, &said(&[]).stored_name(name), "home/ann/door"),
+            is_allowed,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn the_name_of_an_own_user_gives_no_login_and_no_right() {
+    let own = Record::Client(Client { username: "ann".into(), ..Client::default() });
+    let policy = Policy::from_records(group("a", 0, "#", true).into_iter().chain([own])).unwrap();
+    let ann = said(&["a"]).stored_name("ann");
+    assert_eq!(policy.admits(Some(&ann), "c"), Err(RefusalReason::NameTaken));
+    assert!(!may(&policy, &ann, "news"));
+}
+
+#[test]
+fn a_user_is_a_name_and_a_source_whatever_the_groups() {
+    let (ann, promoted) = (said(&[]).stored_name("ann"), said(&["a"]).stored_name("ann"));
+    let namesake = OutsideUser { source: "guests".into(), ..said(&[]) }.stored_name("ann");
+    for (user, is_same) in [(promoted, true), (namesake, false), ("ann".into(), false)] {
+        assert_eq!(may_resume(Some(&ann), Some(&user)), is_same, "{user:?}");
+        assert_eq!(without_attributes(&ann) == without_attributes(&user), is_same, "{user:?}");
+    }
+    assert!(may_resume(Some("ann"), Some(&ann)), "a session of mosquitto.db");
+    assert!(!may_resume(Some(&user_in("inner", Some("ann"))), Some(&ann)));
+}
+
+#[test]
+fn a_realms_groups_hold_only_in_that_realm() {
+    let (mut records, realm) = enter("inner", group("a", 0, "#", true).to_vec());
+    records.push(Record::Settings(Settings {
+        realms: [("inner".into(), realm)].into(),
+        ..Settings::default()
+    }));
+    let policy = Policy::from_records(records).unwrap();
+    let ann = said(&["a", "inner/a"]).stored_name("ann");
+    assert!(may(&policy, &in_realm(Some("inner"), &ann), "news"));
+    assert!(!may(&policy, &ann, "news"));
+}
+
+#[test]
+fn grants_allow_their_topics_and_a_superuser_all_but_control() {
+    let policy = Policy::default();
+    let grants = vec![Grant { acl_type: AclType::PublishClientSend, topic: "dev-%u/#".into() }];
+    let ann = OutsideUser { grants, ..said(&[]) }.stored_name("ann");
+    assert!(may(&policy, &ann, "dev-ann/a") && !may(&policy, &ann, "dev-bob/a"));
+    let root = OutsideUser { is_superuser: true, ..said(&[]) }.stored_name("root");
+    assert!(
+        may(&policy, &root, "dev-bob/a") && !may(&policy, &root, "$CONTROL/dynamic-security/v1")
+    );
+}
