@@ -28,6 +28,20 @@ pub struct AccessRequest {
     pub action: AccessAction,
     /// The Topic Name or Topic Filter.
     pub topic: String,
+    /// Assumes that this source accepts the user with these groups. Without it the broker looks the
+    /// user up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assume: Option<OutsideIdentity>,
+}
+
+/// A user's source of identity and groups.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutsideIdentity {
+    /// The source's name.
+    pub source: String,
+    /// The groups.
+    #[serde(default)]
+    pub groups: Vec<String>,
 }
 
 /// The answer to an [`AccessRequest`]. `E` is `broker_policy::Explanation`.
@@ -39,4 +53,7 @@ pub struct AccessDecision<E> {
     pub refusal: Option<String>,
     /// The decision of the rules.
     pub explanation: E,
+    /// The source that knows or refuses the user; `None` for own and unknown users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<OutsideIdentity>,
 }

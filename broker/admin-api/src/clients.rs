@@ -11,6 +11,9 @@ pub struct ClientSummary {
     pub client_id: String,
     /// The user; `None` for an anonymous client.
     pub username: Option<String>,
+    /// The user's source of identity; `None` for the cluster's own users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
     /// The broker that has the connection, or the session in its memory.
     pub broker: Option<String>,
     /// Whether the client is connected.

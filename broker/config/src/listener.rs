@@ -122,6 +122,12 @@ pub enum CertificateUsername {
 }
 
 impl Listener {
+    /// Whether the source of identity is meant for this listener.
+    #[must_use]
+    pub fn asks(&self, source: &crate::Source) -> bool {
+        source.listeners.is_empty() || source.listeners.contains(&self.name)
+    }
+
     /// Whether anything is said on a connection before MQTT.
     pub fn has_handshake(&self) -> bool {
         self.protocol.is_tls() || self.protocol.is_websocket() || self.proxy_protocol

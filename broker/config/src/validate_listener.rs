@@ -342,7 +342,12 @@ fn client_certificates(
             tls.client_ca.as_ref().or(folder)
         }),
     };
-    if client_ca.is_none() {
+    let has_source = x509
+        && config.authentication.iter().any(|source| {
+            source.certificates.is_some()
+                && (source.listeners.is_empty() || source.listeners.contains(&name))
+        });
+    if client_ca.is_none() && !has_source {
         return Err(ConfigError::NoClientCa { name, mode });
     }
     Ok(asked)

@@ -1,11 +1,13 @@
 //! Lists, describes and disconnects clients.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use broker_admin_api::{
     ClientDetail, ClientList, ClientPage, ClientQuery, ClientRequest, DisconnectRequest,
     Disconnected, Reason,
 };
+use broker_records::Actor;
+use broker_records::audit::Note;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
@@ -74,19 +76,22 @@ pub(super) async fn describe(
 
 pub(super) async fn disconnect(
     State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
     body: Body<DisconnectRequest>,
 ) -> Answer<Disconnected> {
     let Json(request) = body?;
     for worker in context.workers.iter() {
         if ask(worker, |reply| Inspect::Disconnect(request.clone(), reply)).await? {
             tracing::info!(client_id = ?request.client_id, "an administrator disconnected a client");
+            let detail = format!("disconnected the client {}", request.client_id);
+            crate::audit::acted(Note::action(actor, detail));
             return Ok(Json(Disconnected { disconnected: true }));
         }
     }
     Ok(Json(Disconnected { disconnected: false }))
 }
 
-async fn ask<T>(
+pub(super) async fn ask<T>(
     worker: &WorkerHandle,
     question: impl FnOnce(oneshot::Sender<T>) -> Inspect,
 ) -> Result<T, Refusal> {

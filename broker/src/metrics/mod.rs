@@ -6,6 +6,7 @@
 
 mod cluster;
 mod hub;
+mod identity;
 mod limits;
 mod page;
 mod queues;
@@ -17,6 +18,7 @@ use std::sync::{Arc, Mutex};
 use crate::cluster::Links;
 use crate::cluster::meta::MetaGroup;
 use crate::hub::Hub;
+use crate::login::Logins;
 use crate::threads::{Admission, ListenerCounters, MemoryCounters, WorkerHandle};
 use crate::tls::TlsStore;
 use crate::totals::Totals;
@@ -42,6 +44,8 @@ pub struct MetricsParts {
     pub memory: Arc<MemoryCounters>,
     /// Certificates in use.
     pub tls: Arc<TlsStore>,
+    /// Sources of identity.
+    pub logins: Arc<Logins>,
     /// Version of the binary.
     pub version: &'static str,
 }
@@ -80,6 +84,7 @@ impl Metrics {
         self.cluster_totals(&mut page)?;
         self.hub(&mut page)?;
         self.certificates(&mut page)?;
+        self.identity(&mut page)?;
         Ok(page)
     }
 

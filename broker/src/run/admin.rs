@@ -62,6 +62,7 @@ pub(super) fn parts(
         hub: broker.cluster.hub.clone(),
         totals: broker.cluster.totals.clone(),
         workers: broker.workers.handles(),
+        logins: broker.workers.logins(),
         listeners,
         admission: Arc::clone(&watch.admission),
         memory: Arc::clone(&watch.counters),

@@ -7,6 +7,7 @@ use super::{AloneError, LoadError, RightsError};
 use crate::cluster::meta::MetaError;
 use crate::identity::IdentityError;
 use crate::listener::BindError;
+use crate::login::LoginError;
 use crate::storage::DataDirectoryError;
 use crate::tls::TlsError;
 
@@ -20,6 +21,9 @@ pub enum StartError {
         /// Why.
         source: LoadError,
     },
+    /// A source of identity can't be used.
+    #[error(transparent)]
+    Login(#[from] LoginError),
     /// A member of a cluster has no name.
     #[error("say which broker of the cluster this is: --name NAME, for example fleet-0")]
     NoName,

@@ -10,10 +10,11 @@ use tokio::sync::mpsc;
 use super::StartError;
 use super::config::engine;
 use crate::cluster::meta::MetaGroup;
+use crate::login::{Logins, PasswordPool};
 use crate::threads::{Clock, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX, WorkerHandle, WorkerId};
 use crate::tls::TlsStore;
 use crate::vital::{self, panic_message};
-use crate::worker::{self, PasswordPool, WorkerShared};
+use crate::worker::{self, WorkerShared};
 
 /// Threads that verify costly passwords: two can't starve the workers of a small machine.
 const PASSWORD_THREADS_MAX: usize = 4;
@@ -42,7 +43,9 @@ pub(super) fn shared(
 ) -> Result<WorkerShared, StartError> {
     let threads = workers.len().min(PASSWORD_THREADS_MAX);
     let passwords = PasswordPool::start(threads)
+        .map(Arc::new)
         .map_err(|source| StartError::Thread { name: "password", source })?;
+    let logins = Arc::new(Logins::start(config, clock, &passwords, meta.feature_level())?);
     // A statement of its own: while it is borrowed the state machine can't announce another policy,
     // and `retained` would wait for the state machine: for ever.
     let policy = meta.policy().borrow().policy.clone();
@@ -51,11 +54,13 @@ pub(super) fn shared(
         engine: engine(config),
         listeners: config.listeners.clone().into(),
         tls: Arc::clone(tls),
-        passwords: Arc::new(passwords),
+        passwords,
+        logins,
         secret: meta.secret(),
         policy,
         retained: meta.retained(),
         sessions: (config.durability != Durability::Memory).then(|| meta.sessions()),
+        control: None,
         hub,
         workers: Arc::clone(workers),
     })
@@ -65,6 +70,7 @@ pub(super) fn shared(
 pub(super) struct Workers {
     handles: Arc<[WorkerHandle]>,
     threads: Vec<JoinHandle<io::Result<()>>>,
+    logins: Arc<Logins>,
     /// Closed when the hub has ended.
     hub: mpsc::Sender<ToHub>,
 }
@@ -82,7 +88,11 @@ impl Workers {
             .map(|(handle, inbox)| worker::start(shared.clone(), handle.clone(), inbox))
             .collect::<io::Result<_>>()
             .map_err(|source| StartError::Thread { name: "worker", source })?;
-        Ok(Self { handles, threads, hub })
+        Ok(Self { handles, threads, logins: shared.logins, hub })
+    }
+
+    pub(super) fn logins(&self) -> Arc<Logins> {
+        Arc::clone(&self.logins)
     }
 
     pub(super) fn handles(&self) -> Arc<[WorkerHandle]> {
@@ -135,7 +145,7 @@ mod tests {
         let (second, _first) = (inboxes.remove(1), inboxes.remove(0));
         let idle = std::thread::spawn(|| Ok(()));
         let threads = vec![idle, std::thread::spawn(move || work(&second))];
-        wait(Workers { handles, threads, hub })
+        wait(Workers { handles, threads, logins: Arc::default(), hub })
     }
 
     fn wait(mut workers: Workers) -> String {
@@ -155,6 +165,9 @@ mod tests {
         let (handles, _inboxes) = queues(1);
         let (hub, queue) = mpsc::channel(1);
         drop(queue);
-        assert_eq!(wait(Workers { handles, threads: Vec::new(), hub }), "the hub has ended");
+        assert_eq!(
+            wait(Workers { handles, threads: Vec::new(), logins: Arc::default(), hub }),
+            "the hub has ended"
+        );
     }
 }

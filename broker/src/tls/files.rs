@@ -4,10 +4,11 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use broker_config::{ClusterTlsPaths, TlsPaths};
+use broker_config::{ClusterTlsPaths, Config, TlsPaths};
 use zeroize::Zeroizing;
 
 use super::error::TlsError;
+use super::outside::OutsideFiles;
 use super::pem::plain;
 use super::read::Serves;
 
@@ -21,6 +22,8 @@ pub struct TlsFiles {
     pub(super) server: Option<TlsPaths>,
     /// Those of listeners with files of their own, by their numbers.
     pub(super) own: Vec<(u8, TlsPaths)>,
+    /// Those of sources of identity.
+    pub(super) outside: Vec<OutsideFiles>,
     /// `None`: the broker stands alone, without peers and admin API.
     pub(super) cluster: Option<ClusterTlsPaths>,
 }
@@ -41,13 +44,19 @@ impl TlsFiles {
                 peer: files.peer.for_broker(broker_name)?,
             }),
         };
-        Some(Self { server: server.cloned(), own: Vec::new(), cluster })
+        Some(Self { server: server.cloned(), own: Vec::new(), outside: Vec::new(), cluster })
     }
 
     /// The same, and files that listeners have for themselves, by their numbers.
     #[must_use]
     pub fn with_own(self, own: impl IntoIterator<Item = (u8, TlsPaths)>) -> Self {
         Self { own: own.into_iter().collect(), ..self }
+    }
+
+    /// The same, and the certificate authorities of the sources of identity.
+    #[must_use]
+    pub fn with_sources(self, config: &Config) -> Self {
+        Self { outside: OutsideFiles::of(config), ..self }
     }
 
     /// Whose listeners have them.

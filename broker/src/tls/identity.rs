@@ -2,12 +2,24 @@
 
 use std::sync::Arc;
 
+use broker_config::CertificateUsername;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 /// Longest common name, in bytes. Source: RFC 5280 appendix A.1, ub-common-name, in characters of
 /// up to four bytes.
 const COMMON_NAME_BYTES_MAX: usize = 256;
+
+/// The user name in this part of a certificate.
+pub(crate) fn username(
+    part: CertificateUsername,
+    certificate: &CertificateDer<'_>,
+) -> Option<Arc<str>> {
+    match part {
+        CertificateUsername::CommonName => common_name(certificate),
+        CertificateUsername::Subject => subject_name(certificate),
+    }
+}
 
 /// The common name of a certificate's subject: the user name of a client that presents it.
 ///

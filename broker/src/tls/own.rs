@@ -8,6 +8,7 @@ use broker_config::TlsPaths;
 
 use super::error::TlsError;
 use super::files::{FilesMark, paths_of};
+use super::outside::OutsideCa;
 use super::read::{ListenerTls, Serves, Ticketers, Trust, read_server};
 use super::store::report;
 use crate::sync::lock;
@@ -30,9 +31,14 @@ struct State {
 
 impl OwnTls {
     /// `is_alone`: the broker is no member of a cluster.
-    pub(super) fn load(listener: u8, files: TlsPaths, is_alone: bool) -> Result<Self, TlsError> {
+    pub(super) fn load(
+        listener: u8,
+        files: TlsPaths,
+        is_alone: bool,
+        outside: &[Arc<OutsideCa>],
+    ) -> Result<Self, TlsError> {
         let mark = FilesMark::of(paths_of(&files));
-        let server = read_server(&files, serves(is_alone), None)?;
+        let server = read_server(&files, serves(is_alone), outside, None)?;
         Ok(Self {
             listener,
             files,
@@ -63,7 +69,7 @@ impl OwnTls {
     }
 
     /// As [`super::TlsStore::reload`].
-    pub(super) fn reload(&self, force: bool) {
+    pub(super) fn reload(&self, force: bool, outside: &[Arc<OutsideCa>]) {
         let mark = FilesMark::of(paths_of(&self.files));
         let mut state = lock(&self.state);
         if !force && mark == state.mark {
@@ -71,7 +77,7 @@ impl OwnTls {
         }
         state.mark = mark;
         let before = Some((&state.ticketers, &state.trust));
-        match read_server(&self.files, serves(self.is_alone), before) {
+        match read_server(&self.files, serves(self.is_alone), outside, before) {
             Ok(server) => {
                 tracing::info!(
                     listener = self.listener,

@@ -21,6 +21,7 @@ use super::facts::Facts;
 use super::files::read;
 use super::identity::not_after;
 use super::key::unusable_key;
+use super::outside::OutsideCa;
 use super::peer::{PeerTls, PeerTlsError};
 use super::pem::{anchors, authorities, certificates, private_key, revocation_lists};
 use super::refusal::name_of;
@@ -35,13 +36,25 @@ pub struct ListenerTls {
     asking: Option<Asking>,
 }
 
-#[derive(Debug)]
 struct Asking {
+    /// The listener's own authorities.
+    trusted: Trusted,
     optional: Arc<ServerConfig>,
     required: Arc<ServerConfig>,
 }
 
+impl std::fmt::Debug for Asking {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Asking").finish_non_exhaustive()
+    }
+}
+
 impl ListenerTls {
+    /// Whether the listener's own authorities vouch for a client's chain.
+    pub(super) fn trusts(&self, chain: &[CertificateDer<'_>]) -> bool {
+        self.asking.as_ref().is_some_and(|asking| asking.trusted.accepts(chain))
+    }
+
     /// The configuration for a listener; `None` when there is no certificate, or when it asks for
     /// certificates and there are no trust anchors, which a checked configuration excludes.
     #[must_use]
@@ -122,6 +135,7 @@ pub(super) enum Serves<'a> {
 pub(super) fn read_server(
     files: &TlsPaths,
     serves: Serves<'_>,
+    outside: &[Arc<OutsideCa>],
     before: Option<(&Arc<Ticketers>, &Trust)>,
 ) -> Result<ServerSide, TlsError> {
     let identity = read_identity(files)?;
@@ -155,14 +169,17 @@ pub(super) fn read_server(
         server_config(parts).map_err(|reason| pair_error(files, reason))
     };
     let asking = match clients {
-        None => None,
-        Some(clients) => {
-            let trusted = trusted(files, serves, &clients.certificates, lists)?;
+        None if outside.is_empty() => None,
+        clients => {
+            let own = clients.map(|clients| trusted(files, serves, &clients.certificates, lists));
+            let trusted = own.transpose()?.unwrap_or_default();
             let trusted = trusted.whatever_their_dates(files.client_dates_ignored);
-            let asking = |asks, ticketer| build(Some(trusted.verifier(asks)), ticketer, &[]);
+            let asking =
+                |asks, ticketer| build(Some(trusted.verifier(asks, outside)), ticketer, &[]);
             Some(Asking {
                 optional: asking(ClientCertificates::Optional, &ticketers.optional)?,
                 required: asking(ClientCertificates::Required, &ticketers.required)?,
+                trusted,
             })
         }
     };
@@ -172,7 +189,7 @@ pub(super) fn read_server(
             let trusted = Trusted::strict(&authorities(path, &pem)?, Vec::new());
             let trusted =
                 trusted.map_err(|reason| TlsError::Anchor { path: path.clone(), reason })?;
-            let verifier = trusted.verifier(ClientCertificates::Optional);
+            let verifier = trusted.verifier(ClientCertificates::Optional, &[]);
             Some(build(Some(verifier), &ticketers.admin, &[b"http/1.1"])?)
         }
     };

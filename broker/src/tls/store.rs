@@ -7,9 +7,11 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use broker_admin_api::{CertificateStatus, ReloadError};
 use broker_config::ClientCertificates;
 use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
 
 use super::error::TlsError;
 use super::files::{FilesMark, TlsFiles};
+use super::outside::{Issuers, OutsideCa};
 use super::own::OwnTls;
 use super::peer::PeerTls;
 use super::read::{ListenerTls, Ticketers, Trust, read_peer, read_server};
@@ -22,6 +24,8 @@ pub struct TlsStore {
     listeners: ArcSwap<ListenerTls>,
     /// Of listeners with files of their own.
     own: Vec<OwnTls>,
+    /// Of sources of identity, in their order.
+    outside: Vec<Arc<OutsideCa>>,
     admin: ArcSwapOption<ServerConfig>,
     peer: Option<Arc<ArcSwap<PeerTls>>>,
     state: Mutex<State>,
@@ -59,9 +63,12 @@ impl TlsStore {
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
         // Marks are taken before reading: a change in between is seen as one, never missed.
         let (server_mark, peer_mark) = (files.server_mark(), files.peer_mark());
+        let is_alone = files.cluster.is_none();
+        let outside = files.outside.iter().map(|files| OutsideCa::load(files.clone(), is_alone));
+        let outside = outside.collect::<Result<Vec<_>, _>>()?;
         let server = match &files.server {
             None => None,
-            Some(server) => Some(read_server(server, files.serves(), None)?),
+            Some(server) => Some(read_server(server, files.serves(), &outside, None)?),
         };
         let peer = match &files.cluster {
             None => None,
@@ -83,13 +90,14 @@ impl TlsStore {
             }
         };
         (status.peer, status.peer_trust_digest) = (peer_served, peer_trust_digest);
-        let is_alone = files.cluster.is_none();
         let own = files.own.iter();
-        let own = own.map(|(listener, paths)| OwnTls::load(*listener, paths.clone(), is_alone));
+        let own =
+            own.map(|(listener, paths)| OwnTls::load(*listener, paths.clone(), is_alone, &outside));
         let own = own.collect::<Result<_, _>>()?;
         Ok(Self {
             files,
             own,
+            outside,
             listeners: ArcSwap::from_pointee(listeners),
             admin: ArcSwapOption::new(admin),
             peer: peer.map(|peer| Arc::new(ArcSwap::from_pointee(peer))),
@@ -114,9 +122,35 @@ impl TlsStore {
     /// or no trust anchor although it asks for certificates, which a checked configuration excludes.
     #[must_use]
     pub fn listener(&self, number: u8, asks: ClientCertificates) -> Option<Arc<ServerConfig>> {
-        let own = self.own.iter().find(|own| own.listener == number);
-        let in_use = own.map_or_else(|| self.listeners(), OwnTls::in_use);
-        in_use.for_listener(asks).map(Arc::clone)
+        self.in_use(number).for_listener(asks).map(Arc::clone)
+    }
+
+    fn in_use(&self, listener: u8) -> Arc<ListenerTls> {
+        let own = self.own.iter().find(|own| own.listener == listener);
+        own.map_or_else(|| self.listeners(), OwnTls::in_use)
+    }
+
+    /// Finds who vouches for the chain of a finished handshake. A resumed session is verified too.
+    ///
+    /// # Errors
+    /// Nobody vouches for it on this listener.
+    pub(crate) fn issuers(
+        &self,
+        listener: u8,
+        chain: &[CertificateDer<'static>],
+    ) -> std::io::Result<Issuers> {
+        if self.outside.is_empty() || chain.is_empty() {
+            return Ok(Issuers { is_own: !chain.is_empty(), outside: None });
+        }
+        let is_own = self.in_use(listener).trusts(chain);
+        let outside = self.outside.iter().find_map(|authority| authority.certify(listener, chain));
+        if !is_own && outside.is_none() {
+            return Err(std::io::Error::other(
+                "the client certificate is no longer valid, holds no user name, or belongs to a source that \
+                 this listener does not ask",
+            ));
+        }
+        Ok(Issuers { is_own, outside })
     }
 
     /// The configuration of the admin API, to be taken at each accept: a client certificate is
@@ -141,7 +175,8 @@ impl TlsStore {
         let mut status = state.status.clone();
         let own_error = || self.own.iter().find_map(OwnTls::error);
         let error = state.server_error.clone().or_else(|| state.peer_error.clone());
-        status.last_reload_error = error.or_else(own_error);
+        let outside_error = || self.outside.iter().find_map(|authority| authority.error());
+        status.last_reload_error = error.or_else(own_error).or_else(outside_error);
         status
     }
 
@@ -159,7 +194,8 @@ impl TlsStore {
             state.peer_mark = mark;
             self.reload_peer(&mut state);
         }
-        self.own.iter().for_each(|own| own.reload(force));
+        self.own.iter().for_each(|own| own.reload(force, &self.outside));
+        self.outside.iter().for_each(|authority| authority.reload(force));
     }
 
     /// Whether there is any file that could change.
@@ -171,7 +207,9 @@ impl TlsStore {
     /// be compared with: files that are being replaced one by one are best left to settle.
     pub(super) fn pending(&self) -> Option<Marks> {
         let state = self.state();
-        let (own, are_new): (_, Vec<bool>) = self.own.iter().map(OwnTls::look).unzip();
+        let outside = self.outside.iter().map(|authority| authority.look());
+        let (own, are_new): (_, Vec<bool>) =
+            self.own.iter().map(OwnTls::look).chain(outside).unzip();
         let (server, peer) = (self.files.server_mark(), self.files.peer_mark());
         let is_new = server != state.server_mark || peer != state.peer_mark;
         (is_new || are_new.contains(&true)).then_some(Marks { server, peer, own })
@@ -180,7 +218,7 @@ impl TlsStore {
     fn reload_server(&self, state: &mut State) {
         let Some(files) = &self.files.server else { return };
         let before = state.ticketers.as_ref().map(|(ticketers, trust)| (ticketers, trust));
-        match read_server(files, self.files.serves(), before) {
+        match read_server(files, self.files.serves(), &self.outside, before) {
             Ok(server) => {
                 tracing::info!(
                     fingerprint = server.served.fingerprint,

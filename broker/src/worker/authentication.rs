@@ -97,6 +97,53 @@ pub(super) fn decide(proofs: Proofs, realm: Option<&str>, request: &AuthRequest)
     }
 }
 
+/// Whether a source's certificate for `certified` decides over this CONNECT. It does not if the client
+/// names itself differently, or has another proof for the own user of that name.
+pub(super) fn is_for_certificate_source(
+    realm: Option<&str>,
+    request: &AuthRequest,
+    certified: &Arc<str>,
+) -> bool {
+    let is_own = |name: &Arc<str>| has_record(realm, request, name);
+    let named = request.username.as_ref().filter(|name| !name.is_empty());
+    named.is_none_or(|named| named == certified)
+        && !request.certificate_name.as_ref().is_some_and(is_own)
+        && !(request.password.is_some() && named.is_some_and(is_own))
+}
+
+/// Whether the sources are asked before the decision `own` stands. They are for a name without a record,
+/// and for a password without a name, which may be a token.
+pub(super) fn is_for_password_sources(
+    proofs: Proofs,
+    realm: Option<&str>,
+    request: &AuthRequest,
+    own: &Decision,
+) -> bool {
+    let is_open = matches!(
+        own,
+        Decision::Refused(RefusalReason::UnknownUser | RefusalReason::AnonymousRefused)
+            | Decision::Done(AuthOutcome::Accepted { proof: AuthProof::None, .. })
+    );
+    let named = request.username.as_ref().filter(|name| !name.is_empty());
+    let checks_passwords = proofs.password && !proofs.word && !proofs.none;
+    is_open
+        && checks_passwords
+        && named.map_or(request.password.is_some(), |name| !has_record(realm, request, name))
+}
+
+fn has_record(realm: Option<&str>, request: &AuthRequest, name: &Arc<str>) -> bool {
+    user_of(realm, Some(name)).is_some_and(|user| request.policy.client(&user).is_some())
+}
+
+/// A refused User Name for the log and the audit. Some clients send their JSON Web Token there.
+pub(super) fn without_token(username: &str) -> &str {
+    if username.contains("eyJ") && username.matches('.').count() >= 2 {
+        "(token)"
+    } else {
+        username
+    }
+}
+
 fn accepted(username: Option<Arc<str>>, proof: AuthProof) -> Decision {
     Decision::Done(AuthOutcome::Accepted { username, proof })
 }
@@ -113,6 +160,7 @@ fn user_of(realm: Option<&str>, name: Option<&Arc<str>>) -> Option<Arc<str>> {
 pub(super) fn reason_code(reason: RefusalReason, profile: Profile) -> ReasonCode {
     match reason {
         RefusalReason::CertificateMissing => ReasonCode::BadUserNameOrPassword,
+        RefusalReason::SourceUnavailable => ReasonCode::ServerUnavailable,
         // As Mosquitto, which has one answer for all others.
         _ if profile == Profile::Mosquitto => ReasonCode::NotAuthorized,
         RefusalReason::UnknownUser
@@ -120,8 +168,14 @@ pub(super) fn reason_code(reason: RefusalReason, profile: Profile) -> ReasonCode
         | RefusalReason::PasswordNotAccepted
         | RefusalReason::CertificateNotAccepted
         | RefusalReason::CertificateTooOld
+        | RefusalReason::CredentialExpired
+        | RefusalReason::TokenInvalid
+        | RefusalReason::DeniedBySource
+        | RefusalReason::UnusableIdentity
         | RefusalReason::WrongPassword => ReasonCode::BadUserNameOrPassword,
         RefusalReason::Suspended
+        | RefusalReason::DisabledAtSource
+        | RefusalReason::NameTaken
         | RefusalReason::ClientIdNotAllowed
         | RefusalReason::AnonymousRefused => ReasonCode::NotAuthorized,
     }

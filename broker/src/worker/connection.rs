@@ -48,13 +48,17 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         let handshake = contained(shake_hands(&worker, stream, id, listener, &mut place));
         let timeout = Duration::from_millis(worker.shared.engine.connect_timeout_millis);
         match tokio::time::timeout(timeout.saturating_sub(accepted.elapsed()), handshake).await {
-            Ok(Ok((transport, origin))) => {
+            Ok(Ok((transport, origin, certificate))) => {
                 let (listener, refusal) = (id.0, place.refusal());
                 let origin = ConnectionOrigin { listener, refusal, ..origin };
                 // What is left of the time is CONNECT's.
                 let since = worker.shared.clock.at(accepted);
                 let connection = worker.engine.borrow_mut().connection_opened(since, origin);
                 open(&worker, connection, id, transport, slot, place);
+                // CONNECT may have come already, but it is answered at the end of the pass.
+                if let Some(socket) = worker.socket(connection) {
+                    socket.certificate.set(certificate);
+                }
             }
             Ok(Err(error)) => {
                 let address = place.proxied().or(address);

@@ -4,20 +4,20 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use broker_policy::{Policy, Revision};
+use broker_policy::Policy;
 
 use super::state::Worker;
 use crate::threads::ToHub;
 
-/// Policies whose rights hold already, and for which sessions are still looked at, oldest first.
+/// Serials of policies whose rights hold already, and for which sessions are still looked at, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Enforcing(RefCell<Vec<Revision>>);
+pub(super) struct Enforcing(RefCell<Vec<u64>>);
 
 impl Worker {
     /// Holds every session to the policy, and tells the hub when that is done. Sockets, messages of
     /// other threads and timers have their turn meanwhile.
     pub(super) fn enforce(self: &Rc<Self>, policy: Arc<Policy>) {
-        let revision = policy.revision();
+        let serial = policy.serial();
         let is_going_on = {
             let (now, mut engine) = (self.now(), self.engine.borrow_mut());
             engine.begin_policy(now, policy);
@@ -25,9 +25,9 @@ impl Worker {
         };
         self.flush.set();
         let is_first = {
-            let mut revisions = self.enforcing.0.borrow_mut();
-            revisions.push(revision);
-            revisions.len() == 1
+            let mut serials = self.enforcing.0.borrow_mut();
+            serials.push(serial);
+            serials.len() == 1
         };
         match is_going_on {
             false => self.report_enforced(),
@@ -51,8 +51,8 @@ impl Worker {
     }
 
     fn report_enforced(&self) {
-        for revision in self.enforcing.0.take() {
-            self.hub.push(ToHub::PolicyEnforced { worker: self.id(), revision });
+        for serial in self.enforcing.0.take() {
+            self.hub.push(ToHub::PolicyEnforced { worker: self.id(), serial });
         }
     }
 }

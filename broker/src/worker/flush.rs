@@ -7,11 +7,14 @@ use std::sync::Arc;
 use broker_core::codec::ReasonCode;
 use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest, Effect, Profile};
 use broker_core::types::{ClientId, ConnectionId};
-use broker_policy::realm::name_of;
+use broker_policy::realm::{name_of, without_attributes};
 use broker_policy::{PasswordHash, RefusalReason, VerificationCost};
 use zeroize::Zeroizing;
 
-use super::authentication::{Decision, decide, reason_code};
+use super::authentication::{
+    Decision, decide, is_for_certificate_source, is_for_password_sources, reason_code,
+    without_token,
+};
 use super::connection::{close_in_time, linger, write_when_there_is_room};
 use super::connection_log;
 use super::socket::{Phase, Socket};
@@ -141,10 +144,11 @@ impl Worker {
             Effect::Withdraw { connection, client_id } => {
                 self.hub.push(ToHub::Withdraw { worker, connection, client_id });
             }
+            Effect::Control(message) => self.submit(*message),
             Effect::Dropping { client_id } => tell_dropping(&client_id),
             Effect::Refused { connection, client_id, username, reason } => {
                 let address = self.socket(connection).and_then(|socket| socket.address());
-                let username = name_of(username.as_deref());
+                let username = name_of(username.as_deref()).map(without_token);
                 connection_log::tell_refused(address, client_id.as_ref(), username, &reason);
             }
             Effect::Denied { connection, client_id, username, action, topic } => {
@@ -176,11 +180,34 @@ impl Worker {
         }
     }
 
-    fn authenticate(self: &Rc<Self>, connection: ConnectionId, request: AuthRequest) {
+    fn authenticate(self: &Rc<Self>, connection: ConnectionId, mut request: AuthRequest) {
         let Some(socket) = self.socket(connection) else { return };
         let proofs = self.proofs.borrow().get(usize::from(socket.listener.0)).copied();
         let Some(proofs) = proofs else { return };
-        let decision = decide(proofs, self.realm_of(socket.listener), &request);
+        let (realm, logins) = (self.realm_of(socket.listener), &self.shared.logins);
+        if let Some(certificate) = socket.certificate.take().filter(|_| proofs.certificate)
+            && is_for_certificate_source(realm, &request, &certificate.name)
+        {
+            request.username = Some(Arc::clone(&certificate.name));
+            let login = logins.by_certificate(certificate);
+            return self.admit(&socket, &request, login, AuthProof::Certificate);
+        }
+        let decision = decide(proofs, realm, &request);
+        if logins.serves(socket.listener)
+            && is_for_password_sources(proofs, realm, &request, &decision)
+        {
+            return self.ask_sources(&socket, request, decision);
+        }
+        self.follow(connection, request, decision);
+    }
+
+    /// Carries out a decision that rests on the broker's own records.
+    pub(super) fn follow(
+        self: &Rc<Self>,
+        connection: ConnectionId,
+        request: AuthRequest,
+        decision: Decision,
+    ) {
         match decision {
             Decision::Done(outcome) => self.accept(connection, &request, outcome),
             Decision::Refused(reason) => self.refuse(connection, &request, reason),
@@ -230,7 +257,12 @@ impl Worker {
         });
     }
 
-    fn refuse(&self, connection: ConnectionId, request: &AuthRequest, reason: RefusalReason) {
+    pub(super) fn refuse(
+        &self,
+        connection: ConnectionId,
+        request: &AuthRequest,
+        reason: RefusalReason,
+    ) {
         self.handle.counters.authentication_refused();
         self.tell_refused(connection, request, reason.as_str());
         self.answer(
@@ -241,12 +273,18 @@ impl Worker {
 
     fn tell_refused(&self, connection: ConnectionId, request: &AuthRequest, reason: &str) {
         let address = self.socket(connection).and_then(|socket| socket.address());
-        let username = request.username.as_deref().or(request.certificate_name.as_deref());
+        let username =
+            request.username.as_deref().map(without_token).or(request.certificate_name.as_deref());
         connection_log::tell_refused(address, Some(&request.client_id), username, reason);
     }
 
     /// The client is who it says: it comes in if its user may have a connection more.
-    fn accept(&self, connection: ConnectionId, request: &AuthRequest, outcome: AuthOutcome) {
+    pub(super) fn accept(
+        &self,
+        connection: ConnectionId,
+        request: &AuthRequest,
+        outcome: AuthOutcome,
+    ) {
         let Some(socket) = self.socket(connection) else { return };
         let client_id = &request.client_id;
         tracing::debug!(address = self.address(connection), %client_id, "client has proved itself");
@@ -276,8 +314,8 @@ impl Worker {
         client_id: &ClientId,
     ) -> bool {
         let policy = Arc::clone(self.engine.borrow().policy());
-        let quota = policy.client(username).and_then(|client| client.quotas.connections);
-        socket.place.log_in(username, client_id, quota)
+        let quota = policy.quotas_of(username).and_then(|quotas| quotas.connections);
+        socket.place.log_in(&without_attributes(username), client_id, quota)
     }
 
     fn answer(&self, connection: ConnectionId, outcome: AuthOutcome) {

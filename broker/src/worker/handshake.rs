@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use broker_config::{CertificateUsername, Listener, Protocol};
+use broker_config::{Listener, Protocol};
 use broker_core::engine::{ConnectionOrigin, Profile};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
@@ -25,7 +25,7 @@ use super::signal::Signal;
 use super::state::Worker;
 use super::transport::{Stream, Transport, WebSocket};
 use crate::threads::{ConnectionPermit, ListenerId};
-use crate::tls::{NothingCame, common_name, subject_name, valid_from};
+use crate::tls::{NothingCame, OutsideCertificate, username, valid_from};
 
 /// Handshake steps in one turn: what a message of a client who is in waits for at most.
 const STEPS_PER_TURN: u32 = 4;
@@ -109,7 +109,7 @@ pub(super) async fn shake_hands(
     id: ListenerId,
     listener: &Listener,
     place: &mut ConnectionPermit,
-) -> std::io::Result<(Transport, ConnectionOrigin)> {
+) -> std::io::Result<(Transport, ConnectionOrigin, Option<Box<OutsideCertificate>>)> {
     // Nothing is set up for a client that says nothing.
     first_byte(&stream).await?;
     if listener.proxy_protocol {
@@ -123,26 +123,25 @@ pub(super) async fn shake_hands(
     }
     if !listener.protocol.is_tls() {
         let (stream, websocket) = upgrade(worker, stream, listener).await?;
-        return Ok((Transport::new(stream, None, websocket), ConnectionOrigin::default()));
+        return Ok((Transport::new(stream, None, websocket), ConnectionOrigin::default(), None));
     }
     let asks = listener.client_certificates;
     let config = worker.shared.tls.listener(id.0, asks);
     let config = config.ok_or_else(|| std::io::Error::other("no trust anchors for clients"))?;
     let accept = TlsAcceptor::from(config).accept(stream);
     let tls = worker.handshakes.drive(accept, || worker.flush.set()).await?;
+    let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
+    let issuers = worker.shared.tls.issuers(id.0, chain)?;
     let resumed = tls.get_ref().1.handshake_kind() == Some(rustls::HandshakeKind::Resumed);
     worker.handle.counters.handshake_succeeded(resumed);
     let (stream, websocket) = upgrade(worker, tls, listener).await?;
     let (stream, tls) = stream.into_inner();
-    let certificate = tls.peer_certificates().and_then(<[_]>::first);
-    let certificate_name = certificate.and_then(match listener.certificate_username {
-        CertificateUsername::CommonName => common_name,
-        CertificateUsername::Subject => subject_name,
-    });
+    let certificate = tls.peer_certificates().and_then(<[_]>::first).filter(|_| issuers.is_own);
+    let certificate_name = certificate.and_then(|own| username(listener.certificate_username, own));
     let certificate_valid_from = certificate.map_or(0, valid_from);
     let origin =
         ConnectionOrigin { certificate_name, certificate_valid_from, ..Default::default() };
-    Ok((Transport::new(stream, Some(Box::new(tls)), websocket), origin))
+    Ok((Transport::new(stream, Some(Box::new(tls)), websocket), origin, issuers.outside))
 }
 
 /// Waits for the first byte, and leaves it where it is.

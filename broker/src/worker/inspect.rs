@@ -26,6 +26,12 @@ impl Worker {
             Inspect::Describe(client_id, reply) => {
                 let _ = reply.send(engine.client(self.now(), &client_id, self));
             }
+            Inspect::MessagesOf(person, from, reply) => {
+                let _ = reply.send(engine.messages_of(&person, from));
+            }
+            Inspect::Forget(person, from, reply) => {
+                let _ = reply.send(engine.forget(self.now(), &person, from));
+            }
             Inspect::Disconnect(request, reply) => {
                 let _ = reply.send(engine.disconnect_client(self.now(), &request));
             }

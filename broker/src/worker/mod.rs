@@ -9,6 +9,7 @@
 mod authentication;
 mod connection;
 mod connection_log;
+mod control;
 mod drain;
 mod enforce;
 mod flush;
@@ -16,7 +17,7 @@ mod handshake;
 mod inbox;
 mod inspect;
 mod outbox;
-mod password;
+mod outside;
 mod proxy_protocol;
 mod readers;
 mod scram;
@@ -43,10 +44,9 @@ use broker_policy::Policy;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc;
 
-use crate::threads::{Clock, ToHub, ToWorker, WorkerHandle};
+use crate::login::{Logins, PasswordPool};
+use crate::threads::{Clock, ControlQueue, ToHub, ToWorker, WorkerHandle};
 use crate::tls::TlsStore;
-
-pub use password::{PasswordPool, PasswordPoolError, VERIFICATIONS_MAX};
 
 use state::Worker;
 
@@ -66,6 +66,8 @@ pub struct WorkerShared {
     pub tls: Arc<TlsStore>,
     /// Verifies costly passwords.
     pub passwords: Arc<PasswordPool>,
+    /// Sources of identity.
+    pub logins: Arc<Logins>,
     /// What the salts of users who are not there follow from.
     pub secret: SharedSecret,
     /// The rights to enforce until the hub sends others.
@@ -74,6 +76,8 @@ pub struct WorkerShared {
     pub retained: Arc<dyn RetainedSource>,
     /// The durable sessions; `None` where sessions live in the workers' memory alone.
     pub sessions: Option<Arc<SessionStore>>,
+    /// Takes commands below `$CONTROL`; `None` where none is served.
+    pub control: Option<ControlQueue>,
     /// The hub's queue.
     pub hub: mpsc::Sender<ToHub>,
     /// All workers of this broker, in the order of their ids.

@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use broker_core::types::ConnectionId;
 use tokio::io::{AsyncRead as _, ReadBuf};
+use tokio::task::JoinHandle;
 
 use super::scram::Exchange;
 use super::transport::{Side, Transport};
 use crate::threads::{ConnectionPermit, ConnectionSlot, ListenerId};
+use crate::tls::OutsideCertificate;
 
 /// Where a connection stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +41,10 @@ pub(super) struct Socket {
     room_waiter: Cell<Option<Waker>>,
     pub(super) place: ConnectionPermit,
     exchange: Cell<Option<Box<Exchange>>>,
+    /// The certificate of a source of identity, from the handshake until CONNECT.
+    pub(super) certificate: Cell<Option<Box<OutsideCertificate>>>,
+    /// The task that asks the sources of identity about this client.
+    pub(super) login: Cell<Option<JoinHandle<()>>>,
     /// Has the socket read.
     waker: Waker,
     _slot: ConnectionSlot,
@@ -96,6 +102,8 @@ impl Socket {
             room_waiter: Cell::new(None),
             place,
             exchange: Cell::new(None),
+            certificate: Cell::new(None),
+            login: Cell::new(None),
             waker,
             _slot: slot,
         }
@@ -124,6 +132,9 @@ impl Socket {
     /// The engine has forgotten it: whoever waits for the client to read gives up.
     pub(super) fn let_go(&self) {
         self.phase.set(Phase::Gone);
+        if let Some(login) = self.login.take() {
+            login.abort();
+        }
         if self.awaits_room() {
             self.limit_unread();
         }

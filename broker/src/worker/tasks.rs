@@ -8,8 +8,10 @@ use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 
 use futures::FutureExt as _;
+use tokio::task::JoinHandle;
 
 use super::signal::Signal;
+use super::socket::Socket;
 use super::state::Worker;
 use crate::vital::panic_message;
 
@@ -42,6 +44,23 @@ impl Worker {
         name: &'static str,
         task: impl Future<Output = ()> + 'static,
     ) {
+        self.start(name, task);
+    }
+
+    /// Runs the task that looks after a socket's login. It ends with the socket.
+    pub(super) fn spawn_login(
+        self: &Rc<Self>,
+        socket: &Socket,
+        task: impl Future<Output = ()> + 'static,
+    ) {
+        socket.login.set(Some(self.start("login", task)));
+    }
+
+    fn start(
+        self: &Rc<Self>,
+        name: &'static str,
+        task: impl Future<Output = ()> + 'static,
+    ) -> JoinHandle<()> {
         let worker = Rc::clone(self);
         tokio::task::spawn_local(async move {
             if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
@@ -49,7 +68,7 @@ impl Worker {
                     .failure
                     .set(format!("its task {name:?} panicked: {}", panic_message(&*panic)));
             }
-        });
+        })
     }
 
     /// Runs a task that the worker needs for as long as it lives: its end, too, ends the worker.

@@ -1,11 +1,11 @@
 //! `can`: a broker decides by the policy in force, and its ACL is traced back to the manifest.
 
 use anyhow::Result;
-use broker_admin_api::{AccessAction, AccessDecision, AccessRequest, path};
+use broker_admin_api::{AccessAction, AccessDecision, AccessRequest, OutsideIdentity, path};
 use broker_policy::{Because, Explanation};
 use futures::future::join_all;
 use operator_api::acl::AclRule;
-use operator_api::{MqttAcl, MqttUser};
+use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::status::short_revision;
 use operator_core::policy::{acl_of_role, rule_of_entry};
 use serde::Serialize;
@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::args::{Action, CanArgs};
 use super::brokers::{Answers, Brokers};
-use super::output::{Answer, facts};
+use super::output::{Answer, facts, or_dash};
 use super::session::Session;
 
 /// The source of a decision.
@@ -29,15 +29,7 @@ pub(super) async fn can(session: &Session, args: &CanArgs) -> Result<Answer> {
     let user = session.user(&args.user).await?;
     let cluster = session.cluster(user.as_ref().map(|user| &*user.spec.cluster_ref.name)).await?;
     let request = request(args, user.as_ref());
-    let brokers = Brokers::of(session, &cluster).await?;
-    let current = brokers.current().await?;
-    let asked =
-        current.iter().map(|(broker, _)| brokers.ask(broker, path::POLICY_EXPLAIN, &request));
-    let mut decisions: Vec<AccessDecision<Explanation>> = Answers::of(join_all(asked).await)?.given;
-    let decision = decisions.remove(0);
-    if decisions.iter().any(|other| other.revision != decision.revision) {
-        session.progress.note("the rights are changing at this moment: ask again");
-    }
+    let decision = explain(session, &cluster, &request).await?;
     let is_yes = decision.refusal.is_none() && decision.explanation.is_allowed;
     let source = match &decision.refusal {
         Some(refusal) => {
@@ -50,11 +42,45 @@ pub(super) async fn can(session: &Session, args: &CanArgs) -> Result<Answer> {
         let AclRule { effect, actions, topics, priority, .. } = rule;
         ("Rule", format!("{{effect: {effect:?}, actions: {actions:?}, topics: {topics:?}, priority: {priority}}}"))
     }));
+    lines.extend(decision.identity.iter().flat_map(identity_facts));
+    let is_unknown =
+        decision.identity.is_none() && matches!(decision.explanation.because, Because::UnknownUser);
+    if is_unknown && !cluster.spec.authentication.is_empty() {
+        let hint =
+            "for an offline user of a jwt, http or certificates source, give --source and --group";
+        lines.push(("Hint", hint.to_owned()));
+    }
     lines.push(("Client ID", request.client_id.clone()));
     lines.push(("Revision", short_revision(&decision.revision)));
     let text = format!("{}\n{}", if is_yes { "yes" } else { "no" }, facts(lines));
-    let json = json!({"allowed": is_yes, "decided_by": source, "question": request, "revision": decision.revision});
+    let json = json!({"allowed": is_yes, "decided_by": source, "question": request, "identity": decision.identity, "revision": decision.revision});
     Ok(Answer { text, json, is_yes })
+}
+
+/// Asks all current brokers.
+pub(super) async fn explain(
+    session: &Session,
+    cluster: &MqttCluster,
+    request: &AccessRequest,
+) -> Result<AccessDecision<Explanation>> {
+    let brokers = Brokers::of(session, cluster).await?;
+    let current = brokers.current().await?;
+    let asked =
+        current.iter().map(|(broker, _)| brokers.ask(broker, path::POLICY_EXPLAIN, request));
+    let mut decisions: Vec<AccessDecision<Explanation>> = Answers::of(join_all(asked).await)?.given;
+    // Only the broker that has seen a token knows its user.
+    decisions.sort_by_key(|one| (one.identity.is_none(), one.refusal.is_some()));
+    let decision = decisions.remove(0);
+    if decisions.iter().any(|other| other.revision != decision.revision) {
+        session.progress.note("the rights are changing at this moment: ask again");
+    }
+    Ok(decision)
+}
+
+/// The source and the groups of an outside user.
+pub(super) fn identity_facts(identity: &OutsideIdentity) -> [(&'static str, String); 2] {
+    let groups = (!identity.groups.is_empty()).then(|| identity.groups.join(", "));
+    [("Source", identity.source.clone()), ("Groups", or_dash(groups))]
 }
 
 fn request(args: &CanArgs, user: Option<&MqttUser>) -> AccessRequest {
@@ -77,6 +103,10 @@ fn request(args: &CanArgs, user: Option<&MqttUser>) -> AccessRequest {
             Action::Unsubscribe => AccessAction::Unsubscribe,
         },
         topic: args.topic.clone(),
+        assume: args
+            .source
+            .clone()
+            .map(|source| OutsideIdentity { source, groups: args.groups.clone() }),
     }
 }
 

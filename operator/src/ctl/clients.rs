@@ -151,7 +151,9 @@ async fn describe(session: &Session, brokers: &Brokers, client_id: &str) -> Resu
 
 fn session_facts(detail: &ClientDetail) -> String {
     let [id, user, state, broker, address, kind, subscriptions, queued] = row(&detail.summary);
-    let mut lines = vec![("Client ID", id), ("User", user), ("State", state)];
+    let mut lines = vec![("Client ID", id), ("User", user)];
+    lines.extend(detail.summary.source.clone().map(|source| ("Source", source)));
+    lines.push(("State", state));
     if let Some(link) = &detail.connection {
         let unsent = HumanBytes(link.unsent_bytes);
         lines.extend([

@@ -1,6 +1,7 @@
 //! `why`: the reasons why one object is not ready.
 
 use anyhow::{Context as _, Result, bail, ensure};
+use broker_admin_api::{AccessAction, AccessRequest, OutsideIdentity};
 use jiff::Timestamp;
 use operator_api::{Condition, MqttCluster};
 use operator_core::diagnosis::{Dependent, Evidence, Symptom, diagnose, why_broker, why_dependent};
@@ -8,6 +9,7 @@ use serde_json::json;
 
 use super::args::WhyArgs;
 use super::brokers::broker_names;
+use super::can::{explain, identity_facts};
 use super::evidence;
 use super::output::{Answer, columns, facts, relative, sections};
 use super::session::Session;
@@ -35,6 +37,7 @@ enum Object {
     Cluster(MqttCluster),
     Broker(MqttCluster, String),
     Dependent(Dependent),
+    OutsideUser { name: String, identity: OutsideIdentity, refusal: Option<String> },
 }
 
 pub(super) async fn why(session: &Session, args: &WhyArgs) -> Result<Answer> {
@@ -68,6 +71,17 @@ pub(super) async fn why(session: &Session, args: &WhyArgs) -> Result<Answer> {
                 _ => None,
             });
             Ok(answer(&dependent.object(), &symptoms, dependent.conditions(), details))
+        }
+        Object::OutsideUser { name, identity, refusal } => {
+            let (object, waits) = (format!("user/{name}"), refusal.is_some());
+            let login =
+                refusal.as_ref().map_or("accepted".to_owned(), |why| format!("refused: {why}"));
+            let text = facts(
+                [("User", name), ("Login", login)].into_iter().chain(identity_facts(&identity)),
+            );
+            let json =
+                json!({"object": object, "waits": waits, "identity": identity, "refusal": refusal});
+            Ok(Answer { text, json, is_yes: !waits })
         }
     }
 }
@@ -119,12 +133,34 @@ async fn resolve(session: &Session, text: &str) -> Result<Object> {
     // Logs and `clients` show usernames. The name of an object comes first.
     if found.is_empty() && kinds.iter().any(|(kind, _)| matches!(kind, Kind::User)) {
         let user = session.user(name).await?.map(Box::new).map(Dependent::User);
-        found.extend(user.map(Object::Dependent));
+        found.extend(match user {
+            Some(user) => Some(Object::Dependent(user)),
+            None => outside_user(session, name).await?,
+        });
     }
     if found.len() > 1 {
         bail!("several objects have this name: say {}", names.join(" or "));
     }
     found.pop().with_context(|| format!("namespace {} has no {text:?}", session.namespace))
+}
+
+/// The user with this name at one of the cluster's sources of identity.
+async fn outside_user(session: &Session, name: &str) -> Result<Option<Object>> {
+    let cluster = session.cluster(None).await.ok();
+    let Some(cluster) = cluster.filter(|one| !one.spec.authentication.is_empty()) else {
+        return Ok(None);
+    };
+    // Only the identity in the answer matters, so any action does.
+    let request = AccessRequest {
+        username: Some(name.to_owned()),
+        client_id: name.to_owned(),
+        action: AccessAction::Subscribe,
+        topic: "#".to_owned(),
+        assume: None,
+    };
+    let decision = explain(session, &cluster, &request).await?;
+    let (name, refusal) = (name.to_owned(), decision.refusal);
+    Ok(decision.identity.map(|identity| Object::OutsideUser { name, identity, refusal }))
 }
 
 async fn find(session: &Session, kind: Kind, name: &str) -> Result<Option<Object>> {

@@ -26,6 +26,8 @@ pub enum AuthProof {
     Exchange,
     /// A client certificate.
     Certificate,
+    /// A password or token that a source of identity has checked.
+    Source,
     /// Nothing: an anonymous client.
     None,
 }

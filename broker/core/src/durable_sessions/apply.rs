@@ -197,6 +197,8 @@ impl<'a> Applying<'a> {
             Operation::Deliver { session, qos, retain, subscription_id, message } => {
                 self.deliver(session, qos, retain, subscription_id, message)
             }
+            Operation::Forget { username, topics } => self.forget(username, &topics),
+            Operation::Withdraw { session, seqs } => self.withdraw(session, &seqs),
             Operation::Delay(form) => self.delay(form),
             Operation::Expire { sessions_max } => self.expire(sessions_max),
             Operation::NodeGone { node, start } => {

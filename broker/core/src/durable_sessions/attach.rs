@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_policy::realm::is_same_user;
+use broker_policy::realm::may_resume;
 
 use super::SessionHolder;
 use super::apply::Applying;
@@ -45,7 +45,7 @@ impl Applying<'_> {
             // One whose time is over is over, though nobody has looked yet. [MQTT-4.1.0-2]
             let found = shard.get(client_id).filter(|record| self.now < record.expires_at);
             found.is_some_and(|record| {
-                !asked.clean_start && is_same_user(record.username.as_deref(), asked.username)
+                !asked.clean_start && may_resume(record.username.as_deref(), asked.username)
             })
         };
         if !goes_on {

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use broker_admin_api::PersonRequest;
 use serde::{Deserialize, Serialize};
 
 use super::apply::Applying;
 use super::batch::OperationOutcome;
 use super::operation::DelayForm;
 use super::publish::Due;
+use crate::person::{has_topic, is_user};
 use crate::router::Message;
 use crate::types::{ClientId, Millis};
 
@@ -19,6 +21,12 @@ pub(super) struct Held {
     pub(super) message: Arc<Message>,
     pub(super) client_id: ClientId,
     pub(super) username: Option<Arc<str>>,
+}
+
+impl Held {
+    pub(super) fn is_of(&self, person: &PersonRequest) -> bool {
+        is_user(person, self.username.as_deref()) || has_topic(person, self.message.topic())
+    }
 }
 
 /// All of them, by their time and in their order.
@@ -51,6 +59,13 @@ impl Delayed {
         let held = entry.remove();
         self.bytes -= held.message.bytes() as u64;
         Some(held)
+    }
+
+    /// Drops the messages that a user sent, and those to its topics.
+    pub(super) fn forget(&mut self, person: &PersonRequest) {
+        for (_, held) in self.messages.extract_if(.., |_, held| held.is_of(person)) {
+            self.bytes -= held.message.bytes() as u64;
+        }
     }
 
     /// What a snapshot has of them: time, number, message.

@@ -57,9 +57,11 @@ impl SessionStore {
 }
 
 fn summary(record: &SessionRecord) -> ClientSummary {
+    let user = broker_policy::realm::split(record.username.as_deref());
     ClientSummary {
         client_id: record.client_id.as_str().to_owned(),
-        username: record.username.as_deref().map(str::to_owned),
+        username: user.name.map(str::to_owned),
+        source: user.source.map(str::to_owned),
         connected: record.holder.is_some(),
         durable: true,
         subscriptions: record.subscriptions.len() as u64,

@@ -24,6 +24,7 @@ mod index;
 mod inspect;
 mod leave;
 mod operation;
+mod person;
 mod publish;
 mod record;
 mod sessions;
@@ -49,6 +50,7 @@ pub use index::{DurableGroup, DurableRoute};
 pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
 };
+pub use person::QueueSearch;
 pub use record::Outbound;
 pub use snapshot::{PlainSession, SessionsSnapshot};
 pub use store::{SessionStore, SessionView};

@@ -283,6 +283,21 @@ pub enum Operation<'a> {
         /// Whose.
         client_id: &'a str,
     },
+    /// A user's sessions end without their wills, and its delayed messages go. Since feature level 4.
+    Forget {
+        /// The name that its clients give.
+        username: &'a str,
+        /// Delayed messages that match these Topic Filters go too.
+        topics: Vec<&'a str>,
+    },
+    /// Messages leave a queue, whether or not its client is connected. Since feature level 4.
+    Withdraw {
+        /// The session, with its latest attachment.
+        #[serde(borrow)]
+        session: SessionRef<'a>,
+        /// The numbers of the messages.
+        seqs: Vec<u64>,
+    },
 }
 
 impl Operation<'_> {

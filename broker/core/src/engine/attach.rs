@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use broker_policy::realm::is_same_user;
+use broker_policy::realm::may_resume;
 
 use super::connect::recheck;
 use super::{Claim, ClaimOutcome, Engine};
@@ -128,7 +128,7 @@ impl Engine {
         let state = state.or(left).filter(|state| {
             // Another user must not inherit what waits for the first one.
             !pending.clean_start
-                && is_same_user(state.username.as_deref(), identity.username.as_deref())
+                && may_resume(state.username.as_deref(), identity.username.as_deref())
         });
         pending.session_present = state.is_some();
         let client_id = pending.client_id.clone();

@@ -261,8 +261,8 @@ pub(super) fn recheck(
             now.is_some() && before.map(|before| &before.scram) == now.map(|now| &now.scram)
         }
         (AuthProof::Certificate, Some(now)) => now.certificate,
-        // A guest, whom the policy admits.
-        (AuthProof::Certificate | AuthProof::None, _) => true,
+        // A guest or an outside user, whom the policy admits.
+        (AuthProof::Certificate | AuthProof::Source | AuthProof::None, _) => true,
     };
     if holds { Ok(()) } else { Err(ReasonCode::NotAuthorized) }
 }

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use broker_admin_api::PersonRequest;
 use broker_policy::Action;
 
 use super::outgoing::seconds_left;
@@ -16,6 +17,7 @@ use super::{DropReason, Engine, EngineConfig, ProposalId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::durable_sessions::DelayLimits;
+use crate::person::{has_topic, is_user};
 use crate::router::Message;
 use crate::session::SessionSlot;
 use crate::types::{ClientId, Millis, QoS};
@@ -63,7 +65,18 @@ struct Held {
     username: Option<Arc<str>>,
 }
 
+impl Held {
+    fn is_of(&self, person: &PersonRequest) -> bool {
+        is_user(person, self.username.as_deref()) || has_topic(person, self.message.topic())
+    }
+}
+
 impl Delayed {
+    /// The messages that a user sent, and those to its topics.
+    pub(super) fn of(&self, person: &PersonRequest) -> impl Iterator<Item = &Message> {
+        self.messages.values().filter(|held| held.is_of(person)).map(|held| &held.message)
+    }
+
     /// When the first of them is due.
     pub(super) fn next(&self) -> Option<Millis> {
         self.messages.first_key_value().map(|((at, _), _)| *at)
@@ -138,6 +151,14 @@ impl Engine {
         self.counters.delayed_messages += 1;
         self.counters.delayed_bytes = bytes;
         Ok(None)
+    }
+
+    /// Drops the messages that [`Delayed::of`] finds.
+    pub(super) fn forget_delayed(&mut self, person: &PersonRequest) {
+        for (_, held) in self.delayed.messages.extract_if(.., |_, held| held.is_of(person)) {
+            self.counters.delayed_messages -= 1;
+            self.counters.delayed_bytes -= held.message.bytes() as u64;
+        }
     }
 
     /// Publishes what is due.

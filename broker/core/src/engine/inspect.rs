@@ -1,6 +1,7 @@
 //! An administrator lists, describes and disconnects clients.
 
 use broker_admin_api::{ClientDetail, ClientSummary, ConnectionDetail, DisconnectRequest};
+use broker_policy::realm;
 
 use super::Engine;
 use super::close::WillFate;
@@ -85,9 +86,11 @@ impl Engine {
         if session.given_away().is_some() || session.durable.is_some() && connection.is_none() {
             return None;
         }
+        let user = realm::split(session.identity.username.as_deref());
         Some(ClientSummary {
             client_id: session.client_id.as_str().to_owned(),
-            username: session.identity.username.as_deref().map(str::to_owned),
+            username: user.name.map(str::to_owned),
+            source: user.source.map(str::to_owned),
             broker: None,
             connected: connection.is_some(),
             address: connection.and_then(|connection| names.client_address(connection.id)),
@@ -115,6 +118,7 @@ fn describe(
         AuthProof::Password => "password",
         AuthProof::Exchange => "scram",
         AuthProof::Certificate => "certificate",
+        AuthProof::Source => "source",
         AuthProof::None => "none",
     };
     ConnectionDetail {

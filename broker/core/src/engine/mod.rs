@@ -44,6 +44,7 @@ mod newcomers;
 mod outgoing;
 mod output;
 mod parts;
+mod person;
 mod policy;
 mod pressure;
 mod publish;
@@ -124,6 +125,8 @@ pub struct Engine {
     pressure: pressure::PressureState,
     /// Sessions that still need a check against the latest policy.
     unchecked: policy::Unchecked,
+    /// The connection that waits for the answer to its command, and whether it is kicked afterwards.
+    spared: Option<(ConnectionId, bool)>,
     /// The Server Reference that clients get during a drain.
     drain_reference: Option<Arc<str>>,
     /// Access to the durable sessions in the replicated state.
@@ -154,6 +157,7 @@ impl Engine {
             listener_limits: rate::listener_limits(&config.listener_rates),
             pressure: pressure::PressureState::default(),
             unchecked: policy::Unchecked::new(),
+            spared: None,
             drain_reference: None,
             handovers: handover::Handovers::new(&config),
             newcomers: newcomers::Newcomers::default(),

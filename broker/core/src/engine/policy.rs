@@ -7,10 +7,12 @@
 use std::sync::Arc;
 
 use broker_policy::Policy;
+use broker_policy::outside::LoginEnd;
 
 use super::Engine;
 use super::close::WillFate;
 use super::connect::recheck;
+use super::reason::Fault;
 use crate::codec::ReasonCode;
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
@@ -22,6 +24,18 @@ const PORTION: usize = 512;
 pub(super) type Unchecked = Vec<(SessionSlot, u32)>;
 
 impl Engine {
+    /// Disconnects an outside user. The session stays for the next login.
+    pub fn end_login(&mut self, now: Millis, connection: ConnectionId, end: LoginEnd) {
+        let state = self.connections.get(connection);
+        if state.is_some_and(|state| !state.is_open() && !state.is_closing()) {
+            // A cached answer has let it in, and CONNACK is still due. Its next attempt gets the truth.
+            return self.refuse_connect(now, connection, ReasonCode::ServerUnavailable);
+        }
+        // A will has the rights of the login, so it is dropped once these are in doubt.
+        let will = if end == LoginEnd::Expired { WillFate::Published } else { WillFate::Dropped };
+        self.close(now, connection, Some(Fault::Login(end)), will);
+    }
+
     /// A new policy holds: sessions it concerns are looked at again.
     ///
     /// A client that is deleted, suspended, or whose password or certificate no longer counts is
@@ -45,6 +59,9 @@ impl Engine {
         let earlier = std::mem::replace(&mut self.policy, policy);
         let policy = Arc::clone(&self.policy);
         let mut renewal = policy.renewal_since(&earlier);
+        if renewal.is_empty() {
+            return;
+        }
         let concerned = self.sessions.iter().filter(|(_, session)| {
             let username = session.identity.username.as_deref();
             renewal.concerns(username)
@@ -106,7 +123,10 @@ impl Engine {
             && let Some(id) =
                 session.connection.and_then(|slot| self.connections.at(slot)).map(|c| c.id)
         {
-            self.expel(now, id);
+            match self.is_user_gone(slot, earlier) {
+                true => self.expel(now, id),
+                false => self.kick(now, id),
+            }
         }
         if self.is_user_gone(slot, earlier) {
             if let Some(session) = self.sessions.get_mut(slot) {

@@ -51,13 +51,14 @@ impl Engine {
         else {
             return;
         };
-        let client = session.identity.username.as_deref().and_then(|name| self.policy.client(name));
+        let quotas =
+            session.identity.username.as_deref().and_then(|name| self.policy.quotas_of(name));
         let rates = self.config.listener_rates.get(usize::from(connection.listener));
-        connection.rate_limit = match (client, rates) {
+        connection.rate_limit = match (quotas, rates) {
             (None, None) => None,
-            (Some(client), None) => RateLimit::new(&client.quotas),
+            (Some(quotas), None) => RateLimit::new(&quotas),
             (None, Some(rates)) => RateLimit::new(&rates.client),
-            (Some(client), Some(rates)) => RateLimit::new(&least(&client.quotas, &rates.client)),
+            (Some(quotas), Some(rates)) => RateLimit::new(&least(&quotas, &rates.client)),
         };
     }
 }

@@ -5,6 +5,8 @@
 
 use std::borrow::Cow;
 
+use broker_policy::outside::LoginEnd;
+
 use super::{Engine, EngineConfig, Profile};
 use crate::codec::packet::Packet;
 use crate::codec::{DecodeError, PacketType, ReasonCode};
@@ -22,6 +24,8 @@ pub(super) enum Fault {
     Code(ReasonCode),
     /// An administrator ends the connection.
     Administrator,
+    /// The login of an outside user ends.
+    Login(LoginEnd),
 }
 
 pub(super) const ALIAS_UNSET: &str =
@@ -54,7 +58,8 @@ impl Fault {
             Self::Packet(error) => error.reason_code(),
             Self::State(_) => ReasonCode::ProtocolError,
             Self::Code(reason_code) => *reason_code,
-            Self::Administrator => ReasonCode::AdministrativeAction,
+            Self::Login(LoginEnd::Expired) => ReasonCode::MaximumConnectTime,
+            Self::Administrator | Self::Login(_) => ReasonCode::AdministrativeAction,
         }
     }
 
@@ -67,6 +72,7 @@ impl Fault {
             Self::Packet(error) => Some(error.to_string().into()),
             Self::State(text) => Some((*text).into()),
             Self::Code(reason_code) => text(packet, *reason_code, config),
+            Self::Login(end) => Some(end.text().into()),
             Self::Administrator => Some("an administrator disconnected this client".into()),
         }
     }

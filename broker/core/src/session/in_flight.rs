@@ -113,6 +113,11 @@ impl InFlight {
         (entries.collect(), self.next_packet_id)
     }
 
+    /// The messages that are kept to be sent again.
+    pub(crate) fn deliveries(&self) -> impl Iterator<Item = &Delivery> {
+        self.entries.iter().filter_map(|entry| entry.delivery.as_ref())
+    }
+
     /// The messages of Shared Subscriptions that another client may get instead: of QoS 1 and not
     /// acknowledged. [MQTT-4.8.2-5]
     pub(crate) fn into_shared(self) -> impl Iterator<Item = Delivery> {

@@ -52,7 +52,7 @@ impl Files {
         let shown = self.certificates(names);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         let now = UnixTime::since_unix_epoch(now + Duration::from_secs(days * 86_400));
-        let verifier = trusted.verifier(ClientCertificates::Required);
+        let verifier = trusted.verifier(ClientCertificates::Required, &[]);
         match verifier.verify_client_cert(&shown[0], &shown[1..], now) {
             Ok(_) => Ok(()),
             Err(Error::InvalidCertificate(error)) => Err(error),

@@ -31,6 +31,7 @@ use self::lists::Lists;
 use self::path::Paths;
 use super::config::provider;
 use super::facts::Facts;
+use super::outside::OutsideCa;
 use super::refusal::remember;
 use super::signature::verify_handshake;
 
@@ -38,8 +39,8 @@ use super::signature::verify_handshake;
 /// none, and chooses freely, as with Mosquitto.
 const HINTS_BYTES_MAX: usize = 16 * 1024;
 
-/// Whom a set of files trusts.
-#[derive(Clone)]
+/// Whom a set of files trusts. The default trusts nobody.
+#[derive(Clone, Default)]
 pub(super) struct Trusted {
     /// `None`: nobody but those who are listed themselves.
     webpki: Option<Arc<dyn ClientCertVerifier>>,
@@ -119,15 +120,70 @@ impl Trusted {
         Self { ignores_dates, ..self }
     }
 
-    /// What a listener verifies by.
-    pub(super) fn verifier(&self, asks: ClientCertificates) -> Arc<dyn ClientCertVerifier> {
+    /// Whether a client's certificate, followed by its intermediates, is trusted now.
+    pub(super) fn accepts(&self, chain: &[CertificateDer<'_>]) -> bool {
+        chain
+            .split_first()
+            .is_some_and(|(leaf, sent)| self.verify(leaf, sent, UnixTime::now()).is_ok())
+    }
+
+    fn verify(
+        &self,
+        certificate: &CertificateDer<'_>,
+        sent: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        match self.verify_at(certificate, sent, now, now) {
+            Err(error) if self.ignores_dates && is_about_dates(&error) => {
+                let facts = Facts::of(certificate).ok_or(error)?;
+                let first_day = Duration::from_secs(u64::try_from(facts.not_before).unwrap_or(0));
+                self.verify_at(certificate, sent, UnixTime::since_unix_epoch(first_day), now)
+            }
+            verdict => verdict,
+        }
+    }
+
+    fn verify_at(
+        &self,
+        certificate: &CertificateDer<'_>,
+        sent: &[CertificateDer<'_>],
+        dates: UnixTime,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let verdict = match &self.webpki {
+            None => Err(CertificateError::UnknownIssuer.into()),
+            Some(webpki) => webpki.verify_client_cert(certificate, sent, dates).map(drop),
+        };
+        let Some(listed) = &self.listed else { return verdict };
+        let seconds = |time: UnixTime| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
+        let times = Times { dates: seconds(dates), now: seconds(now) };
+        match verdict {
+            Ok(()) => listed.look_up(certificate, sent, times).map_err(Error::from),
+            Err(error) => match listed.judge(certificate, sent, times) {
+                None => Err(error),
+                Some(verdict) => verdict.map_err(Error::from),
+            },
+        }
+    }
+
+    /// What a listener verifies by. It also accepts the certificates of `outside`.
+    pub(super) fn verifier(
+        &self,
+        asks: ClientCertificates,
+        outside: &[Arc<OutsideCa>],
+    ) -> Arc<dyn ClientCertVerifier> {
         let is_required = asks == ClientCertificates::Required;
         let hints = self.webpki.as_ref().map_or(&[][..], |webpki| webpki.root_hint_subjects());
         let bytes: usize = hints.iter().map(|name| name.as_ref().len() + 2).sum();
         // A device that is its own issuer finds itself in no list of authorities.
         let has_devices = self.listed.as_ref().is_some_and(|listed| listed.has_devices);
-        let has_hints = bytes <= HINTS_BYTES_MAX && !has_devices;
-        Arc::new(Verifier { trusted: self.clone(), is_required, has_hints })
+        let has_hints = bytes <= HINTS_BYTES_MAX && !has_devices && outside.is_empty();
+        Arc::new(Verifier {
+            trusted: self.clone(),
+            outside: outside.to_vec(),
+            is_required,
+            has_hints,
+        })
     }
 }
 
@@ -218,6 +274,7 @@ impl Listed {
 /// Verifies clients' certificates, and remembers whose it refuses.
 struct Verifier {
     trusted: Trusted,
+    outside: Vec<Arc<OutsideCa>>,
     is_required: bool,
     has_hints: bool,
 }
@@ -229,43 +286,24 @@ impl fmt::Debug for Verifier {
 }
 
 impl Verifier {
+    /// The first authority that knows the issuer gives the reason for a refusal.
     fn verify(
         &self,
         certificate: &CertificateDer<'_>,
         sent: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        match self.verify_at(certificate, sent, now, now) {
-            Err(error) if self.trusted.ignores_dates && is_about_dates(&error) => {
-                let facts = Facts::of(certificate).ok_or(error)?;
-                let first_day = Duration::from_secs(u64::try_from(facts.not_before).unwrap_or(0));
-                self.verify_at(certificate, sent, UnixTime::since_unix_epoch(first_day), now)
+        let Err(mut reason) = self.trusted.verify(certificate, sent, now) else { return Ok(()) };
+        for authority in &self.outside {
+            match authority.trusted.load().verify(certificate, sent, now) {
+                Ok(()) => return Ok(()),
+                Err(error) if reason == Error::from(CertificateError::UnknownIssuer) => {
+                    reason = error
+                }
+                Err(_) => {}
             }
-            verdict => verdict,
         }
-    }
-
-    fn verify_at(
-        &self,
-        certificate: &CertificateDer<'_>,
-        sent: &[CertificateDer<'_>],
-        dates: UnixTime,
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        let verdict = match &self.trusted.webpki {
-            None => Err(CertificateError::UnknownIssuer.into()),
-            Some(webpki) => webpki.verify_client_cert(certificate, sent, dates).map(drop),
-        };
-        let Some(listed) = &self.trusted.listed else { return verdict };
-        let seconds = |time: UnixTime| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-        let times = Times { dates: seconds(dates), now: seconds(now) };
-        match verdict {
-            Ok(()) => listed.look_up(certificate, sent, times).map_err(Error::from),
-            Err(error) => match listed.judge(certificate, sent, times) {
-                None => Err(error),
-                Some(verdict) => verdict.map_err(Error::from),
-            },
-        }
+        Err(reason)
     }
 
     /// The verdict on a handshake's signature; by this module, where webpki can't read the certificate.
@@ -277,8 +315,9 @@ impl Verifier {
         signed: &DigitallySignedStruct,
         is_tls13: bool,
     ) -> Result<HandshakeSignatureValid, Error> {
+        let takes_version_1 = self.trusted.listed.is_some() || !self.outside.is_empty();
         let verdict = verdict.or_else(|error| match Facts::of(certificate) {
-            Some(facts) if facts.is_version_1 && self.trusted.listed.is_some() => {
+            Some(facts) if facts.is_version_1 && takes_version_1 => {
                 verify_handshake(message, &facts.key, signed, is_tls13)
             }
             _ => Err(error),

@@ -26,6 +26,7 @@ mod network;
 mod newcomers;
 mod outbound_alias;
 mod pair;
+mod person;
 mod policy;
 mod policy_portions;
 mod pressure;

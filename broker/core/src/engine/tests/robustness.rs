@@ -154,6 +154,7 @@ impl World {
             | Effect::Dropping { .. }
             | Effect::Refused { .. }
             | Effect::Denied { .. }
+            | Effect::Control(_)
             | Effect::Release { .. }
             | Effect::Rest { .. }
             | Effect::Close { .. }

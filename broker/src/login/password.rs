@@ -39,6 +39,7 @@ type Fingerprint = [u8; 32];
 /// The threads and the memory, shared by all workers.
 pub struct PasswordPool {
     jobs: SyncSender<Job>,
+    threads: usize,
     secret: hmac::Key,
     remembered: Arc<Mutex<Remembered>>,
 }
@@ -95,13 +96,18 @@ impl PasswordPool {
         let (jobs, queue) = sync_channel(VERIFICATIONS_MAX);
         let queue = Arc::new(Mutex::new(queue));
         let remembered = Arc::new(Mutex::new(Remembered::default()));
-        for number in 0..threads.max(1) {
+        let threads = threads.max(1);
+        for number in 0..threads {
             let (queue, remembered) = (Arc::clone(&queue), Arc::clone(&remembered));
             std::thread::Builder::new()
                 .name(format!("password-{number}"))
                 .spawn(move || verify_all(&queue, &remembered))?;
         }
-        Ok(Self { jobs, secret, remembered })
+        Ok(Self { jobs, threads, secret, remembered })
+    }
+
+    pub(super) const fn threads(&self) -> usize {
+        self.threads
     }
 
     /// Whether this password was found right for this hash before.
@@ -216,7 +222,7 @@ mod tests {
         // No thread takes from this queue.
         let (jobs, _queue) = sync_channel(1);
         let secret = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).unwrap();
-        let pool = PasswordPool { jobs, secret, remembered: Arc::default() };
+        let pool = PasswordPool { jobs, threads: 0, secret, remembered: Arc::default() };
         let record = hash(b"secret", 1);
         let ask = || pool.verify(record.clone(), Zeroizing::new(b"secret".to_vec())).map(drop);
         assert_eq!(ask(), Ok(()));

@@ -1,0 +1,224 @@
+//! Carries out what the scheduler of one source decides.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex};
+
+use broker_config::Source;
+use broker_identity::{
+    Answer, Finding, Key, Keys, Load, Query, Question, Reply, Scheduler, User, Waiter,
+};
+use broker_policy::RefusalReason;
+use broker_sources::Driver;
+use futures::FutureExt as _;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+use super::hashes::Hashes;
+use super::unix_time;
+use crate::sync::lock;
+use crate::telemetry::LineLimit;
+use crate::threads::Clock;
+use crate::vital::{self, panic_message};
+
+static FAILED: LineLimit = LineLimit::new("sources of identity failed more often");
+static UNUSABLE: LineLimit = LineLimit::new("more entries of sources of identity were unusable");
+
+/// What all sources with a driver have in common.
+pub(super) struct Shared {
+    pub(super) clock: Clock,
+    pub(super) thread: Handle,
+    /// The secret of the caches' keys.
+    pub(super) secret: [u8; 64],
+    pub(super) hashes: Hashes,
+}
+
+struct Asker(oneshot::Sender<Reply>);
+
+impl Waiter for Asker {
+    fn is_gone(&self) -> bool {
+        self.0.is_closed()
+    }
+
+    fn tell(self, reply: Reply) {
+        // The connection may be gone by now.
+        let _ = self.0.send(reply);
+    }
+}
+
+/// A driver behind its cache, limits and circuit breaker.
+pub(super) struct Remote {
+    config: Arc<Source>,
+    driver: Driver,
+    keys: Keys,
+    scheduler: Mutex<Scheduler<Asker>>,
+    shared: Arc<Shared>,
+}
+
+impl Remote {
+    pub(super) fn new(config: &Arc<Source>, driver: Driver, shared: Arc<Shared>) -> Arc<Self> {
+        let keys = Keys::new(shared.secret, driver.traits());
+        let scheduler = Mutex::new(Scheduler::new(config));
+        Arc::new(Self { config: Arc::clone(config), driver, keys, scheduler, shared })
+    }
+
+    /// `None`: the client can't be one of this source.
+    pub(super) fn login_query(&self, question: &Question) -> Option<Query> {
+        self.driver.concerns(question).then(|| self.keys.login(question))?
+    }
+
+    pub(super) fn look_up_query(&self, question: &Question) -> Option<Query> {
+        self.keys.look_up(question)
+    }
+
+    /// Finds the user, and checks its password and expiry.
+    pub(super) async fn log_in(self: &Arc<Self>, query: &Query, password: &[u8]) -> Reply {
+        let began = self.now();
+        let reply = self.verify(self.ask(query, 0).await, password).await;
+        // A cached hash may predate a new password. It refuses no longer than a refusal is kept.
+        let kept = u64::try_from(self.config.refusal_cache.as_millis()).unwrap_or(u64::MAX);
+        let since = began.saturating_sub(kept);
+        if matches!(reply.finding, Finding::Refused(_)) && reply.asked_at < since {
+            return self.verify(self.ask(query, since).await, password).await;
+        }
+        reply
+    }
+
+    async fn verify(&self, reply: Reply, password: &[u8]) -> Reply {
+        let finding = unless_expired(reply.finding);
+        let Finding::User(User { hash: Some(hash), .. }) = &finding else {
+            return Reply { finding, ..reply };
+        };
+        let attempt = || self.keys.attempt(hash, password);
+        let is_wrong = || lock(&self.scheduler).is_wrong(self.now(), attempt());
+        let finding = match self.shared.hashes.verify(hash, password, is_wrong).await {
+            Some(true) => finding,
+            Some(false) => {
+                lock(&self.scheduler).note_wrong(self.now(), attempt());
+                Finding::Refused(RefusalReason::WrongPassword)
+            }
+            None => Finding::Unavailable,
+        };
+        Reply { finding, ..reply }
+    }
+
+    /// What the source, or else its cache, knows about a user. It proves nothing.
+    pub(super) async fn look_up(self: &Arc<Self>, question: &Question) -> Finding {
+        unless_expired(match self.look_up_query(question) {
+            Some(query) => self.ask(&query, 0).await.finding,
+            None => self.cached(&question.username).map_or(Finding::NotMine, Finding::User),
+        })
+    }
+
+    /// The reply from the cache if its question left at `since` or later, or else from the source.
+    pub(super) async fn ask(self: &Arc<Self>, query: &Query, since: u64) -> Reply {
+        let now = self.now();
+        let reply = {
+            let mut scheduler = lock(&self.scheduler);
+            if let Some(reply) = scheduler.cached(now, query.key, since) {
+                return reply;
+            }
+            let (asker, reply) = oneshot::channel();
+            scheduler.enqueue(now, query, Asker(asker));
+            self.send_questions(&mut scheduler);
+            reply
+        };
+        reply.await.unwrap_or(Reply { finding: Finding::Unavailable, asked_at: now })
+    }
+
+    fn send_questions(self: &Arc<Self>, scheduler: &mut Scheduler<Asker>) {
+        let asked_at = self.now();
+        while let Some((key, question)) = scheduler.next_question(asked_at) {
+            let remote = Arc::clone(self);
+            self.shared.thread.spawn(vital::task("login", async move {
+                let answer = Box::pin(remote.request(&question)).await;
+                remote.answered(key, Reply { finding: remote.check(answer), asked_at });
+            }));
+        }
+    }
+
+    async fn request(&self, question: &Question) -> Answer {
+        // A library that panics at a server's garbage costs one question.
+        let asked =
+            AssertUnwindSafe(self.driver.ask(question, unix_time().as_secs())).catch_unwind();
+        let timeout = self.config.timeout;
+        match tokio::time::timeout(timeout, asked).await {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(panic)) => {
+                Answer::Unavailable(format!("its driver panicked: {}", panic_message(&*panic)))
+            }
+            Err(_) => Answer::Unavailable(format!("no answer within {} ms", timeout.as_millis())),
+        }
+    }
+
+    fn check(&self, answer: Answer) -> Finding {
+        let source = self.config.name.as_str();
+        let user = |identity, hash| {
+            User::new(&self.config, identity, hash).map_err(|error| error.to_string())
+        };
+        let user = match answer {
+            Answer::Accepted(identity) => user(identity, None),
+            Answer::Hash(hash, identity) => user(identity, Some(hash)),
+            Answer::Unusable(error) => Err(error),
+            Answer::NotMine => return Finding::NotMine,
+            Answer::Refused(refusal) => return Finding::Refused(refusal.into()),
+            Answer::Unavailable(error) => {
+                if FAILED.allows_one() {
+                    tracing::warn!(source, error, "a source of identity has failed");
+                }
+                return Finding::Unavailable;
+            }
+        };
+        user.map(Finding::User).unwrap_or_else(|error| {
+            if UNUSABLE.allows_one() {
+                tracing::warn!(source, error, "a source of identity has an unusable entry");
+            }
+            Finding::Refused(RefusalReason::UnusableIdentity)
+        })
+    }
+
+    fn answered(self: &Arc<Self>, key: Key, reply: Reply) {
+        let mut scheduler = lock(&self.scheduler);
+        let was_open = scheduler.load().is_breaker_open;
+        scheduler.answered(self.now(), key, reply);
+        self.send_questions(&mut scheduler);
+        let is_open = scheduler.load().is_breaker_open;
+        drop(scheduler);
+        let source = self.config.name.as_str();
+        match (was_open, is_open) {
+            (false, true) => {
+                tracing::error!(source, "a source of identity is down: its circuit breaker is open")
+            }
+            (true, false) => tracing::info!(source, "a source of identity answers again"),
+            _ => {}
+        }
+    }
+
+    pub(super) fn invalidate(&self, key: Key, since: u64) {
+        lock(&self.scheduler).invalidate(self.now(), key, since);
+    }
+
+    pub(super) fn cached(&self, name: &str) -> Option<User> {
+        lock(&self.scheduler).user_named(self.now(), name)
+    }
+
+    pub(super) fn forget(&self, name: &str) {
+        lock(&self.scheduler).forget(name);
+    }
+
+    pub(super) fn load(&self) -> Load {
+        lock(&self.scheduler).load()
+    }
+
+    fn now(&self) -> u64 {
+        self.shared.clock.now().0
+    }
+}
+
+fn unless_expired(finding: Finding) -> Finding {
+    match finding {
+        Finding::User(user) if user.has_expired(unix_time().as_secs()) => {
+            Finding::Refused(RefusalReason::CredentialExpired)
+        }
+        finding => finding,
+    }
+}

@@ -1,0 +1,76 @@
+//! Sets up the sources of a configuration, and starts the thread `login`.
+
+use std::io;
+use std::sync::Arc;
+
+use broker_config::Config;
+use broker_sources::{Driver, SetupError};
+use ring::rand::{SecureRandom as _, SystemRandom};
+use tokio::runtime::Builder;
+use tokio::sync::watch;
+
+use super::hashes::Hashes;
+use super::remote::{Remote, Shared};
+use super::source::Source;
+use super::{Logins, PasswordPool};
+use crate::threads::Clock;
+
+/// Why the sources of identity can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum LoginError {
+    /// A source's settings don't work.
+    #[error("set up the source of identity {name:?}")]
+    Setup {
+        /// The source's name.
+        name: String,
+        /// Why.
+        source: SetupError,
+    },
+    /// The system gives no thread or no random bytes.
+    #[error("start the thread login")]
+    Thread(#[from] io::Error),
+}
+
+impl Logins {
+    /// Sets up the sources. It contacts none, so a source that is down does not delay the start.
+    ///
+    /// # Errors
+    /// [`LoginError`].
+    pub fn start(
+        config: &Config,
+        clock: Clock,
+        passwords: &Arc<PasswordPool>,
+        feature_level: watch::Receiver<u16>,
+    ) -> Result<Self, LoginError> {
+        let drivers = config.authentication.iter().map(|one| {
+            Driver::new(one).map_err(|source| LoginError::Setup { name: one.name.clone(), source })
+        });
+        let drivers = drivers.collect::<Result<Vec<_>, _>>()?;
+        let needs_thread = drivers.iter().any(Option::is_some);
+        let shared = needs_thread.then(|| start_thread(clock, passwords)).transpose()?;
+        let sources = config.authentication.iter().zip(drivers).map(|(source, driver)| {
+            let listeners = config.listeners.iter().map(|listener| listener.asks(source)).collect();
+            let source = Arc::new(source.clone());
+            let remote = driver
+                .zip(shared.clone())
+                .map(|(driver, shared)| Remote::new(&source, driver, shared));
+            Arc::new(Source::new(source, clock, listeners, remote))
+        });
+        let feature_level = config.cluster.is_some().then_some(feature_level);
+        Ok(Self { sources: sources.collect(), feature_level })
+    }
+}
+
+/// The thread ends with the process.
+fn start_thread(clock: Clock, passwords: &Arc<PasswordPool>) -> io::Result<Arc<Shared>> {
+    let mut secret = [0; 64];
+    SystemRandom::new()
+        .fill(&mut secret)
+        .map_err(|_| io::Error::other("the system gives no random bytes"))?;
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let thread = runtime.handle().clone();
+    std::thread::Builder::new()
+        .name("login".to_owned())
+        .spawn(move || runtime.block_on(std::future::pending::<()>()))?;
+    Ok(Arc::new(Shared { clock, thread, secret, hashes: Hashes::new(Arc::clone(passwords)) }))
+}

@@ -1,0 +1,84 @@
+//! Lets the users of sources of identity in, and disconnects them when their logins end.
+
+use std::rc::Rc;
+
+use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest};
+use broker_identity::Question;
+use broker_policy::outside::in_realm;
+use broker_policy::{RefusalReason, realm};
+use zeroize::Zeroizing;
+
+use super::authentication::Decision;
+use super::socket::{Phase, Socket};
+use super::state::Worker;
+use crate::login::Login;
+use crate::telemetry::LineLimit;
+
+static ENDED: LineLimit = LineLimit::new("more logins have ended");
+
+impl Worker {
+    /// Asks the sources. `otherwise` holds if none knows the client. The engine's connect time-out
+    /// bounds the wait.
+    pub(super) fn ask_sources(
+        self: &Rc<Self>,
+        socket: &Socket,
+        mut request: AuthRequest,
+        otherwise: Decision,
+    ) {
+        let password = request.password.take().filter(|password| !password.is_empty());
+        let question = Question {
+            username: request.username.as_deref().unwrap_or_default().to_owned(),
+            client_id: request.client_id.as_str().to_owned(),
+            password: password.map(|password| Zeroizing::new(password.into_vec())),
+        };
+        // A slow source must not keep the listeners from accepting other clients.
+        socket.place.waits_for_client();
+        let (worker, connection, listener) = (Rc::clone(self), socket.connection, socket.listener);
+        self.spawn_login(socket, async move {
+            let login = worker.shared.logins.by_password(listener, question).await;
+            let socket = worker.socket(connection).filter(|socket| socket.phase() == Phase::Open);
+            let Some(socket) = socket else { return };
+            socket.place.waits_for_broker();
+            match login {
+                Err(RefusalReason::UnknownUser) => worker.follow(connection, request, otherwise),
+                login => worker.admit(&socket, &request, login, AuthProof::Source),
+            }
+        });
+    }
+
+    /// Answers the CONNECT of an outside user.
+    pub(super) fn admit(
+        self: &Rc<Self>,
+        socket: &Socket,
+        request: &AuthRequest,
+        login: Result<Login, RefusalReason>,
+        proof: AuthProof,
+    ) {
+        let connection = socket.connection;
+        let admitted = login.and_then(|login| {
+            let username = in_realm(self.realm_of(socket.listener), login.stored_name());
+            request.policy.admits(Some(&username), request.client_id.as_str())?;
+            Ok((Box::new(login), Some(username)))
+        });
+        let (mut login, username) = match admitted {
+            Ok(admitted) => admitted,
+            Err(reason) => return self.refuse(connection, request, reason),
+        };
+        self.accept(connection, request, AuthOutcome::Accepted { username, proof });
+        let worker = Rc::clone(self);
+        self.spawn_login(socket, async move {
+            let end = Box::pin(login.ended()).await;
+            if ENDED.allows_one() {
+                let user = realm::split(Some(login.stored_name()));
+                tracing::info!(
+                    username = user.name,
+                    source = user.source,
+                    reason = end.text(),
+                    "login ended"
+                );
+            }
+            worker.engine.borrow_mut().end_login(worker.now(), connection, end);
+            worker.flush.set();
+        });
+    }
+}
