@@ -19,6 +19,12 @@ pub(super) fn of(level: LogLevel, variable: Option<&str>) -> (EnvFilter, Option<
     }
 }
 
+/// Lets audit lines pass at every level.
+pub(super) fn with_audit(filter: EnvFilter) -> EnvFilter {
+    let directive = format!("{}=info", super::AUDIT_TARGET).parse();
+    directive.into_iter().fold(filter, EnvFilter::add_directive)
+}
+
 /// `RUST_LOG` as it is meant here: a level that stands alone is that of the broker's own events.
 fn directives(text: &str) -> String {
     let meant = text.split(',').map(str::trim).map(|part| match part.parse::<LevelFilter>() {

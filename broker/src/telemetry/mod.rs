@@ -11,8 +11,9 @@ mod time;
 use std::error::Error;
 use std::fmt;
 use std::io::{IsTerminal as _, Write as _};
+use std::sync::OnceLock;
 use std::sync::mpsc::sync_channel;
-use std::time::Duration;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use broker_config::{Log, LogFormat, LogTime};
 use tracing_subscriber::fmt::layer;
@@ -34,14 +35,32 @@ const STACK_BYTES: usize = 256 << 10;
 /// The lines of this process.
 static QUEUE: Queue = Queue::new();
 
+/// The target of audit lines. A JSON log has them at every level, and they have room of their own.
+pub(crate) const AUDIT_TARGET: &str = "broker::audit";
+
+/// The start of this process's log, by both clocks.
+static STARTED: OnceLock<(SystemTime, Instant)> = OnceLock::new();
+
+/// Whether this time, in Unix milliseconds, is before the start of the log.
+pub(crate) fn is_before_start(millis: u64) -> bool {
+    let since_epoch = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    STARTED.get().is_some_and(|(time, instant)| {
+        // The clock may have been set back since.
+        let by_clock_now = since_epoch(SystemTime::now()).saturating_sub(instant.elapsed());
+        u128::from(millis) < since_epoch(*time).min(by_clock_now).as_millis()
+    })
+}
+
 /// Starts logging. `RUST_LOG` wins over the level of the configuration. A second call in one
 /// process changes nothing.
 pub fn start(log: &Log) {
+    STARTED.get_or_init(|| (SystemTime::now(), Instant::now()));
     let (places, failed) = Places::open(log);
     if places.is_empty() {
         return;
     }
     let (filter, misspelt) = filter::of(log.level, std::env::var("RUST_LOG").ok().as_deref());
+    let filter = if log.format == LogFormat::Json { filter::with_audit(filter) } else { filter };
     let lines = lines(log, &places);
     if tracing_subscriber::registry().with(filter).with(lines).try_init().is_err() {
         return tracing::debug!("logging has been started before");

@@ -17,6 +17,9 @@ const QUEUE_BYTES_MAX: usize = 1 << 20;
 /// Room that errors have beyond that: a flood of lesser lines does not keep them out.
 const ERROR_BYTES_MAX: usize = 128 << 10;
 
+/// Room that audit lines have beside all others: one change can have thousands of them.
+const AUDIT_BYTES_MAX: usize = 16 << 20;
+
 /// Memory that is kept while there is nothing to write, in bytes.
 const IDLE_BYTES_MAX: usize = 4 << 10;
 
@@ -75,6 +78,8 @@ pub(super) struct Errand {
 
 struct Waiting {
     lines: Lines,
+    /// The bytes of the audit lines among them.
+    audit_bytes: usize,
     errand: Errand,
     /// Whether the writer has lines in its hands.
     is_writing: bool,
@@ -100,7 +105,7 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) const fn new() -> Self {
         let errand = Errand { dropped: 0, reopen: false };
-        let waiting = Waiting { lines: Lines::EMPTY, errand, is_writing: false };
+        let waiting = Waiting { lines: Lines::EMPTY, audit_bytes: 0, errand, is_writing: false };
         Self {
             waiting: Mutex::new(waiting),
             work: Condvar::new(),
@@ -112,10 +117,22 @@ impl Queue {
     fn push(&self, line: &[u8], level: Level) {
         let beyond = if level == Level::ERROR { ERROR_BYTES_MAX } else { 0 };
         self.change(|waiting| {
-            if waiting.lines.bytes.len() + line.len() > QUEUE_BYTES_MAX + beyond {
+            let bytes = waiting.lines.bytes.len() - waiting.audit_bytes;
+            if bytes + line.len() > QUEUE_BYTES_MAX + beyond {
                 waiting.errand.dropped += 1;
             } else {
                 waiting.lines.push(line, level);
+            }
+        });
+    }
+
+    fn push_audit(&self, line: &[u8]) {
+        self.change(|waiting| {
+            if waiting.audit_bytes + line.len() > AUDIT_BYTES_MAX {
+                waiting.errand.dropped += 1;
+            } else {
+                waiting.audit_bytes += line.len();
+                waiting.lines.push(line, Level::INFO);
             }
         });
     }
@@ -147,7 +164,7 @@ impl Queue {
         while waiting.is_empty() {
             waiting = self.work.wait(waiting).unwrap_or_else(PoisonError::into_inner);
         }
-        waiting.is_writing = true;
+        (waiting.is_writing, waiting.audit_bytes) = (true, 0);
         mem::swap(&mut waiting.lines, lines);
         mem::take(&mut waiting.errand)
     }
@@ -177,6 +194,7 @@ impl Queue {
 pub(super) struct Line {
     queue: &'static Queue,
     level: Level,
+    is_audit: bool,
 }
 
 /// Where the subscriber puts its lines in.
@@ -186,18 +204,25 @@ impl<'a> MakeWriter<'a> for Entrance {
     type Writer = Line;
 
     fn make_writer(&'a self) -> Line {
-        Line { queue: self.0, level: Level::INFO }
+        Line { queue: self.0, level: Level::INFO, is_audit: false }
     }
 
     fn make_writer_for(&'a self, event: &Metadata<'_>) -> Line {
-        Line { queue: self.0, level: *event.level() }
+        Line {
+            queue: self.0,
+            level: *event.level(),
+            is_audit: event.target() == super::AUDIT_TARGET,
+        }
     }
 }
 
 impl io::Write for Line {
     /// The subscriber gives a whole line at once.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.queue.push(line, self.level);
+        match self.is_audit {
+            true => self.queue.push_audit(line),
+            false => self.queue.push(line, self.level),
+        }
         Ok(line.len())
     }
 
@@ -231,6 +256,16 @@ mod tests {
         queue.push(b"next\n", Level::DEBUG);
         let (lines, errand) = taken(&queue);
         assert_eq!((lines, errand.dropped), (vec!["next\n".to_owned()], 0));
+    }
+
+    #[test]
+    fn audit_lines_and_others_take_no_room_from_each_other() {
+        let (queue, line) = (Queue::new(), [b'x'; 1 << 10]);
+        for _ in 0..2_000 {
+            queue.push_audit(&line);
+            queue.push(&line, Level::INFO);
+        }
+        assert_eq!(taken(&queue).0.len(), 2_000 + 1_024);
     }
 
     #[test]

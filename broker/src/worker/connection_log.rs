@@ -9,6 +9,7 @@ use broker_core::types::{ClientId, ProtocolVersion};
 use broker_policy::Action;
 use broker_policy::realm::name_of;
 
+use crate::audit::{self, Attempt, Refused};
 use crate::telemetry::LineLimit;
 
 static REFUSED: LineLimit = LineLimit::new("more clients were refused");
@@ -28,6 +29,15 @@ pub(super) fn tell_refused(
     username: Option<&str>,
     reason: &str,
 ) {
+    let username = name_of(username);
+    audit::refused(Refused {
+        attempt: Attempt::Login,
+        name: username,
+        client_id: client_id.map(ClientId::as_str),
+        address: address.map(|address| address.ip()),
+        target: "",
+        reason,
+    });
     if REFUSED.allows_one() {
         tracing::info!(
             address = address.map(tracing::field::display),
@@ -47,6 +57,14 @@ pub(super) fn tell_denied(
     action: Action,
     topic: &str,
 ) {
+    audit::refused(Refused {
+        attempt: if action == Action::Publish { Attempt::Publish } else { Attempt::Subscribe },
+        name: name_of(username),
+        client_id: Some(client_id.as_str()),
+        address: address.map(|address| address.ip()),
+        target: topic,
+        reason: "NotAuthorized",
+    });
     if DENIED.allows_one() {
         let (client_id, username) =
             (shortened(client_id.as_str()), name_of(username).map(shortened));

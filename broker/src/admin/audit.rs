@@ -1,0 +1,88 @@
+//! Reads the audit trail, from this broker's copy: it is needed most when there is no quorum.
+
+use axum::Json;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use broker_admin_api::{AuditPage, AuditQuery, Reason};
+use broker_records::audit::{AuditEntry, Event, Trail};
+use tokio::task::spawn_blocking;
+
+use super::AdminContext;
+use super::refusal::Refusal;
+use super::routes::Answer;
+use crate::audit::line_of;
+use crate::records::{Records, RecordsError};
+
+pub(super) async fn list(
+    State(context): State<AdminContext>,
+    query: Result<Query<AuditQuery>, QueryRejection>,
+) -> Answer<AuditPage> {
+    let Query(query) =
+        query.map_err(|error| Refusal::new(Reason::BadRequest, error.body_text()))?;
+    let limit = query.limit.unwrap_or(AuditQuery::LIMIT_MAX);
+    if !(1..=AuditQuery::LIMIT_MAX).contains(&limit) {
+        let message = format!("limit {limit}: give 1 to {}", AuditQuery::LIMIT_MAX);
+        return Err(Refusal::new(Reason::InvalidField, message));
+    }
+    let trail = audited_records(&context)?.trail().borrow().clone();
+    Ok(Json(spawn_blocking(move || page(&trail, &query, limit)).await?))
+}
+
+/// Refuses while the cluster's feature level has no trail.
+pub(super) fn audited_records(context: &AdminContext) -> Result<&Records, Refusal> {
+    let (records, level) = (&context.records, *context.meta.feature_level().borrow());
+    if records.is_writable() {
+        Ok(records)
+    } else {
+        Err(RecordsError::FeatureLevel { level }.into())
+    }
+}
+
+fn page(trail: &Trail, query: &AuditQuery, limit: usize) -> AuditPage {
+    let after = query.after.unwrap_or(0);
+    let kept = trail.after(after);
+    let found: Vec<_> = kept.iter().filter(|entry| matches(entry, query)).collect();
+    let more = found.len().saturating_sub(limit);
+    let (shown, next) = match query.after {
+        Some(_) if more > 0 => (&found[..limit], found[limit].number - 1),
+        // A broker that lags must not move the cursor back.
+        _ => (&found[more..], trail.last().max(after)),
+    };
+    AuditPage {
+        entries: shown.iter().map(|entry| line_of(entry)).collect(),
+        next,
+        more: more as u64,
+        missed: next - after - kept.partition_point(|entry| entry.number <= next) as u64,
+    }
+}
+
+fn matches(entry: &AuditEntry, query: &AuditQuery) -> bool {
+    query.refused.is_none_or(|refused| refused == (entry.note.event == Event::Refused))
+        && query.since.is_none_or(|since| (entry.time_millis / 1_000).cast_signed() >= since)
+        && query.name.as_ref().is_none_or(|name| entry.note.names(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_records::audit::{Note, TrailChange};
+    use broker_records::{Actor, Via};
+
+    use super::*;
+
+    #[test]
+    fn a_cursor_meets_every_entry_once_and_counts_those_that_have_left() {
+        let mut trail = Trail::default();
+        let notes = vec![Note::action(Actor::new(Via::File, "acl"), String::new()); 5_010];
+        trail.apply(7_000, TrailChange { notes, ..TrailChange::default() });
+        let read = |after, since| {
+            let page = page(&trail, &AuditQuery { after, since, ..AuditQuery::default() }, 2);
+            let numbers: Vec<_> = page.entries.iter().map(|line| line.number).collect();
+            (numbers, page.next, page.more, page.missed)
+        };
+        assert_eq!(read(Some(4), None), (vec![11, 12], 12, 4_998, 6));
+        assert_eq!(read(Some(12), Some(7)), (vec![13, 14], 14, 4_996, 0));
+        assert_eq!(read(Some(12), Some(8)), (vec![], 5_010, 0, 0));
+        assert_eq!(read(None, None), (vec![5_009, 5_010], 5_010, 4_998, 10));
+        assert_eq!(read(Some(u64::MAX), None), (vec![], u64::MAX, 0, 0));
+    }
+}
