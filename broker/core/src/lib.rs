@@ -12,6 +12,7 @@ pub mod engine;
 pub mod forward;
 pub mod interest;
 pub mod memory_budget;
+pub mod person;
 pub mod retained;
 pub mod router;
 pub mod session;

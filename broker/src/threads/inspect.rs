@@ -1,7 +1,10 @@
 //! The admin API's questions to a worker. Each takes a short, bounded time.
 
-use broker_admin_api::{ClientDetail, DisconnectRequest};
+use std::sync::Arc;
+
+use broker_admin_api::{ClientDetail, DisconnectRequest, PersonRequest};
 use broker_core::engine::ClientPortion;
+use broker_core::person::Found;
 use tokio::sync::oneshot;
 
 /// A question about clients, with the channel for its answer.
@@ -13,4 +16,8 @@ pub enum Inspect {
     Describe(String, oneshot::Sender<Option<ClientDetail>>),
     /// Ends a connection. The answer says whether the worker had it.
     Disconnect(DisconnectRequest, oneshot::Sender<bool>),
+    /// The step of a search for a user's messages that starts here. The answer names the next one.
+    MessagesOf(Arc<PersonRequest>, usize, oneshot::Sender<(Found, Option<usize>)>),
+    /// The same step of an erasure.
+    Forget(Arc<PersonRequest>, usize, oneshot::Sender<Option<usize>>),
 }

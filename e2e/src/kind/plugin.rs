@@ -40,6 +40,8 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     eventually("a line in the log", Duration::from_secs(10), is_logged).await?;
     says("logs --operator --tail 1", &["mqtt-operator"])?;
 
+    forget(cluster)?;
+
     let folder = tempfile::tempdir()?;
     let folder = folder.path().display();
     says(&format!("backup fleet -f {folder}/backup"), &["wrote and checked"])?;
@@ -57,4 +59,22 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     let drained = says("drain fleet-2", &["has 0 clients"]);
     says("drain fleet-2 --undo", &[]).and(drained)?;
     eventually("a healthy cluster again", Duration::from_secs(60), is_healthy).await
+}
+
+/// A user goes with its object, its Secret, its message and its name.
+fn forget(cluster: &Cluster) -> Result<()> {
+    let says = |line: &str, parts: &[&str]| says(cluster, &format!("-c fleet {line}"), parts);
+    let user = serde_json::json!({
+        "apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttUser",
+        "metadata": {"name": "leaver", "labels": {"kind": "pump"}},
+        "spec": {"clusterRef": {"name": "fleet"}},
+    });
+    cluster.apply(&user.to_string())?;
+    cluster.kubectl(&["wait", "--for=condition=Ready", "--timeout=60s", "mqttuser/leaver"])?;
+    says("publish -u leaver -r fleet/leaver/telemetry/a hello", &["published"])?;
+    says("audit leaver", &["created client", "via object"])?;
+    says("export leaver", &["MqttUser", "hello"])?;
+    says("forget leaver --audit-term 0s", &["MqttUser leaver", "retained messages: 1"])?;
+    cluster.kubectl(&["wait", "--for=delete", "--timeout=60s", "secret/leaver-mqtt"])?;
+    says("forget leaver -t fleet/leaver/# --dry-run", &["nothing of"])
 }

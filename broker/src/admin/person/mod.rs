@@ -1,0 +1,131 @@
+//! One user's data: this file describes it, `export` reads its messages, and `forget` erases it.
+//!
+//! Messages are searched in short steps (`search`). `topics` decides which topics are the user's.
+
+mod export;
+mod forget;
+mod search;
+mod topics;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use broker_admin_api::{ClientDetail, Person, PersonRecord, PersonRequest, Reason};
+use broker_policy::outside::OutsideUser;
+use broker_policy::topic::validate_filter;
+use broker_policy::{Policy, RecordKey};
+use tokio::task::spawn_blocking;
+
+pub(super) use self::export::export;
+pub(super) use self::forget::forget;
+use super::AdminContext;
+use super::audit::audited_records;
+use super::clients::ask;
+use super::refusal::Refusal;
+use super::routes::{Answer, Body};
+use crate::audit::facts_of;
+use crate::threads::Inspect;
+
+/// Most sessions of one user. With more, the description is refused.
+const SESSIONS_MAX: usize = 10_000;
+
+pub(super) async fn find(
+    State(context): State<AdminContext>,
+    body: Body<PersonRequest>,
+) -> Answer<Person> {
+    let request = checked(&context, body)?;
+    let policy = context.records.fresh().await?;
+    let mut sessions = sessions_in_memory(&context, &request).await?;
+    let describe = move || {
+        let (name, store) = (&request.username, context.meta.sessions());
+        let mut stored: BTreeSet<_> = context.logins.cached(name).into_iter().collect();
+        let outside = stored.iter().filter_map(|stored| OutsideUser::of(stored));
+        let cached = outside.map(|user| (user.source, user.groups)).collect();
+        let durable = if request.local_only { Vec::new() } else { store.sessions_of(&request) };
+        for (client_id, username) in durable {
+            stored.insert(username);
+            add(&mut sessions, store.client(client_id.as_str()))?;
+        }
+        let mut person =
+            Person { cached, sessions: sessions.into_values().collect(), ..Person::default() };
+        person.sessions.iter_mut().for_each(|session| store.count_queue(&mut session.summary));
+        if !request.local_only {
+            person.record = record(&policy, name);
+            person.named_in = topics::records_naming(&policy, name);
+        }
+        let ids: Vec<_> = person.sessions.iter().map(|one| &*one.summary.client_id).collect();
+        (person.topics, person.uncertain_topics) = topics::of(&policy, name, &stored, &ids);
+        Ok(Json(person))
+    };
+    spawn_blocking(describe).await?
+}
+
+fn checked(
+    context: &AdminContext,
+    body: Body<PersonRequest>,
+) -> Result<Arc<PersonRequest>, Refusal> {
+    let Json(request) = body?;
+    let invalid = |message: String| Refusal::new(Reason::InvalidField, message);
+    let name = &request.username;
+    if name.is_empty() || name.len() > u16::MAX.into() || name.contains('\0') {
+        return Err(invalid("username: give the name that the user's clients log in with".into()));
+    }
+    if request.topics.len() > PersonRequest::TOPICS_MAX {
+        return Err(invalid(format!("topics: give at most {}", PersonRequest::TOPICS_MAX)));
+    }
+    for filter in &request.topics {
+        validate_filter(filter).map_err(|error| invalid(format!("{filter:?}: {error}")))?;
+        if filter.chars().all(|c| "+#/".contains(c)) {
+            return Err(invalid(format!("{filter:?} matches everybody's topics: name a level")));
+        }
+    }
+    audited_records(context)?;
+    Ok(Arc::new(request))
+}
+
+/// By Client Identifier.
+type Sessions = BTreeMap<String, ClientDetail>;
+
+async fn sessions_in_memory(
+    context: &AdminContext,
+    request: &PersonRequest,
+) -> Result<Sessions, Refusal> {
+    let mut sessions = Sessions::new();
+    for worker in context.workers.iter() {
+        let mut next = Some(0);
+        while let Some(from) = next {
+            let mut portion = ask(worker, |reply| Inspect::List(from, reply)).await?;
+            next = portion.next;
+            portion.clients.retain(|client| client.username.as_ref() == Some(&request.username));
+            for client in portion.clients {
+                let detail =
+                    ask(worker, |reply| Inspect::Describe(client.client_id, reply)).await?;
+                add(&mut sessions, detail)?;
+            }
+        }
+    }
+    sessions.values_mut().for_each(|one| one.summary.broker = Some(context.links.name().into()));
+    Ok(sessions)
+}
+
+fn add(sessions: &mut Sessions, detail: Option<ClientDetail>) -> Result<(), Refusal> {
+    if let Some(detail) = detail {
+        let client_id = detail.summary.client_id.clone();
+        sessions.entry(client_id).or_insert_with(|| ClientDetail { queue: Vec::new(), ..detail });
+    }
+    if sessions.len() > SESSIONS_MAX {
+        let message = format!(
+            "more than {SESSIONS_MAX} sessions share this user: suspend it first, which ends them"
+        );
+        return Err(Refusal::new(Reason::InvalidField, message));
+    }
+    Ok(())
+}
+
+fn record(policy: &Policy, name: &str) -> Option<PersonRecord> {
+    let (records, key) = (policy.records(), RecordKey::client(name));
+    let (facts, ownership) = (facts_of(records.get(&key)?), records.ownership(&key)?);
+    Some(PersonRecord { owner: ownership.owner.to_string(), origin: ownership.origin, facts })
+}

@@ -1,0 +1,143 @@
+//! `export` and `forget`. Both start from an inventory of one user's data.
+
+mod export;
+mod forget;
+mod objects;
+
+use anyhow::{Result, bail};
+use broker_admin_api::{
+    AuditLine, AuditQuery, Person, PersonMessage, PersonMessages, PersonRequest, path,
+};
+use broker_policy::topic::covers;
+use kube::ResourceExt as _;
+
+pub(super) use self::export::{ExportArgs, export};
+pub(super) use self::forget::{ForgetArgs, forget};
+use self::objects::Objects;
+use super::audit;
+use super::brokers::{Answers, Brokers};
+use super::session::Session;
+use crate::broker_admin::BrokerEndpoint;
+
+#[derive(Debug, clap::Args)]
+struct PersonArgs {
+    /// The username that the person's clients log in with.
+    user: String,
+    /// A further filter of the user's topics. Repeat it for several.
+    #[arg(short, long, value_name = "FILTER")]
+    topic: Vec<String>,
+    /// Take only the filters of --topic, and none from the user's rules.
+    #[arg(long)]
+    only_given_topics: bool,
+}
+
+/// One user's data without its messages, and the brokers that hold it.
+struct Inventory {
+    cluster: String,
+    /// Only those that answer.
+    brokers: Brokers,
+    /// The broker that is asked for the replicated state.
+    newest: BrokerEndpoint,
+    /// The reasons why other brokers gave no answer.
+    gaps: Vec<String>,
+    request: PersonRequest,
+    person: Person,
+    objects: Objects,
+}
+
+impl Inventory {
+    async fn take(session: &Session, args: &PersonArgs) -> Result<Self> {
+        let cluster = session.cluster(None).await?;
+        let mut brokers = Brokers::of(session, &cluster).await?;
+        let newest = brokers.newest().await?.clone();
+        let statuses = brokers.statuses().await.into_iter();
+        let able = Answers::of(statuses.map(|(broker, status)| status.map(|_| broker.clone())))?;
+        brokers.all = able.given;
+        let (username, topics) = (args.user.clone(), args.topic.iter().cloned().collect());
+        let mut all = Self {
+            objects: Objects::of(session, &cluster.name_any(), &username).await?,
+            cluster: cluster.name_any(),
+            brokers,
+            newest,
+            gaps: able.missing,
+            request: PersonRequest { username, topics, ..PersonRequest::default() },
+            person: Person::default(),
+        };
+        let mut person = all.describe().await?;
+        let is_known =
+            person.record.is_some() || !person.sessions.is_empty() || !person.cached.is_empty();
+        if let Some(other) = all.objects.other_username.as_ref().filter(|_| !is_known) {
+            bail!("the MqttUser {} has the username {other:?}: give that name", args.user);
+        }
+        let topics = &mut all.request.topics;
+        match args.only_given_topics {
+            true => person.uncertain_topics.append(&mut person.topics),
+            false => topics.append(&mut person.topics),
+        }
+        person.uncertain_topics.retain(|one| !topics.iter().any(|taken| covers(taken, one)));
+        person.topics.clone_from(topics);
+        Ok(Self { person, ..all })
+    }
+
+    /// The request for each broker. That for the replicated state is last, so that an erasure has
+    /// closed all connections before their sessions go.
+    fn requests(&self) -> Vec<(&BrokerEndpoint, PersonRequest)> {
+        let others = self.brokers.all.iter().filter(|broker| broker.name != self.newest.name);
+        let local = PersonRequest { local_only: true, ..self.request.clone() };
+        others
+            .map(|broker| (broker, local.clone()))
+            .chain([(&self.newest, self.request.clone())])
+            .collect()
+    }
+
+    async fn describe(&self) -> Result<Person> {
+        let mut all = Person::default();
+        for (broker, request) in self.requests() {
+            let one: Person = self.brokers.ask(broker, path::PERSON_DESCRIBE, &request).await?;
+            (all.record, all.named_in) = (one.record, one.named_in);
+            all.cached.extend(one.cached);
+            all.sessions.extend(one.sessions);
+            all.topics.extend(one.topics);
+            all.uncertain_topics.extend(one.uncertain_topics);
+        }
+        // The broker with the connection knows more of a durable session than the state does.
+        all.sessions
+            .sort_by_cached_key(|one| (one.summary.client_id.clone(), one.connection.is_none()));
+        all.sessions.dedup_by(|one, other| one.summary.client_id == other.summary.client_id);
+        Ok(all)
+    }
+
+    async fn messages(
+        &self,
+        session: &Session,
+        mut visit: impl FnMut(PersonMessage),
+    ) -> Result<()> {
+        for (broker, mut request) in self.requests() {
+            session.progress.say(&format!("searching the messages on {}", broker.name));
+            loop {
+                let page: PersonMessages =
+                    self.brokers.ask(broker, path::PERSON_EXPORT, &request).await?;
+                page.messages.into_iter().for_each(&mut visit);
+                request.after = page.next;
+                if request.after.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn audit(&self) -> Result<Vec<AuditLine>> {
+        let query =
+            AuditQuery { name: Some(self.request.username.clone()), ..AuditQuery::default() };
+        Ok(audit::read(&self.brokers, &self.newest, &query).await?.entries)
+    }
+
+    /// A sentence for each filter that was left out.
+    fn uncertain_topics(&self) -> impl Iterator<Item = String> {
+        self.person.uncertain_topics.iter().map(|filter| {
+            let word = crate::shell::quoted(filter);
+            format!("{filter} may be shared: add --topic {word} if it is the user's")
+        })
+    }
+}
