@@ -27,6 +27,25 @@ pub enum Access {
     ReadWrite,
     /// Neither.
     Deny,
+    /// To subscribe, without receiving. Only mosquitto-go-auth knows it.
+    Subscribe,
+}
+
+/// The program that a file was written for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Mosquitto,
+    /// It knows tabs and `subscribe`. Its `topic` lines before the first user are patterns.
+    GoAuth,
+}
+
+impl Dialect {
+    const fn blanks(self) -> &'static [char] {
+        match self {
+            Self::Mosquitto => &[' '],
+            Self::GoAuth => &[' ', '\t'],
+        }
+    }
 }
 
 /// A `topic` or `pattern` line.
@@ -84,17 +103,21 @@ impl AclFile {
     /// # Errors
     /// Every line that says nothing that can be held to.
     pub fn read(path: &str, text: &str) -> Result<Self, Faults> {
+        Self::read_as(Dialect::Mosquitto, path, text)
+    }
+
+    pub(crate) fn read_as(dialect: Dialect, path: &str, text: &str) -> Result<Self, Faults> {
         let name: Arc<str> = path.into();
         let (mut file, mut faults) = (Self::default(), Vec::new());
         let mut current = Current::default();
         for (index, line) in text.split('\n').enumerate() {
-            let line = line.trim_end().trim_start_matches(' ');
+            let line = line.trim_end().trim_start_matches(dialect.blanks());
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
             let number = u32::try_from(index + 1).unwrap_or(u32::MAX);
             let at = || Position { file: Arc::clone(&name), line: number };
-            match file.line(line, &mut current) {
+            match file.line(dialect, line, &mut current) {
                 Ok(()) => {}
                 Err(Problem::Refused(problem)) => faults.push(Fault::Line { at: at(), problem }),
                 Err(Problem::Void(problem)) => {
@@ -106,13 +129,13 @@ impl AclFile {
         Faults(faults).into_result().map(|()| file)
     }
 
-    fn line(&mut self, line: &str, current: &mut Current) -> Result<(), Problem> {
+    fn line(&mut self, dialect: Dialect, line: &str, current: &mut Current) -> Result<(), Problem> {
         if line.len() > LINE_BYTES_MAX {
             return Err(
                 format!("the line is longer than {LINE_BYTES_MAX} bytes; shorten it").into()
             );
         }
-        let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
+        let (word, rest) = line.split_once(dialect.blanks()).unwrap_or((line, ""));
         let rest = rest.trim();
         match word {
             "user" if rest.contains(UNREADABLE) => {
@@ -122,8 +145,9 @@ impl AclFile {
             }
             "user" => *current = self.user(rest)?,
             "topic" => {
-                let rule = rule("topic", rest)?;
+                let rule = rule(dialect, "topic", rest)?;
                 match current {
+                    Current::Anonymous if dialect == Dialect::GoAuth => self.patterns.push(rule),
                     Current::Anonymous => self.anonymous.push(rule),
                     Current::User(user) => self.users.entry(user.clone()).or_default().push(rule),
                     // Without this line, a pattern could grant the topic to the intended user.
@@ -133,7 +157,7 @@ impl AclFile {
                     Current::Nobody => {}
                 }
             }
-            "pattern" => self.patterns.push(rule("pattern", rest)?),
+            "pattern" => self.patterns.push(rule(dialect, "pattern", rest)?),
             // Of a password file, which was taken for this one.
             _ if word.contains([':', '$']) => {
                 let problem = "the line is none of user, topic and pattern; is this the ACL file?";
@@ -162,9 +186,9 @@ impl AclFile {
     }
 }
 
-fn rule(kind: &str, text: &str) -> Result<AclRule, Problem> {
+fn rule(dialect: Dialect, kind: &str, text: &str) -> Result<AclRule, Problem> {
     // The access may be left out, unless the topic holds a space.
-    let (access, topic) = match text.split_once(' ') {
+    let (access, topic) = match text.split_once(dialect.blanks()) {
         None => (Access::ReadWrite, text),
         Some((word, topic)) => {
             let access = match word {
@@ -172,6 +196,7 @@ fn rule(kind: &str, text: &str) -> Result<AclRule, Problem> {
                 "write" => Access::Write,
                 "readwrite" => Access::ReadWrite,
                 "deny" => Access::Deny,
+                "subscribe" if dialect == Dialect::GoAuth => Access::Subscribe,
                 _ => {
                     return Err(format!(
                         "{word:?} is none of read, write, readwrite and deny; write one before a \

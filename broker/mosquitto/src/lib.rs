@@ -15,6 +15,7 @@ mod database;
 mod directive;
 mod document;
 mod fault;
+mod go_auth;
 mod model;
 mod password_file;
 mod policy;
@@ -28,6 +29,8 @@ mod conf_test;
 #[cfg(test)]
 mod document_test;
 #[cfg(test)]
+mod go_auth_test;
+#[cfg(test)]
 mod model_test;
 #[cfg(test)]
 mod password_file_test;
@@ -36,7 +39,9 @@ pub use acl_file::{Access, AclFile, AclRule};
 pub use conf::{Line, Position, Source};
 pub use database::{Database, DatabaseError, is_database, read_database, write_database};
 pub use directive::{DIRECTIVES, Directive, Fate, Scope, Shape, find};
+pub use document::adapt_document;
 pub use fault::{Fault, Faults};
+pub use go_auth::GoAuth;
 pub use model::{Bridge, Listener, MosquittoConfig, Plugin, Security, Setting, Settings};
 pub use password_file::{PasswordEntry, PasswordFile, StoredPassword, read_password_file};
 pub use policy::{EVERYTHING_ROLE, Named, PATTERN_ROLE, PolicyTexts, ReadPolicy, policy_records};

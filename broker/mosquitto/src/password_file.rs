@@ -48,6 +48,14 @@ pub struct PasswordFile {
 
 /// Reads a password file; `path` is how messages name it.
 pub fn read_password_file(path: &str, text: &str) -> PasswordFile {
+    read_hashes(path, text, PasswordHash::parse)
+}
+
+/// Reads the hash of one line.
+pub(crate) type ParseHash = fn(&str) -> Result<PasswordHash, PasswordError>;
+
+/// As [`read_password_file`], with the forms of hashes that `parse` knows.
+pub(crate) fn read_hashes(path: &str, text: &str, parse: ParseHash) -> PasswordFile {
     let name: Arc<str> = path.into();
     let mut file = PasswordFile::default();
     // By user and kind: the line, and the place among the entries.
@@ -61,7 +69,7 @@ pub fn read_password_file(path: &str, text: &str) -> PasswordFile {
         if line.starts_with('#') || line.trim().is_empty() {
             continue;
         }
-        let entry = match entry(line) {
+        let entry = match entry(line, parse) {
             Ok(entry) => entry,
             Err(problem) => {
                 warn(number, format!("{problem}; the line is left out"));
@@ -88,7 +96,7 @@ pub fn read_password_file(path: &str, text: &str) -> PasswordFile {
     file
 }
 
-fn entry(line: &str) -> Result<PasswordEntry, String> {
+fn entry(line: &str, parse: ParseHash) -> Result<PasswordEntry, String> {
     if line.len() > LINE_BYTES_MAX {
         return Err(format!("the line is longer than {LINE_BYTES_MAX} bytes; shorten it"));
     }
@@ -114,7 +122,7 @@ fn entry(line: &str) -> Result<PasswordEntry, String> {
     }
     // Mosquitto reads up to a further colon, which no hash holds.
     let text = rest.split(':').next().unwrap_or_default().trim();
-    let hash = PasswordHash::parse(text);
+    let hash = parse(text);
     if hash.is_err() && has_colon_in_name(rest) {
         return Err(
             "a colon ends the user name, so nobody can log in by one that holds it, such as a \

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker_config::GoAuthPolicy;
+use broker_policy::outside::{EVERYONE, group_of_user};
 use broker_policy::record::DefaultAccess;
 use broker_policy::{
     Acl, AclType, Client, Group, PasswordHash, Record, RecordSet, Role, RoleAssignment,
@@ -16,7 +18,7 @@ use crate::password_file::{PasswordEntry, StoredPassword, read_password_file};
 use crate::translate::Warning;
 
 /// Role with a user's own `topic` lines; what follows is the user's name.
-const OWN_ROLE: &str = "mosquitto:user:";
+pub(crate) const OWN_ROLE: &str = "mosquitto:user:";
 /// Role with the `topic` lines before the first user.
 const ANONYMOUS_ROLE: &str = "mosquitto:anonymous";
 /// Role with the `pattern` lines.
@@ -57,6 +59,10 @@ pub struct PolicyTexts<'a> {
     pub admits_guests: bool,
     /// Anonymous clients may do everything, whatever the ACL file says.
     pub trusts_anonymous: bool,
+    /// Sources of identity admit further users, to whom the ACL file applies too.
+    pub has_sources: bool,
+    /// The files are those of mosquitto-go-auth, which admits no anonymous clients.
+    pub go_auth: Option<GoAuthPolicy>,
 }
 
 /// The policy that files make.
@@ -73,6 +79,9 @@ pub struct ReadPolicy {
 /// # Errors
 /// Every line that is wrong in a way that could let somebody do more; or what the policy can't hold.
 pub fn policy_records(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
+    if let Some(how) = texts.go_auth {
+        return crate::go_auth::records::read(texts, how);
+    }
     let mut faults = Vec::new();
     let mut keep = |more: Faults| faults.extend(more.0);
     let passwords = texts.password_file.map(|file| read_password_file(file.path, file.text));
@@ -100,6 +109,13 @@ pub fn policy_records(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
         let has_own = acl.as_ref().is_some_and(|acl| acl.users.contains_key(&username));
         let own = has_own.then(|| format!("{OWN_ROLE}{username}"));
         let roles = builder.assigned(own, acl.is_some());
+        if texts.has_sources && !passwords.contains_key(&username) {
+            builder.group(&group_of_user(&username), roles.clone());
+            // No source is asked about a name that has a record.
+            if !texts.admits_guests {
+                continue;
+            }
+        }
         let certificate = texts.admits_guests;
         let client = Client { username, password, scram, certificate, roles, ..Client::default() };
         builder.records.push(Record::Client(client));
@@ -112,7 +128,7 @@ pub fn policy_records(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
 /// What is kept of each user's password.
 type Passwords = BTreeMap<String, (Option<PasswordHash>, Option<ScramCredential>)>;
 
-fn by_user(entries: Vec<PasswordEntry>) -> Passwords {
+pub(crate) fn by_user(entries: Vec<PasswordEntry>) -> Passwords {
     let mut passwords = Passwords::new();
     for entry in entries {
         let own = passwords.entry(entry.username).or_default();
@@ -125,7 +141,7 @@ fn by_user(entries: Vec<PasswordEntry>) -> Passwords {
 }
 
 /// What the policy itself has to say: names that are too long, lists that are.
-fn check(texts: &PolicyTexts<'_>, records: &[Record]) -> Result<(), Faults> {
+pub(crate) fn check(texts: &PolicyTexts<'_>, records: &[Record]) -> Result<(), Faults> {
     RecordSet::from_records(records.iter().cloned()).map(drop).map_err(|error| {
         let path = texts.acl_file.or(texts.password_file).map_or("", |file| file.path);
         let at = Position { file: path.into(), line: 1 };
@@ -173,15 +189,25 @@ impl Builder<'_> {
                 continue;
             }
             let roles = self.assigned(own, is_bound);
-            let group = Group { name: name.to_owned(), roles, ..Group::default() };
-            self.records.push(Record::Group(group));
+            self.group(name, roles);
             let place = match name {
                 ANONYMOUS_GROUP => &mut settings.anonymous_group,
                 _ => &mut settings.guest_group,
             };
             *place = Some(name.to_owned());
         }
+        if self.texts.has_sources {
+            self.group(EVERYONE, self.assigned(None, acl.is_some()));
+        }
         self.records.push(Record::Settings(settings));
+    }
+
+    fn group(&mut self, name: &str, roles: Vec<RoleAssignment>) {
+        self.records.push(Record::Group(Group {
+            name: name.to_owned(),
+            roles,
+            ..Group::default()
+        }));
     }
 
     /// The roles of a client: its own lines, then the patterns; or everything.
@@ -206,7 +232,7 @@ fn everything() -> Role {
 }
 
 /// What denies comes first: by its place for equal topics, by its priority for others.
-fn role(name: String, rules: &[AclRule]) -> Role {
+pub(crate) fn role(name: String, rules: &[AclRule]) -> Role {
     let mut role = Role { substitution: Substitution::Nowhere, ..Role::new(name) };
     let denying = rules.iter().filter(|rule| rule.access == Access::Deny);
     let allowing = rules.iter().filter(|rule| rule.access != Access::Deny);

@@ -117,8 +117,8 @@ const REFUSED: &[(&str, &str)] = &[
         "m:3: websockets_origin{}it is no origin as browsers name one, such as https://app.example.org",
     ),
     (
-        "listener 1\nplugin /lib/go-auth.so",
-        "m:2: plugin{}\"/lib/go-auth.so\" is none of the plugins that are known here: mosquitto_dynamic_security, mosquitto_password_file, mosquitto_acl_file",
+        "listener 1\nplugin /lib/ldap.so",
+        "m:2: plugin{}\"/lib/ldap.so\" is none of the plugins that are known here: mosquitto_dynamic_security, mosquitto_password_file, mosquitto_acl_file, go-auth",
     ),
     (
         "password_file p\nplugin mosquitto_dynamic_security.so\nplugin_opt_config_file d",

@@ -103,7 +103,7 @@ pub const DIRECTIVES: &[Directive] = &[
     applied("crlfile", Text, Listener),
     harmless("dhparamfile", Any, Listener),
     applied("disable_client_cert_date_checks", Bool, Listener),
-    warned("enable_control_api", Bool, Global, "false", "there are no $CONTROL topics yet"),
+    applied("enable_control_api", Bool, Global),
     applied("enable_proxy_protocol", Integer(1, 2), Listener),
     applied("global_max_clients", Integer(-INT, INT), Global),
     applied("global_max_connections", Integer(-INT, INT), Global),

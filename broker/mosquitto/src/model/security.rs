@@ -11,6 +11,8 @@ pub struct Security {
     pub acl_file: Option<Setting>,
     /// Names, passwords, and who may do what, in one document.
     pub dynamic_security: Option<Setting>,
+    /// The index of mosquitto-go-auth among the plugins.
+    pub go_auth: Option<usize>,
     /// Whether a client's name is in its certificate.
     pub by_certificate: bool,
     /// Whether clients without a user name may come in.
@@ -38,6 +40,7 @@ impl MosquittoConfig {
                 .or_else(|| of_plugin(PluginKind::PasswordFile, "password_file")),
             acl_file: file("acl_file").or_else(|| of_plugin(PluginKind::AclFile, "acl_file")),
             dynamic_security: of_plugin(PluginKind::DynamicSecurity, "config_file"),
+            go_auth: self.go_auth_plugins(listener).next(),
             by_certificate: ["use_identity_as_username", "use_subject_as_username"]
                 .into_iter()
                 .any(|name| own.and_then(|own| own.bool(name)) == Some(true)),
@@ -47,6 +50,16 @@ impl MosquittoConfig {
 }
 
 impl MosquittoConfig {
+    /// The indices of the listener's plugins that are mosquitto-go-auth.
+    pub(crate) fn go_auth_plugins(&self, listener: usize) -> impl Iterator<Item = usize> {
+        let is_meant =
+            move |own: &Plugin| own.is_used_by(listener) && own.kind() == Some(PluginKind::GoAuth);
+        self.plugins
+            .iter()
+            .enumerate()
+            .filter_map(move |(index, own)| is_meant(own).then_some(index))
+    }
+
     /// Where what concerns the security of a listener is said: with it, or for all.
     pub fn security_settings(&self, listener: usize) -> &Settings {
         match self.listeners.get(listener) {
@@ -62,6 +75,7 @@ pub(crate) enum PluginKind {
     DynamicSecurity,
     PasswordFile,
     AclFile,
+    GoAuth,
 }
 
 impl Plugin {
@@ -75,6 +89,7 @@ impl Plugin {
             "mosquitto_dynamic_security" => Some(PluginKind::DynamicSecurity),
             "mosquitto_password_file" => Some(PluginKind::PasswordFile),
             "mosquitto_acl_file" => Some(PluginKind::AclFile),
+            stem if stem.replace('_', "-").contains("go-auth") => Some(PluginKind::GoAuth),
             _ => None,
         }
     }

@@ -56,5 +56,5 @@ fn matters(directive: &Directive) -> bool {
 fn is_secret(directive: &Directive) -> bool {
     let secrets =
         ["bridge_psk", "local_password", "password", "remote_password", "tls_engine_kpass_sha1"];
-    secrets.contains(&directive.name)
+    secrets.contains(&directive.name) || directive.name == "plugin_opt_*"
 }

@@ -35,7 +35,7 @@ impl Translator<'_> {
             }
             listeners.push(raw);
         }
-        let policy = match self.policies(config) {
+        let policy = match self.policies(config, &listeners) {
             Policies::Same(policy) => Some(policy),
             Policies::Own(policies) => {
                 for (listener, own) in listeners.iter_mut().zip(policies) {
@@ -132,6 +132,9 @@ impl Translator<'_> {
         let security = config.security(index);
         if NAMED_BY_CERTIFICATE.iter().any(|name| settings.bool(name) == Some(true)) {
             return (vec![Authentication::X509], false);
+        }
+        if security.go_auth.is_some() {
+            return (vec![Authentication::Password], false);
         }
         if security.has_users() {
             return (vec![Authentication::Password], security.anonymous);

@@ -1,5 +1,7 @@
 //! [`MosquittoConfig`] -> the broker's own configuration, and what will not be as it was. Pure.
 
+mod control;
+mod go_auth;
 mod limits;
 mod listeners;
 mod log;
@@ -16,7 +18,7 @@ use broker_config::{
 
 use crate::conf::{self, Line, Position, Source};
 use crate::fault::{Fault, Faults};
-use crate::model::{Built, Listener, MosquittoConfig, PluginKind, Setting};
+use crate::model::{Built, Listener, MosquittoConfig, Setting};
 
 /// Folder for the broker's files, in Mosquitto's own.
 pub const DATA_FOLDER: &str = "dunlin";
@@ -109,7 +111,7 @@ pub fn survey(path: Option<&str>, source: &mut dyn Source, options: Options<'_>)
     let mut all = faults.0;
     all.append(&mut built.faults.0);
     let Built { mut config, warnings, .. } = built;
-    let mut translator = Translator { source, faults: all, warnings };
+    let mut translator = Translator { source, faults: all, warnings, chains: Vec::new() };
     translator.command_line(&mut config, options);
     let raw = translator.raw(&config, options);
     let Translator { mut faults, mut warnings, .. } = translator;
@@ -153,6 +155,7 @@ struct Translator<'a> {
     source: &'a mut dyn Source,
     faults: Vec<Fault>,
     warnings: Vec<Warning>,
+    chains: Vec<go_auth::Chain>,
 }
 
 impl Translator<'_> {
@@ -211,6 +214,8 @@ impl Translator<'_> {
             durability_rules: Vec::new(),
             rewrites: Vec::new(),
             auto_subscriptions: Vec::new(),
+            authentication: self.sources(),
+            control: self.control(config),
             // To Mosquitto these topics are like others.
             delayed: RawDelayed { messages_max: 0, ..RawDelayed::default() },
             log: self.log(config, options),
@@ -231,24 +236,13 @@ impl Translator<'_> {
     }
 
     fn plugins(&mut self, config: &MosquittoConfig) {
-        for plugin in &config.plugins {
-            match plugin.kind() {
-                None => self.refuse(
-                    &plugin.at,
-                    "plugin",
-                    format!(
-                        "{:?} is none of the plugins that are known here: \
-                         mosquitto_dynamic_security, mosquitto_password_file, mosquitto_acl_file",
-                        plugin.path
-                    ),
-                ),
-                Some(PluginKind::DynamicSecurity) => self.warn(
-                    Some(&plugin.at),
-                    "plugin: dynamic security is read from its file, at the start and at HUP; \
-                     there are no $CONTROL topics yet",
-                ),
-                Some(PluginKind::PasswordFile | PluginKind::AclFile) => {}
-            }
+        for plugin in config.plugins.iter().filter(|plugin| !plugin.is_known()) {
+            let why = format!(
+                "{:?} is none of the plugins that are known here: mosquitto_dynamic_security, \
+                 mosquitto_password_file, mosquitto_acl_file, go-auth",
+                plugin.path
+            );
+            self.refuse(&plugin.at, "plugin", why);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use broker_config::RawPolicy;
+use broker_config::{RawListener, RawPolicy};
 
 use super::Translator;
 use crate::model::{MosquittoConfig, Security, Setting};
@@ -16,9 +16,13 @@ pub(super) enum Policies {
 }
 
 impl Translator<'_> {
-    pub(super) fn policies(&mut self, config: &MosquittoConfig) -> Policies {
+    pub(super) fn policies(
+        &mut self,
+        config: &MosquittoConfig,
+        listeners: &[RawListener],
+    ) -> Policies {
         let mut all: Vec<RawPolicy> = Vec::new();
-        for index in 0..config.listeners.len() {
+        for (index, listener) in listeners.iter().enumerate() {
             let security = config.security(index);
             let files = security.password_file.as_ref().or(security.acl_file.as_ref());
             if let (Some(plugin), Some(_)) = (&security.dynamic_security, files) {
@@ -26,7 +30,9 @@ impl Translator<'_> {
                            one of the two";
                 self.refuse(&plugin.at, "plugin_opt_config_file", why);
             }
-            all.push(policy(&security));
+            all.push(
+                self.go_auth(config, index, &listener.name).unwrap_or_else(|| policy(&security)),
+            );
         }
         match all.iter().all(|policy| *policy == all[0]) {
             true => Policies::Same(all.into_iter().next().unwrap_or_default()),
@@ -39,6 +45,7 @@ fn policy(security: &Security) -> RawPolicy {
     let path = |setting: &Option<Setting>| setting.as_ref().map(|file| PathBuf::from(&file.text));
     RawPolicy {
         trust_anonymous: false,
+        go_auth: None,
         password_file: path(&security.password_file),
         acl_file: path(&security.acl_file),
         document: path(&security.dynamic_security),

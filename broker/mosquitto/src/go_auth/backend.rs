@@ -1,0 +1,333 @@
+//! Translates one backend of mosquitto-go-auth to a source of identity. Pure.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use broker_config::{
+    GroupNames, HttpRequest, HttpResponse, HttpSource, JwtSource, LdapSource, RawSource,
+    RedisLayout, RedisSource, RemoteTls, Secret, Source, SqlSource, TlsMode, TokenFrom,
+    host_and_port,
+};
+
+use super::options::Options;
+
+/// The checks that a backend is registered for.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Checks {
+    pub(super) user: bool,
+    pub(super) superuser: bool,
+    pub(super) acl: bool,
+}
+
+impl Checks {
+    pub(super) fn read(options: &mut Options<'_>, prefix: &str) -> Self {
+        const ALL: [&str; 3] = ["user", "superuser", "acl"];
+        let name = format!("{prefix}_register");
+        let listed = options.list(&name).unwrap_or_else(|| ALL.to_vec());
+        if listed.iter().any(|check| !ALL.contains(check)) {
+            options.refuse(&name, "list only user, superuser and acl");
+        }
+        let [user, superuser, acl] = ALL.map(|check| listed.contains(&check));
+        let is_disabled = options.is_set("disable_superuser")
+            | options.is_set(&format!("{prefix}_disable_superuser"));
+        Self { user, superuser: superuser && !is_disabled, acl }
+    }
+}
+
+/// The rights that a backend gives here.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rights {
+    None,
+    /// Those that its server names at the login.
+    Asked,
+    /// Every topic, to its own users.
+    OpenToItsUsers,
+    /// Every topic, to the users of all backends.
+    Open,
+}
+
+/// A backend other than `files`.
+pub(super) struct Backend {
+    pub(super) source: RawSource,
+    pub(super) checks: Checks,
+    pub(super) rights: Rights,
+}
+
+#[derive(Clone, Copy)]
+enum Database {
+    Postgres,
+    Mysql,
+}
+
+impl Backend {
+    /// `None` after a fault. Without `decides_rights`, the backend only checks passwords.
+    pub(super) fn read(
+        options: &mut Options<'_>,
+        name: &str,
+        decides_rights: bool,
+    ) -> Option<Self> {
+        let faults = options.faults.len();
+        let prefix = if name == "postgres" { "pg" } else { name };
+        let mut checks = Checks::read(options, prefix);
+        checks.superuser &= decides_rights;
+        checks.acl &= decides_rights;
+        let source = RawSource { name: name.to_owned(), ..RawSource::default() };
+        let mut own = Self { source, checks, rights: Rights::None };
+        match name {
+            "postgres" => {
+                own.source.postgresql = Some(own.sql(options, Database::Postgres, prefix))
+            }
+            "mysql" => own.source.mysql = Some(own.sql(options, Database::Mysql, prefix)),
+            "redis" => own.source.redis = Some(own.redis(options)),
+            "http" => own.source.http = Some(own.http(options)),
+            "ldap" => own.source.ldap = Some(own.ldap(options)),
+            "jwt" => own.source.jwt = Some(own.jwt(options)?),
+            _ => {
+                let known = "files, postgres, mysql, redis, http, ldap or jwt";
+                options.refuse("backends", &format!("{name:?} is not supported; use {known}"));
+            }
+        }
+        if options.faults.len() > faults {
+            return None;
+        }
+        if let Err(error) = Source::try_from(own.source.clone()) {
+            let why = format!("{name} has an unusable {}: {}", error.key, error.advice);
+            options.refuse("backends", &why);
+            return None;
+        }
+        Some(own)
+    }
+
+    /// Keeps the option that gives rights, if the backend is registered for its check.
+    fn asked(&mut self, is_registered: bool, text: Option<&str>) -> Option<String> {
+        let text = text.filter(|_| is_registered)?;
+        self.rights = Rights::Asked;
+        Some(text.to_owned())
+    }
+
+    /// The plugin allows everything if a backend checks topics, but lacks the option for it.
+    fn open_without(&mut self, options: &mut Options<'_>, missing: &str, rights: Rights) {
+        if self.checks.acl {
+            self.rights = rights;
+            options.warn(missing, "it is absent, so users may use every topic, as with go-auth");
+        }
+    }
+
+    fn sql(&mut self, options: &mut Options<'_>, database: Database, prefix: &str) -> SqlSource {
+        let (superuser, acl) = (format!("{prefix}_superquery"), format!("{prefix}_aclquery"));
+        let source = SqlSource {
+            query: options.required(&format!("{prefix}_userquery")).to_owned(),
+            superuser_query: self.asked(self.checks.superuser, options.text(&superuser)),
+            acl_query: self.asked(self.checks.acl, options.text(&acl)),
+            salt_encoding: options.salt_encoding(prefix),
+            ..connection(options, database, prefix)
+        };
+        if source.acl_query.is_none() {
+            self.open_without(options, &acl, Rights::Open);
+        }
+        source
+    }
+
+    fn redis(&mut self, options: &mut Options<'_>) -> RedisSource {
+        if matches!(options.word("redis_mode"), Some("cluster" | "true")) {
+            options.refuse("redis_mode", "Redis Cluster is not supported; use a single server");
+        }
+        if self.checks.superuser || self.checks.acl {
+            self.rights = Rights::Asked;
+        }
+        RedisSource {
+            address: options.address("redis", 6379),
+            database: options.number("redis_db").unwrap_or(1),
+            password: options.text("redis_password").map(Secret::from),
+            layout: RedisLayout::GoAuth,
+            superusers: self.checks.superuser,
+            acls: self.checks.acl,
+            salt_encoding: options.salt_encoding("redis"),
+            tls: tls(TlsMode::Disable),
+            ..RedisSource::default()
+        }
+    }
+
+    fn http(&mut self, options: &mut Options<'_>) -> HttpSource {
+        let (scheme, port, mode) =
+            match (options.is_set("http_with_tls"), options.is_set("http_verify_peer")) {
+                (false, _) => ("http", 80, TlsMode::Disable),
+                (true, false) => ("https", 443, TlsMode::Require),
+                (true, true) => ("https", 443, TlsMode::VerifyFull),
+            };
+        options.required("http_host");
+        options.choice("http_method", &[("POST", ())]);
+        let address = options.address("http", port);
+        let url = |path: &str| format!("{scheme}://{address}{path}");
+        if options.text("http_aclcheck_uri").is_some() && self.checks.acl {
+            let message = "it is never asked, because no message waits for a web service; only \
+                           the superuser check and the ACL file give its users rights";
+            options.warn("http_aclcheck_uri", message);
+        }
+        self.source.timeout_milliseconds =
+            options.number::<u32>("http_timeout").map(|seconds| seconds.clamp(1, 60) * 1_000);
+        let requests = [("json", HttpRequest::Json), ("form", HttpRequest::Form)];
+        let responses = [
+            ("status", HttpResponse::Status),
+            ("json", HttpResponse::Json),
+            ("text", HttpResponse::Text),
+        ];
+        let superuser = self.asked(self.checks.superuser, options.text("http_superuser_uri"));
+        let agent = options.text("http_user_agent").into_iter();
+        HttpSource {
+            url: url(options.required("http_getuser_uri")),
+            superuser_url: superuser.as_deref().map(url),
+            request: options.choice("http_params_mode", &requests).unwrap_or_default(),
+            response: options
+                .choice("http_response_mode", &responses)
+                .unwrap_or(HttpResponse::Status),
+            headers: agent.map(|agent| ("user-agent".to_owned(), agent.into())).collect(),
+            tls: tls(mode),
+            ..HttpSource::default()
+        }
+    }
+
+    fn ldap(&mut self, options: &mut Options<'_>) -> LdapSource {
+        let filter = |text: &str| text.replace("%[1]s", "%s").replace("%s", "{username}");
+        let base = options.renamed("ldap_user_dn", "ldap_base_dn");
+        let group_base = options.renamed("ldap_group_dn", "ldap_group_base_dn");
+        let group_filter = options.text("ldap_group_filter").unwrap_or("(member=%s)");
+        let topic = options.text("ldap_acl_topic_pattern_attribute");
+        let access = options.text("ldap_acl_acc_attribute");
+        let superuser = self.asked(self.checks.superuser, options.text("ldap_superuser_filter"));
+        let acl_topic_attribute = self.asked(self.checks.acl && group_base.is_some(), topic);
+        if topic.is_none() && access.is_none() {
+            self.open_without(options, "ldap_acl_topic_pattern_attribute", Rights::Open);
+        }
+        let has_acls = acl_topic_attribute.is_some();
+        LdapSource {
+            url: options.text("ldap_url").unwrap_or("ldap://localhost:389").to_owned(),
+            bind_dn: options.text("ldap_bind_dn").map(Secret::from),
+            bind_password: options.text("ldap_bind_password").map(Secret::from),
+            base_dn: base.unwrap_or_else(|| options.required("ldap_user_dn")).to_owned(),
+            user_filter: Some(filter(options.required("ldap_user_filter"))),
+            username_attribute: Some(String::new()),
+            group_base_dn: group_base.filter(|_| has_acls).map(str::to_owned),
+            group_filter: has_acls.then(|| filter(group_filter)),
+            group_names: GroupNames::None,
+            superuser_filter: superuser.as_deref().map(filter),
+            acl_topic_attribute,
+            acl_access_attribute: access.filter(|_| has_acls).map(str::to_owned),
+            tls: tls(TlsMode::Disable),
+            ..LdapSource::default()
+        }
+    }
+
+    fn jwt(&mut self, options: &mut Options<'_>) -> Option<JwtSource> {
+        let is_remote = options.is_set("jwt_remote");
+        if options.word("jwt_mode").map_or(is_remote, |mode| mode != "local") {
+            let why = "only the local mode is supported; use it, or a jwt source in broker.toml";
+            options.refuse(if is_remote { "jwt_remote" } else { "jwt_mode" }, why);
+            return None;
+        }
+        for name in ["jwt_skip_user_expiration", "jwt_skip_acl_expiration"] {
+            if options.is_set(name) {
+                options.warn(name, "a token's expiry always ends its login; renew tokens in time");
+            }
+        }
+        let choices =
+            [("postgres", (Database::Postgres, "pg")), ("mysql", (Database::Mysql, "mysql"))];
+        let (database, shared) = options.choice("jwt_db", &choices).unwrap_or(choices[0].1);
+        // Earlier versions of the plugin use the connection options of the database's backend.
+        let own = format!("jwt_{shared}");
+        let mut names_database = |prefix: &str| options.text(&format!("{prefix}_dbname")).is_some();
+        let prefix = if !names_database(&own) && names_database(shared) { shared } else { &own };
+        let superuser = options.renamed(&format!("{own}_superquery"), "jwt_superquery");
+        let acl = options.renamed(&format!("{own}_aclquery"), "jwt_aclquery");
+        let sql = Some(Box::new(SqlSource {
+            query: options.required("jwt_userquery").to_owned(),
+            superuser_query: self.asked(self.checks.superuser, superuser),
+            acl_query: self.asked(self.checks.acl, acl),
+            ..connection(options, database, prefix)
+        }));
+        if acl.is_none() {
+            self.open_without(options, &format!("{own}_aclquery"), Rights::OpenToItsUsers);
+        }
+        let (postgresql, mysql) = match database {
+            Database::Postgres => (sql, None),
+            Database::Mysql => (None, sql),
+        };
+        let has_username = options.word("jwt_userfield") == Some("Username");
+        Some(JwtSource {
+            secret: Some(options.required("jwt_secret").into()),
+            username_claim: has_username.then(|| "username".to_owned()),
+            groups_claim: Some(String::new()),
+            token_from: TokenFrom::Username,
+            allow_missing_expiry: true,
+            leeway_seconds: Some(0),
+            postgresql,
+            mysql,
+            ..JwtSource::default()
+        })
+    }
+}
+
+fn tls(mode: TlsMode) -> RemoteTls {
+    RemoteTls { mode, ..RemoteTls::default() }
+}
+
+/// A database without its queries.
+fn connection(options: &mut Options<'_>, database: Database, prefix: &str) -> SqlSource {
+    use TlsMode::{Disable, Require, VerifyCa, VerifyFull};
+    let name = |name: &str| format!("{prefix}_{name}");
+    let (address, mode) = match database {
+        Database::Postgres => {
+            let address = options.address(prefix, 5432);
+            let modes = [
+                ("disable", Disable),
+                ("require", Require),
+                ("verify-ca", VerifyCa),
+                ("verify-full", VerifyFull),
+            ];
+            // The plugin's default changed from disable to verify-full in its version 2.
+            let mode = options.choice(&name("sslmode"), &modes);
+            let mode = mode.or(is_local(&address).then_some(Disable));
+            if mode.is_none() {
+                let message =
+                    "it is absent, so verify-full applies; set disable for a server without TLS";
+                options.warn(&name("sslmode"), message);
+            }
+            (address, mode.unwrap_or(VerifyFull))
+        }
+        Database::Mysql => {
+            let address = match options.choice(&name("protocol"), &[("tcp", false), ("unix", true)])
+            {
+                Some(true) => options.required(&name("socket")).to_owned(),
+                _ => options.address(prefix, 3306),
+            };
+            let modes = [
+                ("false", Disable),
+                ("disable", Disable),
+                ("skip-verify", Require),
+                ("true", VerifyFull),
+                ("custom", VerifyFull),
+            ];
+            (address, options.choice(&name("sslmode"), &modes).unwrap_or(Disable))
+        }
+    };
+    let [ca_file, certificate_file, key_file] = ["sslrootcert", "sslcert", "sslkey"]
+        .map(|file| options.text(&name(file)).filter(|_| mode != Disable).map(PathBuf::from));
+    // PostgreSQL's clients verify the chain as soon as they have a root certificate.
+    let verifies = matches!(database, Database::Postgres) && mode == Require && ca_file.is_some();
+    let mode = if verifies { VerifyCa } else { mode };
+    SqlSource {
+        address,
+        database: options.required(&name("dbname")).to_owned(),
+        username: Some(options.required(&name("user")).into()),
+        password: options.text(&name("password")).map(Secret::from),
+        tls: RemoteTls { mode, ca_file, certificate_file, key_file },
+        ..SqlSource::default()
+    }
+}
+
+/// Whether a server's address is a Unix socket or on loopback.
+fn is_local(address: &str) -> bool {
+    let is_loopback =
+        |host: &str| host.parse().map_or(host == "localhost", |ip: IpAddr| ip.is_loopback());
+    address.starts_with('/') || host_and_port(address, 1).is_some_and(|(host, _)| is_loopback(host))
+}

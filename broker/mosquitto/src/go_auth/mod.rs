@@ -1,0 +1,166 @@
+//! Translates the options of the plugin mosquitto-go-auth to sources and a policy. Pure.
+//!
+//! The plugin admits a user, or allows a topic, if any backend does. So leaving a check out only
+//! takes rights away, and gets a warning. An option that restricts is honoured or refused.
+
+mod backend;
+mod options;
+pub(crate) mod records;
+
+use std::path::PathBuf;
+
+use broker_config::{FileSource, GoAuthPolicy, RawPolicy, RawSource};
+
+use crate::fault::Fault;
+use crate::model::{Plugin, Security};
+use crate::policy::EVERYTHING_ROLE;
+use crate::translate::Warning;
+use backend::{Backend, Checks, Rights};
+use options::Options;
+
+/// The plugin's default for both of its caches.
+const CACHE_SECONDS: u32 = 30;
+/// The longest time for which a source keeps an answer.
+const CACHE_SECONDS_MAX: u32 = 86_400;
+
+/// The translation of one plugin. A backend with a fault has no source and gives no rights.
+#[derive(Debug, Clone)]
+pub struct GoAuth {
+    /// The backends that check users, in the order in which they are asked.
+    pub sources: Vec<RawSource>,
+    /// The password file and the ACL file.
+    pub policy: RawPolicy,
+    pub(crate) warnings: Vec<Warning>,
+    pub(crate) faults: Vec<Fault>,
+}
+
+impl GoAuth {
+    /// Translates `plugin` for a listener with this `security`.
+    pub fn read(plugin: &Plugin, security: &Security) -> Self {
+        let mut options = Options::new(plugin);
+        options.required("backends");
+        let mut names = options.list("backends").unwrap_or_default();
+        let is_usable = general_options(&mut options, names.len());
+        let mut seen = std::collections::BTreeSet::new();
+        names.retain(|name| seen.insert(*name));
+        // Mosquitto 2.0 asks no plugin about topics if it has an ACL file of its own.
+        let own_acl = security.acl_file.as_ref();
+        let others = names.iter().filter(|name| is_usable && **name != "files");
+        let backends: Vec<Backend> = others
+            .filter_map(|name| Backend::read(&mut options, name, own_acl.is_none()))
+            .collect();
+        let files = Files::read(&mut options, &names, &backends);
+        let is_open = files.is_open || backends.iter().any(|own| own.rights == Rights::Open);
+        let mosquitto_acl = is_open || own_acl.is_some();
+        let acl = own_acl.map(|own| own.text.as_str()).or(files.acl.filter(|_| !is_open));
+        let policy = RawPolicy {
+            password_file: files.passwords.map(PathBuf::from),
+            acl_file: acl.map(PathBuf::from),
+            go_auth: Some(GoAuthPolicy { mosquitto_acl, ..files.policy }),
+            ..RawPolicy::default()
+        };
+        let has_rights = mosquitto_acl
+            || acl.is_some()
+            || files.source.is_some()
+            || backends.iter().any(|own| own.checks.user && own.rights != Rights::None);
+        let sources = sources(&mut options, files, backends);
+        if options.faults.is_empty() {
+            options.warn_of_unread();
+            if !has_rights {
+                let why = "no user would have any right, because a backend is asked only when it \
+                           admits a user, and never about single topics; add acl_file";
+                options.refuse("backends", why);
+            }
+        }
+        Self { sources, policy, warnings: options.warnings, faults: options.faults }
+    }
+}
+
+/// Refuses the options that change whom the backends are asked about. Returns whether there is none.
+fn general_options(options: &mut Options<'_>, backends: usize) -> bool {
+    if options.is_set("use_clientid_as_username") {
+        options
+            .refuse("use_clientid_as_username", "let the clients send a user name, and remove it");
+    }
+    // The plugin ignores prefixes unless each backend has one.
+    if options.is_set("check_prefix")
+        && options.list("prefixes").is_some_and(|prefixes| prefixes.len() == backends)
+    {
+        let why = "every backend is asked about the whole user name; remove it if that is safe";
+        options.refuse("check_prefix", why);
+    }
+    options.faults.is_empty()
+}
+
+/// The backend `files`.
+#[derive(Default)]
+struct Files<'a> {
+    passwords: Option<&'a str>,
+    acl: Option<&'a str>,
+    policy: GoAuthPolicy,
+    is_open: bool,
+    /// Its users are records, unless a web service decides whether they are superusers.
+    source: Option<FileSource>,
+}
+
+impl<'a> Files<'a> {
+    fn read(options: &mut Options<'a>, names: &[&str], backends: &[Backend]) -> Self {
+        if !names.contains(&"files") {
+            return Self::default();
+        }
+        let checks = Checks::read(options, "files");
+        let passwords = options.renamed("files_password_path", "password_path");
+        let acl = options.renamed("files_acl_path", "acl_path").filter(|_| checks.acl);
+        let salt_encoding = options.salt_encoding("files");
+        let service = backends.iter().find_map(|own| own.source.http.clone());
+        let superuser = service.filter(|service| service.superuser_url.is_some());
+        let source = passwords
+            .filter(|_| checks.user && superuser.is_some())
+            .map(|path| FileSource { path: path.into(), salt_encoding, superuser });
+        let names_only = source.is_some() || !checks.user;
+        let policy = GoAuthPolicy { salt_encoding, names_only, mosquitto_acl: false };
+        let is_open = checks.acl && acl.is_none() && names.len() == 1;
+        Self { passwords, acl, policy, is_open, source }
+    }
+}
+
+fn sources(options: &mut Options<'_>, files: Files<'_>, backends: Vec<Backend>) -> Vec<RawSource> {
+    let mut sources = Vec::new();
+    let asks_service = files.source.is_some();
+    if asks_service {
+        sources.push(RawSource {
+            name: "files".to_owned(),
+            file: files.source,
+            ..RawSource::default()
+        });
+    }
+    for Backend { mut source, checks, rights } in backends {
+        if !checks.user {
+            if rights == Rights::Asked && !(asks_service && source.http.is_some()) {
+                let why = "gives no rights, because it is not registered to check users";
+                options.warn("backends", &format!("{} {why}", source.name));
+            }
+            continue;
+        }
+        source
+            .groups
+            .extend((rights == Rights::OpenToItsUsers).then(|| EVERYTHING_ROLE.to_owned()));
+        sources.push(source);
+    }
+    // A token must not reach the other backends as a user name.
+    sources.sort_by_key(|source| source.jwt.is_none());
+    let cache_seconds = Some(cache_seconds(options));
+    let complete = |source| RawSource { cache_seconds, continue_on_refusal: true, ..source };
+    sources.into_iter().map(complete).collect()
+}
+
+/// One answer holds both the user and its rights, so the shorter time counts.
+fn cache_seconds(options: &mut Options<'_>) -> u32 {
+    if !options.is_set("cache") {
+        return 0;
+    }
+    let times = ["auth_cache_seconds", "acl_cache_seconds"].into_iter();
+    times
+        .map(|name| options.number(name).unwrap_or(CACHE_SECONDS))
+        .fold(CACHE_SECONDS_MAX, u32::min)
+}
