@@ -55,6 +55,10 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
     let mut out = Exported::default();
     let compiled = manifests.compile();
     report_problems(&compiled, &mut out.report);
+    for source in &manifests.cluster.spec.authentication {
+        let text = "Mosquitto asks none of these sources of identity, so their users can't log in";
+        out.report.about(Gap, text, &source.name);
+    }
     let policy = Policy::from(compiled.records);
     let plain = (!options.dynamic_security).then(|| acl_file::write(manifests, &policy));
     let is_dynamic = !matches!(plain, Some(Ok(_)));

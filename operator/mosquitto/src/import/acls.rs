@@ -6,12 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_mosquitto::{EVERYTHING_ROLE, PATTERN_ROLE};
-use broker_policy::{Policy, Role};
+use broker_policy::outside::{EVERYONE, group_of_user};
+use broker_policy::{Policy, Record, Role};
 use operator_api::acl::{Subject, UserSelector};
 use operator_api::{ClusterRef, MqttAcl, MqttAclSpec, MqttUser};
 
 use super::names::object_name;
 use super::rules::{is_personal, rules};
+use crate::roles::in_order;
 use crate::{Error, Manifests, Report};
 
 /// Rules in one MqttAcl: half of the most, so that its record stays small.
@@ -28,7 +30,74 @@ struct Holding<'a> {
     role: &'a Role,
     /// Indices of MqttUsers.
     users: Vec<usize>,
-    anonymous: bool,
+    /// Anonymous clients, and groups of the users of sources.
+    others: Vec<Subject>,
+}
+
+/// Holdings by role, priority and the user whose name is written into the rules.
+type Holdings<'a> = BTreeMap<(&'a str, i32, Option<String>), Holding<'a>>;
+
+fn holdings<'a>(manifests: &Manifests, policy: &'a Policy) -> Result<Holdings<'a>, Error> {
+    let mut holdings = Holdings::new();
+    let mut hold = |mut roles: Vec<&'a Role>,
+                    username: Option<&str>,
+                    user: Option<usize>,
+                    other: Option<Subject>| {
+        // The default access says the same.
+        roles.retain(|role| role.name != EVERYTHING_ROLE);
+        for (priority, role) in (0..).zip(roles.into_iter().rev()) {
+            if priority > PRIORITY_MAX {
+                let reason = "it has more than 1,001 roles: merge some";
+                return Err(Error::refused("the user", username.unwrap_or_default(), &[reason]));
+            }
+            let key =
+                (&*role.name, priority, username.filter(|_| is_personal(role)).map(str::to_owned));
+            let holding = holdings.entry(key).or_insert(Holding {
+                role,
+                users: Vec::new(),
+                others: Vec::new(),
+            });
+            holding.users.extend(user);
+            holding.others.extend(other.clone());
+        }
+        Ok(())
+    };
+    for (index, user) in manifests.users.iter().enumerate() {
+        let username = user.username();
+        hold(in_order(policy, Some(&username)), Some(&username), Some(index), None)?;
+    }
+    let anonymous = Subject { anonymous: Some(true), ..Subject::default() };
+    hold(in_order(policy, None), None, None, Some(anonymous))?;
+    if !manifests.cluster.spec.authentication.is_empty() {
+        add_outside_groups(&mut holdings, policy);
+    }
+    Ok(holdings)
+}
+
+/// Gives the general lines of an ACL file to all users of sources, and a user's lines to its group.
+fn add_outside_groups<'a>(holdings: &mut Holdings<'a>, policy: &'a Policy) {
+    let personal = group_of_user("");
+    for record in policy.records().records() {
+        let Record::Group(group) = &**record else { continue };
+        if group.name != EVERYONE && !group.name.starts_with(&personal) {
+            continue;
+        }
+        // The names of these users are not known, so `%u` stays in the rules.
+        for assigned in &group.roles {
+            let Some(role) = policy.role(&assigned.name) else { continue };
+            let is_general = policy.group(EVERYONE).is_some_and(|all| all.roles.contains(assigned));
+            if role.name == EVERYTHING_ROLE || is_general && group.name != EVERYONE {
+                continue;
+            }
+            let key = (&*role.name, assigned.priority, is_personal(role).then(|| "%u".to_owned()));
+            let holding = holdings.entry(key).or_insert(Holding {
+                role,
+                users: Vec::new(),
+                others: Vec::new(),
+            });
+            holding.others.push(Subject { group: Some(group.name.clone()), ..Subject::default() });
+        }
+    }
 }
 
 pub(super) fn add(
@@ -36,26 +105,8 @@ pub(super) fn add(
     policy: &Policy,
     report: &mut Report,
 ) -> Result<(), Error> {
-    let mut holdings = BTreeMap::new();
-    for index in (0..manifests.users.len()).map(Some).chain([None]) {
-        let username = index.map(|index| manifests.users[index].username());
-        for (priority, role) in (0..).zip(roles_of(policy, username.as_deref()).into_iter().rev()) {
-            if priority > PRIORITY_MAX {
-                let reason = "it has more than 1,001 roles: merge some";
-                return Err(Error::refused("the user", &username.unwrap_or_default(), &[reason]));
-            }
-            let key = (&role.name, priority, username.clone().filter(|_| is_personal(role)));
-            let holding = holdings.entry(key).or_insert(Holding {
-                role,
-                users: Vec::new(),
-                anonymous: false,
-            });
-            holding.users.extend(index);
-            holding.anonymous |= index.is_none();
-        }
-    }
     let mut taken = BTreeSet::new();
-    for ((role, priority, username), holding) in holdings {
+    for ((role, priority, username), holding) in holdings(manifests, policy)? {
         let rules =
             rules(holding.role, username.as_deref(), policy.settings().default_access, report);
         if rules.is_empty() {
@@ -87,14 +138,6 @@ pub(super) fn add(
     Ok(())
 }
 
-/// The roles of a user or of anonymous clients, the deciding one first.
-fn roles_of<'a>(policy: &'a Policy, username: Option<&str>) -> Vec<&'a Role> {
-    let mut roles = crate::roles::in_order(policy, username);
-    // The default access says the same.
-    roles.retain(|role| role.name != EVERYTHING_ROLE);
-    roles
-}
-
 fn subjects(
     users: &mut [MqttUser],
     holding: &Holding<'_>,
@@ -117,8 +160,7 @@ fn subjects(
         }
         selecting(UserSelector { match_labels, ..UserSelector::default() })
     };
-    subjects
-        .extend(holding.anonymous.then(|| Subject { anonymous: Some(true), ..Subject::default() }));
+    subjects.extend(holding.others.iter().cloned());
     subjects
 }
 

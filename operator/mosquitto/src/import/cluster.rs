@@ -22,6 +22,7 @@ const HEADER_BYTES: u32 = 64 << 10;
 pub(super) fn build(
     survey: &Survey,
     listeners: &[Value],
+    sources: &[Value],
     policy: &Policy,
     options: &ImportOptions<'_>,
     report: &mut Report,
@@ -43,6 +44,7 @@ pub(super) fn build(
         "version": options.version,
         "replicas": options.replicas,
         "listeners": (!listeners.is_empty()).then_some(listeners),
+        "authentication": (!sources.is_empty()).then_some(sources),
         "sessions": {
             "expiryMax": format!("{}s", sessions.expiry_max_seconds),
             "inflightMax": sessions.inflight_max,

@@ -52,6 +52,10 @@ pub(super) fn read(
         match fault {
             // Plugins are reported with the rights.
             Fault::Refused { name, .. } if name == "plugin" => {}
+            Fault::Refused { at, name, why } if name.starts_with("auth_opt_") => {
+                let text = "These options keep backends of go-auth out of the cluster";
+                report.about(Gap, text, format!("{at}: {name}: {why}"));
+            }
             Fault::Refused { at, name, why } => {
                 report.about(Wider, NOT_ENFORCED, format!("{at}: {name}: {}", why.replace('`', "")))
             }

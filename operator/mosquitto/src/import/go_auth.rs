@@ -1,116 +1,200 @@
-//! The plugin `mosquitto-go-auth`. Its `files` backend is rewritten as Mosquitto's own files, line by
-//! line. No value of another backend's option reaches the report.
+//! Turns the sources of mosquitto-go-auth into `spec.authentication`. Credentials go to a Secret,
+//! and never to the report.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use broker_mosquitto::{PATTERN_ROLE, Plugin};
-use broker_policy::record::PRIORITY_LIMIT;
-use broker_policy::{PasswordHash, Record, RoleAssignment};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use broker_config::{
+    HttpSource, LdapSource, RawSource, RedisSource, RemoteTls, Secret, SqlSource, TlsMode,
+};
+use broker_policy::{PasswordHash, Record};
+use operator_core::user::SecretData;
+use serde_json::{Value, json};
 
 use super::Files;
-use super::security::Text;
-use crate::Difference::{Gap, Wider};
+use crate::Difference::{Gap, Note};
 use crate::{Error, Report};
 
-/// The role with the denials that hold for everybody.
-const DENIALS_ROLE: &str = "mosquitto:denials";
-
+/// The entries of `spec.authentication`, and their Secrets.
 #[derive(Default)]
-pub(super) struct GoAuth {
-    pub(super) passwords: Option<Text>,
-    pub(super) acl: Option<Text>,
-    /// Whether it asked anything but these files.
-    pub(super) has_other_backends: bool,
+pub(super) struct Sources {
+    pub(super) entries: Vec<Value>,
+    pub(super) secrets: BTreeMap<String, SecretData>,
 }
 
-pub(super) fn is_go_auth(plugin: &Plugin) -> bool {
-    plugin.file_stem().replace('_', "-").contains("go-auth")
+/// Reports the sources that a cluster has no field for, and returns the others.
+pub(super) fn importable(mut sources: Vec<RawSource>, report: &mut Report) -> Vec<RawSource> {
+    sources.retain(|source| {
+        let sql = source.postgresql.as_ref().or(source.mysql.as_ref());
+        let why = if source.file.is_some() {
+            "The users of go-auth's password file become MqttUsers, and no web service makes them superusers. Give them their rights in an MqttAcl"
+        } else if source.jwt.is_some() {
+            "A cluster looks up no token's user in a database. Add a jwt source to spec.authentication, and give its groups rights"
+        } else if sql.is_some_and(|sql| sql.address.starts_with('/')) {
+            "A cluster reaches no Unix socket. Give these backends of go-auth a host, and import again"
+        } else {
+            return true;
+        };
+        report.about(Gap, why, &source.name);
+        false
+    });
+    sources
 }
 
-pub(super) fn read(
-    plugin: &Plugin,
+pub(super) fn convert(
+    sources: &[RawSource],
+    cluster: &str,
     files: &mut dyn Files,
     report: &mut Report,
-) -> Result<GoAuth, Error> {
-    let list = |name| {
-        plugin.option(name).map(|own| own.text.split(',').map(str::trim).collect::<Vec<_>>())
-    };
-    let backends = list("backends").unwrap_or_default();
-    for backend in backends.iter().filter(|backend| **backend != "files") {
-        let text = "A cluster can't ask these backends of go-auth. Write their users and rights as MqttUsers and MqttAcls";
-        report.about(Gap, text, format!("{}: {backend}", plugin.at));
+) -> Result<Sources, Error> {
+    let mut out = Sources::default();
+    for source in sources {
+        let name = format!("{cluster}-source-{}", source.name);
+        let mut own = Converter { name, secret: SecretData::new(), files, report };
+        out.entries.push(json!({
+            "name": source.name,
+            "cache": source.cache_seconds.map(|seconds| format!("{seconds}s")),
+            "timeout": source.timeout_milliseconds.map(|millis| format!("{}s", millis / 1_000)),
+            "continueOnRefusal": source.continue_on_refusal,
+            "postgresql": source.postgresql.as_ref().map(|sql| own.sql(sql)).transpose()?,
+            "mysql": source.mysql.as_ref().map(|sql| own.sql(sql)).transpose()?,
+            "redis": source.redis.as_ref().map(|redis| own.redis(redis)).transpose()?,
+            "http": source.http.as_ref().map(|http| own.http(http)).transpose()?,
+            "ldap": source.ldap.as_ref().map(|ldap| own.ldap(ldap)).transpose()?,
+        }));
+        out.secrets.extend((!own.secret.is_empty()).then_some((own.name, own.secret)));
+        report.carried.push(format!("source of identity: {}", source.name));
     }
-    let is_asked = |check| list("files_register").is_none_or(|checks| checks.contains(&check));
-    let has_other_backends = backends != ["files"] || !is_asked("acl");
-    if !backends.contains(&"files") {
-        return Ok(GoAuth { has_other_backends, ..GoAuth::default() });
-    }
-    let option = |name: &str| plugin.option(&format!("files_{name}")).or(plugin.option(name));
-    let mut passwords = Text::read(option("password_path").filter(|_| is_asked("user")), files)?;
-    let mut acl = Text::read(option("acl_path").filter(|_| is_asked("acl")), files)?;
-    if let Some(file) = &mut passwords {
-        let is_salt_text = option("hasher_salt_encoding").is_some_and(|own| own.text == "utf-8");
-        file.text = file
-            .text
-            .lines()
-            .map(|line| password_line(line, is_salt_text, report) + "\n")
-            .collect();
-    }
-    if let Some(file) = &mut acl {
-        report.add(Wider, "go-auth checked subscriptions. Now every subscription succeeds, and gets only the topics that its user may read");
-        file.text = acl_text(&file.text);
-    }
-    Ok(GoAuth { passwords, acl, has_other_backends })
+    Ok(out)
 }
 
-fn password_line(line: &str, is_salt_text: bool, report: &mut Report) -> String {
-    let entry = line.split_once(':').filter(|_| !line.starts_with('#'));
-    let Some((username, hash)) = entry else { return line.to_owned() };
-    let hash = match hash.trim().split('$').collect::<Vec<_>>()[..] {
-        ["PBKDF2", "sha512", iterations, salt, hash] => {
-            let salt = if is_salt_text { STANDARD.encode(salt) } else { salt.to_owned() };
-            format!("$7${iterations}${salt}${hash}")
+/// Converts one source, and gathers its Secret.
+struct Converter<'a> {
+    /// The name of the Secret.
+    name: String,
+    secret: SecretData,
+    files: &'a mut dyn Files,
+    report: &'a mut Report,
+}
+
+impl Converter<'_> {
+    fn sql(&mut self, sql: &SqlSource) -> Result<Value, Error> {
+        Ok(json!({
+            "address": self.address(&sql.address),
+            "database": sql.database,
+            "credentialsSecretRef": self.credentials(&sql.username, &sql.password),
+            "query": sql.query,
+            "superuserQuery": sql.superuser_query,
+            "aclQuery": sql.acl_query,
+            "saltEncoding": variant(sql.salt_encoding),
+            "tls": self.tls(&sql.tls)?,
+        }))
+    }
+
+    fn redis(&mut self, redis: &RedisSource) -> Result<Value, Error> {
+        Ok(json!({
+            "address": self.address(&redis.address),
+            "database": redis.database,
+            "credentialsSecretRef": self.credentials(&redis.username, &redis.password),
+            "layout": variant(redis.layout),
+            "superusers": redis.superusers,
+            "acls": redis.acls,
+            "saltEncoding": variant(redis.salt_encoding),
+            "tls": self.tls(&redis.tls)?,
+        }))
+    }
+
+    fn http(&mut self, http: &HttpSource) -> Result<Value, Error> {
+        let headers =
+            http.headers.iter().map(|(name, value)| json!({"name": name, "value": value}));
+        Ok(json!({
+            "url": self.address(&http.url),
+            "superuserURL": http.superuser_url,
+            "request": variant(http.request),
+            "response": variant(http.response),
+            "headers": headers.collect::<Vec<_>>(),
+            "tls": self.tls(&http.tls)?,
+        }))
+    }
+
+    fn ldap(&mut self, ldap: &LdapSource) -> Result<Value, Error> {
+        Ok(json!({
+            "url": self.address(&ldap.url),
+            "credentialsSecretRef": self.credentials(&ldap.bind_dn, &ldap.bind_password),
+            "baseDN": ldap.base_dn,
+            "userFilter": ldap.user_filter,
+            "usernameAttribute": ldap.username_attribute,
+            "groupBaseDN": ldap.group_base_dn,
+            "groupFilter": ldap.group_filter,
+            "groupNames": variant(ldap.group_names),
+            "superuserFilter": ldap.superuser_filter,
+            "aclTopicAttribute": ldap.acl_topic_attribute,
+            "aclAccessAttribute": ldap.acl_access_attribute,
+            "tls": self.tls(&ldap.tls)?,
+        }))
+    }
+
+    fn address<'a>(&mut self, address: &'a str) -> &'a str {
+        let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
+        let host = rest.split(['/', '?']).next().unwrap_or_default();
+        if ["localhost", "127.", "[::1]"].iter().any(|local| host.starts_with(local)) {
+            let text = "These servers were on Mosquitto's machine. Write addresses that pods can reach into spec.authentication";
+            self.report.about(Gap, text, host);
         }
-        _ => hash.trim().to_owned(),
-    };
-    if PasswordHash::parse(&hash).is_ok() {
-        return format!("{username}:{hash}");
+        address
     }
-    let text = "These users of go-auth need new passwords. Only Argon2id, and PBKDF2 with SHA-512 and a key of 64 bytes, are imported";
-    report.about(Gap, text, username);
-    String::new()
-}
 
-/// To go-auth, `topic` lines before the first user are patterns, and `subscribe` delivers nothing.
-fn acl_text(text: &str) -> String {
-    let mut has_user = false;
-    let line = |line: &str| {
-        let (word, rest) = line.trim().split_once([' ', '\t']).unwrap_or((line.trim(), ""));
-        has_user |= word == "user";
-        match word {
-            "topic" | "pattern" if rest.trim_start().starts_with("subscribe ") => "\n".to_owned(),
-            "topic" if !has_user => format!("pattern {rest}\n"),
-            _ => format!("{word} {rest}\n"),
-        }
-    };
-    text.lines().map(line).collect()
-}
-
-/// Unlike Mosquitto, go-auth asks the general denials before a user's own lines.
-pub(super) fn put_denials_first(records: &mut Vec<Record>) {
-    let mut denials = None;
-    for record in records.iter_mut() {
-        match record {
-            Record::Role(role) if role.name == PATTERN_ROLE => {
-                let own = denials.insert(role.clone());
-                own.name = DENIALS_ROLE.to_owned();
-                own.acls.retain(|acl| !acl.allow);
+    fn credentials(
+        &mut self,
+        username: &Option<Secret>,
+        password: &Option<Secret>,
+    ) -> Option<Value> {
+        username.as_ref().or(password.as_ref())?;
+        self.secret.insert("password".to_owned(), Vec::new());
+        for (key, value) in [("username", username), ("password", password)] {
+            if let Some(Secret::Text(text)) = value {
+                self.secret.insert(key.to_owned(), text.as_str().into());
             }
-            Record::Client(client) => {
-                client.roles.push(RoleAssignment::with_priority(DENIALS_ROLE, PRIORITY_LIMIT))
-            }
-            _ => {}
+        }
+        Some(json!({"name": self.name}))
+    }
+
+    fn tls(&mut self, tls: &RemoteTls) -> Result<Value, Error> {
+        let verifies = matches!(tls.mode, TlsMode::VerifyFull | TlsMode::VerifyCa);
+        if !verifies {
+            self.report.add(Note, "Some sources keep go-auth's connections without verified TLS. Check tls.mode in spec.authentication");
+        }
+        self.file("tls.key", tls.key_file.as_deref())?;
+        Ok(json!({
+            "mode": variant(tls.mode),
+            "caSecretRef": self.file("ca.crt", tls.ca_file.as_deref().filter(|_| verifies))?,
+            "certificateSecretRef": self.file("tls.crt", tls.certificate_file.as_deref())?,
+        }))
+    }
+
+    fn file(&mut self, key: &str, path: Option<&Path>) -> Result<Option<Value>, Error> {
+        let Some(path) = path.map(Path::to_string_lossy) else { return Ok(None) };
+        let text = self.files.read(&path).map_err(Error::file(&path))?;
+        self.secret.insert(key.to_owned(), text.into());
+        Ok(Some(json!({"name": self.name})))
+    }
+}
+
+/// The resource's enums have the variants of the broker's.
+fn variant(value: impl std::fmt::Debug) -> String {
+    format!("{value:?}")
+}
+
+/// An MqttUser takes only Mosquitto's hashes. The plugin's default is one of them by another name.
+pub(super) fn convert_hashes(records: &mut [Record], report: &mut Report) {
+    for record in records {
+        let Record::Client(client) = record else { continue };
+        let Some(hash) = &client.password else { continue };
+        client.password =
+            PasswordHash::parse(&hash.as_str().replacen("PBKDF2$sha512$", "$7$", 1)).ok();
+        if client.password.is_none() {
+            let text = "These users of go-auth need new passwords. Only Argon2id, and PBKDF2 with SHA-512 and a key of 64 bytes, are imported";
+            report.about(Gap, text, &client.username);
         }
     }
-    records.extend(denials.map(Record::Role));
 }

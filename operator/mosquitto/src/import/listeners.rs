@@ -1,7 +1,7 @@
 //! Chooses the listeners that fit into one cluster. A cluster has one set of users and rights.
 
 use broker_config::{Authentication, ClientCertificates, RawListener};
-use broker_mosquitto::{Fault, Position, Security, Setting, Survey};
+use broker_mosquitto::{Fault, GoAuth, Position, Security, Setting, Survey};
 use operator_core::cluster::names::{ADMIN_PORT, PEER_PORT};
 use serde_json::{Value, json};
 
@@ -61,7 +61,9 @@ pub(super) fn choose(survey: &Survey, report: &mut Report) -> Vec<usize> {
             label(&all[first])
         );
         let first = survey.model.security(first);
-        leave_out(&mut kept, &why, &|index| !shares_rights(&survey.model.security(index), &first));
+        leave_out(&mut kept, &why, &|index| {
+            !shares_rights(survey, &survey.model.security(index), &first)
+        });
     }
     let beyond: Vec<usize> = kept.iter().copied().skip(LISTENERS_MAX).collect();
     leave_out(&mut kept, "a cluster has at most 16", &|index| beyond.contains(&index));
@@ -79,9 +81,14 @@ fn is_refused(survey: &Survey, index: usize) -> bool {
     })
 }
 
-fn shares_rights(own: &Security, first: &Security) -> bool {
+fn shares_rights(survey: &Survey, own: &Security, first: &Security) -> bool {
     let path = |file: &Option<Setting>| file.as_ref().map(|file| file.text.clone());
-    path(&own.acl_file) == path(&first.acl_file)
+    let go_auth = |security: &Security| {
+        let own = GoAuth::read(&survey.model.plugins[security.go_auth?], security);
+        Some((own.policy, own.sources))
+    };
+    go_auth(own) == go_auth(first)
+        && path(&own.acl_file) == path(&first.acl_file)
         && path(&own.dynamic_security) == path(&first.dynamic_security)
         && (own.by_certificate || path(&own.password_file) == path(&first.password_file))
 }

@@ -77,9 +77,11 @@ pub fn import(
     rights.add_owners(&database.state);
     let policy = rights.policy(path)?;
     let listeners = listeners::convert(&survey, &kept, &mut report);
-    let cluster = cluster::build(&survey, &listeners, &policy, options, &mut report)?;
+    let sources = go_auth::convert(&rights.sources, options.name, files, &mut report)?;
+    let cluster =
+        cluster::build(&survey, &listeners, &sources.entries, &policy, options, &mut report)?;
     let mut manifests =
-        Manifests { cluster, users: Vec::new(), acls: Vec::new(), secrets: Default::default() };
+        Manifests { cluster, users: Vec::new(), acls: Vec::new(), secrets: sources.secrets };
     tls::add(&mut manifests, &survey, &kept, files, options, &mut report)?;
     users::add(&mut manifests, &policy, rights.has_certificates, &mut report);
     acls::add(&mut manifests, &policy, &mut report)?;

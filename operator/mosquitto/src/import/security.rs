@@ -1,10 +1,13 @@
 //! The users and rights that Mosquitto enforced, as records.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
-use broker_config::Authentication;
+use broker_config::{Authentication, GoAuthPolicy, RawSource};
 use broker_core::cluster_state::PlainState;
-use broker_mosquitto::{Named, PATTERN_ROLE, Plugin, PolicyTexts, Setting, Survey, policy_records};
+use broker_mosquitto::{
+    GoAuth, Named, PATTERN_ROLE, PolicyTexts, Security, Setting, Survey, policy_records,
+};
 use broker_policy::{Client, Policy, Record, RoleAssignment};
 
 use super::{Files, go_auth};
@@ -16,16 +19,13 @@ const WITHOUT_RIGHTS: [&str; 2] = ["mosquitto_persist_sqlite", "mosquitto_sparkp
 
 /// A file with its text.
 #[derive(Default)]
-pub(super) struct Text {
-    pub(super) path: String,
-    pub(super) text: String,
+struct Text {
+    path: String,
+    text: String,
 }
 
 impl Text {
-    pub(super) fn read(
-        file: Option<&Setting>,
-        files: &mut dyn Files,
-    ) -> Result<Option<Self>, Error> {
+    fn read(file: Option<&Setting>, files: &mut dyn Files) -> Result<Option<Self>, Error> {
         let Some(Setting { at, text: path }) = file else { return Ok(None) };
         let text = files.read(path).map_err(Error::file(&format!("{at}: {path}")))?;
         Ok(Some(Self { path: path.clone(), text }))
@@ -40,7 +40,9 @@ pub(super) struct Rights {
     records: Vec<Record>,
     /// Whether a listener takes names from certificates.
     pub(super) has_certificates: bool,
-    /// Whether Mosquitto admitted users that no file lists.
+    /// The backends of go-auth that the cluster will ask.
+    pub(super) sources: Vec<RawSource>,
+    /// Whether Mosquitto admitted users that neither a file nor one of the sources knows.
     has_unlisted: bool,
 }
 
@@ -52,29 +54,21 @@ pub(super) fn read(
     files: &mut dyn Files,
     report: &mut Report,
 ) -> Result<Rights, Error> {
-    let security = survey.model.security(kept.first().copied().unwrap_or_default());
-    let mut passwords = Text::read(security.password_file.as_ref(), files)?;
+    let mut security = survey.model.security(kept.first().copied().unwrap_or_default());
+    let (go_auth, sources) = take_go_auth(survey, &mut security, report).unzip();
+    let sources = sources.unwrap_or_default();
+    let passwords = Text::read(security.password_file.as_ref(), files)?;
     let mut acl = Text::read(security.acl_file.as_ref(), files)?;
     let document = Text::read(security.dynamic_security.as_ref(), files)?;
-    let (go_auth, has_other_plugin) = plugins(survey, kept, report);
-    let mut has_unknown_rights = has_other_plugin || !is_whole;
-    let mut is_go_auths_acl = false;
-    if let Some(plugin) = go_auth {
-        let own = go_auth::read(plugin, files, report)?;
-        has_unknown_rights |= own.has_other_backends;
-        is_go_auths_acl = own.acl.is_some();
-        for (file, own) in [(&mut passwords, own.passwords), (&mut acl, own.acl)] {
-            if let Some(replaced) = own.and_then(|own| file.replace(own)) {
-                report.about(
-                    Wider,
-                    "The files of go-auth are imported in place of these",
-                    replaced.path,
-                );
-            }
-        }
-    }
+    let has_other_plugin = has_unknown_plugin(survey, kept, report);
+    let lacks_backends = sources.is_empty() && go_auth.is_some_and(|own| !own.mosquitto_acl);
+    let has_unknown_rights = has_other_plugin || !is_whole || lacks_backends;
+    let has = |way| {
+        kept.iter().any(|index| survey.translation.config.listeners[*index].authentication == [way])
+    };
+    let (has_certificates, believes) = (has(Authentication::X509), has(Authentication::Believed));
     if document.is_some() {
-        report.add(Gap, "There are no $CONTROL topics. Edit MqttUsers and MqttAcls in place of using mosquitto_ctrl");
+        report.add(Gap, "The imported MqttUsers and MqttAcls are read-only over $CONTROL. spec.policy.dynamicSecurityAdministrators switches that API on for further clients");
         report.add(Note, "In the rules of dynamic security, %u and %c stand for names, as they do since Mosquitto 2.1");
     } else if has_unknown_rights && acl.is_none() {
         report.add(Gap, "The rights are in no file that was read, so nobody may publish or receive. Write MqttAcls");
@@ -90,43 +84,58 @@ pub(super) fn read(
             has_other_plugin || go_auth.is_some(),
             report,
         ),
+        // The users of the ACL file become MqttUsers, unless a source may know them.
+        admits_guests: go_auth.is_some() && (has_certificates || sources.is_empty()),
+        go_auth,
         ..PolicyTexts::default()
     })?;
     for warning in &read.warnings {
         let is_denial = warning.message.contains("although it denies");
         report.about(if is_denial { Wider } else { Gap }, "These entries can't be used", warning);
     }
-    if is_go_auths_acl {
-        go_auth::put_denials_first(&mut read.records);
+    if go_auth.is_some() {
+        go_auth::convert_hashes(&mut read.records, report);
     }
-    let has = |way| {
-        kept.iter().any(|index| survey.translation.config.listeners[*index].authentication == [way])
-    };
-    let (has_certificates, believes) = (has(Authentication::X509), has(Authentication::Believed));
     if has_certificates {
         report.add(Gap, "Each certificate needs an MqttUser. Add those that are neither in the rights nor in mosquitto.db");
     }
-    if believes && go_auth.is_none() {
+    if believes {
         report.add(Gap, "Mosquitto believed any username. In a cluster, a client that sends one needs an MqttUser and its password");
     }
-    let has_unlisted = has_certificates || believes || has_unknown_rights || go_auth.is_some();
-    Ok(Rights { records: read.records, has_certificates, has_unlisted })
+    let has_unlisted = sources.is_empty()
+        && (has_certificates || believes || has_unknown_rights || go_auth.is_some());
+    Ok(Rights { records: read.records, has_certificates, sources, has_unlisted })
 }
 
-/// go-auth, and whether another unknown plugin may decide over the kept listeners' clients.
-fn plugins<'a>(
-    survey: &'a Survey,
-    kept: &[usize],
+/// Puts the files of go-auth into `security`. Returns how they are read, and the other backends.
+fn take_go_auth(
+    survey: &Survey,
+    security: &mut Security,
     report: &mut Report,
-) -> (Option<&'a Plugin>, bool) {
-    let (mut go_auth, mut has_other) = (None, false);
+) -> Option<(GoAuthPolicy, Vec<RawSource>)> {
+    let index = security.go_auth.filter(|_| security.dynamic_security.is_none())?;
+    let plugin = &survey.model.plugins[index];
+    let GoAuth { sources, policy, .. } = GoAuth::read(plugin, security);
+    let setting =
+        |path: PathBuf| Setting { at: plugin.at.clone(), text: path.display().to_string() };
+    let mut how = policy.go_auth?;
+    how.names_only &=
+        policy.password_file.is_some() && sources.iter().all(|own| own.file.is_none());
+    security.acl_file = policy.acl_file.map(setting);
+    if let Some(own) = policy.password_file.map(setting)
+        && let Some(replaced) = security.password_file.replace(own)
+    {
+        report.about(Wider, "The files of go-auth are imported in place of these", replaced.text);
+    }
+    Some((how, go_auth::importable(sources, report)))
+}
+
+/// Whether an unknown plugin may decide over the kept listeners' clients.
+fn has_unknown_plugin(survey: &Survey, kept: &[usize], report: &mut Report) -> bool {
+    let mut has_other = false;
     for plugin in survey.model.plugins.iter().filter(|plugin| !plugin.is_known()) {
         let is_used = plugin.is_global || kept.iter().any(|index| plugin.listeners.contains(index));
         let item = format!("{}: {}", plugin.at, plugin.path);
-        if is_used && go_auth.is_none() && go_auth::is_go_auth(plugin) {
-            go_auth = Some(plugin);
-            continue;
-        }
         report.about(
             Gap,
             "A cluster loads no plugins. The users, rights and data of these are not imported",
@@ -141,7 +150,7 @@ fn plugins<'a>(
             has_other = true;
         }
     }
-    (go_auth, has_other)
+    has_other
 }
 
 /// A cluster admits anonymous clients at all listeners with passwords, or at none.

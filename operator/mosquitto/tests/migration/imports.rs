@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_backup::BackupReader;
 use broker_core::cluster_state::{ClusterState, StateSnapshot};
 use broker_core::stored::FileRange;
-use broker_policy::Action::{Publish, Receive};
+use broker_policy::Action::Publish;
 use operator_api::cluster::FoundedFrom;
 use operator_mosquitto::Difference::{Gap, Wider};
 use serde_json::json;
@@ -138,29 +138,6 @@ fn limits_are_carried_over_and_bridges_and_unknown_lines_are_gaps() {
     assert_says(&there.report, Gap, &["conf:5: connection cloud", "conf:4: novelty", "7 MiB"]);
     assert_says(&there.report, Wider, &["127.0.0.1"]);
     assert!(!there.report.render(99).contains("hunter2"));
-}
-
-#[test]
-fn the_files_of_go_auth_are_imported_and_its_other_backends_are_named() {
-    let conf = "listener 1883\nauth_plugin /mosquitto/go-auth.so\nauth_opt_backends files, postgres\n\
-        auth_opt_files_password_path passwords\nauth_opt_files_acl_path acl\nauth_opt_pg_password hunter2\n";
-    let users = passwords(&["a"]).replace("$7$", "PBKDF2$sha512$") + "old:$2a$10$hunter2\n";
-    let acl =
-        "topic read all/%u\ntopic deny own/secret\nuser a\ntopic own/#\ntopic subscribe other\n";
-    let with_text_salt = (
-        format!("{conf}auth_opt_hasher_salt_encoding utf-8\n"),
-        users.replace("dHdlbHZlIGJ5dGVz", "twelve bytes"),
-    );
-    for (conf, users) in [(conf.to_owned(), users), with_text_salt] {
-        let there = imported(&[("conf", &conf), ("passwords", &users), ("acl", acl)]);
-        let policy = policy(&there.manifests);
-        assert!(policy.client("a").unwrap().password.as_ref().unwrap().verify(b"secret"));
-        let reads = ["all/a", "own/x", "own/secret", "other"]
-            .map(|topic| policy.authorizer(Some("a"), "c").allows(Receive, topic));
-        assert_eq!(reads, [true, true, false, false]);
-        assert_says(&there.report, Gap, &["conf:2: postgres", "`old`"]);
-        assert!(!there.report.render(99).contains("hunter2"));
-    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 mod decisions;
 mod exports;
+mod go_auth;
 mod imports;
 
 use std::net::IpAddr;
