@@ -6,6 +6,7 @@ pub mod brokers;
 pub mod capacity;
 pub mod cluster;
 pub mod compare;
+pub mod identity;
 pub mod idle;
 pub mod interest;
 pub mod load;

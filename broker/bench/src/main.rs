@@ -25,6 +25,7 @@ enum Command {
     Interest(mqtt_bench::interest::InterestArgs),
     Compare(mqtt_bench::compare::CompareArgs),
     Cluster(mqtt_bench::cluster::ClusterArgs),
+    Identity(mqtt_bench::identity::IdentityArgs),
     Capacity(mqtt_bench::capacity::CapacityArgs),
 }
 
@@ -38,6 +39,7 @@ fn main() -> ExitCode {
         Command::Interest(args) => mqtt_bench::interest::main(&args),
         Command::Compare(args) => mqtt_bench::compare::main(&args),
         Command::Cluster(args) => mqtt_bench::cluster::main(&args),
+        Command::Identity(args) => mqtt_bench::identity::main(&args),
         Command::Capacity(args) => mqtt_bench::capacity::main(&args),
     };
     match result {

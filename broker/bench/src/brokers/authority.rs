@@ -19,7 +19,7 @@ use super::{CLUSTER_ID, CLUSTER_NAME};
 const HOLDS: Duration = Duration::from_secs(7 * 86_400);
 
 /// An authority, and the folder with its files.
-pub(super) struct Files {
+pub(crate) struct Files {
     folder: PathBuf,
     authority: Authority,
 }
@@ -29,7 +29,7 @@ impl Files {
     ///
     /// # Errors
     /// A file can't be written.
-    pub(super) fn issue(folder: &Path, brokers: usize, names: Vec<String>) -> Result<Self> {
+    pub(crate) fn issue(folder: &Path, brokers: usize, names: Vec<String>) -> Result<Self> {
         let wanted = AuthorityRequest { cluster_name: CLUSTER_NAME.to_owned() };
         let authority = ensure_authority(None, &wanted, Timestamp::now())
             .context("make an authority")?
@@ -50,7 +50,7 @@ impl Files {
     }
 
     /// The root, which clients trust.
-    pub(super) fn ca(&self) -> PathBuf {
+    pub(crate) fn ca(&self) -> PathBuf {
         self.folder.join("ca.crt")
     }
 
@@ -78,7 +78,8 @@ impl Files {
         Ok(leaf.context("issue a certificate")?.into_value())
     }
 
-    fn write_leaf(&self, name: &str, wanted: &LeafRequest) -> Result<()> {
+    /// Issues `NAME.crt` and `NAME.key`.
+    pub(crate) fn write_leaf(&self, name: &str, wanted: &LeafRequest) -> Result<()> {
         let leaf = self.leaf(wanted)?;
         self.write(&format!("{name}.crt"), leaf.pair.certificate.as_bytes())?;
         self.write(&format!("{name}.key"), leaf.pair.key.as_bytes())

@@ -14,15 +14,16 @@ use anyhow::{Context, Result, bail, ensure};
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerState, BrokerStatus, PromoteRequest, Role, path,
 };
+use broker_policy::outside::EVERYONE;
 use broker_policy::{
-    Acl, AclType, Client, PasswordHash, Policy, Record, Role as PolicyRole, RoleAssignment,
+    Acl, AclType, Client, Group, PasswordHash, Policy, Record, Role as PolicyRole, RoleAssignment,
 };
 
 pub use admin::Admin;
 pub use node::{Node, Place};
 
 use crate::target::{Login, Target, Tls, Version};
-use authority::Files;
+pub(crate) use authority::Files;
 
 const CLUSTER_NAME: &str = "fleet";
 const CLUSTER_ID: &str = "01KLOCALFLEET";
@@ -65,7 +66,12 @@ impl Brokers {
     /// # Errors
     /// A broker did not start, or was not ready in time; the text says where its log is.
     pub fn start(settings: &ClusterSettings) -> Result<Self> {
-        let mut brokers = Self::prepare(settings)?;
+        Self::start_with(settings, "")
+    }
+
+    /// As [`Self::start`], with further `tables` in each broker.toml.
+    pub(crate) fn start_with(settings: &ClusterSettings, tables: &str) -> Result<Self> {
+        let mut brokers = Self::prepare(settings, tables)?;
         for node in &mut brokers.nodes {
             node.start()?;
         }
@@ -91,7 +97,7 @@ impl Brokers {
         measure(&mut brokers)
     }
 
-    fn prepare(settings: &ClusterSettings) -> Result<Self> {
+    fn prepare(settings: &ClusterSettings, tables: &str) -> Result<Self> {
         let ClusterSettings { program, folder, places, workers } = settings;
         let program = program.canonicalize().with_context(|| {
             format!("{}: --binaries names the folder with mqtt-broker", program.display())
@@ -110,7 +116,7 @@ impl Brokers {
             let configuration = folder.join(format!("{name}.toml"));
             std::fs::write(
                 &configuration,
-                configuration::render(folder, place, ports, &places, *workers),
+                configuration::render(folder, place, ports, &places, *workers) + tables,
             )?;
             let at = |port| (place.address, port).into();
             nodes.push(Node {
@@ -198,7 +204,7 @@ impl Brokers {
     }
 }
 
-/// A user who may do everything, with a password.
+/// A user who may do everything, with a password. The users of sources have the same rights.
 fn policy(login: &Login) -> Result<Policy> {
     let password = login.password.as_deref().unwrap_or_default();
     // One round: what a password costs is not what is looked at, and this one is as good as random.
@@ -220,7 +226,9 @@ fn policy(login: &Login) -> Result<Policy> {
         roles: vec![RoleAssignment::new("everything")],
         ..Client::default()
     };
-    Ok(Policy::from_records([Record::Client(client), Record::Role(role)])?)
+    let outside =
+        Group { name: EVERYONE.to_owned(), roles: client.roles.clone(), ..Group::default() };
+    Ok(Policy::from_records([Record::Group(outside), Record::Client(client), Record::Role(role)])?)
 }
 
 /// A password that nobody else on this machine knows.
@@ -250,7 +258,7 @@ pub fn loopback(brokers: usize, folder: &Path) -> Vec<Place> {
     (0..brokers).map(place).collect()
 }
 
-fn until<T>(what: &str, ask: impl FnMut() -> Result<T>) -> Result<T> {
+pub(crate) fn until<T>(what: &str, ask: impl FnMut() -> Result<T>) -> Result<T> {
     until_deadline(what, Instant::now() + READY_WITHIN, ask)
 }
 

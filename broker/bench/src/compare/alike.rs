@@ -12,16 +12,16 @@ use super::measure::Effort;
 use crate::at_rest::{self, AtRest};
 use crate::process::{runtime, settled};
 use crate::returning::{self, Fleet, Report};
-use crate::target::Target;
+use crate::target::{Target, Version};
 
 /// How long a broker may be busy after its start.
 const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 
 /// A running broker, ended when dropped.
-pub(super) struct Broker {
+pub(crate) struct Broker {
     name: &'static str,
-    target: Target,
-    pid: u32,
+    pub(crate) target: Target,
+    pub(crate) pid: u32,
     _process: Process,
 }
 
@@ -38,19 +38,21 @@ pub(super) fn start(
 ) -> Result<Vec<Broker>> {
     let dunlin = ("Dunlin", programs.binaries.join("mqtt-broker"));
     let mosquitto = with_mosquitto.then(|| ("Mosquitto", programs.mosquitto.clone()));
+    let lines = format!("persistence {persistence}\nallow_anonymous true\n");
     [dunlin]
         .into_iter()
         .chain(mosquitto)
-        .map(|(name, program)| start_one(programs, name, &program, folder, persistence))
+        .map(|(name, program)| start_one(programs.mqtt, name, &program, folder, &lines))
         .collect()
 }
 
-fn start_one(
-    programs: &Programs,
+/// Starts one program with further `lines` in its mosquitto.conf.
+pub(crate) fn start_one(
+    version: Version,
     name: &'static str,
     program: &Path,
     folder: &Path,
-    persistence: bool,
+    lines: &str,
 ) -> Result<Broker> {
     let folder = folder.join(name);
     std::fs::create_dir(&folder)?;
@@ -58,8 +60,8 @@ fn start_one(
     // `user root`: started by root, Mosquitto would otherwise change to a user who can't write here. Nobody reads a line for each
     // connection, so neither broker is to write one.
     let text = format!(
-        "user root\nlog_type error\nlog_type warning\npersistence {persistence}\npersistence_location {}/\n\
-         listener {} 127.0.0.1\nallow_anonymous true\n",
+        "user root\nlog_type error\nlog_type warning\npersistence_location {}/\n\
+         listener {} 127.0.0.1\n{lines}",
         folder.display(),
         address.port()
     );
@@ -79,7 +81,7 @@ fn start_one(
     let process = Process(child);
     until(&format!("{name} listens"), || Ok(TcpStream::connect(address).map(drop)?))
         .with_context(|| std::fs::read_to_string(&log).unwrap_or_default())?;
-    let target = Target { address, tls: None, login: None, version: programs.mqtt };
+    let target = Target { address, tls: None, login: None, version };
     Ok(Broker { name, target, pid: process.0.id(), _process: process })
 }
 

@@ -1,6 +1,6 @@
 //! The comparison: this broker and Mosquitto, started here and driven in turn, as one table.
 
-mod alike;
+pub(crate) mod alike;
 mod broker;
 mod measure;
 mod row;

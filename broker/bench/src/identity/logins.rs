@@ -1,0 +1,97 @@
+//! Logins a second by source, with and without cache.
+
+use std::net::{Ipv4Addr, TcpListener};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use futures::future::try_join_all;
+use mqtt_client::{Options, request};
+use operator_pki::LeafRequest;
+
+use super::{Cluster, IdentityArgs, cpu, print_head, sources};
+use crate::brokers::Files;
+use crate::process::runtime;
+use crate::target::{Login, Target, Tls, Version};
+
+/// Clients that log in at a time. Each is another user, so that no two share a question.
+const CLIENTS: u32 = 64;
+
+pub(super) fn run(args: &IdentityArgs) -> Result<()> {
+    print_head(
+        &format!(
+            "Logins at one broker: {CLIENTS} users connect and disconnect; hashes have one round."
+        ),
+        &["source", "logins/s, no cache", "broker CPU-µs", "logins/s, cached", "broker CPU-µs"],
+    );
+    let rounds = args.logins.div_ceil(CLIENTS);
+    let cluster = args.broker(&[], 0)?;
+    let own = vec![cluster.brokers.login.clone(); CLIENTS as usize];
+    println!("| the cluster's own user | {} | | |", by_password(cluster, &own, rounds)?);
+    for (name, start) in sources::ALL {
+        let Some(served) = start(CLIENTS) else {
+            println!("| {name} | not installed | | | |");
+            continue;
+        };
+        let cells = |cache_seconds| {
+            let cluster = args.broker(std::slice::from_ref(&served.source), cache_seconds)?;
+            by_password(cluster, &served.logins, rounds).context(name)
+        };
+        println!("| {name} | {} | {} |", cells(0)?, cells(3_600)?);
+    }
+    println!("| certificates, with a full TLS handshake | {} | | |", by_certificate(args, rounds)?);
+    Ok(())
+}
+
+fn by_certificate(args: &IdentityArgs, rounds: u32) -> Result<String> {
+    let folder = tempfile::tempdir()?;
+    let factory = Files::issue(folder.path(), 0, vec!["localhost".to_owned()])?;
+    factory.write_leaf("device", &LeafRequest::client("device", Duration::from_secs(86_400)))?;
+    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+    let tables = format!(
+        "[[listeners]]\nname = 'devices'\nprotocol = 'mqtts'\naddress = '127.0.0.1'\nport = {}\n\
+         authentication = ['x509']\nlimits.connections_per_second = 1000000\n\
+         [[authentication]]\nname = 'factory'\ncertificates.ca_file = {:?}\n",
+        address.port(),
+        factory.ca()
+    );
+    let cluster = args.cluster(1, &tables)?;
+    let [chain, key] = ["device.crt", "device.key"].map(|name| folder.path().join(name));
+    let tls = Tls::read(&cluster.folder.path().join("ca.crt"), Some((&chain, &key)), "localhost")?;
+    let target =
+        Target { address, tls: Some(tls.without_resumption()), login: None, version: Version::V5 };
+    measure(&cluster, &vec![target; CLIENTS as usize], rounds)
+}
+
+fn by_password(cluster: Cluster, logins: &[Login], rounds: u32) -> Result<String> {
+    let target = cluster.brokers.target(0, false, Version::V5)?;
+    let with = |login: &Login| Target { login: Some(login.clone()), ..target.clone() };
+    measure(&cluster, &logins.iter().map(with).collect::<Vec<_>>(), rounds)
+}
+
+/// Two cells: logins a second, and the broker's CPU time for one.
+fn measure(cluster: &Cluster, targets: &[Target], rounds: u32) -> Result<String> {
+    let runtime = runtime()?;
+    let all = |rounds| {
+        let clients = targets.iter().enumerate().map(|(number, own)| log_in(own, number, rounds));
+        runtime.block_on(try_join_all(clients))
+    };
+    // The first round opens the connections to the server, and fills the cache.
+    all(1)?;
+    let (before, started) = (cpu(&cluster.pids())?, Instant::now());
+    all(rounds)?;
+    let count = f64::from(rounds * CLIENTS);
+    let per_second = count / started.elapsed().as_secs_f64();
+    let micros = (cpu(&cluster.pids())? - before).as_secs_f64() * 1e6 / count;
+    Ok(format!("{per_second:.0} | {micros:.0}"))
+}
+
+async fn log_in(target: &Target, number: usize, rounds: u32) -> Result<()> {
+    let client_id = format!("client-{number}");
+    for _ in 0..rounds {
+        let (mut connection, _) = target.connect(number, Options::new(&client_id)).await?;
+        connection.output().extend(request::DISCONNECT);
+        // The broker closes first, so that this side's ports are free again.
+        while connection.receive().await.is_ok() {}
+    }
+    Ok(())
+}

@@ -1,0 +1,175 @@
+//! The figures of identity: logins, a reconnect storm, `$CONTROL`, and a PUBLISH beside sources.
+
+mod control;
+mod logins;
+mod publish;
+mod sources;
+mod storm;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use broker_config::RawSource;
+use clap::{ValueEnum, value_parser};
+use mqtt_client::{Message, Options, Packet, PacketId, QoS, request};
+
+use crate::brokers::{Brokers, ClusterSettings, loopback, until};
+use crate::process::{binaries, usage};
+use crate::target::{Connection, Target};
+
+/// How long an answer may take.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(120);
+
+/// Measures logins by source, a reconnect storm, changes over $CONTROL, and a PUBLISH beside sources.
+///
+/// It starts its own brokers and servers on loopback, and prints Markdown tables. A server that is not installed is left out.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Examples:
+  mqtt-bench identity
+  mqtt-bench identity storm --devices 50000
+  mqtt-bench identity control --clients 100,10000")]
+pub struct IdentityArgs {
+    /// The parts to measure; default: all.
+    #[arg(value_enum)]
+    parts: Vec<Part>,
+    /// The folder with mqtt-broker; default: that of this program.
+    #[arg(long, value_name = "FOLDER")]
+    binaries: Option<PathBuf>,
+    /// Logins for each source, with and without cache.
+    #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=20_000))]
+    logins: u32,
+    /// Devices in the storm.
+    #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..))]
+    devices: u32,
+    /// Numbers of dynamic-security clients, each with a role of 10 rules.
+    #[arg(long, default_value = "100,100000", value_delimiter = ',', value_parser = value_parser!(u32).range(1..))]
+    clients: Vec<u32>,
+    /// Seconds for each round of changes or messages.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..=600))]
+    seconds: u64,
+    /// Mosquitto's program.
+    #[arg(long, default_value = "mosquitto", value_name = "PROGRAM")]
+    mosquitto: PathBuf,
+    /// Mosquitto's dynamic-security plugin.
+    #[arg(long, default_value = "mosquitto_dynamic_security.so", value_name = "FILE")]
+    plugin: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Logins a second by source, with and without cache.
+    Logins,
+    /// Devices that connect at once, against PostgreSQL.
+    Storm,
+    /// The cost of a message without sources and with many.
+    Publish,
+    /// The time and the cost of a change over $CONTROL.
+    Control,
+}
+
+/// `mqtt-bench identity`.
+///
+/// # Errors
+/// A broker does not start, or refuses a login or a command.
+pub fn main(args: &IdentityArgs) -> Result<()> {
+    for part in if args.parts.is_empty() { Part::value_variants() } else { &args.parts } {
+        match part {
+            Part::Logins => logins::run(args),
+            Part::Storm => storm::run(args),
+            Part::Publish => publish::run(args),
+            Part::Control => control::run(args),
+        }?;
+        println!();
+    }
+    Ok(())
+}
+
+/// Brokers, and the folder that is removed after them.
+struct Cluster {
+    brokers: Brokers,
+    folder: tempfile::TempDir,
+}
+
+impl Cluster {
+    fn pids(&self) -> Vec<u32> {
+        self.brokers.nodes.iter().filter_map(|node| node.pid()).collect()
+    }
+}
+
+impl IdentityArgs {
+    fn program(&self) -> Result<PathBuf> {
+        Ok(binaries(self.binaries.as_deref())?.join("mqtt-broker"))
+    }
+
+    fn cluster(&self, brokers: usize, tables: &str) -> Result<Cluster> {
+        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let settings = ClusterSettings {
+            program: self.program()?,
+            folder: folder.path().to_owned(),
+            places: loopback(brokers, folder.path()),
+            workers: 0,
+        };
+        let log = || std::fs::read_to_string(folder.path().join("fleet-0.log")).unwrap_or_default();
+        let brokers = Brokers::start_with(&settings, tables).with_context(log)?;
+        for node in &brokers.nodes {
+            until("the cluster raises its feature level", || {
+                let status = node.admin.status(ANSWERS_WITHIN)?;
+                ensure!(status.cluster_feature_level == status.feature_level, "{status:?}");
+                Ok(())
+            })?;
+        }
+        Ok(Cluster { brokers, folder })
+    }
+
+    /// One broker that asks these sources, and keeps their answers for `cache_seconds`.
+    fn broker(&self, sources: &[RawSource], cache_seconds: u32) -> Result<Cluster> {
+        let mut tables = String::new();
+        for (number, source) in sources.iter().cloned().enumerate() {
+            let (name, cache_seconds) = (format!("source-{number}"), Some(cache_seconds));
+            let source = RawSource { name, cache_seconds, ..source };
+            tables += &toml::to_string(&BTreeMap::from([("authentication", [source])]))?;
+        }
+        self.cluster(1, &tables)
+    }
+}
+
+/// The CPU time that these processes have used.
+fn cpu(pids: &[u32]) -> Result<Duration> {
+    pids.iter().map(|pid| Ok(usage(*pid)?.cpu)).sum()
+}
+
+fn print_head(title: &str, columns: &[&str]) {
+    println!("{title}\n\n| {} |\n|{}", columns.join(" | "), "---|".repeat(columns.len()));
+}
+
+/// A client that publishes a message and waits for one in return.
+struct Requester(Connection);
+
+impl Requester {
+    async fn connect(target: &Target, answers: &str) -> Result<Self> {
+        let (mut connection, _) = target.connect(0, Options::new("requester")).await?;
+        let version = connection.version();
+        request::subscribe(
+            version,
+            PacketId::MIN,
+            &[answers],
+            QoS::AtMostOnce,
+            connection.output(),
+        )?;
+        let code = connection.receive().await?.suback()?.iter().next();
+        ensure!(code.is_some_and(|code| !code.is_error()), "the broker refused {answers}");
+        Ok(Self(connection))
+    }
+
+    async fn ask(&mut self, topic: &str, payload: &[u8]) -> Result<String> {
+        let message = Message::new(topic, payload, QoS::AtMostOnce);
+        request::publish(self.0.version(), PacketId::MIN, message, self.0.output())?;
+        let answer = tokio::time::timeout(ANSWERS_WITHIN, self.0.receive()).await;
+        match answer.with_context(|| format!("no answer to {topic}"))??.packet()? {
+            Packet::Publish(answer) => Ok(String::from_utf8_lossy(answer.payload).into_owned()),
+            other => Err(mqtt_client::Error::unexpected(&other).into()),
+        }
+    }
+}

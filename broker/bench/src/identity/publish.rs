@@ -1,0 +1,60 @@
+//! The cost of a message without sources, and with as many as a broker takes.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use broker_config::SOURCES_MAX;
+
+use super::{Cluster, IdentityArgs, print_head, sources};
+use crate::load::{self, Plan, Topology};
+use crate::tally::median;
+use crate::target::{Login, Target, Version};
+
+/// The rows take turns, and the median counts.
+const ROUNDS: usize = 3;
+const PAIRS: usize = 10;
+
+pub(super) fn run(args: &IdentityArgs) -> Result<()> {
+    let served = sources::http(1);
+    let without = args.broker(&[], 0)?;
+    let with = args.broker(&vec![served.source.clone(); SOURCES_MAX], 60)?;
+    let mut rows = [
+        (0, "the cluster's own", &without, &without.brokers.login, Vec::new()),
+        (SOURCES_MAX, "the cluster's own", &with, &with.brokers.login, Vec::new()),
+        (SOURCES_MAX, "a source's", &with, &served.logins[0], Vec::new()),
+    ];
+    for _ in 0..ROUNDS {
+        for (_, _, cluster, login, costs) in &mut rows {
+            let report = load::run(&settings(args, cluster, login)?)?;
+            costs.extend(report.broker.map(|broker| broker.cpu_micros_per_message));
+        }
+    }
+    print_head(
+        &format!("A message of QoS 0 and 64 bytes between {PAIRS} pairs at one broker."),
+        &["sources", "user", "broker CPU-µs, median", "rounds"],
+    );
+    for (sources, user, _, _, costs) in rows {
+        println!("| {sources} | {user} | {:.3} | {costs:.3?} |", median(&costs));
+    }
+    Ok(())
+}
+
+fn settings(args: &IdentityArgs, cluster: &Cluster, login: &Login) -> Result<load::Settings> {
+    let target = cluster.brokers.target(0, false, Version::V311)?;
+    Ok(load::Settings {
+        target: Target { login: Some(login.clone()), ..target },
+        spread: None,
+        pids: cluster.pids(),
+        topology: Topology::Pairs,
+        plan: Plan::new(Topology::Pairs, PAIRS, PAIRS)?,
+        qos: 0,
+        is_durable: false,
+        payload_bytes: 64,
+        window: None,
+        warm_up: Duration::from_millis(300),
+        length: Duration::from_secs(args.seconds),
+        rate: None,
+        threads: 2,
+        topic: "bench".to_owned(),
+    })
+}
