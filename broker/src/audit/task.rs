@@ -38,13 +38,19 @@ pub(crate) fn refused(refused: Refused<'_>) {
     tally.add(refused);
 }
 
-/// Notes an action that must not wait for a quorum.
+/// Notes an action that must not wait for a quorum. Its repeats within one tick share an entry.
 pub(crate) fn acted(note: Note) {
-    let mut actions = lock(&ACTIONS);
-    if actions.len() >= ACTIONS_MAX {
-        return log_unnumbered(vec![note.bounded()]);
+    let (note, mut actions) = (note.bounded(), lock(&ACTIONS));
+    if let Some(last) = actions.last_mut()
+        && *last == (Note { count: last.count, ..note.clone() })
+    {
+        last.count += note.count;
+        return;
     }
-    actions.push(note.bounded());
+    if actions.len() >= ACTIONS_MAX {
+        return log_unnumbered(vec![note]);
+    }
+    actions.push(note);
     IS_NOT_EMPTY.notify_one();
 }
 

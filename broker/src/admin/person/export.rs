@@ -48,8 +48,7 @@ pub(in crate::admin) async fn export(
     // Every page with content is noted, because a caller may start at any cursor.
     let is_first = request.after.is_none() && !request.local_only;
     if !request.without_content && (is_first || !page.messages.is_empty()) {
-        let (name, count) = (cut(&request.username), page.messages.len());
-        crate::audit::acted(Note::action(actor, format!("exported {name}: {count} messages")));
+        crate::audit::acted(Note::action(actor, format!("exported {}", cut(&request.username))));
     }
     Ok(Json(page))
 }
