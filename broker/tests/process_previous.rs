@@ -5,8 +5,10 @@ mod support;
 
 use std::path::{Path, PathBuf};
 
+use broker_admin_api::path;
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
-use broker_policy::Policy;
+use broker_policy::{Policy, Record};
+use broker_records::Opaque;
 
 use support::broker::Broker;
 use support::client::{Client, PUBACK, packet};
@@ -14,7 +16,7 @@ use support::eventually;
 use support::load::Load;
 use support::node::policy;
 use support::optional::left_out;
-use support::pki::CLUSTER_ID;
+use support::pki::{CLUSTER_ID, Pki};
 use support::process::PROGRAM;
 
 /// `mqtt-broker` of the version before; `e2e/previous.sh` builds it.
@@ -90,6 +92,33 @@ impl Mixed {
         (client.connect(client_id, Some("pump"), b"secret") == 0).then_some(client)
     }
 
+    /// Sends a record of a kind that no broker knows, and gives the HTTP status.
+    fn add_unknown_kind(&mut self) -> u16 {
+        let record = Opaque { kind: "later".into(), name: "x".into(), body: "{}".into() };
+        let change = self.policy.change(vec![Record::Other(record)], Vec::new()).unwrap();
+        let body = serde_json::to_string(&change).unwrap();
+        let code = eventually("a leader answers", || {
+            Some(self.brokers[0].call("POST", path::POLICY_CHANGES, &body).0)
+                .filter(|code| *code < 500)
+        });
+        if code == 200 {
+            self.policy = self.policy.apply(&change).unwrap();
+            self.brokers.iter().for_each(|broker| broker.until_enforced(&change.to.to_string()));
+        }
+        code
+    }
+
+    /// A backup of the first broker founds a cluster of this program, with the same rights.
+    fn restores_into(&self, program: &Path) {
+        let (_, backup) = self.brokers[0].call_bytes("GET", path::BACKUP, b"");
+        let folder = tempfile::tempdir().unwrap();
+        let pki = Pki::new(folder.path(), 1);
+        let broker = Broker::stranger(program, folder, pki, 0, CLUSTER_ID, &[]);
+        let (code, answer) = broker.call_bytes("POST", path::RESTORE, &backup);
+        assert_eq!(code, 200, "{}", String::from_utf8_lossy(&answer));
+        broker.until_enforced(&self.policy.revision().to_string());
+    }
+
     fn levels(&self) -> Vec<u32> {
         self.brokers.iter().map(|broker| broker.status().cluster_feature_level).collect()
     }
@@ -116,9 +145,12 @@ fn a_cluster_is_upgraded_taken_back_and_upgraded_again_and_nothing_acknowledged_
     if before > 1 {
         eventually("its own level", || (mixed.levels() == [before; 3]).then_some(()));
     }
+    mixed.restores_into(today);
     let kept = u16::try_from(before).unwrap();
     (0..3).for_each(|number| mixed.change(number, today, Some(kept)));
     assert_eq!(mixed.levels(), [before; 3], "the way back is kept open");
+    assert_eq!(mixed.add_unknown_kind(), 409);
+    mixed.restores_into(previous);
     (0..3).for_each(|number| mixed.change(number, previous, None));
     (0..2).for_each(|number| mixed.change(number, today, None));
     assert_eq!(mixed.levels()[..2], [before; 2], "a member knows no higher one");
@@ -126,6 +158,9 @@ fn a_cluster_is_upgraded_taken_back_and_upgraded_again_and_nothing_acknowledged_
     let newest = u32::from(FEATURE_LEVEL_MAX);
     eventually("the feature level rises", || (mixed.levels() == [newest; 3]).then_some(()));
     mixed.load.flows();
+    mixed.change_policy(1);
+    assert_eq!(mixed.add_unknown_kind(), 200);
+    mixed.restores_into(today);
 
     // There is no way back any more, and who tries it is told so.
     let folder = tempfile::tempdir().unwrap();

@@ -1,11 +1,14 @@
-//! The records that rights are assembled from, by name: few beside the clients, and read at every
-//! connection. Pure.
+//! Indexes over the catalogue. A change of a record updates only that record's part. Pure.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::record::{DefaultAccess, Group, Record, RecordKey, RecordKind, Settings};
-use crate::record_set::{Entry, RecordSet};
+use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
+
+use crate::record::{DefaultAccess, Group, Record, RecordKey, RoleAssignment, Settings};
+use crate::record_set::{Catalogue, Entry};
+use crate::scram::ScramCost;
+use crate::snapshot::PolicyCounts;
 
 /// The settings of a policy that has no settings record.
 static DEFAULT_SETTINGS: Settings = Settings {
@@ -20,48 +23,104 @@ static DEFAULT_SETTINGS: Settings = Settings {
     realms: BTreeMap::new(),
 };
 
-/// Roles, groups and settings of a policy.
+type ByName = HashTrieMapSync<Box<str>, Arc<Entry>>;
+
+/// All that a policy derives from its records. A copy is cheap.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Catalogue {
-    roles: HashMap<Box<str>, Arc<Entry>>,
-    groups: HashMap<Box<str>, Arc<Entry>>,
+pub(crate) struct Indexes {
+    clients: ByName,
+    roles: ByName,
+    groups: ByName,
     settings: Option<Arc<Entry>>,
+    /// A role or group, which need not exist, and a record that names it.
+    references: RedBlackTreeSetSync<(RecordKey, RecordKey)>,
+    /// The number of SCRAM credentials of each cost.
+    scram_costs: RedBlackTreeMapSync<ScramCost, usize>,
+    acls: usize,
 }
 
-impl Catalogue {
-    pub(crate) fn new(records: &RecordSet) -> Self {
-        let mut catalogue = Self::default();
-        for entry in records.all_entries() {
-            catalogue.set(&entry.key, Some(entry));
-        }
-        catalogue
+impl Indexes {
+    pub(crate) fn new(records: &Catalogue) -> Self {
+        let mut indexes = Self::default();
+        records.entries().for_each(|entry| indexes.set(entry, true));
+        indexes
     }
 
-    /// Reads again what lies under these keys, which no client's may be among.
-    pub(crate) fn refresh<'a>(
-        &mut self,
-        records: &RecordSet,
-        keys: impl IntoIterator<Item = &'a RecordKey>,
-    ) {
-        for key in keys {
-            self.set(key, records.entry(key));
+    /// The indexes of `later`, given that these are of `earlier`.
+    pub(crate) fn updated(&self, earlier: &Catalogue, later: &Catalogue) -> Self {
+        let mut indexes = self.clone();
+        for key in later.keys_changed_since(earlier) {
+            for (records, is_added) in [(earlier, false), (later, true)] {
+                if let Some(entry) = records.entry(&key) {
+                    indexes.set(entry, is_added);
+                }
+            }
         }
+        indexes
     }
 
-    fn set(&mut self, key: &RecordKey, entry: Option<&Arc<Entry>>) {
-        let map = match key.kind() {
-            RecordKind::Client => return,
-            RecordKind::Role => &mut self.roles,
-            RecordKind::Group => &mut self.groups,
-            RecordKind::Settings => {
-                self.settings = entry.map(Arc::clone);
+    fn set(&mut self, entry: &Arc<Entry>, is_added: bool) {
+        let counted =
+            |total: usize, part: usize| if is_added { total + part } else { total - part };
+        let role = |role: &RoleAssignment| RecordKey::role(&role.name);
+        let (by_name, named): (_, Vec<RecordKey>) = match &*entry.record {
+            Record::Client(client) => {
+                if let Some(cost) = client.scram.as_ref().map(|scram| scram.cost()) {
+                    match counted(self.scram_costs.get(&cost).copied().unwrap_or(0), 1) {
+                        0 => _ = self.scram_costs.remove_mut(&cost),
+                        count => self.scram_costs.insert_mut(cost, count),
+                    }
+                }
+                let groups = client.groups.iter().map(|group| RecordKey::group(&group.name));
+                (&mut self.clients, client.roles.iter().map(role).chain(groups).collect())
+            }
+            Record::Group(group) => (&mut self.groups, group.roles.iter().map(role).collect()),
+            Record::Role(role) => {
+                self.acls = counted(self.acls, role.acls.len());
+                (&mut self.roles, Vec::new())
+            }
+            Record::Settings(_) => {
+                self.settings = is_added.then(|| Arc::clone(entry));
                 return;
             }
+            Record::Other(_) => return,
         };
-        match entry {
-            Some(entry) => map.insert(key.name().into(), Arc::clone(entry)),
-            None => map.remove(key.name()),
-        };
+        let references = named.into_iter().map(|named| (named, entry.key.clone()));
+        if is_added {
+            by_name.insert_mut(entry.key.name().into(), Arc::clone(entry));
+            references.for_each(|reference| self.references.insert_mut(reference));
+        } else {
+            by_name.remove_mut(entry.key.name());
+            references.for_each(|reference| _ = self.references.remove_mut(&reference));
+        }
+    }
+
+    /// The names of the records that name `target`, in order. `key_of` selects their kind.
+    pub(crate) fn referrers(
+        &self,
+        target: RecordKey,
+        key_of: fn(&str) -> RecordKey,
+    ) -> impl Iterator<Item = &str> {
+        let first = key_of("");
+        let kind = first.kind();
+        self.references
+            .range((target.clone(), first)..)
+            .take_while(move |(named, by)| *named == target && by.kind() == kind)
+            .map(|(_, by)| by.name())
+    }
+
+    pub(crate) fn counts(&self) -> PolicyCounts {
+        let [clients, groups, roles] = [&self.clients, &self.groups, &self.roles].map(ByName::size);
+        PolicyCounts { clients, groups, roles, acls: self.acls }
+    }
+
+    pub(crate) fn scram_cost(&self) -> ScramCost {
+        let most = self.scram_costs.iter().max_by_key(|(_, count)| **count);
+        most.map_or_else(ScramCost::default, |(cost, _)| *cost)
+    }
+
+    pub(crate) fn client(&self, username: &str) -> Option<&Arc<Entry>> {
+        self.clients.get(username)
     }
 
     pub(crate) fn role(&self, name: &str) -> Option<&Arc<Entry>> {
@@ -82,3 +141,7 @@ impl Catalogue {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "catalogue_test.rs"]
+mod tests;

@@ -2,10 +2,13 @@
 
 use proptest::prelude::*;
 
-use crate::diff::{BucketKeys, DiffError};
+use crate::digest::digest_of;
 use crate::record::*;
 use crate::record_set::RecordSet;
-use crate::{BUCKET_COUNT, ChangeError, Digest, PolicyChange, PolicyDigests, bucket_of};
+use crate::{
+    BUCKET_COUNT, BucketKeys, ChangeError, DiffError, Digest, PolicyChange, PolicyDigests,
+    bucket_of,
+};
 
 fn record() -> impl Strategy<Value = Record> {
     let named = (0..40u8, 0..3u8, any::<bool>());
@@ -60,6 +63,7 @@ fn change_for(
     keys: &[BucketKeys],
 ) -> Result<PolicyChange, DiffError> {
     let unchanged = PolicyChange {
+        provenance: Default::default(),
         from: theirs.revision,
         to: theirs.revision,
         upserts: Vec::new(),
@@ -138,7 +142,7 @@ fn client(username: &str) -> Record {
 fn digests_and_keys_have_the_admin_apis_names_in_json() {
     let set = RecordSet::from_records([client("a")]).unwrap();
     let index = bucket_of(&RecordKey::client("a"));
-    let digest = Digest::of_record(&client("a")).to_string();
+    let digest = digest_of(&client("a")).to_string();
     let keys = serde_json::json!({"number": index, "records": {"client/a": digest}});
     assert_eq!(serde_json::to_value(set.bucket_keys(index)).unwrap(), keys);
     assert_eq!(serde_json::from_value::<BucketKeys>(keys).unwrap(), set.bucket_keys(index));

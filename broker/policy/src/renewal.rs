@@ -5,8 +5,12 @@ use std::sync::Arc;
 
 use crate::authorizer::Authorizer;
 use crate::digest::Digest;
+use crate::realm::record_name;
 use crate::record::RecordKind;
 use crate::snapshot::Policy;
+
+/// A change of a role with more holders than this concerns everybody.
+const HOLDERS_MAX: usize = 64;
 
 /// Whom a change of the policy concerns, and what their rights are now.
 ///
@@ -17,6 +21,8 @@ pub struct Renewal<'a> {
     policy: &'a Policy,
     /// Users whose own record has changed.
     users: BTreeSet<String>,
+    /// Users that hold a changed role, where those are few.
+    holders: BTreeSet<&'a str>,
     scope: Scope,
     /// New rights by the rules before; of one of the clients that had them.
     renewed: HashMap<Digest, Authorizer>,
@@ -25,7 +31,7 @@ pub struct Renewal<'a> {
 /// What has changed beside records of users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scope {
-    /// Nothing.
+    /// Nothing, or roles of a few users.
     Users,
     /// Roles that were there before, and nothing else: who has which of them is as it was.
     Rules,
@@ -37,10 +43,15 @@ impl Policy {
     /// Looks at what has changed since an earlier policy.
     pub fn renewal_since(&self, earlier: &Self) -> Renewal<'_> {
         let (mut users, mut scope) = (BTreeSet::new(), Scope::Users);
+        let mut holders = BTreeSet::new();
         for key in self.records().keys_changed_since(earlier.records()) {
             match key.kind() {
                 RecordKind::Client => {
                     users.insert(key.name().to_owned());
+                }
+                RecordKind::Other => {}
+                RecordKind::Role if self.is_held_by_few(key.name()) => {
+                    holders.extend(self.clients_with_role(key.name()).map(|c| c.username.as_str()));
                 }
                 RecordKind::Role if earlier.records().get(&key).is_some() => {
                     scope = if scope == Scope::Users { Scope::Rules } else { scope };
@@ -48,19 +59,33 @@ impl Policy {
                 _ => scope = Scope::Everything,
             }
         }
-        Renewal { policy: self, users, scope, renewed: HashMap::new() }
+        Renewal { policy: self, users, holders, scope, renewed: HashMap::new() }
+    }
+
+    fn is_held_by_few(&self, role: &str) -> bool {
+        self.groups_with_role(role).next().is_none()
+            && self.clients_with_role(role).nth(HOLDERS_MAX).is_none()
     }
 }
 
 impl Renewal<'_> {
     /// Whether the record of this user has changed: password, suspension, quotas, roles.
     pub fn names(&self, username: Option<&str>) -> bool {
-        username.is_some_and(|username| self.users.contains(username))
+        username.is_some_and(|username| self.users.contains(record_name(username)))
     }
 
     /// Whether this user's rights, or right to be there, may have changed.
     pub fn concerns(&self, username: Option<&str>) -> bool {
-        self.scope != Scope::Users || self.names(username)
+        self.scope != Scope::Users || self.singles_out(username)
+    }
+
+    /// Whether no client's rights can have changed.
+    pub fn is_empty(&self) -> bool {
+        self.scope == Scope::Users && self.users.is_empty() && self.holders.is_empty()
+    }
+
+    fn singles_out(&self, username: Option<&str>) -> bool {
+        self.names(username) || username.is_some_and(|username| self.holders.contains(username))
     }
 
     /// Whether clients whose own records are as they were may have lost the right to be there.
@@ -75,7 +100,8 @@ impl Renewal<'_> {
         username: Option<&Arc<str>>,
         client_id: impl FnOnce() -> Arc<str>,
     ) -> Option<Authorizer> {
-        let is_shared = self.scope == Scope::Rules && !self.names(username.map(AsRef::as_ref));
+        let is_shared =
+            self.scope == Scope::Rules && !self.singles_out(username.map(AsRef::as_ref));
         if is_shared && let Some(renewed) = self.renewed.get(before.rules_key()) {
             let renewed = before.under_rules_of(renewed);
             return (!renewed.has_same_rights(before)).then_some(renewed);

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::cluster_state::{Command, Outcome};
+use broker::records::Records;
+use broker_core::types::NodeId;
+use broker_policy::records::{Actor, Owner, Via};
 use broker_policy::{
-    Acl, AclType, Client, DefaultAccess, Group, Record, RecordSet, Revision, Role, RoleAssignment,
-    Settings,
+    Acl, AclType, Client, DefaultAccess, Edit, Group, Policy, Record, Revision, Role,
+    RoleAssignment, Settings,
 };
 
 use crate::cluster::Cluster;
@@ -80,27 +82,45 @@ fn records() -> Vec<Record> {
     ]
 }
 
-/// Has the cluster commit records, by whatever node; gives the revision that they lead to.
-async fn commit(cluster: &Cluster, upserts: &[Record]) -> Revision {
+/// Commits records as the operator does, by whatever node and at any feature level.
+async fn sync(cluster: &Cluster, upserts: &[Record]) -> Revision {
     loop {
         for node in cluster.nodes() {
-            // A statement of its own: while it is borrowed nothing else is applied.
-            let current: RecordSet = node.meta.policy().borrow().policy.records().clone();
-            let Ok(change) = current.change(upserts.to_vec(), Vec::new()) else { continue };
-            let to = change.to;
-            let proposed = node.meta.propose(&Command::ApplyPolicy(change)).await;
-            if let Ok(proposed) = proposed
-                && matches!(proposed.outcome, Outcome::PolicyApplied { .. })
-            {
-                return to;
+            let records = Records::new(node.meta.clone());
+            let Ok(change) = records.current().change(upserts.to_vec(), Vec::new()) else {
+                continue;
+            };
+            if records.sync(&Actor::new(Via::AdminApi, "operator"), &change).await.is_ok() {
+                return change.to;
             }
         }
         sleep(POLL).await;
     }
 }
 
+/// Changes a record, and believes the members that confirm it. The invariants check their word.
+async fn change(cluster: &Cluster, record: Record) {
+    loop {
+        for node in cluster.nodes() {
+            let records = Records::new(node.meta.clone());
+            if !records.is_writable() {
+                continue;
+            }
+            let plan = |_: &Policy| (Edit::new(Owner::Operator).put(record.clone()), ());
+            let actor = Actor::new(Via::Object, "editor");
+            let Ok(edited) = records.edit(&actor, plan).await else { continue };
+            let mut members = node.meta.status().members;
+            let silent = records.enforced(edited.serial).await;
+            members.retain(|member| !silent.contains(&member.name));
+            let confirmed: Vec<_> = members.iter().map(|member| member.node).collect();
+            return enforced(cluster, edited.policy.revision(), &confirmed).await;
+        }
+        sleep(POLL).await;
+    }
+}
+
 /// Waits until every node that serves clients holds them to the revision.
-async fn enforced(cluster: &Cluster, revision: Revision) {
+async fn enforced(cluster: &Cluster, revision: Revision, confirmed: &[NodeId]) {
     let mut since = std::collections::BTreeMap::new();
     loop {
         let now = crate::environment::elapsed();
@@ -110,7 +130,7 @@ async fn enforced(cluster: &Cluster, revision: Revision) {
         let are_all = nodes.iter().all(|node| {
             let closed = (!node.gate.is_open())
                 .then(|| now.saturating_sub(*since.entry(node.id).or_insert(now)));
-            holds(node) || closed.is_some_and(|time| time > CLOSED)
+            confirmed.contains(&node.id) || holds(node) || closed.is_some_and(|time| time > CLOSED)
         });
         if are_all {
             return;
@@ -121,20 +141,18 @@ async fn enforced(cluster: &Cluster, revision: Revision) {
 
 /// Puts the policy in force.
 pub(crate) async fn establish(cluster: &Cluster) {
-    let revision = commit(cluster, &records()).await;
-    enforced(cluster, revision).await;
+    let revision = sync(cluster, &records()).await;
+    enforced(cluster, revision, &[]).await;
 }
 
 /// Revokes and grants a right, again and again.
 pub(crate) async fn keep_changing(cluster: Cluster, mut random: Random) {
     loop {
         sleep(random.millis(1000, 6000)).await;
-        let revision = commit(&cluster, &[revoking(true)]).await;
-        enforced(&cluster, revision).await;
+        change(&cluster, revoking(true)).await;
         cluster.history.note(Event::Revoked);
         sleep(random.millis(1000, 4000)).await;
         cluster.history.note(Event::Granting);
-        let revision = commit(&cluster, &[revoking(false)]).await;
-        enforced(&cluster, revision).await;
+        change(&cluster, revoking(false)).await;
     }
 }

@@ -3,13 +3,15 @@
 use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::{Query, Request, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use broker_admin_api::{BackupHeader, Reason, Restored};
 use broker_backup::{BackupError, BackupReader, BackupWriter};
+use broker_records::Actor;
+use broker_records::audit::Note;
 use futures::{Stream, StreamExt as _};
 use serde::Deserialize;
 use tokio::runtime::Handle;
@@ -34,7 +36,10 @@ const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
 const STALLED_MAX: Duration = Duration::from_secs(60);
 
 /// Sends the state as of the last entry that this broker has applied, while it is written.
-pub(super) async fn backup(State(context): State<AdminContext>) -> Result<Response, Refusal> {
+pub(super) async fn backup(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+) -> Result<Response, Refusal> {
     let turn = take_turn(&context)?;
     let is_current = |status: &MetaStatus| status.phase == MetaPhase::Serving;
     let is_current = context.meta.wait_for(CAUGHT_UP_WITHIN, is_current).await;
@@ -56,6 +61,7 @@ pub(super) async fn backup(State(context): State<AdminContext>) -> Result<Respon
     };
     let name = format!("attachment; filename=\"{}-{}.backup\"", header.cluster_id, copy.log_index);
     tracing::info!(log_index = copy.log_index, "writing a backup");
+    crate::audit::acted(Note::action(actor, "read a backup".to_owned()));
     let (pieces, received) = mpsc::channel(PIECES_MAX);
     let (end, ended) = oneshot::channel();
     let handle = Handle::current();

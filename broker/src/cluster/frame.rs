@@ -45,6 +45,8 @@ impl FrameKind {
     /// What a broker does and holds, for the sums of the cluster. Whoever does not know it passes
     /// over it.
     pub const TOTALS: u8 = 64;
+    /// Kicks users, or lists their connections, for `$CONTROL`.
+    pub const CONTROL: u8 = 65;
 }
 
 /// One frame as it was read.

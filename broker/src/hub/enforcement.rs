@@ -1,4 +1,4 @@
-//! Which policy revision every worker enforces. Pure but for the channel that tells it.
+//! The policy that every worker enforces. Pure but for the channel that tells it.
 
 use std::collections::VecDeque;
 
@@ -7,51 +7,46 @@ use tokio::sync::watch;
 
 use crate::threads::WorkerId;
 
-/// Follows the revisions sent to the workers until all enforce them.
+/// Follows the policies sent to the workers until all enforce them.
 #[derive(Debug)]
 pub(super) struct Enforcement {
-    /// Revisions sent and not left behind by every worker, oldest first, numbered.
+    /// Serials and revisions that some worker doesn't enforce yet, oldest first.
     sent: VecDeque<(u64, Revision)>,
-    last: u64,
-    /// Number of the revision that each worker enforces; 0 before the first.
-    workers: Vec<u64>,
+    /// The serial that each worker enforces.
+    workers: Vec<Option<u64>>,
     enforced: watch::Sender<Option<Revision>>,
 }
 
 impl Enforcement {
     pub(super) fn new(workers: usize) -> Self {
         let enforced = watch::Sender::new(None);
-        Self { sent: VecDeque::new(), last: 0, workers: vec![0; workers], enforced }
+        Self { sent: VecDeque::new(), workers: vec![None; workers], enforced }
     }
 
+    /// Wakes its reader at each new serial, even if the revision stays.
     pub(super) fn watch(&self) -> watch::Receiver<Option<Revision>> {
         self.enforced.subscribe()
     }
 
-    /// The revision is on its way to every worker.
-    pub(super) fn sent(&mut self, revision: Revision) {
-        self.last += 1;
-        self.sent.push_back((self.last, revision));
+    /// The serial that the slowest worker enforces.
+    pub(super) fn serial(&self) -> Option<u64> {
+        self.workers.iter().copied().min().flatten()
     }
 
-    /// A worker enforces the revision.
-    pub(super) fn enforced(&mut self, worker: WorkerId, revision: Revision) {
+    /// The policy is on its way to every worker.
+    pub(super) fn sent(&mut self, serial: u64, revision: Revision) {
+        self.sent.push_back((serial, revision));
+    }
+
+    /// A worker enforces the policy.
+    pub(super) fn enforced(&mut self, worker: WorkerId, serial: u64) {
         let Some(own) = self.workers.get_mut(usize::from(worker.0)) else { return };
-        let at_least = *own;
-        let number = self
-            .sent
-            .iter()
-            .find(|(number, sent)| *number >= at_least && *sent == revision)
-            .map(|(number, _)| *number);
-        if let Some(number) = number {
-            *own = number;
-        }
-        let everywhere = self.workers.iter().copied().min().unwrap_or(0);
-        while self.sent.pop_front_if(|(number, _)| *number < everywhere).is_some() {}
-        if let Some((number, revision)) = self.sent.front().copied()
-            && number == everywhere
+        *own = Some(serial);
+        let everywhere = self.serial();
+        while let Some((_, revision)) =
+            self.sent.pop_front_if(|(sent, _)| Some(*sent) <= everywhere)
         {
-            self.enforced.send_if_modified(|current| current.replace(revision) != Some(revision));
+            self.enforced.send_replace(Some(revision));
         }
     }
 }
@@ -62,41 +57,23 @@ mod tests {
 
     use super::*;
 
-    fn revision(content: &str) -> Revision {
-        Revision::of_buckets(&[Digest::of(content.as_bytes())])
-    }
-
     #[test]
-    fn a_revision_counts_once_the_slowest_worker_enforces_it() {
+    fn a_policy_counts_once_the_slowest_worker_enforces_it_even_if_its_revision_is_not_new() {
         let mut enforcement = Enforcement::new(2);
-        let watched = enforcement.watch();
-        let (one, two) = (revision("1"), revision("2"));
-        enforcement.sent(one);
-        enforcement.enforced(WorkerId(0), one);
-        assert_eq!(*watched.borrow(), None);
-        enforcement.sent(two);
-        enforcement.enforced(WorkerId(0), two);
-        assert_eq!(*watched.borrow(), None);
-        enforcement.enforced(WorkerId(1), one);
-        assert_eq!(*watched.borrow(), Some(one));
-        enforcement.enforced(WorkerId(1), two);
-        assert_eq!(*watched.borrow(), Some(two));
-    }
-
-    #[test]
-    fn going_back_to_an_earlier_content_is_a_new_revision_to_enforce() {
-        let mut enforcement = Enforcement::new(2);
-        let watched = enforcement.watch();
-        let (one, two) = (revision("1"), revision("2"));
-        for sent in [one, two, one] {
-            enforcement.sent(sent);
-            enforcement.enforced(WorkerId(0), sent);
+        let mut watched = enforcement.watch();
+        let [one, two] = [b"1", b"2"].map(|content| Revision::of_buckets(&[Digest::of(content)]));
+        let policies = [(0, one), (5, two), (6, two), (9, one)];
+        for (serial, revision) in policies {
+            enforcement.sent(serial, revision);
+            enforcement.enforced(WorkerId(0), serial);
         }
-        enforcement.enforced(WorkerId(1), one);
-        enforcement.enforced(WorkerId(1), two);
-        assert_eq!(*watched.borrow(), Some(two));
-        enforcement.enforced(WorkerId(1), one);
-        assert_eq!(*watched.borrow(), Some(one));
-        assert_eq!(enforcement.sent.len(), 1);
+        assert_eq!((*watched.borrow(), enforcement.serial()), (None, None));
+        for (serial, revision) in policies {
+            enforcement.enforced(WorkerId(1), serial);
+            assert!(watched.has_changed().unwrap());
+            assert_eq!(*watched.borrow_and_update(), Some(revision));
+            assert_eq!(enforcement.serial(), Some(serial));
+        }
+        assert!(enforcement.sent.is_empty());
     }
 }

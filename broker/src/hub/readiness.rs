@@ -3,12 +3,8 @@
 use broker_config::PartitionPolicy;
 use broker_core::types::Millis;
 
-use crate::cluster::meta::{MetaPhase, MetaRole};
+use crate::cluster::meta::{LEADERLESS_MILLIS_MAX, MetaPhase, MetaRole};
 use crate::threads::GateState;
-
-/// How long a node that has served goes on without hearing a leader, in milliseconds: longer than
-/// an election takes.
-const LEADERLESS_MILLIS_MAX: u64 = 5_000;
 
 /// How long a node that has served goes on while it hears a leader, but never has all applied that
 /// it knows to be committed, in milliseconds. Under load a look often finds the last entry not

@@ -195,18 +195,19 @@ impl<E: Environment> HubTask<E> {
         let status = self.meta.status();
         self.currency.follow(status.phase == MetaPhase::Serving, &self.meta, self.clock);
         let members = status.members.iter().map(|member| member.node);
-        let (is_interest_known, has_arbiter) = {
+        self.enforced.mark_unchanged();
+        let (is_interest_known, has_arbiter, enforced) = {
             let mut core = lock(&self.core);
             core.set_members(members.clone().collect());
-            (core.has_heard(members), core.has_arbiter())
+            (core.has_heard(members), core.has_arbiter(), core.enforcement.serial())
         };
-        let applied = self.meta.policy().borrow().policy.revision();
+        let applied = self.meta.policy().borrow().policy.serial();
         let facts = Facts {
             phase: status.phase,
             role: status.role,
             hears_leader: status.hears_leader,
             is_draining: self.drain.borrow_and_update().is_some(),
-            is_policy_enforced: *self.enforced.borrow_and_update() == Some(applied),
+            is_policy_enforced: enforced >= Some(applied.max(self.meta.promised_serial())),
             is_interest_known,
             has_arbiter,
             is_state_current: self.currency.is_current(),
@@ -218,6 +219,7 @@ impl<E: Environment> HubTask<E> {
         if let GateState::Closed { reason } = &verdict.gate {
             tracing::debug!(reason, "clients are not let in");
         }
+        self.meta.set_enforced(enforced, verdict.gate == GateState::Open);
         self.gate.set(verdict.gate);
         lock(&self.core).set_alone(verdict.is_alone);
         if verdict.is_alone != self.is_alone {

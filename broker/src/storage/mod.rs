@@ -28,7 +28,7 @@ mod snapshot_content;
 mod snapshot_store;
 mod spill;
 
-pub(crate) use atomic_file::write_file_atomically;
+pub(crate) use atomic_file::{sync_parent, write_file_atomically};
 pub use data_directory::{DataDirectory, DataDirectoryError, LockHolder, count_set_aside};
 pub(crate) use free_space::is_full;
 pub use log_recovery::{LogError, RecoveredGroup, RecoveryReport};

@@ -26,7 +26,7 @@ use broker_core::memory_budget::Pressure;
 use broker_core::retained::RetainedChange;
 use broker_core::session::{RestMessage, SessionState};
 use broker_core::types::{Claim, ClientId, ConnectionId, ProposalId};
-use broker_policy::{Policy, Revision};
+use broker_policy::Policy;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
@@ -165,12 +165,12 @@ pub enum ToHub {
         /// One batch.
         batch: Vec<u8>,
     },
-    /// Every live session of this worker is held to the revision.
+    /// Every live session of this worker is held to the policy.
     PolicyEnforced {
         /// Who enforces it.
         worker: WorkerId,
-        /// The policy's revision.
-        revision: Revision,
+        /// The policy's serial.
+        serial: u64,
     },
 }
 
@@ -238,6 +238,8 @@ pub enum ToWorker {
     },
     /// The rights to enforce from now on; answered by [`ToHub::PolicyEnforced`].
     Policy(Arc<Policy>),
+    /// Follows from a command below `$CONTROL`.
+    Control(super::ControlOrder),
     /// The answer to [`ToHub::Propose`].
     Committed {
         /// The proposal.

@@ -5,6 +5,7 @@
 
 mod admission;
 mod clock;
+mod control;
 mod counters;
 mod gate;
 mod inspect;
@@ -13,6 +14,7 @@ mod message;
 
 pub use admission::{Admission, AdmissionLimits, AdmissionReading, ConnectionPermit};
 pub use clock::Clock;
+pub use control::{ControlOrder, ControlQueue, ControlRequest, UserAddresses};
 pub use counters::{ListenerCounters, ListenerReading, WorkerCounters, WorkerReading};
 pub use gate::{Gate, GateHandle, GateState};
 pub use inspect::Inspect;

@@ -3,11 +3,12 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use broker_policy::snapshot::Impact;
-use broker_policy::{ChangeError, Policy, PolicyChange};
+use broker_policy::Policy;
+use broker_policy::records::audit::{AuditEntry, Trail};
 
 use super::command::{Command, CommandBatch, CommandError, Outcome, RetainedLimits};
 use super::feature_level::{FEATURE_LEVEL_FIRST, Feature};
+use super::records::{EditId, RecordsState};
 use super::retained_store::{RetainedStore, RetainedWriter};
 use super::secret::SharedSecret;
 use crate::durable_sessions::{
@@ -20,10 +21,19 @@ use crate::types::NodeId;
 /// What the node that applied a batch should do besides answering.
 #[derive(Debug, Clone)]
 pub enum Effect {
-    /// Enforce this policy from now on.
-    PolicyChanged {
-        /// The whole of it; cheap to clone.
-        policy: Policy,
+    /// Enforce [`ClusterState::policy`] from now on.
+    PolicyChanged,
+    /// A command on records took effect: log its audit entries.
+    Audited {
+        /// The command.
+        id: EditId,
+        /// The new entries of the trail.
+        entries: Vec<Arc<AuditEntry>>,
+    },
+    /// An edit was planned on an outdated policy: let its next attempt go first.
+    EditOvertaken {
+        /// The edit.
+        id: EditId,
     },
     /// Tell the workers of these sessions' clients, if they are this node's, that there is
     /// something to send.
@@ -64,7 +74,7 @@ pub struct BatchResult {
 /// The replicated state of one node.
 #[derive(Debug)]
 pub struct ClusterState {
-    policy: Policy,
+    pub(super) records: RecordsState,
     retained: Arc<RetainedStore>,
     sessions: Arc<SessionStore>,
     secret: SharedSecret,
@@ -74,7 +84,7 @@ pub struct ClusterState {
 impl Default for ClusterState {
     fn default() -> Self {
         Self {
-            policy: Policy::default(),
+            records: RecordsState::default(),
             retained: Arc::default(),
             sessions: Arc::default(),
             secret: SharedSecret::default(),
@@ -88,11 +98,6 @@ impl ClusterState {
     #[must_use]
     pub fn new(seed: u64, messages: Arc<dyn MessageStore>) -> Self {
         Self { sessions: Arc::new(SessionStore::new(seed, messages)), ..Self::default() }
-    }
-
-    /// Replaces the policy, as a snapshot that is installed does.
-    pub(super) fn set_policy(&mut self, policy: Policy) {
-        self.policy = policy;
     }
 
     /// Replaces the feature level, as a snapshot that is installed does.
@@ -110,7 +115,13 @@ impl ClusterState {
     /// The policy as of the last applied entry.
     #[must_use]
     pub const fn policy(&self) -> &Policy {
-        &self.policy
+        &self.records.policy
+    }
+
+    /// The audit trail as of the last applied entry.
+    #[must_use]
+    pub const fn trail(&self) -> &Trail {
+        &self.records.trail
     }
 
     /// The retained messages; other threads may read them while this one applies.
@@ -142,26 +153,23 @@ impl ClusterState {
     ) -> Result<BatchResult, CommandError> {
         let (limits, commands) = batch.decode()?;
         let mut outcomes = Vec::with_capacity(commands.len());
-        let mut has_new_policy = false;
+        let serial = self.policy().serial();
         let mut effects = Vec::new();
         let mut retained = self.retained.begin();
         for command in commands {
             outcomes.push(match command {
                 Command::ApplyPolicy(change) => {
-                    let earlier = self.policy.clone();
-                    let (outcome, is_new) = apply_policy(&mut self.policy, &change);
-                    has_new_policy |= is_new;
-                    if is_new {
-                        end_sessions(&self.sessions, &earlier, &self.policy);
-                    }
-                    outcome
+                    self.records.apply_change(log_index, &change, &self.sessions)
+                }
+                Command::Records(command) => {
+                    self.records.apply(log_index, *command, &self.sessions, &mut effects)
                 }
                 Command::Retain(change) => retain(&mut retained, change, limits),
                 Command::ExpireRetained { now, messages_max } => {
                     Outcome::Expired { messages: retained.expire(now, messages_max) }
                 }
                 Command::Sessions(batch) => {
-                    let (policy, feature_level) = (&self.policy, self.feature_level);
+                    let (policy, feature_level) = (&self.records.policy, self.feature_level);
                     let entry = EntryRules { log_index, feature_level, policy, limits };
                     let applied = apply_sessions(&self.sessions, &mut retained, entry, &batch);
                     if !applied.ready.is_empty() {
@@ -182,6 +190,10 @@ impl ClusterState {
                 }
                 Command::RaiseFeatureLevel { level } => {
                     if level > self.feature_level {
+                        if Feature::OwnedRecords.is_in(level) {
+                            // Snapshots of lower levels hold no serial, so nodes may differ in it.
+                            self.records.policy.set_serial(log_index);
+                        }
                         self.feature_level = level;
                         self.sessions.set_feature_level(level);
                         effects.push(Effect::FeatureLevelRaised { level });
@@ -191,28 +203,10 @@ impl ClusterState {
             });
         }
         drop(retained);
-        if has_new_policy {
-            effects.push(Effect::PolicyChanged { policy: self.policy.clone() });
+        if self.policy().serial() != serial {
+            effects.push(Effect::PolicyChanged);
         }
         Ok(BatchResult { outcomes, effects })
-    }
-}
-
-fn apply_policy(policy: &mut Policy, change: &PolicyChange) -> (Outcome, bool) {
-    if policy.revision() == change.to {
-        // Proposed twice, or it changes nothing.
-        return (Outcome::PolicyApplied { revision: change.to }, false);
-    }
-    match policy.apply(change) {
-        Ok(next) => {
-            *policy = next;
-            (Outcome::PolicyApplied { revision: change.to }, true)
-        }
-        Err(ChangeError::WrongBase { current, .. }) => (Outcome::PolicyConflict { current }, false),
-        Err(ChangeError::Invalid { source }) => {
-            (Outcome::PolicyInvalid { reason: source.to_string() }, false)
-        }
-        Err(error) => (Outcome::PolicyInvalid { reason: error.to_string() }, false),
     }
 }
 
@@ -238,22 +232,6 @@ fn apply_sessions(
         Feature::CurrentRetainedOnly.is_in(feature_level).then_some(&is_retained);
     let context = ApplyContext { log_index, policy, retain: &mut retain, is_retained };
     sessions.apply(batch, context)
-}
-
-/// The session of a user who is deleted or suspended ends, as nobody may act as that user any
-/// more; one who gets the name later is not to find it.
-fn end_sessions(sessions: &SessionStore, earlier: &Policy, policy: &Policy) {
-    let impact = policy.impact_since(earlier);
-    sessions.end_sessions_of(|username, client_id| {
-        let is_concerned = match &impact {
-            Impact::Everyone => true,
-            Impact::Users(users) => username.is_some_and(|username| users.contains(username)),
-        };
-        let is_deleted = username.is_some_and(|username| {
-            earlier.client(username).is_some() && policy.client(username).is_none()
-        });
-        is_concerned && (is_deleted || policy.admits(username, client_id).is_err())
-    });
 }
 
 fn retain(

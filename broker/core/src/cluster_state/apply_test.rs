@@ -1,9 +1,12 @@
-use broker_policy::{PolicyChange, Record, Settings};
+use broker_policy::records::audit::{Note, TrailChange};
+use broker_policy::records::{Actor, Opaque, Owner, Via};
+use broker_policy::{Edit, PolicyChange, Record, RecordKey, Settings};
 
 use super::*;
 use crate::cluster_state::testing::{read, written};
 use crate::cluster_state::{
-    CLUSTER_SECRET_BYTES, ClusterSecret, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, RetainedLimits,
+    CLUSTER_SECRET_BYTES, ClusterSecret, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, RecordsCommand,
+    RetainedLimits,
 };
 
 fn batch(commands: &[Command]) -> CommandBatch {
@@ -154,7 +157,10 @@ fn a_feature_level_rises_never_falls_and_goes_along_with_a_snapshot() {
     let raise = |level| batch(&[Command::RaiseFeatureLevel { level }]);
     let applied = state.apply(1, &raise(FEATURE_LEVEL_MAX)).unwrap();
     assert_eq!(applied.outcomes, [Outcome::FeatureLevel { level: FEATURE_LEVEL_MAX }]);
-    assert!(matches!(applied.effects[..], [Effect::FeatureLevelRaised { .. }]));
+    assert!(matches!(
+        applied.effects[..],
+        [Effect::FeatureLevelRaised { .. }, Effect::PolicyChanged]
+    ));
     let again = state.apply(2, &raise(FEATURE_LEVEL_FIRST)).unwrap();
     assert_eq!(again.outcomes, [Outcome::FeatureLevel { level: FEATURE_LEVEL_MAX }]);
     assert!(again.effects.is_empty());
@@ -176,4 +182,86 @@ fn a_level_that_this_broker_does_not_know_is_refused_with_both_levels_named() {
     both(ClusterState::default().apply(1, &entry).unwrap_err().to_string());
     let snapshot = [&[4][..], &level.to_le_bytes(), &[0; 16]].concat();
     both(read(snapshot.into()).unwrap_err().to_string());
+}
+
+fn newest() -> ClusterState {
+    let mut state = ClusterState::default();
+    run(&mut state, 1, Command::RaiseFeatureLevel { level: FEATURE_LEVEL_MAX });
+    state
+}
+
+fn run(state: &mut ClusterState, log_index: u64, command: Command) -> Outcome {
+    state.apply(log_index, &batch(&[command])).unwrap().outcomes.remove(0)
+}
+
+fn copy(state: &ClusterState) -> ClusterState {
+    let mut copy = ClusterState::default();
+    copy.install(read(written(state)).unwrap());
+    copy
+}
+
+fn sink() -> Record {
+    Record::Other(Opaque { kind: "sink".into(), name: "a".into(), body: "[1.0]".into() })
+}
+
+fn put(id: EditId, planned_on: u64, owner: Owner, record: Record) -> Command {
+    let origins = [(record.key(), "here".to_owned())].into();
+    let edit = Some((planned_on, Edit { origins, ..Edit::new(owner).put(record) }));
+    let notes = vec![Note::action(Actor::new(Via::AdminApi, "ann"), "did".to_owned())];
+    let trail = TrailChange { notes, ..TrailChange::default() };
+    Command::Records(Box::new(RecordsCommand { id, time_millis: 9, edit, trail }))
+}
+
+#[test]
+fn a_snapshot_keeps_unknown_kinds_owners_and_the_trail_and_a_repeated_edit_counts_once() {
+    let (mut state, command) = (newest(), put(7, 1, Owner::Console, sink()));
+    assert_eq!(run(&mut state, 2, command.clone()), Outcome::RecordsApplied { serial: 2 });
+    let mut other = copy(&state);
+    assert_eq!(run(&mut other, 3, command), Outcome::RecordsApplied { serial: 2 });
+    assert_eq!(written(&other), written(&state));
+    let records = other.policy().records();
+    assert_eq!(**records.get(&sink().key()).unwrap(), sink());
+    let held = records.ownership(&sink().key()).unwrap();
+    assert_eq!((held.owner, &*held.origin, other.trail().last()), (Owner::Console, "here", 1));
+    assert!(other.policy().declared().is_empty());
+}
+
+#[test]
+fn a_stale_or_foreign_change_leaves_neither_a_record_nor_a_note() {
+    let (mut state, settings) = (newest(), Record::Settings(Settings::default()));
+    run(&mut state, 2, put(1, 1, Owner::Dynsec, settings.clone()));
+    let before = written(&state);
+    assert_eq!(run(&mut state, 3, put(2, 1, Owner::Dynsec, sink())), Outcome::RecordsConflict);
+    for command in [put(3, 2, Owner::Console, settings), Command::ApplyPolicy(change(&state))] {
+        let reason = "the settings come from here: change them there".to_owned();
+        assert_eq!(run(&mut state, 4, command), Outcome::PolicyInvalid { reason });
+    }
+    assert_eq!(written(&state), before);
+}
+
+#[test]
+fn nodes_agree_after_the_raise_whether_they_began_from_the_log_or_from_an_old_snapshot() {
+    let mut replayed = ClusterState::default();
+    let change = change(&replayed);
+    run(&mut replayed, 5, Command::ApplyPolicy(change));
+    for mut state in [copy(&replayed), replayed] {
+        run(&mut state, 8, Command::RaiseFeatureLevel { level: FEATURE_LEVEL_MAX });
+        let outcome = run(&mut state, 9, put(1, 8, Owner::Console, sink()));
+        assert_eq!(outcome, Outcome::RecordsApplied { serial: 9 });
+        let held = state.policy().records().ownership(&RecordKey::settings());
+        assert_eq!(held.unwrap().owner, Owner::Operator);
+    }
+}
+
+/// Logs hold these bytes, so they must stay readable.
+#[test]
+fn a_command_on_records_keeps_its_form() {
+    let json = r#"{"id":7,"timeMillis":9,"edit":[1,{"owner":"console",
+        "upserts":[{"other":{"kind":"sink","name":"a","body":"[1.0]"}}],"removals":[],
+        "origins":{"sink/a":"here"}}],"trail":{"notes":[{"event":"action",
+        "actor":{"via":"adminApi","name":"ann"},"kind":"","subject":"","origin":"",
+        "detail":"did","count":1}]}}"#;
+    let item = [&[7][..], &(json.len() as u32).to_le_bytes(), json.as_bytes()].concat();
+    let stored = CommandBatch::new(RetainedLimits::default(), [&item.into()]);
+    assert_eq!(stored.decode().unwrap().1, [put(7, 1, Owner::Console, sink())]);
 }

@@ -1,7 +1,7 @@
 //! What can be done to the replicated state, and how it is written into a log entry. Pure.
 //!
 //! A log entry is a batch: `[u8 version][u64 messages max][u64 bytes max]`, then per command
-//! `[u8 kind][u32 length][body]`, little endian. Policy changes are JSON, as a record may gain
+//! `[u8 kind][u32 length][body]`, little endian. Record changes are JSON, as a record may gain
 //! fields; retained changes and operations on durable sessions are postcard.
 
 use std::fmt;
@@ -11,6 +11,7 @@ use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::feature_level::FEATURE_LEVEL_MAX;
+use super::records::RecordsCommand;
 use super::secret::ClusterSecret;
 use crate::durable_sessions::{OperationOutcome, SessionBatch};
 use crate::retained::RetainedChange;
@@ -29,13 +30,17 @@ const KIND_SESSIONS: u8 = 4;
 const KIND_SET_SECRET: u8 = 5;
 /// Since feature level 2, as the first entry of that level.
 const KIND_RAISE_FEATURE_LEVEL: u8 = 6;
+/// Since feature level 4.
+const KIND_RECORDS: u8 = 7;
 
 /// A change of the replicated state. Every one may be applied twice: the second time changes
 /// nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// Lead the policy from one revision to the next.
+    /// Lead the policy from one revision to the next. Proposed below feature level 4.
     ApplyPolicy(PolicyChange),
+    /// Change records of any kind and owner, and the audit trail.
+    Records(Box<RecordsCommand>),
     /// Set or take away the retained message of a topic.
     Retain(RetainedChange),
     /// Drop retained messages that expired at this time or before, those first that expired
@@ -99,6 +104,13 @@ pub enum Outcome {
         /// The level: the proposed one, or a higher one.
         level: u16,
     },
+    /// The records and the trail are changed.
+    RecordsApplied {
+        /// The policy's serial after the change.
+        serial: u64,
+    },
+    /// Another change came first: plan the edit again.
+    RecordsConflict,
 }
 
 /// Most that the retained messages may take; stamped into each batch, so that nodes whose
@@ -176,6 +188,10 @@ impl Command {
                 let body = serde_json::to_vec(change).map_err(|e| failed(e.to_string()))?;
                 (KIND_APPLY_POLICY, body)
             }
+            Self::Records(command) => {
+                let body = serde_json::to_vec(command).map_err(|e| failed(e.to_string()))?;
+                (KIND_RECORDS, body)
+            }
             Self::Retain(change) => {
                 let body = postcard::to_stdvec(change).map_err(|e| failed(e.to_string()))?;
                 (KIND_RETAIN, body)
@@ -208,6 +224,9 @@ impl Command {
             KIND_APPLY_POLICY => serde_json::from_slice(body)
                 .map(Self::ApplyPolicy)
                 .map_err(|_| CommandError::Damaged { what: "policy change" }),
+            KIND_RECORDS => serde_json::from_slice(body)
+                .map(Self::Records)
+                .map_err(|_| CommandError::Damaged { what: "change of records" }),
             KIND_RETAIN => postcard::from_bytes(body)
                 .map(Self::Retain)
                 .map_err(|_| CommandError::Damaged { what: "retained change" }),

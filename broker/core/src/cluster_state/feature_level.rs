@@ -11,7 +11,7 @@
 pub const FEATURE_LEVEL_FIRST: u16 = 1;
 
 /// Highest level that this broker knows.
-pub const FEATURE_LEVEL_MAX: u16 = 3;
+pub const FEATURE_LEVEL_MAX: u16 = 4;
 
 /// Something that a cluster does only once all of its members know it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +31,11 @@ pub enum Feature {
     BridgeStateWills,
     /// The policy may say from when on a client's certificates are accepted. The operator asks the level itself.
     DatedCertificates,
+    /// Records have owners and may be of any kind. The state holds the audit trail, and a user's data
+    /// can be erased from it.
+    OwnedRecords,
+    /// A session may belong to a user of an outside source of identity.
+    OutsideIdentities,
 }
 
 impl Feature {
@@ -40,6 +45,7 @@ impl Feature {
         match self {
             Self::StreamedSnapshots | Self::PublishAnywhere | Self::CurrentRetainedOnly => 2,
             Self::Claims | Self::BridgeStateWills | Self::DatedCertificates => 3,
+            Self::OwnedRecords | Self::OutsideIdentities => 4,
         }
     }
 

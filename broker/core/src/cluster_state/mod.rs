@@ -1,5 +1,5 @@
-//! The replicated state of the meta group: policy records, retained messages, durable sessions, and
-//! a secret.
+//! The replicated state of the meta group: records, the audit trail, retained messages, durable
+//! sessions, and a secret.
 //!
 //! Layer: above `retained`, `shard` and the policy crate, below storage and consensus. Pure and
 //! deterministic: no clock, no randomness, no order that depends on a hash. What differs between
@@ -9,6 +9,7 @@ mod apply;
 mod command;
 mod feature_level;
 mod plain;
+mod records;
 mod retained_journal;
 mod retained_store;
 mod secret;
@@ -20,6 +21,7 @@ pub use apply::{BatchResult, ClusterState, Effect};
 pub use command::{Command, CommandBatch, CommandError, Outcome, RetainedLimits};
 pub use feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};
 pub use plain::PlainState;
+pub use records::{EditId, RecordsCommand};
 pub use retained_store::{RetainedRefusal, RetainedStore, RetainedTotals};
 pub use secret::{CLUSTER_SECRET_BYTES, ClusterSecret, SharedSecret};
 pub use snapshot::{SnapshotError, StateSnapshot};

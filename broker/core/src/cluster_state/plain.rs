@@ -30,7 +30,7 @@ impl StateSnapshot {
             chunks.push(Item { topic: Arc::clone(topic), message: Arc::clone(message) });
         }
         Self {
-            policy,
+            records: policy.into(),
             chunks: chunks.finish(),
             sessions: SessionsSnapshot::from_plain(&state.sessions),
             secret: None,

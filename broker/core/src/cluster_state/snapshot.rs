@@ -6,15 +6,20 @@
 //! level and another layout of the sessions; it is written while the level is 1, as then members may
 //! know no other. Version 2 had no secret and no delayed messages with the sessions, version 1 no
 //! sessions.
+//!
+//! From feature level 4 on, `[u32 length][owners, serial and audit trail as JSON]` follows the records.
 
 use std::io;
 use std::sync::Arc;
 
 use broker_policy::{Policy, Record};
 use bytes::{Buf, Bytes};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::apply::ClusterState;
 use super::feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};
+use super::records::RecordsState;
 use super::retained_store::{Chunks, ChunksBuilder, Item};
 use super::secret::{CLUSTER_SECRET_BYTES, ClusterSecret};
 use crate::durable_sessions::SessionsSnapshot;
@@ -30,7 +35,7 @@ const FIRST_LEVEL_VERSION: u8 = 3;
 /// The state as of one moment: cheap to take, expensive to write, so that another thread can.
 #[derive(Debug, Clone)]
 pub struct StateSnapshot {
-    pub(super) policy: Policy,
+    pub(super) records: RecordsState,
     pub(super) chunks: Chunks,
     pub(super) sessions: SessionsSnapshot,
     pub(super) secret: Option<ClusterSecret>,
@@ -76,7 +81,7 @@ impl ClusterState {
     #[must_use]
     pub fn snapshot(&self) -> StateSnapshot {
         StateSnapshot {
-            policy: self.policy().clone(),
+            records: self.records.clone(),
             chunks: self.retained().chunks(),
             sessions: self.sessions().snapshot(),
             secret: self.secret().get().copied(),
@@ -89,7 +94,11 @@ impl ClusterState {
     pub fn install(&mut self, snapshot: StateSnapshot) {
         self.retained().replace(snapshot.chunks);
         self.sessions().install(snapshot.sessions);
-        self.set_policy(snapshot.policy);
+        let earlier = std::mem::replace(&mut self.records, snapshot.records);
+        if !Feature::OwnedRecords.is_in(snapshot.feature_level) {
+            // It holds no serial. This one is above the last, and below the next log index.
+            self.records.policy.set_serial(earlier.policy.serial() + 1);
+        }
         self.set_feature_level(snapshot.feature_level);
         if let Some(secret) = snapshot.secret {
             self.secret().get_or_init(|| secret);
@@ -109,9 +118,6 @@ impl StateSnapshot {
     }
 
     fn write_to(&self, sink: &mut Sink<'_>) -> io::Result<()> {
-        let records: Vec<&Record> = self.policy.records().records().map(|r| &**r).collect();
-        let records = serde_json::to_vec(&records).map_err(io::Error::other)?;
-        let length = u32::try_from(records.len()).map_err(io::Error::other)?;
         let is_first_level = !Feature::StreamedSnapshots.is_in(self.feature_level);
         if is_first_level {
             sink.put(&[FIRST_LEVEL_VERSION])?;
@@ -123,8 +129,10 @@ impl StateSnapshot {
         if let Some(secret) = &self.secret {
             sink.put(secret.as_bytes())?;
         }
-        sink.put(&length.to_le_bytes())?;
-        sink.put(&records)?;
+        put_json(sink, &Vec::from_iter(self.records.policy.records().records()))?;
+        if Feature::OwnedRecords.is_in(self.feature_level) {
+            put_json(sink, &self.records.section())?;
+        }
         let messages: u64 = self.chunks.values().map(|chunk| chunk.len() as u64).sum();
         sink.put(&messages.to_le_bytes())?;
         for item in self.chunks.values().flat_map(|chunk| chunk.iter()) {
@@ -158,11 +166,7 @@ impl StateSnapshot {
             ..3 => None,
             _ => read_secret(&mut reader)?,
         };
-        let length = reader.take(4).ok_or_else(|| damaged("policy length"))?.get_u32_le();
-        let records = reader.take(length as usize).ok_or_else(|| damaged("policy length"))?;
-        let records: Vec<Record> =
-            serde_json::from_slice(records).map_err(|_| damaged("policy records"))?;
-        let policy = Policy::from_records(records).map_err(|_| damaged("policy record"))?;
+        let records = read_records(&mut reader, feature_level)?;
         let chunks = read_retained(&mut reader)?;
         let (sessions, left) = match version {
             4.. => {
@@ -180,10 +184,33 @@ impl StateSnapshot {
         };
         let sessions = sessions.ok_or_else(|| damaged("session"))?;
         match left {
-            0 => Ok(Self { policy, chunks, sessions, secret, feature_level }),
+            0 => Ok(Self { records, chunks, sessions, secret, feature_level }),
             _ => Err(damaged("bytes behind the last session")),
         }
     }
+}
+
+fn put_json(sink: &mut Sink<'_>, value: &impl Serialize) -> io::Result<()> {
+    let json = serde_json::to_vec(value).map_err(io::Error::other)?;
+    sink.put(&u32::try_from(json.len()).map_err(io::Error::other)?.to_le_bytes())?;
+    sink.put(&json)
+}
+
+fn take_json<T: DeserializeOwned>(reader: &mut RangeReader<'_>) -> Option<T> {
+    let length = reader.take(4)?.get_u32_le();
+    serde_json::from_slice(reader.take(length as usize)?).ok()
+}
+
+fn read_records(reader: &mut RangeReader<'_>, level: u16) -> Result<RecordsState, SnapshotError> {
+    let damaged = |what| SnapshotError::Damaged { what };
+    let records: Vec<Record> = take_json(reader).ok_or_else(|| damaged("policy records"))?;
+    let state = if Feature::OwnedRecords.is_in(level) {
+        let section = take_json(reader).ok_or_else(|| damaged("owners and audit trail"))?;
+        RecordsState::restore(records, section)
+    } else {
+        Policy::from_records(records).ok().map(RecordsState::from)
+    };
+    state.ok_or_else(|| damaged("policy record"))
 }
 
 fn read_secret(reader: &mut RangeReader<'_>) -> Result<Option<ClusterSecret>, SnapshotError> {

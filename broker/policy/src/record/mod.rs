@@ -6,16 +6,21 @@
 
 mod client;
 mod group;
-mod key;
 mod role;
 mod settings;
 mod validate;
 
+use std::sync::Arc;
+
+use broker_records::{Content, Entry, Kind, Opaque, json_bytes};
 use serde::{Deserialize, Serialize};
 
+use crate::digest::digest_of;
+use crate::password::PasswordHash;
+
+pub use broker_records::{InvalidKey, RecordKey, RecordKind};
 pub use client::{Client, ClientIdPattern, GroupMembership, Quotas};
 pub use group::{Group, RoleAssignment};
-pub use key::{InvalidKey, RecordKey, RecordKind};
 pub use role::{Acl, AclType, Role, Substitution};
 pub use settings::{AccessKind, DefaultAccess, Settings};
 pub use validate::{
@@ -45,9 +50,27 @@ pub enum Record {
     Role(Role),
     /// What holds for the whole policy; there is at most one.
     Settings(Settings),
+    /// A record of any other [`Kind`]. It has no bearing on the rights of MQTT clients.
+    Other(Opaque),
 }
 
 impl Record {
+    /// The record that holds this value.
+    ///
+    /// # Errors
+    /// The value is invalid or too large.
+    pub fn of<K: Kind>(value: &K) -> Result<Self, InvalidRecord> {
+        Ok(Self::Other(Opaque::of(value)?))
+    }
+
+    /// The value, if the record is a valid one of this kind.
+    pub fn read<K: Kind>(&self) -> Option<K> {
+        match self {
+            Self::Other(other) => other.read(),
+            _ => None,
+        }
+    }
+
     /// The key under which the record lies; no two records of a policy have the same one.
     pub fn key(&self) -> RecordKey {
         match self {
@@ -55,6 +78,7 @@ impl Record {
             Self::Group(group) => RecordKey::group(&group.name),
             Self::Role(role) => RecordKey::role(&role.name),
             Self::Settings(_) => RecordKey::settings(),
+            Self::Other(other) => other.key(),
         }
     }
 
@@ -65,7 +89,7 @@ impl Record {
             Self::Client(client) => client.normalise(),
             Self::Group(group) => group.normalise(),
             Self::Role(role) => role.normalise(),
-            Self::Settings(_) => {}
+            Self::Settings(_) | Self::Other(_) => {}
         }
     }
 
@@ -79,25 +103,25 @@ impl Record {
 
     /// How many bytes it has as JSON, which no other encoding of it exceeds.
     pub fn json_bytes(&self) -> usize {
-        let mut counter = Counter(0);
-        // Neither the counter nor a record has anything that fails.
-        match serde_json::to_writer(&mut counter, self) {
-            Ok(()) => counter.0,
-            Err(_) => usize::MAX,
+        json_bytes(self)
+    }
+
+    /// Whether brokers below feature level 4 can read it.
+    pub fn is_known_to_older_brokers(&self) -> bool {
+        match self {
+            Self::Client(client) => client.password.iter().all(PasswordHash::is_mosquitto_form),
+            Self::Group(_) | Self::Role(_) | Self::Settings(_) => true,
+            Self::Other(_) => false,
         }
     }
 }
 
-/// Counts what is written to it.
-struct Counter(usize);
+impl Content for Record {
+    type Invalid = InvalidRecord;
 
-impl std::io::Write for Counter {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0 = self.0.saturating_add(bytes.len());
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
+    fn into_entry(mut self) -> Result<Entry<Self>, InvalidRecord> {
+        self.validate()?;
+        self.normalise();
+        Ok(Entry { key: self.key(), digest: digest_of(&self), record: Arc::new(self) })
     }
 }

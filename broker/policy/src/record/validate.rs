@@ -1,5 +1,7 @@
 //! The checks a record passes before it enters a policy. Pure.
 
+use broker_records::InvalidOpaque;
+
 use super::{Acl, Client, ClientIdPattern, Group, Record, Role, RoleAssignment};
 use crate::realm;
 use crate::topic::{InvalidFilter, validate_filter};
@@ -58,6 +60,9 @@ pub enum InvalidRecord {
         /// What is wrong with it.
         source: InvalidFilter,
     },
+    /// A record of another kind is invalid.
+    #[error(transparent)]
+    Other(#[from] InvalidOpaque),
 }
 
 pub(super) fn validate(record: &Record) -> Result<(), InvalidRecord> {
@@ -65,6 +70,7 @@ pub(super) fn validate(record: &Record) -> Result<(), InvalidRecord> {
         Record::Client(client) => validate_client(client),
         Record::Group(group) => validate_group(group),
         Record::Role(role) => validate_role(role),
+        Record::Other(other) => Ok(other.validate()?),
         Record::Settings(settings) => {
             let groups = settings.anonymous_group.iter().chain(&settings.guest_group);
             let of_realms = settings

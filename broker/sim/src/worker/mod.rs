@@ -197,10 +197,11 @@ impl Worker {
             ToWorker::Deliver { batch } => engine.deliver(now, &batch),
             ToWorker::DeliverLocal { batch } => engine.deliver(now, &batch),
             ToWorker::Policy(policy) => {
-                let revision = policy.revision();
+                let serial = policy.serial();
                 engine.set_policy(now, policy);
-                self.tell_hub(ToHub::PolicyEnforced { worker, revision });
+                self.tell_hub(ToHub::PolicyEnforced { worker, serial });
             }
+            ToWorker::Control(_) => {}
             ToWorker::Committed { proposal, outcome } => engine.committed(now, proposal, outcome),
             ToWorker::SessionsCommitted { proposal, outcome } => {
                 engine.sessions_committed(now, proposal, outcome);

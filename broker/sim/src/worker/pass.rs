@@ -77,6 +77,8 @@ impl Worker {
             Effect::BeginExchange { .. } | Effect::ContinueExchange { .. } => {}
             // For the log of a process.
             Effect::Dropping { .. } | Effect::Refused { .. } | Effect::Denied { .. } => {}
+            // No simulated broker serves `$CONTROL`.
+            Effect::Control(_) => {}
             Effect::Resume { connection } => {
                 if let Some(socket) = self.sockets.get_mut(&connection) {
                     socket.is_paused = false;

@@ -19,6 +19,7 @@ use crate::cluster::environment::{Environment, PeerLinks};
 pub(super) type Steps = Arc<tokio::sync::Mutex<()>>;
 
 /// What the level is raised by.
+#[derive(Clone)]
 pub(super) struct FeatureLevel<E: Environment> {
     pub(super) raft: Raft<E>,
     pub(super) links: E::Links,
@@ -44,13 +45,18 @@ impl<E: Environment> FeatureLevel<E> {
             if self.raft.metrics().borrow_watched().running_state.is_err() {
                 return;
             }
-            if !self.raft.is_leader() {
-                continue;
-            }
-            let _step = self.steps.lock().await;
-            if let Some(level) = self.known_to_all() {
-                self.write(level).await;
-            }
+            self.raise_if_due().await;
+        }
+    }
+
+    /// Raises the level now, if this node leads and all members know a higher one.
+    pub(super) async fn raise_if_due(&self) {
+        if !self.raft.is_leader() || self.known_to_all().is_none() {
+            return;
+        }
+        let _step = self.steps.lock().await;
+        if let Some(level) = self.known_to_all() {
+            self.write(level).await;
         }
     }
 

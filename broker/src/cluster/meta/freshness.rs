@@ -148,7 +148,7 @@ impl<E: Environment> Views<E> {
                 return;
             }
             let asked = clock.now();
-            let Some(confirmation) = self.ask().await else { continue };
+            let Some(confirmation) = self.ask(ASK_TIMEOUT).await else { continue };
             let reached = self.applied.reached(confirmation.log_index);
             let time = Duration::from_millis(VIEW_MILLIS_MAX);
             if E::Runtime::timeout(time, reached).await.is_ok() {
@@ -158,13 +158,24 @@ impl<E: Environment> Views<E> {
         }
     }
 
-    async fn ask(&self) -> Option<Confirmation> {
+    /// Waits until this node has applied all that was committed before the call. Without a leader it
+    /// never ends.
+    pub(super) async fn catch_up(&self) {
+        loop {
+            match self.ask(TOUCH_TIMEOUT).await {
+                Some(confirmation) => return self.applied.reached(confirmation.log_index).await,
+                None => E::Runtime::sleep(ASK_PAUSE).await,
+            }
+        }
+    }
+
+    async fn ask(&self, within: Duration) -> Option<Confirmation> {
         let leader = self.raft.server_metrics().borrow_watched().current_leader.map(NodeId)?;
         if leader == self.links.node_id() {
             return self.confirm(leader).await.ok();
         }
         let answer = self.links.request(leader, kind::CONFIRM, &[]);
-        let answer = E::Runtime::timeout(ASK_TIMEOUT, answer).await.ok()?.ok()?;
+        let answer = E::Runtime::timeout(within, answer).await.ok()?.ok()?;
         decode_form("confirmation", &answer).ok()
     }
 
@@ -304,7 +315,7 @@ impl<E: Environment> Views<E> {
 }
 
 /// So many numbers of eight bytes each, and nothing behind them.
-fn numbers<const N: usize>(body: &[u8]) -> Option<[u64; N]> {
+pub(super) fn numbers<const N: usize>(body: &[u8]) -> Option<[u64; N]> {
     let (numbers, rest) = body.as_chunks::<8>();
     let numbers: [[u8; 8]; N] = numbers.try_into().ok()?;
     rest.is_empty().then(|| numbers.map(u64::from_le_bytes))

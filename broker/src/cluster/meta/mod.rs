@@ -6,6 +6,8 @@
 
 mod config;
 mod disk;
+mod edits;
+mod enforced;
 mod features;
 mod freshness;
 mod joint;
@@ -40,6 +42,7 @@ use openraft::{AsyncRuntime, Instant};
 use tokio::sync::watch;
 
 pub use config::{MetaConfig, MetaError, MetaTiming};
+pub(crate) use enforced::LEADERLESS_MILLIS_MAX;
 pub use membership::MembershipError;
 pub use proposal_stats::ProposalStats;
 pub use proposals::{COMMAND_BYTES_MAX, PROPOSE_TIMEOUT, ProposeError, Proposed};
@@ -50,7 +53,8 @@ pub use state_machine::AppliedPolicy;
 pub use status::{MetaMember, MetaPhase, MetaRole, MetaStatus};
 
 use super::environment::{Environment, GroupLog, PeerLinks, Process};
-use features::Steps;
+use enforced::Enforced;
+use features::{FeatureLevel, Steps};
 use freshness::Views;
 use log_store::LogStore;
 use proposals::{InstantOf, ProposalQueue};
@@ -91,6 +95,9 @@ pub struct MetaGroup<E: Environment = Process> {
     views: Views<E>,
     is_view_followed: bool,
     steps: Steps,
+    level: Arc<FeatureLevel<E>>,
+    enforced: Arc<Enforced<E>>,
+    clock: E::Clock,
 }
 
 impl<E: Environment> MetaGroup<E> {
@@ -216,6 +223,11 @@ impl<E: Environment> MetaGroup<E> {
     #[must_use]
     pub fn feature_level(&self) -> watch::Receiver<u16> {
         self.machine.watch_feature_level()
+    }
+
+    /// Raises the feature level before the next periodic look would. Only a leader can.
+    pub(crate) async fn raise_level_if_due(&self) {
+        self.level.raise_if_due().await;
     }
 
     /// The retained messages as of the last applied entry; may be read from any thread.

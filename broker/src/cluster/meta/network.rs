@@ -35,6 +35,8 @@ pub(super) mod kind {
     /// Answered by the leader when a node has applied the entry of this index, or has no copy of
     /// the state that counts.
     pub(in crate::cluster::meta) const APPLIED_BY: u8 = APPEND + 8;
+    /// Answered when all workers enforce the policy of this serial. Since feature level 4.
+    pub(in crate::cluster::meta) const ENFORCED: u8 = APPEND + 9;
 }
 
 /// Content bytes of one part of a snapshot.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use openraft::Instant;
 use openraft::raft::SnapshotResponse;
 
+use super::enforced::Enforced;
 use super::freshness::Views;
 use super::layout::{Layout, VoteForm, decode, decode_form, encode};
 use super::log_store::LogStore;
@@ -42,6 +43,7 @@ pub(super) struct RaftService<E: Environment> {
     pub(super) incoming: Arc<IncomingSnapshots<E>>,
     pub(super) heard: Heard<E>,
     pub(super) views: Views<E>,
+    pub(super) enforced: Arc<Enforced<E>>,
 }
 
 /// Which node last sent log entries or a heartbeat, and when.
@@ -70,6 +72,9 @@ impl<E: Environment> PeerHandler for RaftService<E> {
         }
         if kind == kind::APPLIED {
             return self.views.answer_applied(&body, replier);
+        }
+        if kind == kind::ENFORCED {
+            return self.enforced.answer(&body, replier);
         }
         if kind == kind::CONFIRM {
             return self.views.answer_confirm(from, replier);
@@ -103,6 +108,7 @@ impl<E: Environment> PeerHandler for RaftService<E> {
     }
 
     fn link_event(&self, event: &LinkEvent) {
+        self.enforced.link_event(event);
         if let LinkEvent::AcceptedClosed { node, .. } = event {
             self.incoming.drop_from(*node);
         }

@@ -133,6 +133,15 @@ impl<E: Environment> MetaGroup<E> {
         let session_proposer =
             SessionProposer::new(this, start, config.session_limits, proposals.clone());
         let views = Views::new(raft.clone(), links.clone(), machine.applied());
+        let level = FeatureLevel {
+            raft: raft.clone(),
+            links: links.clone(),
+            steps: Arc::default(),
+            current: machine.watch_feature_level(),
+            interval: config.timing.feature_interval,
+            highest: config.feature_level_max,
+            retained_limits: config.retained_limits,
+        };
         let meta = Self {
             raft,
             links,
@@ -147,7 +156,10 @@ impl<E: Environment> MetaGroup<E> {
             heard_within: config.timing.election_max * HEARD_ELECTIONS,
             views,
             is_view_followed: config.is_view_followed,
-            steps: Arc::default(),
+            steps: Arc::clone(&level.steps),
+            level: Arc::new(level.clone()),
+            enforced: Arc::default(),
+            clock,
         };
         if config.is_view_followed {
             let sessions = meta.sessions();
@@ -156,34 +168,26 @@ impl<E: Environment> MetaGroup<E> {
             spawn::<E>(meta.views.clone().follow(clock, sessions));
         }
         meta.spawn_upkeep(&config.timing, clock);
-        meta.spawn_features(&config);
-        let service = RaftService {
-            raft: meta.raft.clone(),
-            messages: meta.messages.clone(),
-            proposals: meta.proposals.clone(),
-            log: meta.log.clone(),
-            applied: meta.machine.applied(),
-            incoming,
-            heard: meta.heard.clone(),
-            views: meta.views.clone(),
-        };
-        let kinds = FrameKind::CONSENSUS_FIRST..=FrameKind::CONSENSUS_LAST;
-        meta.links.serve(kinds, Arc::new(service));
+        spawn::<E>(announce::<E>(meta.links.clone(), level.current.clone()));
+        spawn::<E>(level.raise());
+        meta.serve(incoming);
         Ok(meta)
     }
 
-    fn spawn_features(&self, config: &MetaConfig) {
-        let level = FeatureLevel {
+    fn serve(&self, incoming: Arc<IncomingSnapshots<E>>) {
+        let service = RaftService {
             raft: self.raft.clone(),
-            links: self.links.clone(),
-            steps: Arc::clone(&self.steps),
-            current: self.machine.watch_feature_level(),
-            interval: config.timing.feature_interval,
-            highest: config.feature_level_max,
-            retained_limits: config.retained_limits,
+            messages: self.messages.clone(),
+            proposals: self.proposals.clone(),
+            log: self.log.clone(),
+            applied: self.machine.applied(),
+            incoming,
+            heard: self.heard.clone(),
+            views: self.views.clone(),
+            enforced: Arc::clone(&self.enforced),
         };
-        spawn::<E>(announce::<E>(self.links.clone(), level.current.clone()));
-        spawn::<E>(level.raise());
+        let kinds = FrameKind::CONSENSUS_FIRST..=FrameKind::CONSENSUS_LAST;
+        self.links.serve(kinds, Arc::new(service));
     }
 
     fn spawn_upkeep(&self, timing: &MetaTiming, clock: E::Clock) {

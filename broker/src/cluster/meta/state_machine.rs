@@ -14,12 +14,14 @@ use broker_core::cluster_state::{
 use broker_core::durable_sessions::SessionStore;
 use broker_core::types::NodeId;
 use broker_policy::Policy;
+use broker_records::audit::Trail;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, Membership, OptionalSend};
 use tokio::sync::watch;
 
+use super::edits::Turns;
 use super::layout::{decode, encode};
 use super::sessions::{AppliedIndex, SessionEvents};
 use super::snapshot_builder::SnapshotBuilder;
@@ -78,6 +80,8 @@ pub(super) struct StateMachine<E: Environment = Process> {
     /// newer one that the leader sent meanwhile, as the log before that one is gone.
     pub(super) file: Arc<tokio::sync::Mutex<()>>,
     policy: watch::Sender<AppliedPolicy>,
+    pub(super) trail: watch::Sender<Trail>,
+    pub(super) turns: Arc<Turns>,
     feature_level: watch::Sender<u16>,
     applied: Arc<AppliedIndex>,
     /// This node and its process.
@@ -108,6 +112,8 @@ impl<E: Environment> StateMachine<E> {
             })),
             file: Arc::default(),
             policy: watch::Sender::new(AppliedPolicy::default()),
+            trail: watch::Sender::default(),
+            turns: Arc::default(),
             feature_level: watch::Sender::new(FEATURE_LEVEL_FIRST),
             applied: Arc::default(),
             this,
@@ -229,6 +235,7 @@ impl<E: Environment> StateMachine<E> {
         inner.snapshot = Some(snapshot);
         self.feature_level.send_replace(inner.state.feature_level());
         self.announce_policy(&inner);
+        self.trail.send_replace(inner.state.trail().clone());
         self.events.everything();
         self.applied.set(inner.applied.map_or(0, |applied| applied.index));
     }
@@ -261,7 +268,13 @@ impl<E: Environment> StateMachine<E> {
                 inner.growth.bytes += batch.as_bytes().len() as u64;
                 for effect in applied.effects {
                     match effect {
-                        Effect::PolicyChanged { .. } => has_new_policy = true,
+                        Effect::PolicyChanged => has_new_policy = true,
+                        Effect::Audited { id, entries } => {
+                            entries.iter().for_each(|entry| crate::audit::log(entry));
+                            self.trail.send_replace(inner.state.trail().clone());
+                            self.turns.applied(id);
+                        }
+                        Effect::EditOvertaken { id } => self.turns.overtaken(id),
                         Effect::FeatureLevelRaised { level } => {
                             self.feature_level.send_replace(level);
                         }

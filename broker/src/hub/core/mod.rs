@@ -142,8 +142,8 @@ impl<E: Environment> Core<E> {
                 self.interest.applied(WorkerIndex(worker.0), update.0);
             }
             ToHub::Forward { destination, batch } => self.forward(destination, batch),
-            ToHub::PolicyEnforced { worker, revision } => {
-                self.enforcement.enforced(worker, revision);
+            ToHub::PolicyEnforced { worker, serial } => {
+                self.enforcement.enforced(worker, serial);
             }
             ToHub::Propose { .. } | ToHub::ProposeSessions { .. } => {
                 debug_assert!(false, "proposals go to the meta group");
@@ -209,7 +209,7 @@ impl<E: Environment> Core<E> {
 
     /// A policy is to be enforced.
     pub(super) fn set_policy(&mut self, policy: &Arc<Policy>) {
-        self.enforcement.sent(policy.revision());
+        self.enforcement.sent(policy.serial(), policy.revision());
         self.tell_workers(|| ToWorker::Policy(Arc::clone(policy)));
     }
 

@@ -2,8 +2,11 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::kind::Kind;
 
 /// What a record is, and thereby what its key begins with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -16,39 +19,59 @@ pub enum RecordKind {
     Role,
     /// `settings`
     Settings,
+    /// `<kind>/<name>`, of any [`Kind`]
+    Other,
 }
 
-const CLIENT: &str = "client/";
-const GROUP: &str = "group/";
-const ROLE: &str = "role/";
+/// Longest name of a kind.
+pub(crate) const KIND_BYTES_MAX: usize = 63;
+
+const CLIENT: &str = "client";
+const GROUP: &str = "group";
+const ROLE: &str = "role";
 const SETTINGS: &str = "settings";
 
 /// The key of a record: its kind and its name as one string, ordered by bytes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RecordKey(Box<str>);
+pub struct RecordKey(Arc<str>);
 
 /// A text that is no record key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("record key {text:?} is not client/NAME, group/NAME, role/NAME or settings")]
+#[error("record key {text:?} is neither settings nor KIND/NAME, such as client/pump-17")]
 pub struct InvalidKey {
     /// What was read.
     pub text: String,
 }
 
+/// Whether the text can stand before a name in a key.
+pub(crate) fn is_kind(text: &str) -> bool {
+    let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+    (1..=KIND_BYTES_MAX).contains(&text.len()) && text != SETTINGS && text.bytes().all(is_plain)
+}
+
 impl RecordKey {
+    pub(crate) fn new(kind: &str, name: &str) -> Self {
+        Self([kind, "/", name].concat().into())
+    }
+
+    /// The key of the record of this kind and name.
+    pub fn of<K: Kind>(name: &str) -> Self {
+        Self::new(K::KIND, name)
+    }
+
     /// The key of the client with this username.
     pub fn client(username: &str) -> Self {
-        Self([CLIENT, username].concat().into())
+        Self::new(CLIENT, username)
     }
 
     /// The key of the group with this name.
     pub fn group(name: &str) -> Self {
-        Self([GROUP, name].concat().into())
+        Self::new(GROUP, name)
     }
 
     /// The key of the role with this name.
     pub fn role(name: &str) -> Self {
-        Self([ROLE, name].concat().into())
+        Self::new(ROLE, name)
     }
 
     /// The key of the one settings record.
@@ -58,14 +81,30 @@ impl RecordKey {
 
     /// What the record is.
     pub fn kind(&self) -> RecordKind {
-        if self.0.starts_with(CLIENT) {
-            RecordKind::Client
-        } else if self.0.starts_with(GROUP) {
-            RecordKind::Group
-        } else if self.0.starts_with(ROLE) {
-            RecordKind::Role
-        } else {
-            RecordKind::Settings
+        match self.kind_name() {
+            CLIENT => RecordKind::Client,
+            GROUP => RecordKind::Group,
+            ROLE => RecordKind::Role,
+            SETTINGS => RecordKind::Settings,
+            _ => RecordKind::Other,
+        }
+    }
+
+    /// The part before the name, such as `client`.
+    pub fn kind_name(&self) -> &str {
+        self.0.split_once('/').map_or(&self.0, |(kind, _)| kind)
+    }
+
+    /// The order of a change that takes several steps. Revocations go first. Rules come before the
+    /// clients that have them, and leave after them.
+    pub(crate) fn rank(&self, is_removal: bool) -> u8 {
+        match (self.kind(), is_removal) {
+            (RecordKind::Client, true) => 0,
+            (RecordKind::Role, false) => 1,
+            (RecordKind::Group, false) => 2,
+            (RecordKind::Settings, false) => 3,
+            (_, false) => 4,
+            (_, true) => 5,
         }
     }
 
@@ -90,9 +129,8 @@ impl FromStr for RecordKey {
     type Err = InvalidKey;
 
     fn from_str(text: &str) -> Result<Self, InvalidKey> {
-        let named = [CLIENT, GROUP, ROLE]
-            .iter()
-            .any(|kind| text.strip_prefix(kind).is_some_and(|name| !name.is_empty()));
+        let named =
+            text.split_once('/').is_some_and(|(kind, name)| is_kind(kind) && !name.is_empty());
         if named || text == SETTINGS {
             Ok(Self(text.into()))
         } else {
@@ -129,8 +167,8 @@ mod tests {
     }
 
     #[test]
-    fn a_key_without_a_known_kind_or_a_name_is_refused() {
-        for text in ["", "client", "client/", "user/x", "settings/x"] {
+    fn a_key_without_a_kind_or_a_name_is_refused() {
+        for text in ["", "client", "client/", "User/x", "/x", "settings/x"] {
             assert!(text.parse::<RecordKey>().is_err(), "{text}");
         }
     }

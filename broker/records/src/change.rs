@@ -1,27 +1,43 @@
-//! A change that leads from one policy revision to another. Pure data.
+//! A change that leads from one revision of a set to another. Pure data.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Revision;
-use crate::record::{InvalidRecord, Record, RecordKey};
+use crate::key::RecordKey;
+use crate::owner::Ownership;
 
 /// Records to put in and to take out, with the revisions before and after. It is applied whole or
 /// not at all.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct PolicyChange {
+pub struct Change<R> {
     /// The revision it is for.
     pub from: Revision,
     /// The revision it leads to.
     pub to: Revision,
     /// Records to add or to replace.
-    pub upserts: Vec<Record>,
+    pub upserts: Vec<R>,
     /// Keys of records to remove.
     pub removals: Vec<RecordKey>,
+    /// The objects behind these records, or behind others that stay as they are. No digest covers it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub provenance: BTreeMap<RecordKey, Provenance>,
 }
 
-impl PolicyChange {
-    /// Whether it changes nothing.
+/// The object behind a record in a [`Change`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Provenance {
+    /// The object, such as `MqttAcl iot/pumps`.
+    pub origin: String,
+    /// Its last editor; empty if none is known.
+    pub actor: String,
+}
+
+impl<R> Change<R> {
+    /// Whether it touches no record.
     pub fn is_empty(&self) -> bool {
         self.upserts.is_empty() && self.removals.is_empty()
     }
@@ -34,7 +50,7 @@ impl PolicyChange {
 
 /// Why a change was not applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ChangeError {
+pub enum ChangeError<I> {
     /// The policy has moved on; compare again and send a new change.
     #[error("the change leads from revision {from:?}, but the policy is at {current:?}")]
     WrongBase {
@@ -55,6 +71,9 @@ pub enum ChangeError {
     #[error("the change holds an invalid record")]
     Invalid {
         /// What is wrong with it.
-        source: InvalidRecord,
+        source: I,
     },
+    /// A record has another owner.
+    #[error(transparent)]
+    Owned(Ownership),
 }

@@ -8,15 +8,16 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::change::PolicyChange;
+use crate::change::Change;
+use crate::content::{Content, json_bytes};
 use crate::digest::{BUCKET_COUNT, BucketIndex, Digest, Revision, bucket_of};
-use crate::record::{Record, RecordKey, RecordKind};
+use crate::key::RecordKey;
 use crate::record_set::RecordSet;
 
 /// A policy's revision and the digests of its buckets, in order. As JSON it is the admin API's
 /// answer to `GET /v1/policy/digests`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PolicyDigests {
+pub struct Digests {
     /// The digest over `buckets`.
     pub revision: Revision,
     /// One digest for each of the 256 buckets.
@@ -66,8 +67,8 @@ pub enum DiffError {
 }
 
 /// One step of a change.
-enum Operation<'a> {
-    Upsert { key: RecordKey, digest: Digest, record: &'a Record },
+enum Operation<'a, R> {
+    Upsert { key: RecordKey, digest: Digest, record: &'a R },
     Remove { key: RecordKey },
 }
 
@@ -75,34 +76,29 @@ enum Operation<'a> {
 /// command, so that no allowance for what stands around the records is needed.
 pub const CHANGE_BYTES_MAX: usize = 2 << 20;
 
-impl Operation<'_> {
+impl<R: Content> Operation<'_, R> {
     /// How long it is in a change.
     fn json_bytes(&self) -> usize {
         match self {
-            Self::Upsert { record, .. } => record.json_bytes(),
+            Self::Upsert { record, .. } => json_bytes(record),
             Self::Remove { key } => key.as_str().len() + 3,
         }
     }
 
-    /// Revocations go first; rules go before those who are subject to them, and leave after them.
     fn rank(&self) -> u8 {
         match self {
-            Self::Remove { key } if key.kind() == RecordKind::Client => 0,
-            Self::Upsert { key, .. } if key.kind() == RecordKind::Role => 1,
-            Self::Upsert { key, .. } if key.kind() == RecordKind::Group => 2,
-            Self::Upsert { key, .. } if key.kind() == RecordKind::Settings => 3,
-            Self::Upsert { .. } => 4,
-            Self::Remove { .. } => 5,
+            Self::Upsert { key, .. } => key.rank(false),
+            Self::Remove { key } => key.rank(true),
         }
     }
 }
 
-impl RecordSet {
+impl<R: Content> RecordSet<R> {
     /// The buckets whose keys are needed to make a change, given the other's digests.
     ///
     /// # Errors
     /// The digests do not belong to their revision.
-    pub fn differing_buckets(&self, theirs: &PolicyDigests) -> Result<Vec<BucketIndex>, DiffError> {
+    pub fn differing_buckets(&self, theirs: &Digests) -> Result<Vec<BucketIndex>, DiffError> {
         check_digests(theirs)?;
         let ours = self.digests();
         let differs = |index: &BucketIndex| {
@@ -121,10 +117,10 @@ impl RecordSet {
     /// The digests or the keys do not fit together.
     pub fn changes_for(
         &self,
-        theirs: &PolicyDigests,
+        theirs: &Digests,
         keys: &[BucketKeys],
         records_max: usize,
-    ) -> Result<Vec<PolicyChange>, DiffError> {
+    ) -> Result<Vec<Change<R>>, DiffError> {
         let mut buckets = BTreeMap::new();
         let mut operations = Vec::new();
         for index in self.differing_buckets(theirs)? {
@@ -143,12 +139,16 @@ impl RecordSet {
         Ok(changes)
     }
 
-    fn collect_operations<'a>(&'a self, theirs: &BucketKeys, operations: &mut Vec<Operation<'a>>) {
+    fn collect_operations<'a>(
+        &'a self,
+        theirs: &BucketKeys,
+        operations: &mut Vec<Operation<'a, R>>,
+    ) {
         let mut gone = theirs.records.clone();
         for entry in self.entries(theirs.index) {
             if gone.remove(&entry.key) != Some(entry.digest) {
                 let (key, digest) = (entry.key.clone(), entry.digest);
-                operations.push(Operation::Upsert { key, digest, record: &entry.record });
+                operations.push(Operation::Upsert { key, digest, record: &*entry.record });
             }
         }
         operations.extend(gone.into_keys().map(|key| Operation::Remove { key }));
@@ -156,7 +156,7 @@ impl RecordSet {
 }
 
 /// How many of the operations, of which there are some, go into one change.
-fn chunk_length(operations: &[Operation<'_>], records_max: usize) -> usize {
+fn chunk_length<R: Content>(operations: &[Operation<'_, R>], records_max: usize) -> usize {
     let mut bytes = 0_usize;
     let fits = operations.iter().take(records_max).take_while(|operation| {
         bytes = bytes.saturating_add(operation.json_bytes());
@@ -173,7 +173,7 @@ struct Progress {
 }
 
 impl Progress {
-    fn step(&mut self, operations: &[Operation<'_>]) -> PolicyChange {
+    fn step<R: Content>(&mut self, operations: &[Operation<'_, R>]) -> Change<R> {
         let (mut upserts, mut removals) = (Vec::new(), Vec::new());
         let mut touched = std::collections::BTreeSet::new();
         for operation in operations {
@@ -197,11 +197,11 @@ impl Progress {
             self.digests[usize::from(index)] = digest;
         }
         let from = std::mem::replace(&mut self.at, Revision::of_buckets(&self.digests));
-        PolicyChange { from, to: self.at, upserts, removals }
+        Change { from, to: self.at, upserts, removals, provenance: BTreeMap::new() }
     }
 }
 
-fn check_digests(theirs: &PolicyDigests) -> Result<(), DiffError> {
+fn check_digests(theirs: &Digests) -> Result<(), DiffError> {
     let is_whole = theirs.buckets.len() == BUCKET_COUNT;
     if is_whole && Revision::of_buckets(&theirs.buckets) == theirs.revision {
         Ok(())
@@ -212,7 +212,7 @@ fn check_digests(theirs: &PolicyDigests) -> Result<(), DiffError> {
 
 fn checked_bucket<'a>(
     index: BucketIndex,
-    theirs: &PolicyDigests,
+    theirs: &Digests,
     keys: &'a [BucketKeys],
 ) -> Result<&'a BucketKeys, DiffError> {
     let bucket =

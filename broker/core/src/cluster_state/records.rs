@@ -1,0 +1,175 @@
+//! The records and the audit trail in the replicated state. Pure and deterministic.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use broker_policy::realm::record_name;
+use broker_policy::records::Label;
+use broker_policy::records::audit::{Trail, TrailChange};
+use broker_policy::{
+    Catalogue, ChangeError, Edit, Impact, Policy, PolicyChange, Record, RecordKind,
+};
+use serde::{Deserialize, Serialize};
+
+use super::apply::Effect;
+use super::command::Outcome;
+use crate::durable_sessions::SessionStore;
+
+/// Commands that are recognised when they come again. The oldest one leaves.
+const REMEMBERED_MAX: usize = 4_096;
+
+/// A random number that names an edit through all its attempts.
+pub type EditId = u64;
+
+/// Changes records and the trail together, or neither.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RecordsCommand {
+    /// A proposer repeats a command whose answer was lost. It takes effect once.
+    pub id: EditId,
+    /// The proposer's clock, in Unix milliseconds.
+    pub time_millis: u64,
+    /// The serial of the policy that an edit was planned on, and the edit.
+    pub edit: Option<(u64, Edit)>,
+    /// The audit notes, which name the actors.
+    pub trail: TrailChange,
+}
+
+/// The records' part of the state.
+#[derive(Debug, Clone, Default)]
+pub(super) struct RecordsState {
+    pub(super) policy: Policy,
+    pub(super) trail: Trail,
+    /// The latest commands that took effect, with the serials that they led to.
+    applied: VecDeque<(EditId, u64)>,
+}
+
+/// The snapshot's section of feature level 4.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Section {
+    serial: u64,
+    /// In the order of the snapshot's records.
+    labels: Vec<Label>,
+    trail: Trail,
+    applied: VecDeque<(EditId, u64)>,
+}
+
+impl From<Policy> for RecordsState {
+    fn from(policy: Policy) -> Self {
+        Self { policy, trail: Trail::default(), applied: VecDeque::new() }
+    }
+}
+
+impl RecordsState {
+    pub(super) fn section(&self) -> Section {
+        let Self { policy, trail, applied } = self.clone();
+        let labels = policy.records().labels().cloned().collect();
+        Section { serial: policy.serial(), labels, trail, applied }
+    }
+
+    /// `None` if a record is invalid, or the section is of other records.
+    pub(super) fn restore(records: Vec<Record>, section: Section) -> Option<Self> {
+        let Section { serial, labels, trail, applied } = section;
+        let labelled = (records.len() == labels.len()).then(|| records.into_iter().zip(labels))?;
+        let mut policy = Policy::from(Catalogue::restore(labelled).ok()?);
+        policy.set_serial(serial);
+        Some(Self { policy, trail, applied })
+    }
+
+    pub(super) fn apply(
+        &mut self,
+        log_index: u64,
+        command: RecordsCommand,
+        sessions: &SessionStore,
+        effects: &mut Vec<Effect>,
+    ) -> Outcome {
+        let RecordsCommand { id, time_millis, edit, trail } = command;
+        if let Some(&(_, serial)) = self.applied.iter().find(|(applied, _)| *applied == id) {
+            return Outcome::RecordsApplied { serial };
+        }
+        if let Some((planned_on, edit)) = edit {
+            if planned_on != self.policy.serial() {
+                effects.push(Effect::EditOvertaken { id });
+                return Outcome::RecordsConflict;
+            }
+            match self.policy.edited(&edit) {
+                Ok(next) => self.advance(log_index, &shut_out(&self.policy, &next), next, sessions),
+                Err(error) => return Outcome::PolicyInvalid { reason: error.to_string() },
+            }
+        }
+        if self.applied.len() >= REMEMBERED_MAX {
+            self.applied.pop_front();
+        }
+        self.applied.push_back((id, self.policy.serial()));
+        effects.push(Effect::Audited { id, entries: self.trail.apply(time_millis, trail) });
+        Outcome::RecordsApplied { serial: self.policy.serial() }
+    }
+
+    /// Applies the command of the levels below 4, exactly as their brokers do.
+    pub(super) fn apply_change(
+        &mut self,
+        log_index: u64,
+        change: &PolicyChange,
+        sessions: &SessionStore,
+    ) -> Outcome {
+        if self.policy.revision() == change.to {
+            // Proposed twice, or it changes nothing.
+            return Outcome::PolicyApplied { revision: change.to };
+        }
+        match self.policy.apply(change) {
+            Ok(next) => {
+                self.advance(log_index, &next.impact_since(&self.policy), next, sessions);
+                Outcome::PolicyApplied { revision: change.to }
+            }
+            Err(ChangeError::WrongBase { current, .. }) => Outcome::PolicyConflict { current },
+            Err(ChangeError::Invalid { source }) => {
+                Outcome::PolicyInvalid { reason: source.to_string() }
+            }
+            Err(error) => Outcome::PolicyInvalid { reason: error.to_string() },
+        }
+    }
+
+    /// The session of a user who is deleted or suspended ends, as nobody may act as that user any
+    /// more; one who gets the name later is not to find it.
+    fn advance(&mut self, log_index: u64, impact: &Impact, next: Policy, sessions: &SessionStore) {
+        let earlier = std::mem::replace(&mut self.policy, next);
+        self.policy.set_serial(log_index);
+        if matches!(impact, Impact::Users(users) if users.is_empty()) {
+            return;
+        }
+        sessions.end_sessions_of(|username, client_id| {
+            let is_concerned = match impact {
+                Impact::Everyone => true,
+                Impact::Users(users) => {
+                    username.is_some_and(|username| users.contains(record_name(username)))
+                }
+            };
+            let is_deleted =
+                |name| earlier.client(name).is_some() && self.policy.client(name).is_none();
+            is_concerned
+                && (username.is_some_and(is_deleted)
+                    || self.policy.admits(username, client_id).is_err())
+        });
+    }
+}
+
+/// The users that a change may shut out. Without any, no session is looked at.
+fn shut_out(earlier: &Policy, next: &Policy) -> Impact {
+    let mut users = BTreeSet::new();
+    for key in next.records().keys_changed_since(earlier.records()) {
+        match key.kind() {
+            RecordKind::Settings => return Impact::Everyone,
+            RecordKind::Client => {
+                let client = next.client(key.name());
+                // A new client takes its name from a user of an outside source.
+                let is_new = earlier.client(key.name()).is_none();
+                if is_new
+                    || client.is_none_or(|client| client.disabled || !client.client_ids.is_empty())
+                {
+                    users.insert(key.name().to_owned());
+                }
+            }
+            RecordKind::Group | RecordKind::Role | RecordKind::Other => {}
+        }
+    }
+    Impact::Users(users)
+}

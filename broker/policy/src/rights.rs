@@ -1,0 +1,157 @@
+//! Assembles the rights of a connection from its user's roles and groups. Pure.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use broker_records::Content;
+
+use crate::authorizer::{Authorizer, Identity, RuleSource};
+use crate::outside::{self, OutsideUser};
+use crate::realm::{self, RealmUser};
+use crate::record::{Client, DefaultAccess, Quotas, Record, Role};
+use crate::record_set::Entry;
+use crate::snapshot::Policy;
+
+impl Policy {
+    /// What holds in the realm that the name is of, for whom no record is.
+    pub(crate) fn strangers(&self, username: Option<&str>) -> Strangers<'_> {
+        let settings = self.settings();
+        let Some(realm) = realm::split(username).realm else {
+            return Strangers {
+                default_access: settings.default_access,
+                anonymous_group: settings.anonymous_group.as_deref(),
+                guest_group: settings.guest_group.as_deref(),
+            };
+        };
+        settings.realms.get(realm).map_or_else(Strangers::default, |own| Strangers {
+            default_access: own.default_access,
+            anonymous_group: own.anonymous_group.as_deref(),
+            guest_group: own.guest_group.as_deref(),
+        })
+    }
+
+    /// The rights of a connection. A client without a username has those of the anonymous group;
+    /// an unknown username has those of the guest group. A suspended client keeps its rights: it is refused when it
+    /// connects, and its session loses nothing meanwhile.
+    ///
+    /// Cost: a few hashes, and the compilation of a rule set unless one with the same ordered
+    /// roles is in use.
+    pub fn authorizer(&self, username: Option<&str>, client_id: &str) -> Authorizer {
+        self.authorizer_of(username.map(Arc::from), client_id.into())
+    }
+
+    /// As [`Self::authorizer`], for a caller that keeps the names as well: they are shared.
+    pub fn authorizer_of(&self, username: Option<Arc<str>>, client_id: Arc<str>) -> Authorizer {
+        let user = realm::split(username.as_deref());
+        let strangers = self.strangers(username.as_deref());
+        let source = self.rule_source(username.as_deref(), strangers);
+        let rules = self.compiled.rule_set(source, strangers.default_access);
+        let username = match (user.realm, user.source) {
+            (None, None) => username,
+            (Some(_), None) => user.name.map(Arc::from),
+            // Users may choose their names at a source: `ann/x` must not reach the topics of `ann`.
+            (_, Some(_)) => user.name.filter(|name| !name.contains('/')).map(Arc::from),
+        };
+        Authorizer::new(rules, Identity { username, client_id })
+    }
+
+    /// The roles of a stored user name, in evaluation order.
+    pub fn roles_of(&self, username: &str) -> Vec<Role> {
+        let source = self.rule_source(Some(username), self.strangers(Some(username)));
+        let RuleSource::Roles(entries) = source else { return Vec::new() };
+        let roles = entries.iter().filter_map(|entry| match &*entry.record {
+            Record::Role(role) => Some(role.clone()),
+            _ => None,
+        });
+        roles.collect()
+    }
+
+    /// The quotas of a stored user name; `None` for a guest.
+    pub fn quotas_of(&self, username: &str) -> Option<Quotas> {
+        let own = self.client(username).map(|client| client.quotas);
+        own.or_else(|| Some(OutsideUser::of(username)?.quotas))
+    }
+
+    fn rule_source(&self, username: Option<&str>, strangers: Strangers<'_>) -> RuleSource {
+        let user = realm::split(username);
+        let of_group = |group: Option<&str>, refused| match group {
+            Some(group) => RuleSource::Roles(self.ordered_roles_of_groups([group])),
+            None => refused,
+        };
+        let Some(username) = user.name.and(username) else {
+            return of_group(strangers.anonymous_group, RuleSource::AnonymousRefused);
+        };
+        match (self.client(realm::record_name(username)), user.source) {
+            (Some(client), None) => RuleSource::Roles(self.ordered_roles_of_client(client)),
+            (None, None) => of_group(strangers.guest_group, RuleSource::UnknownUser),
+            (Some(_), Some(_)) => RuleSource::UnknownUser,
+            (None, Some(_)) => OutsideUser::of(username).map_or(RuleSource::UnknownUser, |said| {
+                RuleSource::Roles(self.ordered_roles_of_outsider(user, &said))
+            }),
+        }
+    }
+
+    /// A source gives its groups no order, so the priorities of their roles decide across all groups.
+    fn ordered_roles_of_outsider(
+        &self,
+        user: RealmUser<'_>,
+        said: &OutsideUser,
+    ) -> Vec<Arc<Entry>> {
+        let personal = outside::group_of_user(user.name.unwrap_or_default());
+        let names = said.groups.iter().map(String::as_str).chain([&*personal, outside::EVERYONE]);
+        let realms = &self.settings().realms;
+        let is_of_realm =
+            |name: &str| realms.keys().any(|realm| name.starts_with(&realm::name_in(realm, "")));
+        let groups = names.filter_map(|name| match user.realm {
+            Some(realm) => self.group(&realm::name_in(realm, name)),
+            None => self.group(name).filter(|_| !is_of_realm(name)),
+        });
+        let mut assigned: Vec<_> = groups.flat_map(|group| &group.roles).collect();
+        assigned.sort_by_key(|&role| (Reverse(role.priority), &role.name));
+        let roles =
+            assigned.into_iter().filter_map(|role| self.catalogue.role(&role.name).cloned());
+        let own = [said.superuser_role(), said.granted_role()].into_iter().flatten();
+        own.filter_map(unlisted).chain(once_each(roles)).collect()
+    }
+
+    /// The client's own roles, then those of its groups, each in evaluation order, each once.
+    /// Assignments are in that order already: the records are in their normal form.
+    fn ordered_roles_of_client(&self, client: &Client) -> Vec<Arc<Entry>> {
+        let own = client.roles.iter().filter_map(|role| self.catalogue.role(&role.name).cloned());
+        let groups = client.groups.iter().map(|group| group.name.as_str());
+        once_each(own.chain(self.ordered_roles_of_groups(groups)))
+    }
+
+    fn ordered_roles_of_groups<'a>(
+        &self,
+        groups: impl IntoIterator<Item = &'a str>,
+    ) -> Vec<Arc<Entry>> {
+        let groups = groups.into_iter().filter_map(|name| self.group(name));
+        let roles = groups.flat_map(|group| &group.roles);
+        once_each(roles.filter_map(|role| self.catalogue.role(&role.name).cloned()))
+    }
+}
+
+/// What holds for clients for whom no record is, and where no ACL matches.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Strangers<'a> {
+    pub(crate) default_access: DefaultAccess,
+    pub(crate) anonymous_group: Option<&'a str>,
+    pub(crate) guest_group: Option<&'a str>,
+}
+
+/// A role that is in no catalogue; `None` if it is invalid.
+fn unlisted(role: Role) -> Option<Arc<Entry>> {
+    Record::Role(role).into_entry().ok().map(Arc::new)
+}
+
+/// A role that was asked before gives the same answer when it is asked again.
+fn once_each(roles: impl Iterator<Item = Arc<Entry>>) -> Vec<Arc<Entry>> {
+    let mut ordered: Vec<Arc<Entry>> = Vec::new();
+    for role in roles {
+        if !ordered.iter().any(|earlier| earlier.key == role.key) {
+            ordered.push(role);
+        }
+    }
+    ordered
+}

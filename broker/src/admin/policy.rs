@@ -1,0 +1,63 @@
+//! The routes by which the operator compares and changes its records.
+
+use axum::extract::{Path, State};
+use axum::{Extension, Json};
+use broker_admin_api::{PolicyChangeApplied, Reason};
+use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests};
+use broker_records::{Owner, Ownership, RecordKey};
+
+use super::AdminContext;
+use super::caller::Caller;
+use super::refusal::Refusal;
+use super::routes::{Answer, Body};
+use crate::records::SyncError;
+
+pub(super) async fn digests(State(context): State<AdminContext>) -> Json<PolicyDigests> {
+    Json(context.records.current().digests())
+}
+
+pub(super) async fn bucket(
+    State(context): State<AdminContext>,
+    Path(number): Path<String>,
+) -> Answer<BucketKeys> {
+    let number: BucketIndex = number.parse().map_err(|_| {
+        Refusal::new(Reason::BadRequest, format!("bucket {number:?} must be a number of 0 to 255"))
+    })?;
+    Ok(Json(context.records.current().bucket_keys(number)))
+}
+
+pub(super) async fn change(
+    State(context): State<AdminContext>,
+    Extension(caller): Extension<Caller>,
+    body: Body<PolicyChange>,
+) -> Answer<PolicyChangeApplied> {
+    let Json(mut change) = body?;
+    if caller.is_operator() {
+        // A deleted object has no editor to name. The audit names the record's stored origin.
+        for key in &change.removals {
+            change.provenance.entry(key.clone()).or_default();
+        }
+    } else {
+        // Anybody else could hide behind an object's name in the audit.
+        change.provenance.clear();
+    }
+    match context.records.sync(&caller.actor(), &change).await {
+        Ok(log_index) => {
+            Ok(Json(PolicyChangeApplied { revision: change.to.to_string(), log_index }))
+        }
+        Err(error @ SyncError::Moved { current, .. }) => {
+            Err(Refusal::revision_mismatch(error.to_string(), current.to_string()))
+        }
+        Err(SyncError::Records(error)) => Err(error.into()),
+    }
+}
+
+pub(super) async fn owners(
+    State(context): State<AdminContext>,
+    body: Body<Vec<RecordKey>>,
+) -> Answer<Vec<Ownership>> {
+    let Json(keys) = body?;
+    let policy = context.records.current();
+    let foreign = keys.iter().filter_map(|key| policy.records().check(Owner::Operator, key).err());
+    Ok(Json(foreign.collect()))
+}
