@@ -20,16 +20,19 @@ fi
 if command -v npm >/dev/null && command -v node >/dev/null; then
 	node=$target/node
 	mkdir -p "$node"
-	if ! cmp -s e2e/node/package.json "$node/package.json" || [ ! -d "$node/node_modules/mqtt" ]; then
-		echo "== Node.js client: installing MQTT.js"
+	if ! cmp -s e2e/node/package.json "$node/package.json" || [ ! -d "$node/node_modules/mqtt" ] || [ ! -d "$node/node_modules/oidc-provider" ]; then
+		echo "== Node.js: installing MQTT.js and oidc-provider"
 		cp e2e/node/package.json "$node/package.json"
-		npm install --prefix "$node" --no-audit --no-fund --silent || echo "== MQTT.js could not be installed: its tests are left out"
+		npm install --prefix "$node" --no-audit --no-fund --silent || echo "== MQTT.js and oidc-provider could not be installed: their tests are left out"
 	fi
 	if [ -d "$node/node_modules/mqtt" ]; then export DUNLIN_TEST_NODE=$node; fi
 fi
 [ -n "${DUNLIN_TEST_NODE:-}" ] || echo "== no Node.js with MQTT.js: its tests are left out"
 command -v promtool >/dev/null || echo "== prometheus and promtool are not installed: the tests of alerts and dashboards are left out"
 command -v mosquitto_pub >/dev/null || echo "== mosquitto_pub, mosquitto_sub and mosquitto_rr are not installed: their tests are left out"
+for program in psql mariadbd redis-server slapd ldapmodify; do
+	PATH=$PATH:/usr/sbin command -v "$program" >/dev/null || echo "== $program is not installed: the tests of its identity source are left out"
+done
 
 if previous=$(./e2e/previous.sh); then
 	export DUNLIN_PREVIOUS_BROKER=$previous

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::authentication::Source;
 use crate::discovery::Discovery;
 use crate::features::{AutoSubscription, Delayed, DurabilityRule, Redirect, Rewrite};
 use crate::limits::{Limits, Retained, Sessions};
@@ -43,8 +44,12 @@ pub struct Config {
     /// Certificate, key and trust anchors of MQTT listeners that have no files of their own; `None`:
     /// no such listener has TLS.
     pub tls: Option<TlsPaths>,
+    /// The commands that clients may publish below `$CONTROL`; `None`: none.
+    pub control: Option<crate::Control>,
     /// Where clients connect; at least one, names unique.
     pub listeners: Vec<Listener>,
+    /// Sources of identity, asked in this order after the broker's own users.
+    pub authentication: Vec<Source>,
     /// Limits of a packet and of a Network Connection.
     pub mqtt: Mqtt,
     /// Limits of a Session.
@@ -80,6 +85,8 @@ pub struct Cluster {
     pub peers: Peers,
     /// Address and port of the admin API.
     pub admin_listen: SocketAddr,
+    /// Whether `/metrics` needs the role viewer.
+    pub metrics_need_viewer: bool,
     /// PEM files of the admin API and of the links.
     pub tls: ClusterTlsPaths,
 }
@@ -142,6 +149,8 @@ pub struct PolicyPaths {
     pub document: Option<PathBuf>,
     /// Anonymous clients may do everything.
     pub trust_anonymous: bool,
+    /// The password file and the ACL file are those of mosquitto-go-auth.
+    pub go_auth: Option<crate::GoAuthPolicy>,
 }
 
 /// PEM files of the links between brokers; the paths may hold [`ORDINAL_PLACEHOLDER`].

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use crate::authentication::SourceError;
 use crate::validate_discovery::DiscoveryError;
 use crate::validate_features::FeatureError;
 use crate::validate_listener::ListenerError;
@@ -61,6 +62,12 @@ pub enum ConfigError {
     /// A table of what the broker does beside routing.
     #[error(transparent)]
     Feature(#[from] FeatureError),
+    /// The table `[control]`.
+    #[error(transparent)]
+    Control(#[from] crate::ControlError),
+    /// A source of identity.
+    #[error(transparent)]
+    Source(#[from] SourceError),
     /// How brokers find each other.
     #[error(transparent)]
     Discovery(#[from] DiscoveryError),

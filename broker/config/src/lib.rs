@@ -4,10 +4,13 @@
 //! checked as a whole, is a [`Config`]. The operator renders a `RawConfig` and runs the same
 //! checks before it rolls a change out; the broker reads the file with [`Config::parse`].
 
+mod authentication;
 mod config;
+mod control;
 mod discovery;
 mod error;
 mod features;
+mod go_auth;
 mod limits;
 mod listener;
 mod name;
@@ -16,6 +19,7 @@ mod raw;
 mod raw_discovery;
 mod raw_features;
 mod raw_listener;
+mod remote;
 mod validate;
 mod validate_cluster;
 mod validate_discovery;
@@ -32,14 +36,21 @@ mod validate_listener_test;
 #[cfg(test)]
 mod validate_test;
 
+pub use authentication::{
+    CertificateSource, FileSource, GroupNames, HttpRequest, HttpResponse, HttpSource, JwtSource,
+    LdapFlavor, LdapSource, RawSource, RedisLayout, RedisSource, SOURCES_MAX, SaltEncoding, Source,
+    SourceError, SourceKind, SqlSource, TokenFrom,
+};
 pub use config::{
     Cluster, ClusterTlsPaths, Config, Durability, Log, LogFormat, LogLevel, LogTime, Mqtt,
     PartitionPolicy, PeerTlsPaths, Peers, PolicyPaths, Profile, SharedSubscriptionStrategy,
     TlsPaths,
 };
+pub use control::{Control, ControlError};
 pub use discovery::{Discovery, EtcdPeers, KubernetesPeers, Server, StaticPeer};
 pub use error::{ConfigError, ParseError};
 pub use features::{AutoSubscription, Delayed, DurabilityRule, Redirect, Rewrite, RewriteAction};
+pub use go_auth::GoAuthPolicy;
 pub use limits::{BUDGET_PERCENT, DURABLE_CACHE_BYTES, Limits, Retained, Sessions};
 pub use listener::{
     Authentication, Bind, CertificateUsername, ClientCertificates, Listener, ListenerLimits,
@@ -59,6 +70,7 @@ pub use raw_features::{
     RawRewrite, RawSys,
 };
 pub use raw_listener::{RawListener, RawListenerLimits, RawListenerMqtt, RawListenerTls};
+pub use remote::{RemoteTls, Secret, TlsMode, host_and_port};
 pub use validate_discovery::DiscoveryError;
 pub use validate_features::FeatureError;
 pub use validate_listener::{ListenerError, is_origin};

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use crate::authentication::RawSource;
 use crate::config::{Durability, PartitionPolicy, Profile, SharedSubscriptionStrategy};
 use crate::raw_discovery::RawDiscovery;
 use crate::raw_features::{
@@ -60,8 +61,14 @@ pub struct RawConfig {
     /// operator says so. May be absent where every listener has a policy of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<RawPolicy>,
+    /// The commands that clients may publish below `$CONTROL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub control: Option<crate::Control>,
     /// Where clients connect.
     pub listeners: Vec<RawListener>,
+    /// Sources of identity, asked in this order after the broker's own users.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub authentication: Vec<RawSource>,
     /// Limits of a packet and of a Network Connection.
     #[serde(default)]
     pub mqtt: RawMqtt,
@@ -125,6 +132,9 @@ pub struct RawPeers {
 pub struct RawAdmin {
     /// Address and port of the admin API.
     pub listen: SocketAddr,
+    /// Whether `/metrics` needs the role viewer. It is open otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub metrics_need_viewer: bool,
 }
 
 /// `[tls]`: PEM files. `{ordinal}` in the peer paths stands for the number that ends the
@@ -191,6 +201,9 @@ pub struct RawPolicy {
     /// A document of Mosquitto's dynamic security, in place of the other two.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub document: Option<PathBuf>,
+    /// The password file and the ACL file are those of mosquitto-go-auth.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub go_auth: Option<crate::GoAuthPolicy>,
 }
 
 /// `[mqtt]`.

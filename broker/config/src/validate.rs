@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::authentication::sources;
 use crate::config::{Config, Mqtt, Profile};
 use crate::error::ConfigError;
 use crate::limits::{Limits, Retained, Sessions};
@@ -58,6 +59,7 @@ impl TryFrom<RawConfig> for Config {
             });
         }
         Ok(Self {
+            control: crate::control::control(&raw)?,
             metrics: metrics(raw.metrics.as_ref(), cluster.is_some())?,
             policy: policy(raw.policy, cluster.is_some(), is_policy_needed)?,
             tls: tls(raw.tls.unwrap_or_default(), is_tls_needed)?,
@@ -68,6 +70,7 @@ impl TryFrom<RawConfig> for Config {
             user: raw.user,
             durability: raw.durability,
             partition_policy: raw.partition_policy,
+            authentication: sources(&raw.authentication, &listeners)?,
             listeners,
             mqtt,
             sessions,

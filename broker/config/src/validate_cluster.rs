@@ -47,6 +47,7 @@ pub(crate) fn cluster(raw: &RawConfig) -> Result<Option<Cluster>, ConfigError> {
         feature_level_max: cluster.feature_level_max,
         peers: Peers { listen: peers.listen, discovery: discovery(peers.clone(), &cluster.name)? },
         admin_listen: admin.listen,
+        metrics_need_viewer: admin.metrics_need_viewer,
         tls: ClusterTlsPaths {
             admin_ca: pem("tls.admin_ca", tls.admin_ca.clone())?,
             peer: PeerTlsPaths {
@@ -151,7 +152,8 @@ pub(crate) fn policy_paths(key: &str, policy: RawPolicy) -> Result<PolicyPaths, 
             return Err(ConfigError::Empty { key: format!("{key}.{name}"), expected: "a file" });
         }
     }
-    if policy.document.is_some() && (policy.password_file.is_some() || policy.acl_file.is_some()) {
+    let has_files = policy.password_file.is_some() || policy.acl_file.is_some();
+    if policy.document.is_some() && (has_files || policy.go_auth.is_some()) {
         return Err(ConfigError::TwoPolicies { key: key.to_owned() });
     }
     Ok(PolicyPaths {
@@ -159,5 +161,6 @@ pub(crate) fn policy_paths(key: &str, policy: RawPolicy) -> Result<PolicyPaths, 
         acl_file: policy.acl_file,
         document: policy.document,
         trust_anonymous: policy.trust_anonymous,
+        go_auth: policy.go_auth,
     })
 }

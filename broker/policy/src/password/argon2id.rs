@@ -1,4 +1,5 @@
-//! `$argon2id$v=19$m=..,t=..,p=..$<salt>$<hash>`: the PHC string of Argon2id. Pure.
+//! `$argon2id$v=19$m=..,t=..,p=..$<salt>$<hash>`: the PHC string of Argon2id, Argon2i and Argon2d.
+//! Pure.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use subtle::ConstantTimeEq as _;
@@ -51,15 +52,16 @@ impl Argon2Cost {
     }
 }
 
-pub(super) struct Argon2id {
+pub(super) struct Argon2Hash {
+    algorithm: Algorithm,
     params: Params,
     salt: Vec<u8>,
     hash: Vec<u8>,
 }
 
-impl Argon2id {
-    /// Reads what follows `$argon2id$`.
-    pub(super) fn parse(text: &str) -> Result<Self, PasswordError> {
+impl Argon2Hash {
+    /// Reads the text after the name of the algorithm.
+    pub(super) fn parse(algorithm: Algorithm, text: &str) -> Result<Self, PasswordError> {
         let mut parts = text.split('$');
         let (Some(VERSION), Some(params), Some(salt), Some(hash), None) =
             (parts.next(), parts.next(), parts.next(), parts.next(), parts.next())
@@ -73,12 +75,12 @@ impl Argon2id {
         if !HASH_BYTES_READ.contains(&hash.len()) {
             return Err(PasswordError::Malformed { part: "hash" });
         }
-        Ok(Self { params: parse_cost(params)?.params(hash.len())?, salt, hash })
+        Ok(Self { algorithm, params: parse_cost(params)?.params(hash.len())?, salt, hash })
     }
 
     pub(super) fn verify(&self, password: &[u8]) -> bool {
         let mut hash = vec![0; self.hash.len()];
-        let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, self.params.clone());
+        let argon2 = Argon2::new(self.algorithm, Version::V0x13, self.params.clone());
         let derived = argon2.hash_password_into(password, &self.salt, &mut hash);
         derived.is_ok() && bool::from(hash.ct_eq(&self.hash))
     }

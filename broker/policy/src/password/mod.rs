@@ -1,7 +1,10 @@
-//! Password hashes as Mosquitto writes them: `$7$`, `$6$` and `$argon2id$`. Pure: salts are given.
+//! Password hashes of Mosquitto (`$7$`, `$6$`, `$argon2id$`) and of other systems. Pure: salts are
+//! given.
 
 mod argon2id;
+mod crypt;
 pub(crate) mod encoding;
+mod pbkdf2_foreign;
 mod pbkdf2_sha512;
 mod sha512;
 
@@ -11,6 +14,7 @@ mod password_test;
 use std::fmt;
 use std::sync::Arc;
 
+use argon2::Algorithm;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use argon2id::{Argon2Cost, MEMORY_KIB_MAX, PASSES_MAX};
@@ -29,6 +33,9 @@ pub enum PasswordError {
     /// Neither of the three forms.
     #[error("the password hash is not $7$, $6$ or $argon2id$; write one of these forms")]
     UnknownForm,
+    /// None of the forms of [`PasswordHash::parse_any`].
+    #[error("the password hash is not bcrypt, Argon2, PBKDF2 or $6$; write one of these forms")]
+    UnknownForeignForm,
     /// A part is missing or is not what it should be.
     #[error("the password hash is malformed: check its {part}")]
     Malformed {
@@ -70,12 +77,35 @@ pub enum VerificationCost {
 pub struct PasswordHash(Arc<str>);
 
 impl PasswordHash {
-    /// Reads a hash.
+    /// Reads a hash in one of Mosquitto's forms, which brokers of every version know.
     ///
     /// # Errors
     /// It is of no known form, malformed, or too costly to verify.
     pub fn parse(text: &str) -> Result<Self, PasswordError> {
         Form::parse(text).map(|_| Self(text.into()))
+    }
+
+    /// Reads a hash as [`parse`](Self::parse) does, or bcrypt, Argon2i, Argon2d, SHA-512-crypt, or
+    /// PBKDF2 of Django, passlib, PHC strings and mosquitto-go-auth.
+    ///
+    /// # Errors
+    /// It is of no known form, malformed, or too costly to verify.
+    pub fn parse_any(text: &str) -> Result<Self, PasswordError> {
+        Form::parse_any(text).map(|_| Self(text.into()))
+    }
+
+    /// As [`parse_any`](Self::parse_any), but the salt of a `PBKDF2$` hash is text. The result has
+    /// that salt in base 64.
+    ///
+    /// # Errors
+    /// As `parse_any`.
+    pub fn parse_any_with_text_salt(text: &str) -> Result<Self, PasswordError> {
+        Self::parse_any(pbkdf2_foreign::encode_text_salt(text).as_deref().unwrap_or(text))
+    }
+
+    /// Whether [`parse`](Self::parse) reads it. Any other hash needs feature level 4 in a record.
+    pub fn is_mosquitto_form(&self) -> bool {
+        Form::parse(&self.0).is_ok()
     }
 
     /// The `$7$` hash of a password: PBKDF2 with HMAC-SHA-512. With
@@ -102,21 +132,26 @@ impl PasswordHash {
 
     /// Whether this is the password. Takes as long for a wrong one as for the right one.
     pub fn verify(&self, password: &[u8]) -> bool {
-        match Form::parse(&self.0) {
+        match Form::parse_any(&self.0) {
             Ok(Form::Pbkdf2Sha512(form)) => form.verify(password),
             Ok(Form::Sha512(form)) => form.verify(password),
-            Ok(Form::Argon2id(form)) => form.verify(password),
+            Ok(Form::Argon2(form)) => form.verify(password),
+            Ok(Form::Pbkdf2(form)) => form.verify(password),
+            Ok(Form::Bcrypt) => bcrypt::verify(password, &self.0).unwrap_or(false),
+            Ok(Form::Sha512Crypt) => crypt::verify_sha512(password, &self.0),
             Err(_) => false,
         }
     }
 
     /// How much work [`verify`](Self::verify) is.
     pub fn cost(&self) -> VerificationCost {
-        match Form::parse(&self.0) {
+        match Form::parse_any(&self.0) {
             Ok(Form::Pbkdf2Sha512(form)) if form.iterations > INLINE_ITERATIONS_MAX => {
                 VerificationCost::Pool
             }
-            Ok(Form::Argon2id(_)) => VerificationCost::Pool,
+            Ok(Form::Argon2(_) | Form::Pbkdf2(_) | Form::Bcrypt | Form::Sha512Crypt) => {
+                VerificationCost::Pool
+            }
             _ => VerificationCost::Inline,
         }
     }
@@ -131,7 +166,10 @@ impl PasswordHash {
 enum Form {
     Pbkdf2Sha512(pbkdf2_sha512::Pbkdf2Sha512),
     Sha512(sha512::SaltedSha512),
-    Argon2id(argon2id::Argon2id),
+    Argon2(argon2id::Argon2Hash),
+    Pbkdf2(pbkdf2_foreign::Pbkdf2),
+    Bcrypt,
+    Sha512Crypt,
 }
 
 impl Form {
@@ -144,10 +182,41 @@ impl Form {
         } else if let Some(rest) = text.strip_prefix("$6$") {
             sha512::SaltedSha512::parse(rest).map(Self::Sha512)
         } else if let Some(rest) = text.strip_prefix("$argon2id$") {
-            argon2id::Argon2id::parse(rest).map(Self::Argon2id)
+            argon2id::Argon2Hash::parse(Algorithm::Argon2id, rest).map(Self::Argon2)
         } else {
             Err(PasswordError::UnknownForm)
         }
+    }
+
+    fn parse_any(text: &str) -> Result<Self, PasswordError> {
+        match Self::parse(text) {
+            Err(PasswordError::UnknownForm) => {}
+            Err(_) if text.len() <= HASH_TEXT_BYTES_MAX && crypt::is_sha512(text) => {
+                return crypt::check_sha512(text).map(|()| Self::Sha512Crypt);
+            }
+            known => return known,
+        }
+        if crypt::is_bcrypt(text) {
+            return crypt::check_bcrypt(text).map(|()| Self::Bcrypt);
+        }
+        // Django writes "argon2" before the PHC string.
+        let phc = text.strip_prefix("argon2").unwrap_or(text).strip_prefix('$');
+        if let Some((name, rest)) = phc.and_then(|phc| phc.split_once('$'))
+            && let Ok(algorithm) = name.parse()
+        {
+            return argon2id::Argon2Hash::parse(algorithm, rest).map(Self::Argon2);
+        }
+        pbkdf2_foreign::Pbkdf2::parse(text).map(Self::Pbkdf2)
+    }
+}
+
+fn check_cost(part: &'static str, cost: u32, min: u32, max: u32) -> Result<(), PasswordError> {
+    if cost < min {
+        Err(PasswordError::Malformed { part })
+    } else if cost > max {
+        Err(PasswordError::TooCostly { part, max })
+    } else {
+        Ok(())
     }
 }
 
@@ -165,6 +234,6 @@ impl Serialize for PasswordHash {
 
 impl<'de> Deserialize<'de> for PasswordHash {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::parse(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+        Self::parse_any(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
     }
 }

@@ -85,3 +85,58 @@ fn malformed_and_costly_hashes_are_refused() {
 fn a_hash_is_not_shown() {
     assert_eq!(format!("{:?}", PasswordHash::parse(SHA512).unwrap()), "PasswordHash(redacted)");
 }
+
+/// Hashes of `password`, computed with libxcrypt, Python's `hashlib` and libargon2.
+const FOREIGN: [&str; 12] = [
+    "$2b$04$abcdefghijklmnopqrstuughE8Ev8uGFaUgY2cNEySvxngrb/Jzdm",
+    "$6$rounds=1000$salt./salt$DEW0bTlrl9aXmtel2LjJ5XPGAhwv2jFspZLK9dHAj7Be7XxaERg/9FSlAwQTVxm.osaK75WEsNHwTTfbBwV1t0",
+    "$6$saltsalt$qFmFH.bQmmtXzyBY0s9v7Oicd2z4XSIecDzlB5KiA2/jctKu9YterLp8wwnSq.qc.eoxqOmSuNp2xS0ktL3nh/",
+    "$2y$04$abcdefghijklmnopqrstuughE8Ev8uGFaUgY2cNEySvxngrb/Jzdm",
+    "PBKDF2$sha256$10$++++c2FsdHktc2FsdA==$g7eXs5SdgeMgO/mVccs77K6DqMkxEnE1wN8wcLSSe1llDPhiMw1RZkk7sdogmx5zBdRRamfK/8KuL1lzT2TfHA==",
+    "PBKDF2$sha512$10$++++c2FsdHktc2FsdA==$r4W8dJ+3avNxSMXCE0kF1NADulIuBaNM",
+    "pbkdf2_sha256$10$seasalt$5rmNRFiRuUP33Ej2pkHvsHJP9Yky6yHqLYGPG7nFNEE=",
+    "$pbkdf2-sha512$10$....c2FsdHktc2FsdA$r4W8dJ.3avNxSMXCE0kF1NADulIuBaNMiv0Lms9MTwZa8DhZF9KwW6cq23KzY0IX/YBZtFbTQUz0IZXLY025oA",
+    "$pbkdf2-sha256$i=10,l=32$++++c2FsdHktc2FsdA$g7eXs5SdgeMgO/mVccs77K6DqMkxEnE1wN8wcLSSe1k",
+    "$argon2i$v=19$m=64,t=1,p=2$++++c2FsdHktc2FsdA$vDc3gaEQVc2GH6RkHeBSZRZ9OH663QoIqpq4frdx9P8",
+    "$argon2d$v=19$m=64,t=1,p=2$++++c2FsdHktc2FsdA$hfnai6MyO42ijQF8iEPigrdTi28UAPRCrbp1AZWUehI",
+    "argon2$argon2id$v=19$m=64,t=1,p=2$++++c2FsdHktc2FsdA$mPE54kPHDpQLTSQ9rQBe9va+3Qgd+hE7kmkwXUnvXSQ",
+];
+
+#[test]
+fn hashes_of_other_systems_verify_on_the_pool_and_only_where_they_are_asked_for() {
+    for text in FOREIGN {
+        let hash = PasswordHash::parse_any(text).unwrap();
+        assert!(hash.verify(b"password") && !hash.verify(b"Password"), "{text}");
+        assert!(!hash.verify(&[b'p'; 65_535]), "{text}");
+        assert_eq!(hash.cost(), VerificationCost::Pool);
+        assert!(!hash.is_mosquitto_form() && PasswordHash::parse(text).is_err(), "{text}");
+        assert_eq!(serde_json::from_value::<PasswordHash>(text.into()).unwrap(), hash);
+    }
+    assert!(PasswordHash::parse_any(SHA512).unwrap().is_mosquitto_form());
+}
+
+#[test]
+fn a_salt_of_go_auth_may_be_text() {
+    let text = "PBKDF2$sha256$10$saltsalt$do35F3u/FLwJBGylvud/KiXIHSVQVRDS4Ty083zAxlE=";
+    assert!(PasswordHash::parse_any_with_text_salt(text).unwrap().verify(b"password"));
+    assert!(!PasswordHash::parse_any(text).unwrap().verify(b"password"));
+}
+
+#[test]
+fn plain_malformed_and_costly_hashes_of_other_systems_are_refused() {
+    use PasswordError::*;
+    for (text, expected) in [
+        ("password", UnknownForeignForm),
+        ("PBKDF2$sha256$1$AAAA$", Malformed { part: "hash" }),
+        ("pbkdf2_md5$1$a$AAAA", Malformed { part: "digest (sha256 or sha512)" }),
+        ("$2b$04$é", Malformed { part: "salt or hash" }),
+        (&FOREIGN[0].replace("$04$", "$31$"), TooCostly { part: "cost", max: 15 }),
+        (&FOREIGN[1].replace("=1000", "=9999999"), TooCostly { part: "rounds", max: 1_000_000 }),
+        (
+            &FOREIGN[4].replace("$10$", "$3000000$"),
+            TooCostly { part: "iterations", max: 2_000_000 },
+        ),
+    ] {
+        assert_eq!(PasswordHash::parse_any(text), Err(expected), "{text}");
+    }
+}

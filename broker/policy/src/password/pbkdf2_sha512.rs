@@ -62,9 +62,5 @@ fn derive(password: &[u8], salt: &[u8], iterations: u32) -> [u8; HASH_BYTES] {
 }
 
 fn check_iterations(iterations: u32) -> Result<(), PasswordError> {
-    match iterations {
-        0 => Err(PasswordError::Malformed { part: "iterations" }),
-        1..=ITERATIONS_MAX => Ok(()),
-        _ => Err(PasswordError::TooCostly { part: "iterations", max: ITERATIONS_MAX }),
-    }
+    super::check_cost("iterations", iterations, 1, ITERATIONS_MAX)
 }

@@ -1,0 +1,266 @@
+//! Checks `[[authentication]]`. Pure.
+
+use std::time::Duration;
+
+use super::{
+    HttpSource, JwtSource, LdapSource, RawSource, RedisSource, Source, SourceKind, SqlSource,
+};
+use crate::listener::{Authentication, Listener};
+use crate::name::is_label;
+use crate::remote::{RemoteTls, host_and_port, scheme_and_host};
+
+/// Most sources of one broker.
+pub const SOURCES_MAX: usize = 16;
+const DAY_SECONDS: u32 = 86_400;
+
+/// A key of a source that must change. The message holds no value, because it might be a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("authentication {name:?}, {key}: {advice}")]
+pub struct SourceError {
+    /// The source.
+    pub name: String,
+    /// The key, such as `jwt.issuer`.
+    pub key: String,
+    /// The change to make.
+    pub advice: String,
+}
+
+/// A table of one source.
+struct Table<'a> {
+    source: &'a str,
+    prefix: String,
+}
+
+type Checked = Result<(), SourceError>;
+
+pub(crate) fn sources(
+    raw: &[RawSource],
+    listeners: &[Listener],
+) -> Result<Vec<Source>, SourceError> {
+    let mut sources: Vec<Source> = Vec::new();
+    for raw in raw {
+        let table = Table { source: &raw.name, prefix: String::new() };
+        table.need(
+            sources.len() < SOURCES_MAX,
+            "name",
+            &format!("give at most {SOURCES_MAX} sources"),
+        )?;
+        table.need(
+            sources.iter().all(|s| s.name != raw.name),
+            "name",
+            "give each source its own name",
+        )?;
+        for name in &raw.listeners {
+            let exists = listeners.iter().any(|listener| *listener.name == **name);
+            table.need(
+                exists,
+                "listeners",
+                &format!("remove {name:?}, which names no listener"),
+            )?;
+        }
+        sources.push(raw.clone().try_into()?);
+        let takes_certificates = |listener: &Listener| {
+            listener.allows(Authentication::X509)
+                && (raw.listeners.is_empty() || raw.listeners.iter().any(|n| **n == *listener.name))
+        };
+        table.need(
+            raw.certificates.is_none() || listeners.iter().any(takes_certificates),
+            "certificates",
+            "add \"x509\" to the authentication of a TLS listener that asks this source",
+        )?;
+    }
+    Ok(sources)
+}
+
+impl TryFrom<RawSource> for Source {
+    type Error = SourceError;
+
+    fn try_from(raw: RawSource) -> Result<Self, SourceError> {
+        let table = Table { source: &raw.name, prefix: String::new() };
+        let advice = "use 1 to 63 lower-case letters, digits and \"-\" between them";
+        table.need(is_label(&raw.name), "name", advice)?;
+        table.range("cache_seconds", raw.cache_seconds, 0, DAY_SECONDS)?;
+        table.range("refusal_cache_seconds", raw.refusal_cache_seconds, 0, DAY_SECONDS)?;
+        table.range("grace_seconds", raw.grace_seconds, 0, 7 * DAY_SECONDS)?;
+        table.range("cache_entries_max", raw.cache_entries_max, 1, 10_000_000)?;
+        table.range("timeout_milliseconds", raw.timeout_milliseconds, 1, 60_000)?;
+        table.range("requests_max", raw.requests_max, 1, 4_096)?;
+        let is_group = |group: &String| !group.is_empty() && !group.contains(char::is_control);
+        table.need(raw.groups.iter().all(is_group), "groups", "give printable names")?;
+        let kinds = [
+            raw.jwt.map(SourceKind::Jwt),
+            raw.http.map(SourceKind::Http),
+            raw.postgresql.map(SourceKind::Postgresql),
+            raw.mysql.map(SourceKind::Mysql),
+            raw.redis.map(SourceKind::Redis),
+            raw.ldap.map(SourceKind::Ldap),
+            raw.certificates.map(SourceKind::Certificates),
+            raw.file.map(SourceKind::File),
+        ];
+        let mut kinds = kinds.into_iter().flatten();
+        let (Some(kind), None) = (kinds.next(), kinds.next()) else {
+            let advice = "give exactly one of jwt, http, postgresql, mysql, redis, ldap, certificates and file";
+            return Err(table.error("its kind", advice));
+        };
+        table.inner(kind.name()).kind(&kind)?;
+        let cache = raw.cache_seconds.unwrap_or(60);
+        Ok(Self {
+            name: raw.name,
+            cache: Duration::from_secs(cache.into()),
+            refusal_cache: Duration::from_secs(
+                raw.refusal_cache_seconds.unwrap_or(cache.min(10)).into(),
+            ),
+            grace: Duration::from_secs(raw.grace_seconds.unwrap_or(3_600).into()),
+            cache_entries_max: raw.cache_entries_max.unwrap_or(100_000),
+            timeout: Duration::from_millis(raw.timeout_milliseconds.unwrap_or(5_000).into()),
+            requests_max: raw.requests_max.unwrap_or(32),
+            groups: raw.groups,
+            listeners: raw.listeners,
+            continue_on_refusal: raw.continue_on_refusal,
+            kind,
+        })
+    }
+}
+
+impl Table<'_> {
+    fn inner(&self, name: &str) -> Self {
+        Self { source: self.source, prefix: format!("{}{name}.", self.prefix) }
+    }
+
+    fn error(&self, key: &str, advice: &str) -> SourceError {
+        let key = format!("{}{key}", self.prefix);
+        SourceError { name: self.source.to_owned(), key, advice: advice.to_owned() }
+    }
+
+    fn need(&self, holds: bool, key: &str, advice: &str) -> Checked {
+        if holds { Ok(()) } else { Err(self.error(key, advice)) }
+    }
+
+    fn range(&self, key: &str, value: Option<impl Into<u32>>, min: u32, max: u32) -> Checked {
+        let holds = value.is_none_or(|value| (min..=max).contains(&value.into()));
+        self.need(holds, key, &format!("use a number from {min} to {max}"))
+    }
+
+    /// A query or filter without the user name would give everybody the same answer.
+    fn names_user(&self, key: &str, text: Option<&str>, placeholder: &str) -> Checked {
+        let advice = format!("write {placeholder} for the user name, without quotes");
+        let has_it =
+            |text: &str| text.replace(&format!("'{placeholder}'"), "").contains(placeholder);
+        self.need(text.is_none_or(has_it), key, &advice)
+    }
+
+    fn url(&self, key: &str, url: Option<&str>, tls: &RemoteTls) -> Checked {
+        let advice = "give an https:// URL without credentials; http:// to another machine needs tls.mode \"disable\"";
+        self.need(url.is_none_or(|url| tls.allows_url(url)), key, advice)
+    }
+
+    fn connections(&self, max: Option<u16>, tls: &RemoteTls) -> Checked {
+        self.range("connections_max", max, 1, 256)?;
+        let is_pair = tls.certificate_file.is_some() == tls.key_file.is_some();
+        self.need(is_pair, "tls", "give both certificate_file and key_file, or neither")
+    }
+
+    fn kind(&self, kind: &SourceKind) -> Checked {
+        match kind {
+            SourceKind::Jwt(jwt) => self.jwt(jwt),
+            SourceKind::Http(http) => self.http(http),
+            SourceKind::Postgresql(sql) => self.sql(sql, Some(&sql.query), "$1"),
+            SourceKind::Mysql(sql) => self.sql(sql, Some(&sql.query), "?"),
+            SourceKind::Redis(redis) => self.redis(redis),
+            SourceKind::Ldap(ldap) => self.ldap(ldap),
+            SourceKind::File(file) => {
+                self.need(!file.path.as_os_str().is_empty(), "path", "name the password file")?;
+                file.superuser.iter().try_for_each(|http| self.inner("superuser").http(http))
+            }
+            SourceKind::Certificates(ca) => {
+                self.need(!ca.ca_file.as_os_str().is_empty(), "ca_file", "name the CA's PEM file")
+            }
+        }
+    }
+
+    fn jwt(&self, jwt: &JwtSource) -> Checked {
+        let given = [jwt.jwks_url.is_some(), jwt.keys_file.is_some(), jwt.secret.is_some()];
+        let advice = "give at most one of jwks_url, keys_file and secret";
+        self.need(given.iter().filter(|given| **given).count() <= 1, "jwks_url", advice)?;
+        self.need(jwt.secret != Some("".into()), "secret", "give a secret that is not empty")?;
+        if jwt.keys_file.is_none() && jwt.secret.is_none() {
+            self.need(
+                jwt.issuer.is_some(),
+                "issuer",
+                "name the issuer, or give keys_file or secret",
+            )?;
+            let advice = "name the audience, so that tokens for other applications are refused";
+            self.need(jwt.audience.is_some(), "audience", advice)?;
+            match &jwt.jwks_url {
+                Some(url) => self.url("jwks_url", Some(url), &jwt.tls)?,
+                None => self.url("issuer", jwt.issuer.as_deref(), &jwt.tls)?,
+            }
+        }
+        self.need(jwt.username_claim.as_deref() != Some(""), "username_claim", "name a claim")?;
+        self.range("leeway_seconds", jwt.leeway_seconds, 0, 600)?;
+        self.range("keys_refresh_seconds", jwt.keys_refresh_seconds, 1, DAY_SECONDS)?;
+        self.need(jwt.postgresql.is_none() || jwt.mysql.is_none(), "mysql", "give one database")?;
+        for (name, sql, placeholder) in
+            [("postgresql", &jwt.postgresql, "$1"), ("mysql", &jwt.mysql, "?")]
+        {
+            if let Some(sql) = sql {
+                let query = Some(sql.query.as_str()).filter(|query| !query.is_empty());
+                self.inner(name).sql(sql, query, placeholder)?;
+            }
+        }
+        self.connections(None, &jwt.tls)
+    }
+
+    fn http(&self, http: &HttpSource) -> Checked {
+        self.url("url", Some(&http.url), &http.tls)?;
+        self.url("superuser_url", http.superuser_url.as_deref(), &http.tls)?;
+        let is_name = |name: &String| {
+            !name.is_empty()
+                && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
+        };
+        self.need(
+            http.headers.keys().all(is_name),
+            "headers",
+            "use letters, digits and \"-\" in names",
+        )?;
+        self.connections(None, &http.tls)
+    }
+
+    fn sql(&self, sql: &SqlSource, query: Option<&str>, placeholder: &str) -> Checked {
+        let is_address = sql.address.starts_with('/') || host_and_port(&sql.address, 1).is_some();
+        self.need(is_address, "address", "give host, host:port or the path of a socket")?;
+        self.need(!sql.database.is_empty(), "database", "name the database")?;
+        self.need(sql.username.is_some(), "username", "name the broker's user at the server")?;
+        self.names_user("query", query, placeholder)?;
+        self.names_user("superuser_query", sql.superuser_query.as_deref(), placeholder)?;
+        self.names_user("acl_query", sql.acl_query.as_deref(), placeholder)?;
+        self.connections(sql.connections_max, &sql.tls)
+    }
+
+    fn redis(&self, redis: &RedisSource) -> Checked {
+        self.need(host_and_port(&redis.address, 1).is_some(), "address", "give host or host:port")?;
+        self.names_user("key", redis.key.as_deref(), "{username}")?;
+        self.need(
+            redis.username.is_none() || redis.password.is_some(),
+            "password",
+            "give the user's password",
+        )?;
+        self.connections(redis.connections_max, &redis.tls)
+    }
+
+    fn ldap(&self, ldap: &LdapSource) -> Checked {
+        let is_url = matches!(scheme_and_host(&ldap.url), Some(("ldap" | "ldaps", _)));
+        self.need(is_url, "url", "give ldaps://host or ldap://host")?;
+        self.need(!ldap.base_dn.is_empty(), "base_dn", "name the subtree with the users")?;
+        let is_pair = ldap.bind_dn.is_some() == ldap.bind_password.is_some();
+        self.need(is_pair, "bind_dn", "give both bind_dn and bind_password, or neither")?;
+        self.names_user("user_filter", ldap.user_filter.as_deref(), "{username}")?;
+        self.names_user("superuser_filter", ldap.superuser_filter.as_deref(), "{username}")?;
+        let finds_groups = match &ldap.group_filter {
+            Some(filter) => filter.contains("{dn}") || filter.contains("{username}"),
+            None => ldap.acl_topic_attribute.is_none(),
+        };
+        self.need(finds_groups, "group_filter", "give a filter with {dn} or {username}")?;
+        self.connections(ldap.connections_max, &ldap.tls)
+    }
+}

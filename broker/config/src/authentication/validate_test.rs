@@ -1,0 +1,80 @@
+use super::*;
+use crate::remote::host_and_port;
+
+const SQL: &str = "address = 'db', database = 'd', username = 'u'";
+
+fn raw(text: &str) -> RawSource {
+    toml::from_str(&format!("name = 'a'\n{}", text.replace("SQL", SQL))).unwrap()
+}
+
+#[test]
+fn short_sources_are_accepted_and_rendered_without_loss() {
+    for text in [
+        "jwt = {issuer = 'https://login.example', audience = 'mqtt'}",
+        "jwt = {secret = 'hunter2', mysql = {SQL}}",
+        "http = {url = 'http://[::1]:80/a', headers = {x-key = {file = '/k'}}}",
+        "http = {url = 'http://auth.example', tls.mode = 'disable'}",
+        "postgresql = {SQL, password = 'hunter2', query = 'SELECT $1'}",
+        "mysql = {SQL, password.file = '/p', query = 'SELECT ?'}",
+        "redis = {address = 'redis:6379'}",
+        "ldap = {url = 'ldaps://dc', base_dn = 'dc=a', flavor = 'active_directory'}",
+        "certificates = {ca_file = '/ca'}",
+    ] {
+        let raw = raw(text);
+        assert_eq!(toml::from_str::<RawSource>(&toml::to_string(&raw).unwrap()).unwrap(), raw);
+        let source = Source::try_from(raw).unwrap();
+        assert_eq!((source.cache.as_secs(), source.refusal_cache.as_secs()), (60, 10));
+        assert!(!format!("{source:?}").contains("hunter2"));
+    }
+}
+
+#[test]
+fn a_refusal_names_the_key_and_no_secret() {
+    for (text, key) in [
+        ("", "its kind"),
+        ("redis.address = 'r'\njwt.secret = 's'", "its kind"),
+        ("timeout_milliseconds = 0", "timeout_milliseconds"),
+        ("groups = ['']", "groups"),
+        ("listeners = ['other']", "listeners"),
+        ("jwt = {}", "jwt.issuer"),
+        ("jwt.secret = ''", "jwt.secret"),
+        ("jwt.issuer = 'https://a'", "jwt.audience"),
+        ("jwt = {issuer = 'http://a', audience = 'a'}", "jwt.issuer"),
+        ("jwt = {secret = 's', keys_file = 'k'}", "jwt.jwks_url"),
+        ("jwt = {secret = 's', mysql = {}}", "jwt.mysql.address"),
+        ("http.url = 'https://me:hunter2@a'", "http.url"),
+        ("http.url = 'http://localhost.example'", "http.url"),
+        ("http = {url = 'https://a', headers = {'a b' = ''}}", "http.headers"),
+        ("postgresql = {SQL, query = \"SELECT '$1'\"}", "postgresql.query"),
+        ("mysql = {SQL, query = 'SELECT $1'}", "mysql.query"),
+        ("redis = {address = 'redis://r'}", "redis.address"),
+        ("redis = {address = 'r', key = 'users'}", "redis.key"),
+        ("redis = {address = 'r', tls.key_file = 'k'}", "redis.tls"),
+        ("ldap = {url = 'ldap://a', base_dn = 'b', bind_dn = 'c'}", "ldap.bind_dn"),
+        ("ldap = {url = 'ldap://a', base_dn = 'b', user_filter = '(a=b)'}", "ldap.user_filter"),
+        ("certificates = {}", "certificates.ca_file"),
+        ("certificates.ca_file = '/ca'", "certificates"),
+    ] {
+        let error = sources(&[raw(text)], &[]).unwrap_err();
+        assert_eq!(error.key, key, "{text}");
+        assert!(!error.to_string().contains("hunter2"));
+    }
+}
+
+#[test]
+fn sources_are_few_and_have_their_own_names() {
+    let named = |n: usize| RawSource { name: format!("s{n}"), ..raw("redis.address = 'r'") };
+    let many: Vec<_> = (0..=SOURCES_MAX).map(named).collect();
+    assert!(sources(&many[1..], &[]).is_ok());
+    assert!(sources(&many, &[]).is_err());
+    assert!(sources(&[named(1), named(1)], &[]).is_err());
+}
+
+#[test]
+fn an_address_may_leave_out_its_port() {
+    assert_eq!(host_and_port("db", 5), Some(("db", 5)));
+    assert_eq!(host_and_port("[::1]:7", 5), Some(("::1", 7)));
+    for bad in ["", ":1", "db:", "db:0", "::1", "[::1]7", "a b"] {
+        assert_eq!(host_and_port(bad, 5), None, "{bad}");
+    }
+}

@@ -1,0 +1,175 @@
+//! A user's entry: the columns of a row, the fields of a Redis hash, or a JSON object. Pure.
+
+use broker_config::SaltEncoding;
+use broker_identity::{Answer, Identity, Refusal};
+use broker_policy::outside::Grant;
+use broker_policy::{AclType, PasswordHash, Quotas};
+use serde_json::{Map, Value};
+
+use crate::failure::{Failure, Result};
+
+/// Most rows, set members or directory entries in one reply.
+pub(crate) const ITEMS_MAX: usize = 4_096;
+/// Longest HTTP body or MySQL packet.
+pub(crate) const REPLY_BYTES_MAX: usize = 1 << 20;
+
+/// The bits of an access in mosquitto-go-auth.
+pub(crate) const READ: u8 = 1;
+pub(crate) const WRITE: u8 = 2;
+pub(crate) const SUBSCRIBE: u8 = 4;
+
+/// Fields by name. Unknown ones are ignored, and a known one with a wrong value is a failure.
+#[derive(Default, PartialEq)]
+pub(crate) struct Entry(pub(crate) Map<String, Value>);
+
+impl Entry {
+    /// The fields that have a meaning. The hash comes first.
+    pub(crate) const FIELDS: [&str; 10] = [
+        "password_hash",
+        "password",
+        "username",
+        "groups",
+        "disabled",
+        "enabled",
+        "expires_at",
+        "max_connections",
+        "publishes_per_second",
+        "bytes_per_second",
+    ];
+
+    /// Reads a field; `None` if it is absent or null. The failure never shows the value.
+    pub(crate) fn field<'a, T>(
+        &'a self,
+        name: &str,
+        expected: &str,
+        read: impl FnOnce(&'a Value) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let wrong = || Failure::User(format!("{name} must be {expected}"));
+        let value = self.0.get(name).filter(|value| !value.is_null());
+        value.map(|value| read(value).ok_or_else(wrong)).transpose()
+    }
+
+    pub(crate) fn is_disabled(&self) -> Result<bool> {
+        let is_set = |name| self.field(name, "true or false", flag).map(|set| set == Some(true));
+        Ok(is_set("disabled")? || self.0.contains_key("enabled") && !is_set("enabled")?)
+    }
+
+    pub(crate) fn groups(&self) -> Result<Vec<String>> {
+        let read = |value: &Value| match value.as_str().map(str::trim) {
+            Some(text) if text.starts_with(['[', '{']) => names(&serde_json::from_str(text).ok()?),
+            Some(text) => Some(text.split(',').map(|name| name.trim().to_owned()).collect()),
+            None => names(value),
+        };
+        Ok(self.field("groups", "an array, or names with commas", read)?.unwrap_or_default())
+    }
+
+    pub(crate) fn quotas(&self) -> Result<Quotas> {
+        let expected = "an integer that is not negative";
+        let small = |value| u32::try_from(number(value)?).ok();
+        Ok(Quotas {
+            connections: self.field("max_connections", expected, small)?,
+            publishes_per_second: self.field("publishes_per_second", expected, small)?,
+            bytes_per_second: self.field("bytes_per_second", expected, number)?,
+        })
+    }
+
+    pub(crate) fn identity(&self, username: &str) -> Result<Identity> {
+        let name = self.field("username", "text", name)?.unwrap_or_else(|| username.to_owned());
+        Ok(Identity {
+            groups: self.groups()?,
+            quotas: self.quotas()?,
+            expires_at: self.field("expires_at", "Unix seconds or an RFC 3339 time", time)?,
+            ..Identity::named(name)
+        })
+    }
+
+    /// The answer of a source that stores password hashes.
+    pub(crate) fn answer(&self, username: &str, salt: SaltEncoding) -> Result<Answer> {
+        if self.is_disabled()? {
+            return Ok(Answer::Refused(Refusal::Disabled));
+        }
+        let name = if self.0.contains_key("password_hash") { "password_hash" } else { "password" };
+        let hash = self.field(name, "text", Value::as_str)?.unwrap_or_default();
+        hash_answer(hash, salt, self.identity(username)?)
+    }
+}
+
+pub(crate) fn hash_answer(hash: &str, salt: SaltEncoding, identity: Identity) -> Result<Answer> {
+    // A CHAR column pads with spaces. Django and shadow files lock an account with "!" or "*".
+    let hash = hash.trim();
+    if hash.is_empty() || hash == "*" || hash.starts_with('!') {
+        return Ok(Answer::Refused(Refusal::Disabled));
+    }
+    let parsed = match salt {
+        SaltEncoding::Base64 => PasswordHash::parse_any(hash),
+        SaltEncoding::Utf8 => PasswordHash::parse_any_with_text_salt(hash),
+    };
+    Ok(Answer::Hash(parsed.map_err(|error| Failure::User(error.to_string()))?, identity))
+}
+
+/// One grant for each bit of `access`.
+pub(crate) fn grants(topic: &str, access: u8) -> impl Iterator<Item = Grant> {
+    let actions = [
+        (READ, AclType::PublishClientReceive),
+        (WRITE, AclType::PublishClientSend),
+        (SUBSCRIBE, AclType::SubscribePattern),
+    ];
+    let granted = actions.into_iter().filter(move |(bit, _)| access & bit != 0);
+    granted.map(|(_, acl_type)| Grant { acl_type, topic: topic.to_owned() })
+}
+
+/// Fails if a reply has too many items. A part of them could lack a group that denies.
+pub(crate) fn check_count(count: usize) -> Result<()> {
+    if count > ITEMS_MAX {
+        return Err(Failure::User(format!(
+            "the reply has more than {ITEMS_MAX} items for one user"
+        )));
+    }
+    Ok(())
+}
+
+/// Stands for a value that no field accepts. It does harm only in a field that is read.
+pub(crate) fn unreadable() -> Value {
+    Value::Object(Map::new())
+}
+
+pub(crate) fn text(bytes: &[u8]) -> Value {
+    str::from_utf8(bytes).map_or_else(|_| unreadable(), Value::from)
+}
+
+/// Text, or a numeric identifier as text.
+pub(crate) fn name(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        _ => None,
+    }
+}
+
+/// One name, or an array of names. An outer join leaves nulls in an array.
+pub(crate) fn names(value: &Value) -> Option<Vec<String>> {
+    let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    items.iter().filter(|item| !item.is_null()).map(name).collect()
+}
+
+/// A number that is not negative, without its fraction.
+pub(crate) fn number(value: &Value) -> Option<u64> {
+    let number = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok())?;
+    (number >= 0.0 && number.is_finite()).then_some(number as u64)
+}
+
+/// A truth value, or a count that is true above 0.
+pub(crate) fn flag(value: &Value) -> Option<bool> {
+    match value.as_str().map(|text| text.trim().to_ascii_lowercase()).as_deref() {
+        Some("true" | "t" | "yes" | "y") => Some(true),
+        Some("false" | "f" | "no" | "n") => Some(false),
+        _ => value.as_bool().or_else(|| Some(number(value)? > 0)),
+    }
+}
+
+fn time(value: &Value) -> Option<u64> {
+    number(value).or_else(|| {
+        let time: jiff::Timestamp = value.as_str()?.parse().ok()?;
+        Some(time.as_second().try_into().unwrap_or(0))
+    })
+}

@@ -1,0 +1,57 @@
+//! Why a source gave no verdict. Pure.
+
+use std::error::Error;
+use std::fmt::Display;
+
+use broker_identity::Answer;
+
+/// Most characters of a failure's text. Servers write parts of it.
+const TEXT_CHARS_MAX: usize = 500;
+
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
+
+/// A failure, with a text for the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// It affects every user, and counts towards the circuit breaker. A client must not be able to
+    /// cause it.
+    Source(String),
+    /// It affects this user only.
+    User(String),
+}
+
+impl Failure {
+    /// Names the file, server or step that failed.
+    pub(crate) fn at(mut self, place: impl Display) -> Self {
+        let (Self::Source(text) | Self::User(text)) = &mut self;
+        *text = format!("{place}: {text}");
+        self
+    }
+
+    pub(crate) fn text(&self) -> String {
+        let (Self::Source(text) | Self::User(text)) = self;
+        text.chars().take(TEXT_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect()
+    }
+}
+
+impl<E: Error> From<E> for Failure {
+    fn from(error: E) -> Self {
+        let mut text = error.to_string();
+        for cause in std::iter::successors(error.source(), |&cause| cause.source()) {
+            let cause = cause.to_string();
+            if !text.contains(&cause) {
+                text = format!("{text}: {cause}");
+            }
+        }
+        Self::Source(text)
+    }
+}
+
+impl From<Failure> for Answer {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Source(_) => Self::Unavailable(failure.text()),
+            Failure::User(_) => Self::Unusable(failure.text()),
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Reads secrets and other files. They are read at each use, so a change needs no restart.
+
+use std::path::Path;
+
+use broker_config::Secret;
+use zeroize::Zeroizing;
+
+use crate::failure::{Failure, Result};
+
+/// The text of a file in UTF-8 or UTF-16.
+pub(crate) async fn text(path: &Path) -> Result<String> {
+    Ok(broker_mosquitto::decode(bytes(path).await?))
+}
+
+async fn bytes(path: &Path) -> Result<Vec<u8>> {
+    tokio::fs::read(path).await.map_err(|error| Failure::from(error).at(path.display()))
+}
+
+/// A secret that is text.
+pub(crate) async fn secret(secret: &Secret) -> Result<Zeroizing<String>> {
+    Ok(Zeroizing::new(match secret {
+        Secret::Text(text) => text.clone(),
+        Secret::File { file } => {
+            Zeroizing::new(text(file).await?).trim_end_matches(['\r', '\n']).to_owned()
+        }
+    }))
+}
+
+pub(crate) async fn optional_secret(given: Option<&Secret>) -> Result<Option<Zeroizing<String>>> {
+    match given {
+        Some(given) => secret(given).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// A secret that may be binary. A file that is not UTF-8 counts byte for byte.
+pub(crate) async fn key(given: &Secret) -> Result<Zeroizing<Vec<u8>>> {
+    if let Secret::File { file } = given {
+        let bytes = Zeroizing::new(bytes(file).await?);
+        if str::from_utf8(&bytes).is_err() {
+            return Ok(bytes);
+        }
+    }
+    Ok(Zeroizing::new(secret(given).await?.as_bytes().to_vec()))
+}

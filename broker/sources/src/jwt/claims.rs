@@ -1,0 +1,63 @@
+//! The meaning of a signed token's claims. Pure.
+
+use broker_config::JwtSource;
+use broker_identity::{Answer, Identity, Refusal};
+use serde_json::Value;
+
+use super::INVALID;
+use crate::entry::{self, Entry};
+use crate::failure::{Failure, Result};
+
+const LEEWAY_SECONDS_DEFAULT: u32 = 30;
+
+pub(super) fn judge(config: &JwtSource, claims: &Entry, now: u64) -> Result<Answer> {
+    let time = |name| claims.field(name, "a time", entry::number);
+    let (Ok(expires_at), Ok(not_before)) = (time("exp"), time("nbf")) else { return Ok(INVALID) };
+    let leeway = config.leeway_seconds.unwrap_or(LEEWAY_SECONDS_DEFAULT);
+    let audiences = find(claims, "aud").and_then(entry::names).unwrap_or_default();
+    let name_claim = config.username_claim.as_deref().unwrap_or("sub");
+    // Many issuers let a person enter anybody's address.
+    let is_unverified = name_claim == "email"
+        && find(claims, "email_verified").is_some_and(|flag| entry::flag(flag) != Some(true));
+    if config.audience.as_ref().is_some_and(|audience| !audiences.contains(audience))
+        || expires_at.is_none() && !config.allow_missing_expiry
+        || not_before.is_some_and(|start| start > now.saturating_add(leeway.into()))
+        || is_unverified
+    {
+        return Ok(INVALID);
+    }
+    if expires_at.is_some_and(|end| end <= now) {
+        return Ok(Answer::Refused(Refusal::TokenExpired));
+    }
+    let name = find(claims, name_claim).and_then(entry::name).ok_or_else(|| {
+        Failure::User(format!("the token has no name in {name_claim:?}; check username_claim"))
+    })?;
+    let groups = groups(claims, config.groups_claim.as_deref().unwrap_or("groups"))?;
+    let quotas = claims.quotas()?;
+    Ok(Answer::Accepted(Identity { groups, quotas, expires_at, ..Identity::named(name) }))
+}
+
+fn groups(claims: &Entry, claim: &str) -> Result<Vec<String>> {
+    let wrong = |fault| Failure::User(format!("the claim {claim:?} {fault}; check groups_claim"));
+    match find(claims, claim).filter(|_| !claim.is_empty()) {
+        Some(Value::String(scopes)) if matches!(claim, "scope" | "scp") => {
+            Ok(scopes.split(' ').map(str::to_owned).collect())
+        }
+        Some(value) => entry::names(value).ok_or_else(|| wrong("is not a list of names")),
+        // An issuer moves a long list out of the token. One of those groups might deny.
+        None if find(claims, "_claim_names").is_some_and(|moved| moved.get(claim).is_some()) => {
+            Err(wrong("is kept outside the token"))
+        }
+        None => Ok(Vec::new()),
+    }
+}
+
+/// Finds a claim by its whole name, which may be a URL, or else by a path with dots.
+fn find<'a>(claims: &'a Entry, path: &str) -> Option<&'a Value> {
+    claims.0.get(path).or_else(|| {
+        path.match_indices('.').find_map(|(dot, _)| {
+            let outer = claims.0.get(&path[..dot])?;
+            path[dot + 1..].split('.').try_fold(outer, |value, name| value.get(name))
+        })
+    })
+}

@@ -1,0 +1,90 @@
+//! The state of an account, as the various directories record it. Pure.
+
+use broker_identity::Refusal;
+use ldap3::SearchEntry;
+
+/// The attributes that this module reads.
+pub(super) const ATTRIBUTES: [&str; 5] = [
+    "userAccountControl",
+    "accountExpires",
+    "nsAccountLock",
+    "pwdAccountLockedTime",
+    "shadowExpire",
+];
+/// The bit of `userAccountControl` for a disabled account.
+const ACCOUNT_DISABLE: u64 = 2;
+/// The `pwdAccountLockedTime` of an administrator's lock. Other values follow wrong passwords, which
+/// anybody can send, so they must not end the user's connections.
+const LOCKED_FOR_GOOD: &str = "000001010000";
+/// Active Directory counts in 100 ns from the year 1601.
+const TICKS_PER_SECOND: u64 = 10_000_000;
+const SECONDS_BEFORE_UNIX: u64 = 11_644_473_600;
+/// Its codes for wrong hours or workstation, and an expired, disabled or locked password or account.
+const RESTRICTIONS: [&str; 7] = ["530", "531", "532", "533", "701", "773", "775"];
+
+/// The values of an attribute, whatever the case of its name.
+pub(super) fn values<'a>(entry: &'a SearchEntry, attribute: &str) -> &'a [String] {
+    let found = entry.attrs.iter().find(|(name, _)| name.eq_ignore_ascii_case(attribute));
+    found.map_or(&[], |(_, values)| values)
+}
+
+fn number(entry: &SearchEntry, attribute: &str) -> Option<u64> {
+    values(entry, attribute).first()?.parse().ok()
+}
+
+pub(super) fn is_disabled(user: &SearchEntry, now: u64) -> bool {
+    number(user, "userAccountControl").is_some_and(|flags| flags & ACCOUNT_DISABLE != 0)
+        || values(user, "nsAccountLock").iter().any(|lock| lock.eq_ignore_ascii_case("true"))
+        || values(user, "pwdAccountLockedTime").iter().any(|at| at.starts_with(LOCKED_FOR_GOOD))
+        || expires_at(user).is_some_and(|end| end <= now)
+}
+
+/// The end of the account in Unix seconds.
+pub(super) fn expires_at(user: &SearchEntry) -> Option<u64> {
+    let set = |attribute| number(user, attribute).filter(|n| (1..i64::MAX as u64).contains(n));
+    set("accountExpires")
+        .map(|ticks| (ticks / TICKS_PER_SECOND).saturating_sub(SECONDS_BEFORE_UNIX))
+        .or_else(|| Some(set("shadowExpire")?.saturating_mul(86_400)))
+}
+
+/// The meaning of a bind's result code; `None` if it says nothing about the user.
+/// Spec: RFC 4511 appendix A.
+pub(super) fn refusal(code: u32, message: &str) -> Option<Refusal> {
+    let detail = message.split(", ").find_map(|part| part.strip_prefix("data "));
+    match code {
+        49 if detail.is_some_and(|detail| RESTRICTIONS.contains(&detail)) => Some(Refusal::Denied),
+        49 => Some(Refusal::WrongPassword),
+        19 | 32 | 48 | 50 | 53 => Some(Refusal::Denied),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_bind_tells_a_wrong_password_from_a_restriction_and_a_busy_server() {
+        let message = |data| format!("80090308: AcceptSecurityContext error, data {data}, v3839");
+        assert_eq!(refusal(49, &message("52e")), Some(Refusal::WrongPassword));
+        assert_eq!(refusal(49, &message("775")), Some(Refusal::Denied));
+        assert_eq!(refusal(51, ""), None);
+    }
+
+    #[test]
+    fn each_directory_has_its_own_mark_for_a_disabled_account() {
+        for (attribute, value, expected) in [
+            ("nsaccountlock", "TRUE", true),
+            ("nsaccountlock", "false", false),
+            ("pwdAccountLockedTime", "20260101000000Z", false),
+            ("shadowExpire", "1", true),
+            ("shadowExpire", "2", false),
+            ("shadowExpire", "-1", false),
+            ("accountExpires", "0", false),
+        ] {
+            let attrs = [(attribute.into(), vec![value.into()])].into();
+            let user = SearchEntry { dn: String::new(), attrs, bin_attrs: [].into() };
+            assert_eq!(is_disabled(&user, 86_400), expected, "{attribute}: {value}");
+        }
+    }
+}

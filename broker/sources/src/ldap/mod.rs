@@ -1,0 +1,146 @@
+//! The source `ldap`: it searches for the user's entry, and binds as that entry.
+
+mod account;
+mod connection;
+mod dn;
+mod groups;
+
+use broker_config::{LdapFlavor, LdapSource};
+use broker_identity::{Answer, Identity, Question, Refusal};
+use futures::future::BoxFuture;
+use ldap3::{SearchEntry, ldap_escape};
+
+use crate::driver::{Ask, text_password};
+use crate::failure::{Failure, Result};
+use crate::pool::Pool;
+use connection::{Binds, Search, Searches};
+use dn::Dn;
+
+const GENERIC_FILTER: &str = "(uid={username})";
+const ACTIVE_DIRECTORY_FILTER: &str =
+    "(&(objectClass=user)(|(sAMAccountName={username})(userPrincipalName={username})))";
+/// An empty list would ask for all attributes. Spec: RFC 4511 section 4.5.1.8.
+const NO_ATTRIBUTES: &[&str] = &["1.1"];
+
+pub(crate) struct Directory {
+    config: LdapSource,
+    user_filter: String,
+    name_attribute: Option<String>,
+    domain_dn: String,
+    searches: Pool<Searches>,
+    binds: Pool<Binds>,
+}
+
+impl Directory {
+    pub(crate) fn new(config: &LdapSource) -> Result<Self> {
+        for (key, filter) in [
+            ("user_filter", &config.user_filter),
+            ("group_filter", &config.group_filter),
+            ("superuser_filter", &config.superuser_filter),
+        ] {
+            if filter.as_ref().is_some_and(|filter| ldap3::parse_filter(filter).is_err()) {
+                return Err(Failure::Source(format!(
+                    "write {key} as a filter such as {GENERIC_FILTER}"
+                )));
+            }
+        }
+        let (filter, attribute) = match config.flavor {
+            LdapFlavor::Generic => (GENERIC_FILTER, "uid"),
+            LdapFlavor::ActiveDirectory => (ACTIVE_DIRECTORY_FILTER, "sAMAccountName"),
+        };
+        let attribute = config.username_attribute.as_deref().unwrap_or(attribute);
+        Ok(Self {
+            user_filter: config.user_filter.as_deref().unwrap_or(filter).to_owned(),
+            name_attribute: (!attribute.is_empty()).then(|| attribute.to_owned()),
+            domain_dn: Dn::parse(&config.base_dn)
+                .domain()
+                .unwrap_or_else(|| config.base_dn.clone()),
+            searches: Pool::new(Searches(config.clone()), config.connections_max),
+            binds: Pool::new(Binds(config.clone()), config.connections_max),
+            config: config.clone(),
+        })
+    }
+
+    fn is_active_directory(&self) -> bool {
+        self.config.flavor == LdapFlavor::ActiveDirectory
+    }
+
+    /// The user name without `DOMAIN\`; `None` if it names another domain.
+    fn login<'a>(&self, username: &'a str) -> Option<&'a str> {
+        match username.split_once('\\').filter(|_| self.is_active_directory()) {
+            Some((named, login)) => {
+                let is_ours =
+                    self.config.domain.as_ref().is_none_or(|d| d.eq_ignore_ascii_case(named));
+                (is_ours && !login.is_empty()).then_some(login)
+            }
+            None => Some(username),
+        }
+    }
+
+    async fn search(
+        &self,
+        base: &str,
+        filter: String,
+        wanted: &[&str],
+    ) -> Result<Vec<SearchEntry>> {
+        let wanted = if wanted.is_empty() { NO_ATTRIBUTES } else { wanted };
+        let attributes = wanted.iter().map(|&name| name.to_owned()).collect();
+        self.searches.send(&Search { base: base.to_owned(), filter, attributes }).await
+    }
+
+    async fn find(&self, login: &str) -> Result<Option<SearchEntry>> {
+        let mut wanted = account::ATTRIBUTES.to_vec();
+        wanted.extend(self.name_attribute.as_deref());
+        wanted.extend(self.config.group_filter.is_none().then_some("memberOf"));
+        let filter = fill(&self.user_filter, login, "");
+        let mut found = self.search(&self.config.base_dn, filter, &wanted).await?;
+        if found.len() > 1 {
+            return Err(Failure::User("user_filter finds several users; make it find one".into()));
+        }
+        Ok(found.pop())
+    }
+
+    async fn identity(&self, user: &SearchEntry, login: &str) -> Result<Identity> {
+        // A directory ignores case and spaces, so its own spelling names the user.
+        let name = match &self.name_attribute {
+            None => login,
+            Some(attribute) => account::values(user, attribute).first().ok_or_else(|| {
+                Failure::User(format!("the entry has no {attribute}; set username_attribute"))
+            })?,
+        };
+        let mut identity =
+            Identity { expires_at: account::expires_at(user), ..Identity::named(name) };
+        self.add_groups(user, &mut identity).await?;
+        if let Some(filter) = &self.config.superuser_filter {
+            let found =
+                self.search(&self.config.base_dn, fill(filter, name, &user.dn), &[]).await?;
+            identity.is_superuser = found.len() == 1;
+        }
+        Ok(identity)
+    }
+}
+
+impl Ask for Directory {
+    fn ask<'a>(&'a self, question: &'a Question, now: u64) -> BoxFuture<'a, Result<Answer>> {
+        Box::pin(async move {
+            let Some(login) = self.login(&question.username) else { return Ok(Answer::NotMine) };
+            let Some(user) = self.find(login).await? else { return Ok(Answer::NotMine) };
+            if account::is_disabled(&user, now) {
+                return Ok(Answer::Refused(Refusal::Disabled));
+            }
+            if question.password.is_some() {
+                let password = text_password(question).unwrap_or_default().to_owned();
+                if let Err(refusal) = self.binds.send(&(user.dn.clone(), password.into())).await? {
+                    return Ok(Answer::Refused(refusal));
+                }
+            }
+            self.identity(&user, login).await.map(Answer::Accepted)
+        })
+    }
+}
+
+/// Puts escaped values into a filter. A placeholder inside a value stays text.
+fn fill(filter: &str, username: &str, dn: &str) -> String {
+    let parts = filter.split("{username}").map(|part| part.replace("{dn}", &ldap_escape(dn)));
+    parts.collect::<Vec<_>>().join(&ldap_escape(username))
+}

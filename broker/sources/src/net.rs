@@ -1,0 +1,53 @@
+//! Sockets, and the tasks that serve them.
+
+use std::sync::Arc;
+
+use broker_config::RemoteTls;
+use futures::FutureExt as _;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
+use tokio_rustls::TlsConnector;
+
+use crate::failure::{Failure, Result};
+use crate::tls::client_config;
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+pub(crate) fn host_and_port(address: &str, default_port: u16) -> Result<(&str, u16)> {
+    broker_config::host_and_port(address, default_port)
+        .ok_or_else(|| Failure::Source("the address must be host or host:port".into()))
+}
+
+pub(crate) async fn connect(
+    (host, port): (&str, u16),
+    tls: Option<&RemoteTls>,
+) -> Result<Box<dyn Stream>> {
+    let stream = TcpStream::connect((host, port)).await?;
+    stream.set_nodelay(true)?;
+    let Some(tls) = tls else { return Ok(Box::new(stream)) };
+    let connector = TlsConnector::from(Arc::new(client_config(tls).await?));
+    Ok(Box::new(connector.connect(host.to_owned().try_into()?, stream).await?))
+}
+
+/// The task that owns a socket. Dropping this closes the socket, even if the server is silent.
+pub(crate) struct SocketTask(JoinHandle<()>);
+
+impl SocketTask {
+    pub(crate) fn spawn(future: impl Future + Send + 'static) -> Self {
+        Self(tokio::spawn(future.map(drop)))
+    }
+
+    /// Waits until the task ends by itself.
+    pub(crate) async fn finish(mut self) {
+        let _ = (&mut self.0).await;
+    }
+}
+
+impl Drop for SocketTask {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

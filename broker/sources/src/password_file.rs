@@ -1,0 +1,67 @@
+//! The source `file`: a password file of mosquitto-go-auth.
+
+use std::collections::HashMap;
+use std::time::SystemTime;
+
+use broker_config::FileSource;
+use broker_identity::{Answer, Identity, Question};
+use futures::future::BoxFuture;
+use tokio::sync::Mutex;
+
+use crate::driver::Ask;
+use crate::entry::hash_answer;
+use crate::failure::{Failure, Result};
+use crate::files;
+use crate::service::Service;
+
+pub(crate) struct PasswordFile {
+    config: FileSource,
+    service: Option<Service>,
+    loaded: Mutex<Loaded>,
+}
+
+#[derive(Default)]
+struct Loaded {
+    /// The file's time and length when it was read.
+    version: Option<(SystemTime, u64)>,
+    hashes: HashMap<String, String>,
+}
+
+impl PasswordFile {
+    pub(crate) fn new(config: &FileSource, requests_max: u32) -> Result<Self> {
+        let service = config.superuser.as_ref().map(|http| Service::new(http, requests_max));
+        Ok(Self { config: config.clone(), service: service.transpose()?, loaded: Mutex::default() })
+    }
+
+    async fn hash(&self, username: &str) -> Result<Option<String>> {
+        let path = &self.config.path;
+        let file =
+            tokio::fs::metadata(path).await.map_err(|e| Failure::from(e).at(path.display()))?;
+        let version = Some((file.modified()?, file.len()));
+        let mut loaded = self.loaded.lock().await;
+        if loaded.version != version {
+            *loaded = Loaded { version, hashes: parse(&files::text(path).await?) };
+        }
+        Ok(loaded.hashes.get(username).cloned())
+    }
+}
+
+fn parse(text: &str) -> HashMap<String, String> {
+    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
+    lines.filter_map(|line| line.split_once(':')).map(|(n, h)| (n.into(), h.into())).collect()
+}
+
+impl Ask for PasswordFile {
+    fn ask<'a>(&'a self, question: &'a Question, _: u64) -> BoxFuture<'a, Result<Answer>> {
+        Box::pin(async move {
+            let Some(hash) = self.hash(&question.username).await? else {
+                return Ok(Answer::NotMine);
+            };
+            let mut identity = Identity::named(&question.username);
+            if let Some(service) = &self.service {
+                identity.is_superuser = service.is_superuser(&question.username).await?;
+            }
+            hash_answer(&hash, self.config.salt_encoding, identity)
+        })
+    }
+}

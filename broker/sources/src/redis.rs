@@ -1,0 +1,124 @@
+//! The source `redis`.
+
+use broker_config::{RedisLayout, RedisSource, TlsMode};
+use broker_identity::{Answer, Identity, Question};
+use futures::future::BoxFuture;
+use redis::aio::MultiplexedConnection;
+use redis::{AsyncConnectionConfig, Cmd, FromRedisValue, RedisConnectionInfo, Value, cmd};
+
+use crate::driver::Ask;
+use crate::entry::{self, Entry, ITEMS_MAX, READ, SUBSCRIBE, WRITE};
+use crate::failure::{Failure, Result};
+use crate::files::optional_secret;
+use crate::net::{self, SocketTask};
+use crate::pool::{Pool, Protocol};
+
+const PORT: u16 = 6379;
+/// The sets of topic filters in mosquitto-go-auth, and their access.
+const SETS: [(&str, u8); 4] =
+    [("racls", READ), ("wacls", WRITE), ("rwacls", READ | WRITE), ("sacls", SUBSCRIBE)];
+
+pub(crate) struct Redis {
+    config: RedisSource,
+    pool: Pool<RedisSource>,
+}
+
+impl Redis {
+    pub(crate) fn new(config: &RedisSource) -> Self {
+        Self { config: config.clone(), pool: Pool::new(config.clone(), config.connections_max) }
+    }
+
+    async fn send<T: FromRedisValue>(&self, command: &Cmd) -> Result<T> {
+        // The library's message would show the reply.
+        T::from_redis_value(self.pool.send(command).await?)
+            .map_err(|_| Failure::User("the reply of Redis has an unexpected type".into()))
+    }
+
+    async fn entry(&self, key: &str) -> Result<Entry> {
+        let values: Vec<Option<Vec<u8>>> = match self.config.layout {
+            RedisLayout::Hash => self.send(cmd("HMGET").arg(key).arg(&Entry::FIELDS)).await?,
+            RedisLayout::GoAuth => vec![self.send(cmd("GET").arg(key)).await?],
+        };
+        let fields = Entry::FIELDS.into_iter().zip(values);
+        Ok(Entry(fields.filter_map(|(name, v)| Some((name.into(), entry::text(&v?)))).collect()))
+    }
+
+    async fn add_rights(&self, key: &str, identity: &mut Identity) -> Result<()> {
+        if self.config.superusers {
+            let flag: Option<String> = self.send(cmd("GET").arg(format!("{key}:su"))).await?;
+            identity.is_superuser = flag.as_deref() == Some("true");
+        }
+        if !self.config.acls || identity.is_superuser {
+            return Ok(());
+        }
+        for owner in [key, "common"] {
+            for (set, access) in SETS {
+                // This command returns the whole set, up to a limit.
+                let mut members = cmd("SRANDMEMBER");
+                members.arg(format!("{owner}:{set}")).arg(ITEMS_MAX + 1);
+                let topics: Vec<String> = self.send(&members).await?;
+                entry::check_count(topics.len())?;
+                identity
+                    .grants
+                    .extend(topics.iter().flat_map(|topic| entry::grants(topic, access)));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Ask for Redis {
+    fn ask<'a>(&'a self, question: &'a Question, _: u64) -> BoxFuture<'a, Result<Answer>> {
+        Box::pin(async move {
+            let pattern = self.config.key.as_deref().unwrap_or(match self.config.layout {
+                RedisLayout::Hash => "mqtt_user:{username}",
+                RedisLayout::GoAuth => "{username}",
+            });
+            let key = pattern.replace("{username}", &question.username);
+            let entry = self.entry(&key).await?;
+            if entry.0.is_empty() {
+                return Ok(Answer::NotMine);
+            }
+            let mut answer = entry.answer(&question.username, self.config.salt_encoding)?;
+            if let Answer::Hash(_, identity) = &mut answer {
+                self.add_rights(&key, identity).await?;
+            }
+            Ok(answer)
+        })
+    }
+}
+
+impl Protocol for RedisSource {
+    type Connection = (MultiplexedConnection, SocketTask);
+    type Request = Cmd;
+    type Reply = Value;
+
+    fn address(&self) -> &str {
+        &self.address
+    }
+
+    async fn connect(&self) -> Result<Self::Connection> {
+        let mut login =
+            RedisConnectionInfo::default().set_db(self.database.into()).set_skip_set_lib_name();
+        if let Some(username) = optional_secret(self.username.as_ref()).await? {
+            login = login.set_username(username.as_str());
+        }
+        if let Some(password) = optional_secret(self.password.as_ref()).await? {
+            login = login.set_password(password.as_str());
+        }
+        let tls = (self.tls.mode != TlsMode::Disable).then_some(&self.tls);
+        let stream = net::connect(net::host_and_port(&self.address, PORT)?, tls).await?;
+        let patient = AsyncConnectionConfig::new().set_response_timeout(None);
+        let (client, socket) =
+            MultiplexedConnection::new_with_config(&login, stream, patient).await?;
+        Ok((client, SocketTask::spawn(socket)))
+    }
+
+    async fn exchange(&self, (client, _): &mut Self::Connection, command: &Cmd) -> Result<Value> {
+        command.query_async(client).await.map_err(|error| match error.code() {
+            // The user name chooses the key.
+            Some("WRONGTYPE" | "NOPERM") => Failure::User(error.to_string()),
+            _ => error.into(),
+        })
+    }
+}

@@ -1,0 +1,136 @@
+//! The sources `postgresql` and `mysql`: the queries, and the meaning of their rows.
+
+#[cfg(feature = "mysql")]
+mod mysql;
+#[cfg(feature = "postgresql")]
+mod postgresql;
+
+use std::time::Duration;
+
+use broker_config::SqlSource;
+use broker_identity::{Answer, Identity, Question};
+use futures::future::BoxFuture;
+use serde_json::Value;
+
+use crate::driver::Ask;
+use crate::entry::{self, Entry, READ, SUBSCRIBE, WRITE};
+use crate::failure::{Failure, Result};
+use crate::pool::{Pool, Protocol};
+
+/// A statement and the values that are bound to it.
+struct Query {
+    text: String,
+    username: String,
+    access: Option<u8>,
+}
+
+/// Names and values of the columns, in their order.
+type Row = Vec<(String, Value)>;
+
+trait Database: Send + Sync {
+    fn rows<'a>(&'a self, query: &'a Query) -> BoxFuture<'a, Result<Vec<Row>>>;
+}
+
+impl<P: Protocol<Request = Query, Reply = Vec<Row>>> Database for Pool<P> {
+    fn rows<'a>(&'a self, query: &'a Query) -> BoxFuture<'a, Result<Vec<Row>>> {
+        Box::pin(self.send(query))
+    }
+}
+
+pub(crate) struct Sql {
+    config: SqlSource,
+    database: Box<dyn Database>,
+}
+
+impl Sql {
+    pub(crate) fn postgresql(config: &SqlSource, timeout: Duration) -> Result<Self> {
+        if_built!(
+            "postgresql",
+            Self::new(config, postgresql::Server { config: config.clone(), timeout })
+        )
+    }
+
+    pub(crate) fn mysql(config: &SqlSource, timeout: Duration) -> Result<Self> {
+        if_built!("mysql", Self::new(config, mysql::Server { config: config.clone(), timeout }))
+    }
+
+    fn new(
+        config: &SqlSource,
+        server: impl Protocol<Request = Query, Reply = Vec<Row>> + 'static,
+    ) -> Self {
+        Self {
+            config: config.clone(),
+            database: Box::new(Pool::new(server, config.connections_max)),
+        }
+    }
+
+    async fn rows(&self, text: &str, username: &str, access: Option<u8>) -> Result<Vec<Row>> {
+        self.database.rows(&Query { text: text.into(), username: username.into(), access }).await
+    }
+
+    async fn counts(&self, text: &str, username: &str) -> Result<bool> {
+        match self.rows(text, username, None).await?.first().and_then(|row| row.first()) {
+            None | Some((_, Value::Null)) => Ok(false),
+            Some((name, count)) => entry::flag(count)
+                .ok_or_else(|| Failure::User(format!("the column {name} must be a count"))),
+        }
+    }
+
+    /// Whether the database knows the user of a token.
+    pub(crate) async fn knows(&self, username: &str) -> Result<bool> {
+        Ok(self.config.query.is_empty() || self.counts(&self.config.query, username).await?)
+    }
+
+    /// Asks the superuser query and the ACL query of mosquitto-go-auth.
+    pub(crate) async fn add_rights(&self, identity: &mut Identity) -> Result<()> {
+        if let Some(text) = &self.config.superuser_query {
+            identity.is_superuser = self.counts(text, &identity.name).await?;
+        }
+        let (Some(text), false) = (&self.config.acl_query, identity.is_superuser) else {
+            return Ok(());
+        };
+        for access in [READ, WRITE, SUBSCRIBE] {
+            let rows = self.rows(text, &identity.name, Some(access)).await?;
+            let topics = rows.iter().filter_map(|row| row.first()?.1.as_str());
+            identity.grants.extend(topics.flat_map(|topic| entry::grants(topic, access)));
+        }
+        Ok(())
+    }
+}
+
+impl Ask for Sql {
+    fn ask<'a>(&'a self, question: &'a Question, _: u64) -> BoxFuture<'a, Result<Answer>> {
+        Box::pin(async move {
+            let rows = self.rows(&self.config.query, &question.username, None).await?;
+            let Some(entry) = merge(rows)? else { return Ok(Answer::NotMine) };
+            let mut answer = entry.answer(&question.username, self.config.salt_encoding)?;
+            if let Answer::Hash(_, identity) = &mut answer {
+                self.add_rights(identity).await?;
+            }
+            Ok(answer)
+        })
+    }
+}
+
+/// Makes one entry of the rows of a join. They may differ in their groups only.
+fn merge(rows: Vec<Row>) -> Result<Option<Entry>> {
+    let (mut merged, mut groups) = (None, Vec::new());
+    for row in rows {
+        let first = row.first().map(|(_, value)| value.clone()).unwrap_or_default();
+        let mut entry = Entry(row.into_iter().map(|(name, v)| (name.to_lowercase(), v)).collect());
+        if !entry.0.contains_key("password") {
+            entry.0.entry("password_hash").or_insert(first);
+        }
+        groups.extend(entry.groups()?);
+        groups.extend(entry.field("group_name", "text", entry::name)?);
+        entry.0.retain(|name, _| name != "groups" && Entry::FIELDS.contains(&name.as_str()));
+        if merged.as_ref().is_some_and(|other| *other != entry) {
+            return Err(Failure::User("the query finds several users; make it find one".into()));
+        }
+        merged = Some(entry);
+    }
+    if let Some(entry) = &mut merged {
+        entry.0.insert("groups".into(), groups.into());
+    }
+    Ok(merged)
+}

@@ -1,0 +1,136 @@
+//! Connections to MySQL and MariaDB.
+
+use std::time::Duration;
+
+use broker_config::{RemoteTls, SqlSource, TlsMode};
+use mysql_async::consts::ColumnType;
+use mysql_async::prelude::Queryable as _;
+use mysql_async::{ClientIdentity, Conn, Error, OptsBuilder, SslOpts, Value as Cell};
+use serde_json::Value;
+
+use super::{Query, Row};
+use crate::entry::{self, ITEMS_MAX, REPLY_BYTES_MAX};
+use crate::failure::{Failure, Result};
+use crate::files::optional_secret;
+use crate::net::host_and_port;
+use crate::pool::Protocol;
+use crate::tls::anchors;
+
+const PORT: u16 = 3306;
+/// The library closes an abandoned connection in the background, and waits for the server there.
+const KEEPALIVE: Duration = Duration::from_secs(30);
+/// Errors of a user name with characters that the column's character set lacks.
+const IMPOSSIBLE_TEXT: [u16; 6] = [1267, 1270, 1271, 1300, 3854, 3988];
+/// Errors that depend on one user's data: a subquery with several rows, and wrong values.
+const WRONG_DATA: [u16; 5] = [1242, 1292, 1366, 1411, 1525];
+
+pub(super) struct Server {
+    pub(super) config: SqlSource,
+    pub(super) timeout: Duration,
+}
+
+impl Protocol for Server {
+    type Connection = Conn;
+    type Request = Query;
+    type Reply = Vec<Row>;
+
+    fn address(&self) -> &str {
+        &self.config.address
+    }
+
+    async fn connect(&self) -> Result<Conn> {
+        let SqlSource { address, database, username, password, tls, .. } = &self.config;
+        let options = OptsBuilder::default()
+            .user(optional_secret(username.as_ref()).await?.as_deref())
+            .pass(optional_secret(password.as_ref()).await?.as_deref())
+            .db_name(Some(database))
+            .prefer_socket(false)
+            .tcp_keepalive(Some(KEEPALIVE))
+            .max_allowed_packet(Some(REPLY_BYTES_MAX));
+        let options = if address.starts_with('/') {
+            options.socket(Some(address))
+        } else {
+            let (host, port) = host_and_port(address, PORT)?;
+            options.ip_or_hostname(host).tcp_port(port).ssl_opts(tls_options(tls).await?)
+        };
+        let mut connection = Conn::new(options).await?;
+        // The server must end abandoned queries, and must not cut a list of groups short.
+        // MariaDB knows the first variable, and MySQL the second.
+        for setting in [
+            format!("max_statement_time = {}", self.timeout.as_secs_f64()),
+            format!("max_execution_time = {}", self.timeout.as_millis()),
+            format!("group_concat_max_len = {REPLY_BYTES_MAX}"),
+        ] {
+            match connection.query_drop(format!("SET SESSION {setting}")).await {
+                Ok(()) | Err(Error::Server(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(connection)
+    }
+
+    async fn exchange(&self, connection: &mut Conn, query: &Query) -> Result<Vec<Row>> {
+        match select(connection, query).await {
+            Ok(rows) => entry::check_count(rows.len()).map(|()| rows),
+            Err(Error::Server(e))
+                if IMPOSSIBLE_TEXT.contains(&e.code) && !query.username.is_ascii() =>
+            {
+                Ok(Vec::new())
+            }
+            Err(Error::Server(e)) if WRONG_DATA.contains(&e.code) => {
+                Err(Failure::User(format!("the query failed with error {}", e.code)))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+async fn tls_options(tls: &RemoteTls) -> Result<Option<SslOpts>> {
+    let files = tls.certificate_file.clone().zip(tls.key_file.clone());
+    let identity = files.map(|(chain, key)| ClientIdentity::new(chain.into(), key.into()));
+    let options = SslOpts::default().with_client_identity(identity);
+    Ok(match tls.mode {
+        TlsMode::Disable => None,
+        TlsMode::Require => Some(options.with_danger_accept_invalid_certs(true)),
+        // The library's switch for skipping only the name has no effect with this rustls.
+        TlsMode::VerifyFull | TlsMode::VerifyCa => {
+            let anchors = anchors(tls).await?;
+            let roots = anchors.iter().map(|anchor| anchor.to_vec().into()).collect();
+            Some(options.with_disable_built_in_roots(!anchors.is_empty()).with_root_certs(roots))
+        }
+    })
+}
+
+async fn select(connection: &mut Conn, query: &Query) -> Result<Vec<Row>, Error> {
+    let statement = connection.prep(query.text.as_str()).await?;
+    let mut parameters = vec![Cell::from(query.username.as_str()); statement.num_params().into()];
+    if let (Some(access), Some(second)) = (query.access, parameters.get_mut(1)) {
+        *second = access.into();
+    }
+    let mut result = connection.exec_iter(statement, parameters).await?;
+    let mut rows = Vec::new();
+    while rows.len() <= ITEMS_MAX
+        && let Some(row) = result.next().await?
+    {
+        let cells = row.columns_ref().iter().enumerate().map(|(index, column)| {
+            (column.name_str().into_owned(), value(column.column_type(), row.as_ref(index)))
+        });
+        rows.push(cells.collect());
+    }
+    Ok(rows)
+}
+
+fn value(column: ColumnType, cell: Option<&Cell>) -> Value {
+    match cell {
+        Some(Cell::NULL) => Value::Null,
+        Some(Cell::Bytes(bits)) if column == ColumnType::MYSQL_TYPE_BIT => {
+            bits.iter().any(|byte| *byte != 0).into()
+        }
+        Some(Cell::Bytes(bytes)) => entry::text(bytes),
+        Some(&Cell::Int(number)) => number.into(),
+        Some(&Cell::UInt(number)) => number.into(),
+        Some(&Cell::Double(number)) => number.into(),
+        // A date arrives without its time zone.
+        _ => entry::unreadable(),
+    }
+}

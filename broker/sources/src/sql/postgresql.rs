@@ -1,0 +1,191 @@
+//! Connections to PostgreSQL. A query is one unnamed statement, which keeps no state in a pooler.
+
+use std::error::Error;
+use std::pin::pin;
+use std::time::Duration;
+
+use broker_config::{RemoteTls, SqlSource, TlsMode};
+use bytes::BytesMut;
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde_json::Value;
+use tokio_postgres::config::SslMode;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::types::{Format, FromSql, IsNull, Kind, ToSql, Type, to_sql_checked};
+use tokio_postgres::{Client, Config};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use super::{Query, Row};
+use crate::entry::{self, ITEMS_MAX};
+use crate::failure::{Failure, Result};
+use crate::files::optional_secret;
+use crate::net::{SocketTask, host_and_port};
+use crate::pool::Protocol;
+use crate::tls::client_config;
+
+const PORT: u16 = 5432;
+/// PostgreSQL counts time from the year 2000.
+const EPOCH_UNIX_SECONDS: i64 = 946_684_800;
+/// The user name can't be a value of the column, such as a UUID or a text in Latin-1.
+const IMPOSSIBLE_VALUE: [SqlState; 4] = [
+    SqlState::INVALID_TEXT_REPRESENTATION,
+    SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+    SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+    SqlState::UNTRANSLATABLE_CHARACTER,
+];
+
+type Converted<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+pub(super) struct Server {
+    pub(super) config: SqlSource,
+    pub(super) timeout: Duration,
+}
+
+pub(super) struct Connection {
+    client: Client,
+    socket: Option<SocketTask>,
+    tls: MakeRustlsConnect,
+    timeout: Duration,
+    is_busy: bool,
+}
+
+impl Drop for Connection {
+    /// Cancels an abandoned query. Behind a lock, such queries would fill the server's connections.
+    fn drop(&mut self) {
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        let cancel = self.is_busy.then(|| (self.client.cancel_token(), self.tls.clone()));
+        let socket = self.socket.take();
+        runtime.spawn(tokio::time::timeout(self.timeout, async move {
+            if let Some((token, tls)) = cancel {
+                let _ = token.cancel_query(tls).await;
+            } else if let Some(socket) = socket {
+                // The task says goodbye, so that the server logs no lost connection.
+                socket.finish().await;
+            }
+        }));
+    }
+}
+
+impl Protocol for Server {
+    type Connection = Connection;
+    type Request = Query;
+    type Reply = Vec<Row>;
+
+    fn address(&self) -> &str {
+        &self.config.address
+    }
+
+    async fn connect(&self) -> Result<Connection> {
+        let SqlSource { address, database, username, password, tls, .. } = &self.config;
+        let is_socket = address.starts_with('/');
+        let (host, port) = match address.rsplit_once("/.s.PGSQL.") {
+            Some((folder, port)) => (folder, port.parse()?),
+            None if is_socket => (address.as_str(), PORT),
+            None => host_and_port(address, PORT)?,
+        };
+        let mut config = Config::new();
+        config.host(host).port(port).dbname(database).application_name("dunlin");
+        if let Some(username) = optional_secret(username.as_ref()).await? {
+            config.user(username.as_str());
+        }
+        if let Some(password) = optional_secret(password.as_ref()).await? {
+            config.password(password.as_bytes());
+        }
+        // The library wants a connector in any case. This one reads no files.
+        let unused = RemoteTls { mode: TlsMode::Require, ..RemoteTls::default() };
+        let is_plain = is_socket || tls.mode == TlsMode::Disable;
+        let (mode, tls) =
+            if is_plain { (SslMode::Disable, &unused) } else { (SslMode::Require, tls) };
+        let tls = MakeRustlsConnect::new(client_config(tls).await?);
+        let (client, socket) = config.ssl_mode(mode).connect(tls.clone()).await?;
+        let socket = Some(SocketTask::spawn(socket));
+        Ok(Connection { client, socket, tls, timeout: self.timeout, is_busy: false })
+    }
+
+    async fn exchange(&self, connection: &mut Connection, query: &Query) -> Result<Vec<Row>> {
+        connection.is_busy = true;
+        let outcome = select(&connection.client, query).await;
+        entry::check_count(outcome.as_ref().map_or(0, Vec::len))?;
+        connection.is_busy = false;
+        outcome.or_else(|error| match error.code() {
+            Some(code) if IMPOSSIBLE_VALUE.contains(code) => Ok(Vec::new()),
+            // These classes depend on the data, which the server's message may show.
+            Some(code) if matches!(code.code().get(..2), Some("21" | "22" | "P0")) => {
+                Err(Failure::User(format!("the query failed with SQLSTATE {}", code.code())))
+            }
+            _ => Err(error.into()),
+        })
+    }
+}
+
+async fn select(client: &Client, query: &Query) -> Result<Vec<Row>, tokio_postgres::Error> {
+    let mut parameters = vec![(Untyped(query.username.clone()), Type::UNKNOWN)];
+    if let Some(access) = query.access.filter(|_| query.text.contains("$2")) {
+        parameters.push((Untyped(access.to_string()), Type::UNKNOWN));
+    }
+    let mut stream =
+        pin!(client.query_typed_raw(&query.text, parameters).await?.take(ITEMS_MAX + 1));
+    let mut rows = Vec::new();
+    while let Some(row) = stream.try_next().await? {
+        let value = |index| row.try_get(index).map_or_else(|_| entry::unreadable(), |Cell(v)| v);
+        let columns = row.columns().iter().enumerate();
+        rows.push(
+            columns.map(|(index, column)| (column.name().to_owned(), value(index))).collect(),
+        );
+    }
+    Ok(rows)
+}
+
+/// A bound value in text form. The server gives it the type that the query needs.
+#[derive(Debug)]
+struct Untyped(String);
+
+impl ToSql for Untyped {
+    fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Converted<IsNull> {
+        out.extend_from_slice(self.0.as_bytes());
+        Ok(IsNull::No)
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    fn encode_format(&self, _: &Type) -> Format {
+        Format::Text
+    }
+
+    to_sql_checked!();
+}
+
+/// The value of a column of any type.
+struct Cell(Value);
+
+impl FromSql<'_> for Cell {
+    fn from_sql(ty: &Type, raw: &[u8]) -> Converted<Self> {
+        let time = |seconds: i64| Value::from((seconds + EPOCH_UNIX_SECONDS).max(0));
+        Ok(Self(match (ty, ty.kind()) {
+            (&Type::BOOL, _) => bool::from_sql(ty, raw)?.into(),
+            (&Type::INT2, _) => i16::from_sql(ty, raw)?.into(),
+            (&Type::INT4, _) => i32::from_sql(ty, raw)?.into(),
+            (&Type::INT8, _) => i64::from_sql(ty, raw)?.into(),
+            (&Type::FLOAT8, _) => f64::from_sql(ty, raw)?.to_string().into(),
+            (&Type::TIMESTAMP | &Type::TIMESTAMPTZ, _) => time(i64::from_sql(ty, raw)? / 1_000_000),
+            (&Type::DATE, _) => time(i64::from(i32::from_sql(ty, raw)?) * 86_400),
+            (&Type::JSON, _) => serde_json::from_slice(raw)?,
+            // A version byte comes first.
+            (&Type::JSONB, _) => serde_json::from_slice(raw.get(1..).unwrap_or_default())?,
+            (&Type::BPCHAR, _) => entry::text(raw.trim_ascii_end()),
+            (&Type::BYTEA, _) | (_, Kind::Enum(_)) => entry::text(raw),
+            (_, Kind::Array(_)) => Vec::from_sql(ty, raw)?.into_iter().map(|Self(v)| v).collect(),
+            _ if <&str as FromSql>::accepts(ty) => entry::text(raw),
+            _ => entry::unreadable(),
+        }))
+    }
+
+    fn from_sql_null(_: &Type) -> Converted<Self> {
+        Ok(Self(Value::Null))
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+}

@@ -1,0 +1,81 @@
+//! Redis, and the TLS settings that the sources share.
+
+use broker_config::{RedisLayout, RedisSource, RemoteTls, TlsMode};
+use test_servers::{Redis, hash};
+
+use crate::support::*;
+
+#[tokio::test]
+async fn a_hash_in_redis_is_a_user() {
+    let Some(mut redis) = Redis::start() else { return };
+    let hash = hash("pw");
+    redis.commands(&format!(
+        "ACL SETUSER reader on >read ~mqtt_user:* +hmget +select
+         SELECT 2
+         HSET mqtt_user:pump password_hash {hash} groups a,b bytes_per_second 9
+         HSET mqtt_user:off password {hash} disabled true
+         SET mqtt_user:odd text"
+    ));
+    let config = RedisSource { database: 2, ..redis.source() };
+    let driver = driver!(redis, config.clone());
+    expect(&driver, "off", "Disabled").await;
+    expect(&driver, "odd", "Unusable…WRONGTYPE").await;
+    expect(&driver, "*\r\nFLUSHALL\r\n", "NotMine").await;
+    assert_eq!(identity(&driver, "pump", None).await.quotas.bytes_per_second, Some(9));
+    for (password, expected) in [("read", "pump [a|b]"), ("wrong", "Unavailable…")] {
+        let (username, password) = (Some("reader".into()), Some(password.into()));
+        let config = RedisSource { username, password, ..config.clone() };
+        expect(&driver!(redis, config), "pump", expected).await;
+    }
+    redis.server.restart();
+    expect(&driver, "pump", "pump [a|b]").await;
+    redis.server.stop();
+    expect(&driver, "pump", "Unavailable…").await;
+}
+
+#[tokio::test]
+async fn the_keys_of_go_auth_give_rights() {
+    let Some(redis) = Redis::start() else { return };
+    let hash = hash("pw");
+    redis.commands(&format!(
+        "MSET pump {hash} root {hash} root:su true\nSADD pump:rwacls a\nSADD common:sacls b"
+    ));
+    let config =
+        RedisSource { layout: RedisLayout::GoAuth, superusers: true, acls: true, ..redis.source() };
+    let driver = driver!(redis, config);
+    let pump = identity(&driver, "pump", None).await;
+    assert_eq!(
+        grants(&pump),
+        ["a PublishClientReceive", "a PublishClientSend", "b SubscribePattern"]
+    );
+    assert!(!pump.is_superuser && identity(&driver, "root", None).await.is_superuser);
+    expect(&driver, "nobody", "NotMine").await;
+    assert_like(&login(&driver, "root:su", "true").await, "Unusable…");
+}
+
+#[tokio::test]
+async fn each_tls_mode_checks_what_it_promises() {
+    let (Some(redis), Some(other)) = (Redis::start(), Redis::start()) else { return };
+    let at = |host, tls| {
+        let address = redis.source().address.replace("127.0.0.1", host);
+        driver!(redis, RedisSource { address, tls, ..redis.source() })
+    };
+    for (mode, host, trusted, expected) in [
+        (TlsMode::VerifyFull, "127.0.0.1", &redis, "NotMine"),
+        (TlsMode::VerifyFull, "localhost", &redis, "Unavailable…not valid for name"),
+        (TlsMode::VerifyFull, "127.0.0.1", &other, "Unavailable…certificate"),
+        (TlsMode::VerifyCa, "localhost", &redis, "NotMine"),
+        (TlsMode::VerifyCa, "127.0.0.1", &other, "Unavailable…certificate"),
+        (TlsMode::Require, "localhost", &other, "NotMine"),
+    ] {
+        expect(&at(host, RemoteTls { mode, ..trusted.server.tls() }), "a", expected).await;
+    }
+    redis.commands("CONFIG SET tls-auth-clients yes");
+    expect(&at("127.0.0.1", redis.server.tls()), "a", "Unavailable…").await;
+    for (key, expected) in [("key.pem", "NotMine"), ("log", "Unavailable…a key in PEM")] {
+        let [certificate_file, key_file] =
+            ["cert.pem", key].map(|n| Some(redis.server.folder().join(n)));
+        let tls = RemoteTls { certificate_file, key_file, ..redis.server.tls() };
+        expect(&at("127.0.0.1", tls), "a", expected).await;
+    }
+}

@@ -1,0 +1,180 @@
+//! A server's process, with its own folder, ports and certificate.
+
+use std::fs::{self, File};
+use std::io::{Seek as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use broker_config::RemoteTls;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+const START_MAX: Duration = Duration::from_secs(120);
+
+/// A running server. Dropping it stops the process and removes the folder.
+pub struct Server {
+    pub(crate) site: Site,
+    command: Command,
+    ready: &'static str,
+    stop: Signal,
+    child: Option<Child>,
+}
+
+/// Two free ports, and a folder with `ca.pem`, `cert.pem` and `key.pem` for 127.0.0.1.
+pub(crate) struct Site {
+    pub(crate) folder: TempDir,
+    pub(crate) port: u16,
+    /// For servers that offer TLS on a second port.
+    pub(crate) tls_port: u16,
+}
+
+impl Site {
+    pub(crate) fn new() -> Self {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let site = Self { folder, port: free_port(), tls_port: free_port() };
+        site.write_certificates().expect("certificates");
+        site
+    }
+
+    fn write_certificates(&self) -> Result<(), rcgen::Error> {
+        let mut ca = CertificateParams::default();
+        ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        ca.distinguished_name.push(DnType::CommonName, "test CA");
+        let ca = CertifiedIssuer::self_signed(ca, KeyPair::generate()?)?;
+        let key = KeyPair::generate()?;
+        let leaf = CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &ca)?;
+        self.write("ca.pem", &ca.pem());
+        self.write("cert.pem", &leaf.pem());
+        self.write("key.pem", &key.serialize_pem());
+        Ok(())
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    pub(crate) fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).expect("a writable folder");
+        fs::set_permissions(self.path(name), fs::Permissions::from_mode(0o600)).expect("own file");
+    }
+
+    /// A command that runs in the folder. Spaces separate the arguments, and `@` is the folder.
+    pub(crate) fn command(&self, program: impl AsRef<Path>, arguments: &str) -> Command {
+        let folder = self.folder.path().to_string_lossy();
+        let mut command = Command::new(program.as_ref());
+        command.args(arguments.split_whitespace().map(|word| word.replace('@', &folder)));
+        command.current_dir(&self.folder).env("LC_ALL", "C");
+        command
+    }
+
+    /// Starts `command`, and waits until it prints `ready` and listens.
+    pub(crate) fn serve(self, command: Command, ready: &'static str, stop: Signal) -> Server {
+        let mut server = Server { site: self, command, ready, stop, child: None };
+        server.restart();
+        server
+    }
+}
+
+impl Server {
+    /// The port on 127.0.0.1.
+    pub fn port(&self) -> u16 {
+        self.site.port
+    }
+
+    /// `127.0.0.1:port`.
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.port())
+    }
+
+    /// The folder with the server's data, `log`, `ca.pem`, `cert.pem` and `key.pem`.
+    pub fn folder(&self) -> &Path {
+        self.site.folder.path()
+    }
+
+    /// Settings that trust the server's certificate.
+    pub fn tls(&self) -> RemoteTls {
+        RemoteTls { ca_file: Some(self.site.path("ca.pem")), ..RemoteTls::default() }
+    }
+
+    /// Stops the process, and keeps its data.
+    pub fn stop(&mut self) {
+        if let Some(mut child) = self.child.take()
+            && matches!(child.try_wait(), Ok(None))
+        {
+            let _ = kill_process(Pid::from_child(&child), self.stop);
+            let _ = child.wait();
+        }
+    }
+
+    /// Stops the process if it runs, and starts it on the same ports.
+    pub fn restart(&mut self) {
+        self.stop();
+        let (address, path) = (self.address(), self.site.path("log"));
+        let log = File::create(&path).expect("a writable folder");
+        self.command.stdin(Stdio::null()).stdout(log.try_clone().expect("a file")).stderr(log);
+        let child = self.child.insert(self.command.spawn().expect("the server's program"));
+        let deadline = Instant::now() + START_MAX;
+        loop {
+            let is_alive = matches!(child.try_wait(), Ok(None));
+            let log = fs::read_to_string(&path).unwrap_or_default();
+            assert!(is_alive && Instant::now() < deadline, "the server did not start:\n{log}");
+            if log.contains(self.ready) && TcpStream::connect(&address).is_ok() {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// A port below those of outgoing connections and of the tests' brokers, so a restart finds it free.
+fn free_port() -> u16 {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    let start = std::process::id().wrapping_mul(101);
+    loop {
+        let offset = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 6_000;
+        let port = 12_000 + offset as u16;
+        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            return port;
+        }
+    }
+}
+
+/// Runs a command with `input`, and returns its output.
+pub(crate) fn run(command: &mut Command, input: &str) -> String {
+    let mut file = tempfile::tempfile().expect("a temporary file");
+    file.write_all(input.as_bytes()).and_then(|()| file.rewind()).expect("a writable file");
+    let output = command.stdin(file).output().unwrap_or_else(|e| panic!("{command:?}: {e}"));
+    let [out, errors] = [&output.stdout, &output.stderr].map(|b| String::from_utf8_lossy(b));
+    assert!(output.status.success(), "{command:?} failed:\n{errors}\n{out}");
+    out.trim().to_owned()
+}
+
+/// Finds a program on `PATH`, or where Debian puts servers.
+pub(crate) fn program(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let folders = versions.map(|version| version.path().join("bin"));
+    let folders = folders.chain(std::env::split_paths(&path)).chain(["/usr/sbin".into()]);
+    installed(name, folders.map(|folder| folder.join(name)).find(|file| file.is_file()))
+}
+
+/// Reports a missing program. With `DUNLIN_TEST_REQUIRE=all` that is a failure.
+pub(crate) fn installed(name: &str, found: Option<PathBuf>) -> Option<PathBuf> {
+    if found.is_none() {
+        let all = std::env::var_os("DUNLIN_TEST_REQUIRE").is_some_and(|what| what == "all");
+        assert!(!all, "DUNLIN_TEST_REQUIRE=all, but {name} is not installed");
+        eprintln!("left out: {name} is not installed");
+    }
+    found
+}
