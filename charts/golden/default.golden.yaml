@@ -34,6 +34,135 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: "mqtt-operator-0.1.0"
 ---
+# Source: mqtt-operator/templates/admin-api.yaml
+# The operator answers the requests for its own signer, and asks RBAC for the sender's role.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: mqtt-operator-signer
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+rules:
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests]
+    verbs: [list, watch]
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests/approval, certificatesigningrequests/status]
+    verbs: [update]
+  - apiGroups: [certificates.k8s.io]
+    resources: [signers]
+    resourceNames: [mqtt.dunlin.io/admin-api]
+    verbs: [approve, sign]
+  - apiGroups: [authorization.k8s.io]
+    resources: [subjectaccessreviews]
+    verbs: [create]
+---
+# Source: mqtt-operator/templates/admin-api.yaml
+# For people, by a ClusterRoleBinding: they may ask for a certificate. This alone gives no role.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: mqtt-operator-api-login
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+    mqtt.dunlin.io/login: "true"
+rules:
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests]
+    verbs: [create, get]
+---
+# Source: mqtt-operator/templates/admin-api.yaml
+# For people, by a RoleBinding: the role viewer in the admin API of a namespace's clusters.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: mqtt-operator-api-viewer
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+rules:
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters/viewer]
+    verbs: [use]
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods, persistentvolumeclaims, events]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods/portforward]
+    verbs: [get, create]
+---
+# Source: mqtt-operator/templates/admin-api.yaml
+# For people, by a RoleBinding: the role operator in the admin API of a namespace's clusters.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: mqtt-operator-api-operator
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+rules:
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters/operator]
+    verbs: [use]
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods, persistentvolumeclaims, events]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods/portforward]
+    verbs: [get, create]
+  - apiGroups: [""] # the logs hold the audit trail
+    resources: [pods/log]
+    verbs: [get]
+---
+# Source: mqtt-operator/templates/admin-api.yaml
+# For people, by a RoleBinding: the role administrator in the admin API of a namespace's clusters.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: mqtt-operator-api-administrator
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+rules:
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters/administrator]
+    verbs: [use]
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods, persistentvolumeclaims, events]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods/portforward]
+    verbs: [get, create]
+  - apiGroups: [""] # the logs hold the audit trail
+    resources: [pods/log]
+    verbs: [get]
+---
 # Source: mqtt-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -136,6 +265,21 @@ rules:
     resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
     verbs: [create, update, patch, delete, deletecollection]
 ---
+# Source: mqtt-operator/templates/admin-api.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: mqtt-operator-signer
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mqtt-operator-signer}
+subjects:
+  - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
+---
 # Source: mqtt-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -234,6 +378,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DUNLIN_OPERATOR_IMAGE # backups and restores run it as Jobs
               value: "ghcr.io/dunlin/mqtt-operator:0.1.0"
+            - {name: DUNLIN_PERSONAL_CERTIFICATES, value: "true"}
             - {name: DUNLIN_LOG, value: "info"}
             - {name: DUNLIN_LOG_FORMAT, value: "json"}
           ports:

@@ -66,6 +66,135 @@ data:
     {"datasource":{"type":"prometheus","uid":"${datasource}"},"fieldConfig":{"defaults":{"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":20},"id":13,"targets":[{"expr":"sum by (change) (rate(mqtt_operator_policy_records_sent_total{namespace=\"$operator_namespace\"}[$__rate_interval]))","legendFormat":"{{change}}","refId":"A"}],"title":"Policy records sent","type":"timeseries"}],"refresh":"30s","schemaVersion":39,"tags":["dunlin"],"templating":{"list":[{"name":"datasource","query":"prometheus","type":"datasource"},
     {"datasource":{"type":"prometheus","uid":"${datasource}"},"name":"operator_namespace","query":"label_values(mqtt_operator_leader, namespace)","refresh":2,"regex":"","sort":1,"type":"query"}]},"time":{"from":"now-3h","to":"now"},"title":"Dunlin / Operator","uid":"dunlin-operator"}
 ---
+# Source: mqtt-operator/templates/admin-api.yaml
+# The operator answers the requests for its own signer, and asks RBAC for the sender's role.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: mqtt-operator-signer
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+rules:
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests]
+    verbs: [list, watch]
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests/approval, certificatesigningrequests/status]
+    verbs: [update]
+  - apiGroups: [certificates.k8s.io]
+    resources: [signers]
+    resourceNames: [mqtt.dunlin.io/admin-api]
+    verbs: [approve, sign]
+  - apiGroups: [authorization.k8s.io]
+    resources: [subjectaccessreviews]
+    verbs: [create]
+---
+# Source: mqtt-operator/templates/admin-api.yaml
+# For people, by a ClusterRoleBinding: they may ask for a certificate. This alone gives no role.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: mqtt-operator-api-login
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+    mqtt.dunlin.io/login: "true"
+rules:
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests]
+    verbs: [create, get]
+---
+# Source: mqtt-operator/templates/admin-api.yaml
+# For people, by a RoleBinding: the role viewer in the admin API of a namespace's clusters.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: mqtt-operator-api-viewer
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+rules:
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters/viewer]
+    verbs: [use]
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods, persistentvolumeclaims, events]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods/portforward]
+    verbs: [get, create]
+---
+# Source: mqtt-operator/templates/admin-api.yaml
+# For people, by a RoleBinding: the role operator in the admin API of a namespace's clusters.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: mqtt-operator-api-operator
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+rules:
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters/operator]
+    verbs: [use]
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods, persistentvolumeclaims, events]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods/portforward]
+    verbs: [get, create]
+  - apiGroups: [""] # the logs hold the audit trail
+    resources: [pods/log]
+    verbs: [get]
+---
+# Source: mqtt-operator/templates/admin-api.yaml
+# For people, by a RoleBinding: the role administrator in the admin API of a namespace's clusters.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: mqtt-operator-api-administrator
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+rules:
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters/administrator]
+    verbs: [use]
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods, persistentvolumeclaims, events]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods/portforward]
+    verbs: [get, create]
+  - apiGroups: [""] # the logs hold the audit trail
+    resources: [pods/log]
+    verbs: [get]
+---
 # Source: mqtt-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -168,6 +297,21 @@ rules:
     resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
     verbs: [create, update, patch, delete, deletecollection]
 ---
+# Source: mqtt-operator/templates/admin-api.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: mqtt-operator-signer
+  labels:
+    app.kubernetes.io/name: mqtt-operator
+    app.kubernetes.io/instance: mqtt-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: "mqtt-operator-0.1.0"
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mqtt-operator-signer}
+subjects:
+  - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
+---
 # Source: mqtt-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -269,6 +413,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DUNLIN_OPERATOR_IMAGE # backups and restores run it as Jobs
               value: "ghcr.io/dunlin/mqtt-operator:0.1.0"
+            - {name: DUNLIN_PERSONAL_CERTIFICATES, value: "true"}
             - {name: DUNLIN_LOG, value: "info"}
             - {name: DUNLIN_LOG_FORMAT, value: "json"}
           ports:

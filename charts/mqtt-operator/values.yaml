@@ -17,6 +17,10 @@ replicas: 2
 # a list, the operator gets a Role in each of these namespaces, which must exist, and nothing elsewhere.
 watchNamespaces: []
 
+# Whether Kubernetes users get roles in the brokers' admin API by RBAC: true, false, or Auto (unless watchNamespaces is
+# set). The operator then has cluster-wide rights on CertificateSigningRequests and SubjectAccessReviews.
+personalCertificates: Auto
+
 # Whether the API server gives an MqttUser its finalizer as it is made, where it knows MutatingAdmissionPolicy (Kubernetes 1.36).
 finalizerAtCreation: true
 

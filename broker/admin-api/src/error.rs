@@ -33,9 +33,9 @@ pub struct LeaderHint {
 pub enum Reason {
     /// 400: the body is not JSON, or the path's parameter is malformed.
     BadRequest,
-    /// 401: no client certificate was presented.
+    /// 401: no valid client certificate or token was presented.
     Unauthenticated,
-    /// 403: the client certificate is not one that may administer.
+    /// 403: the caller's role is too low.
     Forbidden,
     /// 404: no such path.
     NotFound,
@@ -61,6 +61,12 @@ pub enum Reason {
     IsLeader,
     /// 409: the backup is of another cluster, and that was not allowed.
     ForeignBackup,
+    /// 409: the name is taken.
+    AlreadyExists,
+    /// 409: a record has another owner; the message says where to change it.
+    OwnedByAnother,
+    /// 409: the request needs a feature level that the cluster has not reached.
+    FeatureLevelTooLow,
     /// 413: the body is longer than the path takes.
     PayloadTooLarge,
     /// 422: well-formed, but a field's value can't be; the message names it.
@@ -99,6 +105,9 @@ impl Reason {
             | Self::NotCaughtUp
             | Self::WouldLoseQuorum
             | Self::IsLeader
+            | Self::AlreadyExists
+            | Self::OwnedByAnother
+            | Self::FeatureLevelTooLow
             | Self::ForeignBackup => 409,
             Self::PayloadTooLarge => 413,
             Self::InvalidField | Self::InvalidBackup => 422,

@@ -4,14 +4,15 @@
 //! in `broker-policy` only. Pure: serde types and constants, no HTTP.
 //!
 //! Conventions of the API:
-//! - HTTPS on the admin listener; every path needs a client certificate of the cluster's admin
-//!   intermediate, except [`path::HEALTHZ`], [`path::READYZ`] and [`path::METRICS`].
+//! - HTTPS on the admin listener; every path needs an [`AdminRole`], by a client certificate or a
+//!   token, except [`path::HEALTHZ`], [`path::READYZ`] and [`path::METRICS`].
 //! - JSON bodies in UTF-8 with `snake_case` keys. Unknown keys are ignored in answers (a broker may
 //!   be newer than the operator) and refused in requests (a typo must not be silent).
 //! - Every answer with a status of 400 or more holds an [`ErrorBody`].
 //! - Points in time are Unix seconds; digests and fingerprints are lower-case hexadecimal.
 
 mod access;
+mod audit;
 mod backup;
 mod client_list;
 mod clients;
@@ -19,14 +20,17 @@ mod cluster;
 mod drain;
 mod error;
 mod node_id;
+mod person;
 mod policy;
+mod roles;
 mod status;
 mod usage;
 mod view;
 
 pub mod path;
 
-pub use access::{AccessAction, AccessDecision, AccessRequest};
+pub use access::{AccessAction, AccessDecision, AccessRequest, OutsideIdentity};
+pub use audit::{AuditLine, AuditPage, AuditQuery};
 pub use backup::{BackupHeader, Restored};
 pub use client_list::{ClientList, ClientPage, ClientQuery};
 pub use clients::{
@@ -40,7 +44,16 @@ pub use cluster::{
 pub use drain::{DrainRequest, DrainStatus};
 pub use error::{ErrorBody, LeaderHint, Reason};
 pub use node_id::{NodeId, NodeIdError};
+pub use person::{
+    Forgotten, MessagePlace, Person, PersonCursor, PersonMessage, PersonMessages, PersonRecord,
+    PersonRequest, PersonStep,
+};
 pub use policy::PolicyChangeApplied;
+pub use roles::{
+    AdminRole, COMMON_NAME_BYTES_MAX, CertificateBinding, NameRequest, OPERATOR_COMMON_NAME,
+    RoleChanged, TokenCreated, TokenRequest, TokenSummary, WhoAmI, cluster_organisation,
+    is_common_name, names_other_cluster,
+};
 pub use status::{
     BrokerState, BrokerStatus, CertificateStatus, Connects, Member, PeerLink, PolicyCounts,
     PolicyStatus, RaftStatus, ReloadError, Role, ServedCertificate,

@@ -5,7 +5,7 @@ pub const HEALTHZ: &str = "/healthz";
 /// `GET`: 200 when the broker may be given clients, else 503 with the reason. No certificate
 /// needed. Text.
 pub const READYZ: &str = "/readyz";
-/// `GET`: metrics in the Prometheus text format. No certificate needed.
+/// `GET`: metrics in the Prometheus text format. Open, unless `admin.metrics_need_viewer` is set.
 pub const METRICS: &str = "/metrics";
 /// `GET`: [`crate::BrokerStatus`].
 pub const STATUS: &str = "/v1/status";
@@ -16,6 +16,8 @@ pub const POLICY_BUCKETS: &str = "/v1/policy/buckets";
 /// `POST` a `broker_policy` change: [`crate::PolicyChangeApplied`]. On any broker; it is handed to
 /// the leader.
 pub const POLICY_CHANGES: &str = "/v1/policy/changes";
+/// `POST` a list of record keys: owner and origin of those that others than the operator own.
+pub const POLICY_OWNERS: &str = "/v1/policy/owners";
 /// `POST` [`crate::BootstrapRequest`]: [`crate::MembershipChanged`]. On the one broker that founds
 /// the cluster.
 pub const BOOTSTRAP: &str = "/v1/cluster/bootstrap";
@@ -50,3 +52,21 @@ pub const CLIENTS_LIST: &str = "/v1/clients/list";
 pub const CLIENTS_DESCRIBE: &str = "/v1/clients/describe";
 /// `POST` [`crate::DisconnectRequest`]: [`crate::Disconnected`]. On the client's broker.
 pub const CLIENTS_DISCONNECT: &str = "/v1/clients/disconnect";
+/// `GET`: [`crate::WhoAmI`].
+pub const WHOAMI: &str = "/v1/whoami";
+/// `GET`: a list of [`crate::TokenSummary`]. `POST` [`crate::TokenRequest`]: [`crate::TokenCreated`].
+pub const TOKENS: &str = "/v1/tokens";
+/// `POST` [`crate::NameRequest`]: [`crate::RoleChanged`].
+pub const TOKENS_REVOKE: &str = "/v1/tokens/revoke";
+/// `GET`: a list of [`crate::CertificateBinding`]. `POST` one: [`crate::RoleChanged`].
+pub const BINDINGS: &str = "/v1/bindings";
+/// `POST` [`crate::NameRequest`]: [`crate::RoleChanged`].
+pub const BINDINGS_REMOVE: &str = "/v1/bindings/remove";
+/// `GET` with the query [`crate::AuditQuery`]: [`crate::AuditPage`]. On any broker.
+pub const AUDIT: &str = "/v1/audit";
+/// `POST` [`crate::PersonRequest`]: [`crate::Person`]. On every broker.
+pub const PERSON_DESCRIBE: &str = "/v1/person/describe";
+/// `POST` [`crate::PersonRequest`]: [`crate::PersonMessages`]. On every broker.
+pub const PERSON_EXPORT: &str = "/v1/person/export";
+/// `POST` [`crate::PersonRequest`]: [`crate::Forgotten`]. On every broker.
+pub const PERSON_FORGET: &str = "/v1/person/forget";

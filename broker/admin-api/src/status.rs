@@ -1,5 +1,7 @@
 //! What a broker says about itself: enough for the operator to plan and to report truthfully.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{DrainStatus, NodeId};
@@ -53,6 +55,9 @@ pub struct BrokerStatus {
     /// How full the broker is; `None` from an older broker.
     #[serde(default)]
     pub usage: Option<crate::Usage>,
+    /// The sources of identity whose latest question has failed, each with the cause.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing_sources: BTreeMap<String, String>,
 }
 
 /// Clients' attempts to connect since the process started.

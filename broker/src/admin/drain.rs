@@ -2,17 +2,21 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use broker_admin_api::{DrainRequest, DrainStatus, Reason};
+use broker_records::Actor;
+use broker_records::audit::Note;
 
 use super::AdminContext;
 use super::refusal::Refusal;
 use super::routes::{Answer, Body};
+use crate::audit::acted;
 use crate::hub::Drain;
 
 pub(super) async fn begin(
     State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
     body: Body<DrainRequest>,
 ) -> Answer<DrainStatus> {
     let Json(request) = body?;
@@ -29,7 +33,10 @@ pub(super) async fn begin(
         "drain asked for"
     );
     // The hub closes the gate and has the workers move their clients.
-    context.drain.send_replace(drain);
+    if context.drain.send_replace(drain).is_some() != request.enabled {
+        let deed = if request.enabled { "began" } else { "ended" };
+        acted(Note::action(actor, format!("{deed} a drain of {}", context.links.name())));
+    }
     Ok(Json(read(&context)))
 }
 

@@ -1,16 +1,19 @@
 //! Steps of the membership and of leadership, as they are asked for.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, DemoteRequest, MembershipChanged, NodeId, PromoteRequest,
     Reason, RemoveRequest, TransferAccepted, TransferRequest,
 };
 use broker_core::types::NodeId as CoreNodeId;
+use broker_records::Actor;
+use broker_records::audit::Note;
 
 use super::refusal::Refusal;
 use super::routes::{Answer, Body};
 use super::{AdminContext, status};
+use crate::audit::acted;
 use crate::cluster::meta::MetaStatus;
 
 fn changed(status: &MetaStatus) -> Json<MembershipChanged> {
@@ -66,30 +69,38 @@ pub(super) async fn promote(
 
 pub(super) async fn demote(
     State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
     body: Body<DemoteRequest>,
 ) -> Answer<MembershipChanged> {
     let Json(request) = body?;
     tracing::info!(node_id = %request.node_id, "taking a voter's vote");
     let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
-    Ok(changed(&context.meta.demote(node, expected).await?))
+    let status = context.meta.demote(node, expected).await?;
+    acted(Note::action(actor, format!("took the vote of the member {node}")));
+    Ok(changed(&status))
 }
 
 pub(super) async fn remove(
     State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
     body: Body<RemoveRequest>,
 ) -> Answer<MembershipChanged> {
     let Json(request) = body?;
     tracing::info!(node_id = %request.node_id, "removing a member");
     let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
-    Ok(changed(&context.meta.remove(node, expected).await?))
+    let status = context.meta.remove(node, expected).await?;
+    acted(Note::action(actor, format!("removed the member {node}")));
+    Ok(changed(&status))
 }
 
 pub(super) async fn transfer(
     State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
     body: Body<TransferRequest>,
 ) -> Answer<TransferAccepted> {
     let Json(request) = body?;
     let to = context.meta.transfer_leader(request.to.map(core)).await?;
     tracing::info!(node_id = %to, "handing leadership over");
+    acted(Note::action(actor, format!("handed leadership to the member {to}")));
     Ok(Json(TransferAccepted { to: NodeId(to.0) }))
 }

@@ -6,16 +6,24 @@
 //! those of `broker_admin_api`.
 
 mod access;
+mod audit;
 mod backup;
+mod binding;
+mod caller;
 mod clients;
 mod cluster;
+mod console;
 mod drain;
+mod guard;
 mod membership;
 mod permits;
+mod person;
+mod policy;
 mod refusal;
 mod routes;
 mod serve;
 mod status;
+mod token;
 mod usage;
 
 use std::io;
@@ -32,7 +40,9 @@ use crate::cluster::Links;
 use crate::cluster::meta::MetaGroup;
 use crate::hub::{Drain, Hub};
 use crate::identity::Identity;
+use crate::login::Logins;
 use crate::metrics::{Metrics, MetricsParts};
+use crate::records::Records;
 use crate::threads::{Admission, Gate, ListenerCounters, MemoryCounters, WorkerHandle};
 use crate::tls::TlsStore;
 use crate::totals::Totals;
@@ -71,6 +81,8 @@ pub struct AdminParts {
     pub memory: Arc<MemoryCounters>,
     /// Whether clients may come in.
     pub gate: Gate,
+    /// Sources of identity.
+    pub logins: Arc<Logins>,
 }
 
 /// Binds the admin listener and serves in a task of `tasks`; gives the address.
@@ -121,6 +133,7 @@ fn context(parts: AdminParts) -> AdminContext {
         admission: parts.admission,
         memory: parts.memory,
         tls: Arc::clone(&parts.tls),
+        logins: Arc::clone(&parts.logins),
         version: parts.version,
     });
     AdminContext {
@@ -131,6 +144,9 @@ fn context(parts: AdminParts) -> AdminContext {
             started_at: i64::try_from(started_at).unwrap_or(i64::MAX),
             started: Instant::now(),
         }),
+        records: Records::new(parts.meta.clone()),
+        logins: parts.logins,
+        metrics_need_viewer: parts.config.cluster.as_ref().is_some_and(|of| of.metrics_need_viewer),
         meta: parts.meta,
         links: parts.links,
         workers: parts.workers,
@@ -188,5 +204,8 @@ pub struct AdminContext {
     pub backups: Arc<Semaphore>,
     /// `/metrics`.
     pub metrics: MetricsText,
+    metrics_need_viewer: bool,
+    records: Records,
+    logins: Arc<Logins>,
     gauges: Arc<usage::Gauges>,
 }

@@ -3,10 +3,12 @@
 use axum::Json;
 use axum::extract::rejection::JsonRejection;
 use axum::http::StatusCode;
+use axum::http::header::WWW_AUTHENTICATE;
 use axum::response::{IntoResponse, Response};
 use broker_admin_api::{ErrorBody, LeaderHint, NodeId, Reason};
 
 use crate::cluster::meta::{MembershipError, MetaMember, ProposeError};
+use crate::records::RecordsError;
 
 /// An answer with a status of 400 or more.
 #[derive(Debug)]
@@ -35,7 +37,9 @@ impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.0.reason.http_status())
             .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        (status, Json(self.0)).into_response()
+        let challenge =
+            (status == StatusCode::UNAUTHORIZED).then_some([(WWW_AUTHENTICATE, "Bearer")]);
+        (status, challenge, Json(self.0)).into_response()
     }
 }
 
@@ -88,6 +92,19 @@ impl From<ProposeError> for Refusal {
             ProposeError::Overloaded => Reason::Overloaded,
             ProposeError::TooLong { .. } => Reason::PayloadTooLarge,
             ProposeError::Invalid { .. } => Reason::Internal,
+        };
+        Self::new(reason, error.to_string())
+    }
+}
+
+impl From<RecordsError> for Refusal {
+    fn from(error: RecordsError) -> Self {
+        let reason = match error {
+            RecordsError::Propose(error) => return error.into(),
+            RecordsError::FeatureLevel { .. } => Reason::FeatureLevelTooLow,
+            RecordsError::Owned(_) => Reason::OwnedByAnother,
+            RecordsError::Invalid { .. } => Reason::InvalidField,
+            RecordsError::Contended => Reason::Overloaded,
         };
         Self::new(reason, error.to_string())
     }

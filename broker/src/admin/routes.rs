@@ -1,20 +1,23 @@
-//! Paths and their handlers.
+//! Paths, their roles and their handlers.
 
 use std::time::Duration;
 
 use axum::extract::rejection::JsonRejection;
-use axum::extract::{DefaultBodyLimit, Path, Request, State};
+use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::StatusCode;
-use axum::middleware::{Next, from_fn};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Extension, Json, Router};
-use broker_admin_api::{BrokerStatus, PolicyChangeApplied, Reason, path};
-use broker_core::cluster_state::{Command, Outcome};
-use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests};
+use axum::routing::{MethodRouter, get, post};
+use axum::{Json, Router};
+use broker_admin_api::AdminRole::{self, Administrator, Operator, Viewer};
+use broker_admin_api::{BrokerStatus, Reason, path};
 
+use super::guard::{self, Guard};
 use super::refusal::Refusal;
-use super::{AdminContext, access, backup, clients, cluster, drain, membership, status};
+use super::{
+    AdminContext, access, audit, backup, binding, clients, cluster, drain, membership, person,
+    policy, status, token,
+};
 
 /// Longest body of a policy change: JSON is longer than the log's own form of it.
 const CHANGE_BYTES_MAX: usize = 16 << 20;
@@ -22,19 +25,18 @@ const CHANGE_BYTES_MAX: usize = 16 << 20;
 /// Longest time of a request; above what the meta group gives a step.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Whether the connection showed a certificate of the admin intermediate.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Authenticated(pub(super) bool);
-
 pub(super) type Answer<T> = Result<Json<T>, Refusal>;
 pub(super) type Body<T> = Result<Json<T>, JsonRejection>;
 
-/// The paths that need no certificate.
+/// A route, after the lowest role that may call it. Only probes and metrics have none.
+type Route<'a> = (AdminRole, &'a str, MethodRouter<AdminContext>);
+
+fn probes() -> Router<AdminContext> {
+    Router::new().route(path::HEALTHZ, get(healthz)).route(path::READYZ, get(readyz))
+}
+
 fn open() -> Router<AdminContext> {
-    Router::new()
-        .route(path::HEALTHZ, get(healthz))
-        .route(path::READYZ, get(readyz))
-        .route(path::METRICS, get(metrics))
+    probes().route(path::METRICS, get(metrics))
 }
 
 /// Numbers and health, and nothing else: what is served without TLS.
@@ -46,39 +48,65 @@ pub(super) fn open_routes(context: AdminContext) -> Router {
         .with_state(context)
 }
 
+fn closed(context: &AdminContext) -> Router<AdminContext> {
+    let bucket = format!("{}/{{number}}", path::POLICY_BUCKETS);
+    let long = DefaultBodyLimit::max(CHANGE_BYTES_MAX);
+    let routes = [
+        // These change nothing, and show neither payloads nor hashes.
+        (Viewer, path::WHOAMI, get(guard::whoami)),
+        (Viewer, path::STATUS, get(read_status)),
+        (Viewer, path::CLUSTER, get(cluster::cluster)),
+        (Viewer, path::SHARDS, get(cluster::shards)),
+        (Viewer, path::DRAIN, get(drain::status)),
+        (Viewer, path::POLICY_EXPLAIN, post(access::explain)),
+        (Viewer, path::CLIENTS_LIST, post(clients::list)),
+        (Viewer, path::CLIENTS_DESCRIBE, post(clients::describe)),
+        // These change neither rights nor membership.
+        (Operator, path::CLIENTS_DISCONNECT, post(clients::disconnect)),
+        (Operator, path::DRAIN, post(drain::begin)),
+        (Operator, path::TRANSFER, post(membership::transfer)),
+        (Operator, path::AUDIT, get(audit::list)),
+        // Rights, membership and stored data.
+        (Administrator, path::POLICY_DIGESTS, get(policy::digests)),
+        (Administrator, bucket.as_str(), get(policy::bucket)),
+        (Administrator, path::POLICY_CHANGES, post(policy::change).layer(long)),
+        (Administrator, path::POLICY_OWNERS, post(policy::owners).layer(long)),
+        (Administrator, path::TOKENS, get(token::list).post(token::create)),
+        (Administrator, path::TOKENS_REVOKE, post(token::revoke)),
+        (Administrator, path::BINDINGS, get(binding::list).post(binding::set)),
+        (Administrator, path::BINDINGS_REMOVE, post(binding::remove)),
+        (Administrator, path::BOOTSTRAP, post(membership::bootstrap)),
+        (Administrator, path::LEARNERS, post(membership::add_learner)),
+        (Administrator, path::VOTERS, post(membership::promote)),
+        (Administrator, path::DEMOTE, post(membership::demote)),
+        (Administrator, path::REMOVE, post(membership::remove)),
+        (Administrator, path::BACKUP, get(backup::backup)),
+        (Administrator, path::PERSON_DESCRIBE, post(person::find)),
+        (Administrator, path::PERSON_EXPORT, post(person::export)),
+        (Administrator, path::PERSON_FORGET, post(person::forget)),
+    ];
+    guarded(context, routes)
+}
+
+fn guarded<const N: usize>(context: &AdminContext, routes: [Route<'_>; N]) -> Router<AdminContext> {
+    routes.into_iter().fold(Router::new(), |router, (needed, path, handlers)| {
+        let guard = Guard { records: context.records.clone(), needed, path: path.into() };
+        router.route(path, handlers.route_layer(from_fn_with_state(guard, guard::check)))
+    })
+}
+
 /// All paths.
 pub(super) fn routes(context: AdminContext) -> Router {
-    let closed = Router::new()
-        .route(path::STATUS, get(read_status))
-        .route(path::POLICY_DIGESTS, get(policy_digests))
-        .route(&format!("{}/{{number}}", path::POLICY_BUCKETS), get(policy_bucket))
-        .route(
-            path::POLICY_CHANGES,
-            post(policy_change).layer(DefaultBodyLimit::max(CHANGE_BYTES_MAX)),
-        )
-        .route(path::POLICY_EXPLAIN, post(access::explain))
-        .route(path::CLIENTS_LIST, post(clients::list))
-        .route(path::CLIENTS_DESCRIBE, post(clients::describe))
-        .route(path::CLIENTS_DISCONNECT, post(clients::disconnect))
-        .route(path::BOOTSTRAP, post(membership::bootstrap))
-        .route(path::LEARNERS, post(membership::add_learner))
-        .route(path::VOTERS, post(membership::promote))
-        .route(path::DEMOTE, post(membership::demote))
-        .route(path::REMOVE, post(membership::remove))
-        .route(path::TRANSFER, post(membership::transfer))
-        .route(path::DRAIN, post(drain::begin).get(drain::status))
-        .route(path::CLUSTER, get(cluster::cluster))
-        .route(path::SHARDS, get(cluster::shards))
-        .route(path::BACKUP, get(backup::backup))
-        .route_layer(from_fn(require_certificate));
     // A whole state takes the time that it takes; each piece of it has a time of its own.
-    let untimed = Router::new()
-        .route(path::RESTORE, post(backup::restore))
+    let untimed = guarded(&context, [(Administrator, path::RESTORE, post(backup::restore))])
         .method_not_allowed_fallback(wrong_method)
-        .route_layer(DefaultBodyLimit::disable())
-        .route_layer(from_fn(require_certificate));
-    open()
-        .merge(closed)
+        .route_layer(DefaultBodyLimit::disable());
+    let health = match context.metrics_need_viewer {
+        true => probes().merge(guarded(&context, [(Viewer, path::METRICS, get(metrics))])),
+        false => open(),
+    };
+    health
+        .merge(closed(&context))
         .fallback(async || Refusal::new(Reason::NotFound, "no such path in the admin API"))
         .method_not_allowed_fallback(wrong_method)
         .layer(from_fn(in_time))
@@ -101,19 +129,6 @@ async fn in_time(request: Request, next: Next) -> Response {
     }
 }
 
-async fn require_certificate(
-    Extension(authenticated): Extension<Authenticated>,
-    request: Request,
-    next: Next,
-) -> Response {
-    if authenticated.0 {
-        return next.run(request).await;
-    }
-    let message =
-        "show a client certificate of the cluster's admin intermediate (Secret <cluster>-admin)";
-    Refusal::new(Reason::Unauthenticated, message).into_response()
-}
-
 /// That this is answered shows that the main thread is well; the hub tells of the cluster's.
 async fn healthz(State(context): State<AdminContext>) -> (StatusCode, &'static str) {
     if context.hub.is_alive() {
@@ -130,49 +145,11 @@ async fn readyz(State(context): State<AdminContext>) -> (StatusCode, String) {
     }
 }
 
-async fn metrics(State(context): State<AdminContext>) -> String {
-    (context.metrics)()
+async fn metrics(State(context): State<AdminContext>) -> Result<String, Refusal> {
+    // Sampling many queues would hold up the acceptors, which share this thread.
+    Ok(tokio::task::spawn_blocking(move || (context.metrics)()).await?)
 }
 
 async fn read_status(State(context): State<AdminContext>) -> Json<BrokerStatus> {
     Json(status::read(&context))
-}
-
-async fn policy_digests(State(context): State<AdminContext>) -> Json<PolicyDigests> {
-    let policy = context.meta.policy().borrow().policy.clone();
-    Json(policy.digests())
-}
-
-async fn policy_bucket(
-    State(context): State<AdminContext>,
-    Path(number): Path<String>,
-) -> Answer<BucketKeys> {
-    let number: BucketIndex = number.parse().map_err(|_| {
-        Refusal::new(Reason::BadRequest, format!("bucket {number:?} must be a number of 0 to 255"))
-    })?;
-    let policy = context.meta.policy().borrow().policy.clone();
-    Ok(Json(policy.bucket_keys(number)))
-}
-
-async fn policy_change(
-    State(context): State<AdminContext>,
-    body: Body<PolicyChange>,
-) -> Answer<PolicyChangeApplied> {
-    let Json(change) = body?;
-    let from = change.from;
-    let proposed = context.meta.propose(&Command::ApplyPolicy(change)).await?;
-    match proposed.outcome {
-        Outcome::PolicyApplied { revision } => Ok(Json(PolicyChangeApplied {
-            revision: revision.to_string(),
-            log_index: proposed.log_index,
-        })),
-        Outcome::PolicyConflict { current } => Err(Refusal::revision_mismatch(
-            format!(
-                "the change leads from revision {from}, the policy is at {current}: compare again"
-            ),
-            current.to_string(),
-        )),
-        Outcome::PolicyInvalid { reason } => Err(Refusal::new(Reason::InvalidField, reason)),
-        outcome => Err(Refusal::new(Reason::Internal, format!("unexpected outcome {outcome:?}"))),
-    }
 }

@@ -46,6 +46,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         started_at: context.facts.started_at,
         uptime_seconds: context.facts.started.elapsed().as_secs(),
         usage: Some(super::usage::read(context)),
+        failing_sources: context.logins.failing(),
     }
 }
 

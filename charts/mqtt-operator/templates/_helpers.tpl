@@ -27,6 +27,12 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 {{- if ne (toString .Values.installCRDs) "false" }}true{{ end -}}
 {{- end -}}
 
+{{/* Not empty if the operator signs personal certificates. A missing value counts as Auto. */}}
+{{- define "mqtt-operator.signs" -}}
+{{- $value := toString .Values.personalCertificates -}}
+{{- if or (eq $value "true") (and (ne $value "false") (not .Values.watchNamespaces)) }}true{{ end -}}
+{{- end -}}
+
 {{/* Names of the CRDs that kubectl or another release installed. Helm would refuse a release that contains them. */}}
 {{- define "mqtt-operator.foreignCRDs" -}}
 {{- $names := list -}}

@@ -52,6 +52,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DUNLIN_OPERATOR_IMAGE # backups and restores run it as Jobs
               value: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+            {{- if include "mqtt-operator.signs" . }}
+            - {name: DUNLIN_PERSONAL_CERTIFICATES, value: "true"}
+            {{- end }}
             - {name: DUNLIN_LOG, value: {{ .Values.log.level | quote }}}
             - {name: DUNLIN_LOG_FORMAT, value: {{ .Values.log.format | quote }}}
           ports:

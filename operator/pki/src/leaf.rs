@@ -224,8 +224,7 @@ fn first_block(pem: &str) -> String {
     }
 }
 
-fn issue(authority: &Authority, wanted: &LeafRequest, now: Timestamp) -> Result<Leaf, PkiError> {
-    let what = || format!("{} certificate of {}", wanted.purpose, wanted.common_name);
+pub(crate) fn params(wanted: &LeafRequest, now: Timestamp) -> Result<CertificateParams, PkiError> {
     let mut params = CertificateParams::default();
     for name in normalised(&wanted.names) {
         params.subject_alt_names.push(alternative_name(&name)?);
@@ -237,8 +236,13 @@ fn issue(authority: &Authority, wanted: &LeafRequest, now: Timestamp) -> Result<
     params.use_authority_key_identifier_extension = true;
     params.serial_number = Some(certificate::random_serial_number()?);
     certificate::set_validity(&mut params, now, wanted.lifetime)?;
+    Ok(params)
+}
+
+fn issue(authority: &Authority, wanted: &LeafRequest, now: Timestamp) -> Result<Leaf, PkiError> {
+    let what = || format!("{} certificate of {}", wanted.purpose, wanted.common_name);
     let key = authority::generate("leaf key")?;
-    let certificate = params
+    let certificate = params(wanted, now)?
         .signed_by(&key, &authority.issuer(wanted.purpose)?)
         .map_err(|source| PkiError::Issue { what: what(), source })?;
     let chain = format!("{}{}", certificate.pem(), authority.trust_anchor_pem(wanted.purpose));

@@ -23,6 +23,7 @@ mod ensure;
 mod error;
 mod given;
 mod leaf;
+mod personal;
 mod purpose;
 mod renewal;
 
@@ -33,6 +34,7 @@ pub use ensure::{Ensured, IssueReason, SecretData};
 pub use error::PkiError;
 pub use given::given_authority;
 pub use leaf::{Leaf, LeafRequest, ensure_leaf};
+pub use personal::{Holder, SigningRequest, sign_personal};
 pub use purpose::Purpose;
 pub use renewal::renew_at;
 

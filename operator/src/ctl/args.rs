@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker_admin_api::DrainRequest;
 use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 
+use super::roles::{BindingCommand, TokenCommand};
 use crate::args::duration;
 
 const AFTER_HELP: &str = "\
@@ -15,7 +16,8 @@ Examples:
   kubectl mqtt -n iot can pump-17 publish fleet/pump-17/telemetry/flow
   kubectl mqtt -n iot subscribe -u control-room 'fleet/#'
 
-The exit status is 0 for success, 1 if status, why or can answers no, and 2 for an error.";
+The exit status is 0 for success, 1 if status, why or can answers no or if export or forget
+is incomplete, and 2 for an error.";
 
 /// Inspects and operates Dunlin's MQTT clusters.
 #[derive(Debug, Parser)]
@@ -109,6 +111,20 @@ pub(super) enum Command {
     Report(ReportArgs),
     /// Print the logs of all brokers, merged by time.
     Logs(LogsArgs),
+    /// Print who changed which right, and who was refused.
+    Audit(super::audit::AuditArgs),
+    /// Write a user's identity, sessions, messages and audit entries as JSON.
+    Export(super::person::ExportArgs),
+    /// Erase a user's identity, sessions and messages. This can't be undone: try --dry-run first.
+    Forget(super::person::ForgetArgs),
+    /// Print your name and role in the brokers' admin API.
+    Whoami,
+    /// Create, list and revoke tokens for the admin API.
+    #[command(subcommand)]
+    Token(TokenCommand),
+    /// Limit or lock out certificates of the admin API.
+    #[command(subcommand)]
+    Binding(BindingCommand),
 }
 
 #[derive(Debug, Args)]
@@ -140,6 +156,12 @@ pub(super) struct CanArgs {
     /// The client identifier, which %c stands for [default: the user's first one, or its name].
     #[arg(short = 'i', long)]
     pub(super) client_id: Option<String>,
+    /// Assume that this source of spec.authentication accepts the user [default: look the user up].
+    #[arg(long)]
+    pub(super) source: Option<String>,
+    /// Assume that the source gives the user this group. May be repeated.
+    #[arg(long = "group", value_name = "GROUP", requires = "source")]
+    pub(super) groups: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]

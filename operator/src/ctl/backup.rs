@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::args::{BackupArgs, RestoreArgs};
 use super::brokers::{Brokers, leads};
+use super::certificate;
 use super::output::{Answer, file_name, relative};
 use super::platform::Platform;
 use super::session::Session;
@@ -60,8 +61,8 @@ pub(super) async fn restore(session: &Session, args: &RestoreArgs) -> Result<Ans
     let name = cluster.name_any();
     session.progress.say("checking the archive, and restoring the CA and the credentials");
     manual::prepare_restore(&platform(session)?, &cluster, &args.file, args.allow_foreign).await?;
-    // Only now does the admin certificate come from the restored CA.
-    let brokers = Brokers::of(session, &cluster).await?;
+    // Only now does the admin certificate come from the restored CA. A personal one may not yet.
+    let brokers = Brokers::with(session, &cluster, certificate::shared(session, &name)).await?;
     let first = brokers.named(&ClusterNames::new(&name).broker(0))?;
     session.progress.say(&format!("waiting for {} to load its new certificates", first.name));
     let progress = counting(session, format!("sending to {}", first.name));

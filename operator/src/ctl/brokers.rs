@@ -12,9 +12,11 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt as _};
 use operator_api::MqttCluster;
 use operator_core::cluster::names::{ADMIN_PORT, ClusterNames, REPLICAS_MAX};
+use operator_pki::SecretData;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::certificate;
 use super::platform::{Platform, in_time};
 use super::session::Session;
 use crate::broker_admin::{
@@ -23,6 +25,10 @@ use crate::broker_admin::{
 
 /// A leader has lost its quorum after this silence.
 const QUORUM_SILENT_MS_MAX: u64 = 3_000;
+
+/// Refusals that need no broker's name, since every broker gives them.
+const ALIKE_EVERYWHERE: [Reason; 4] =
+    [Reason::InvalidField, Reason::Forbidden, Reason::AlreadyExists, Reason::FeatureLevelTooLow];
 
 /// Connects to a broker's pod through the API server. It opens no local port.
 #[derive(Debug)]
@@ -86,11 +92,18 @@ pub(super) struct Brokers {
 
 impl Brokers {
     pub(super) async fn of(session: &Session, cluster: &MqttCluster) -> Result<Self> {
+        Self::with(session, cluster, certificate::best(session, &cluster.name_any())).await
+    }
+
+    pub(super) async fn with(
+        session: &Session,
+        cluster: &MqttCluster,
+        certificate: impl Future<Output = Result<SecretData>>,
+    ) -> Result<Self> {
         let (namespace, name) = (&session.namespace, cluster.name_any());
         let dial = dial(session)?;
-        let secret = ClusterNames::new(&name).admin_secret();
-        let secret = session.platform.secret(namespace, &secret).await?;
-        let admin = HttpsAdmin::with_dial(AdminIdentity::from_secret_data(&secret)?, dial);
+        let identity = AdminIdentity::from_secret_data(&certificate.await?)?;
+        let admin = HttpsAdmin::with_dial(identity, dial);
         let all = broker_names(cluster).into_iter().filter_map(|broker| {
             let port = match &session.platform {
                 Platform::Kubernetes(_) => ADMIN_PORT,
@@ -127,6 +140,19 @@ impl Brokers {
         let mut current = Answers::of(answers)?.given;
         current.sort_by_key(|(_, raft)| Reverse((leads(raft), raft.last_applied_index)));
         Ok(current)
+    }
+
+    /// The broker with the newest copy of the cluster's state.
+    pub(super) async fn newest(&self) -> Result<&BrokerEndpoint> {
+        Ok(self.current().await?[0].0)
+    }
+
+    pub(super) async fn read<T: DeserializeOwned>(
+        &self,
+        broker: &BrokerEndpoint,
+        path: &str,
+    ) -> Result<T> {
+        self.admin.get(broker, path).await.map_err(plain)
     }
 
     pub(super) async fn ask<T: DeserializeOwned>(
@@ -182,7 +208,7 @@ fn plain(error: AdminError) -> anyhow::Error {
         AdminError::Refused { broker, body, .. } if body.reason == Reason::NotFound => anyhow!(
             "broker {broker} is too old for this command: upgrade the cluster (spec.version)"
         ),
-        AdminError::Refused { body, .. } if body.reason == Reason::InvalidField => {
+        AdminError::Refused { body, .. } if ALIKE_EVERYWHERE.contains(&body.reason) => {
             anyhow!(body.message)
         }
         error => anyhow!(error.chain()),

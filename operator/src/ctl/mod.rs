@@ -5,9 +5,11 @@
 //! in `operator_core::diagnosis`.
 
 mod args;
+mod audit;
 mod backup;
 mod brokers;
 mod can;
+mod certificate;
 mod clients;
 mod complete;
 mod drain;
@@ -19,9 +21,11 @@ mod login;
 mod logs;
 mod messages;
 mod output;
+mod person;
 mod platform;
 mod progress;
 mod report;
+mod roles;
 mod session;
 mod status;
 mod why;
@@ -102,6 +106,12 @@ async fn answer(session: &Session, command: &Command) -> Result<Answer> {
         Command::Backup(args) => backup::backup(session, args).await,
         Command::Restore(args) => backup::restore(session, args).await,
         Command::Report(args) => report::report(session, args).await,
+        Command::Audit(args) => audit::audit(session, args).await,
+        Command::Export(args) => person::export(session, args).await,
+        Command::Forget(args) => person::forget(session, args).await,
         Command::Logs(args) => logs::logs(session, args).await,
+        Command::Whoami => roles::whoami(session).await,
+        Command::Token(command) => roles::token(session, command).await,
+        Command::Binding(command) => roles::binding(session, command).await,
     }
 }

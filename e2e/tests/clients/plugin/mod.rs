@@ -3,6 +3,8 @@
 mod clients;
 mod inspect;
 mod operate;
+mod person;
+mod roles;
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

@@ -1,0 +1,68 @@
+//! Bindings of certificates to roles: a kind of record, and its routes.
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::{
+    AdminRole, COMMON_NAME_BYTES_MAX, CertificateBinding, NameRequest, OPERATOR_COMMON_NAME,
+    Reason, RoleChanged, is_common_name,
+};
+use broker_records::{Actor, Kind};
+use serde::{Deserialize, Serialize};
+
+use super::caller::TOKEN_PREFIX;
+use super::refusal::Refusal;
+use super::routes::{Answer, Body};
+use super::{AdminContext, console};
+
+/// A [`CertificateBinding`] as brokers keep it. Unlike a request, it may have a newer broker's fields.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Binding {
+    pub(super) name: String,
+    pub(super) role: Option<AdminRole>,
+}
+
+impl Kind for Binding {
+    const KIND: &'static str = "admin-binding";
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        if self.name == OPERATOR_COMMON_NAME {
+            Err(format!("name: {OPERATOR_COMMON_NAME} is the operator, which needs every right"))
+        } else if self.name.starts_with(TOKEN_PREFIX) {
+            Err("name: a binding limits certificates only; revoke the token instead".to_owned())
+        } else if is_common_name(&self.name) {
+            Ok(())
+        } else {
+            Err(format!("name: give 1 to {COMMON_NAME_BYTES_MAX} bytes without control characters"))
+        }
+    }
+}
+
+pub(super) async fn list(State(context): State<AdminContext>) -> Json<Vec<CertificateBinding>> {
+    let shown = |Binding { name, role }| CertificateBinding { name, role };
+    Json(context.records.current().all().map(shown).collect())
+}
+
+pub(super) async fn set(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<CertificateBinding>,
+) -> Answer<RoleChanged> {
+    let Json(CertificateBinding { name, role }) = body?;
+    if name == actor.name && role != Some(AdminRole::Administrator) {
+        let message = format!("name: you are {name}, and could not undo this binding");
+        return Err(Refusal::new(Reason::InvalidField, message));
+    }
+    console::put(&context, &actor, &Binding { name, role }, |_| Ok(())).await.map(Json)
+}
+
+pub(super) async fn remove(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<NameRequest>,
+) -> Answer<RoleChanged> {
+    console::remove::<Binding>(&context, &actor, &body?.name).await.map(Json)
+}

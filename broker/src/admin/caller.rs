@@ -1,0 +1,210 @@
+//! Decides who calls the admin API, and in which role. Pure.
+
+use std::net::IpAddr;
+
+use broker_admin_api::{AdminRole, OPERATOR_COMMON_NAME, Reason, names_other_cluster};
+use broker_policy::{Policy, RecordKey};
+use broker_records::{Actor, Via};
+use rustls::pki_types::CertificateDer;
+
+use super::binding::Binding;
+use super::token::Token;
+use crate::tls::{common_name, subject_name};
+
+/// Begins the name of a caller with a token.
+pub(super) const TOKEN_PREFIX: &str = "token:";
+
+/// A caller that was let in.
+#[derive(Debug, Clone)]
+pub(super) struct Caller {
+    pub(super) name: String,
+    pub(super) role: AdminRole,
+    pub(super) address: IpAddr,
+}
+
+impl Caller {
+    pub(super) fn actor(&self) -> Actor {
+        Actor { address: Some(self.address), ..Actor::new(Via::AdminApi, &*self.name) }
+    }
+
+    /// Whether it has the operator's own certificate.
+    pub(super) fn is_operator(&self) -> bool {
+        self.name == OPERATOR_COMMON_NAME
+    }
+}
+
+/// The reasons why a request is not let in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Denial {
+    #[error(
+        "show a client certificate of the cluster's admin intermediate (Secret <cluster>-admin), or \
+         send `Authorization: Bearer TOKEN`"
+    )]
+    NoProof,
+    #[error("the token is wrong or revoked, or this broker has not caught up with its cluster")]
+    WrongToken,
+    #[error("the {0} has expired: get a new one")]
+    Expired(&'static str),
+    #[error("the certificate is for another cluster")]
+    OtherCluster,
+    #[error(
+        "the certificate names an unknown role: use the OU dunlin:viewer, dunlin:operator or \
+         dunlin:administrator"
+    )]
+    UnknownRole,
+    #[error("a binding locks this certificate out: ask an administrator")]
+    LockedOut,
+    #[error("this needs the role {needed}, and you have the role {held}")]
+    TooLow { held: AdminRole, needed: AdminRole },
+}
+
+impl Denial {
+    pub(super) const fn reason(self) -> Reason {
+        match self {
+            Self::NoProof | Self::WrongToken | Self::Expired(_) | Self::OtherCluster => {
+                Reason::Unauthenticated
+            }
+            Self::UnknownRole | Self::LockedOut | Self::TooLow { .. } => Reason::Forbidden,
+        }
+    }
+}
+
+/// The name that a request claims, and the role that it proves.
+#[derive(Debug)]
+pub(super) struct Claim {
+    /// Empty unless a certificate or a record has it: any other text could be a secret.
+    pub(super) name: String,
+    pub(super) role: Result<AdminRole, Denial>,
+}
+
+impl Claim {
+    /// The claim of the header `Authorization`. `now` is in Unix seconds.
+    pub(super) fn of_header(header: Option<&str>, policy: &Policy, now: i64) -> Self {
+        let nameless = |denial| Self { name: String::new(), role: Err(denial) };
+        let text = match header.and_then(|header| header.split_once(' ')) {
+            Some((scheme, text)) if scheme.eq_ignore_ascii_case("bearer") => text.trim(),
+            _ => return nameless(Denial::NoProof),
+        };
+        let Some(token) = Token::name_in(text).and_then(|name| policy.get::<Token>(name)) else {
+            return nameless(Denial::WrongToken);
+        };
+        let role = match token.matches(text) {
+            false => Err(Denial::WrongToken),
+            true if now >= token.summary.expires_at => Err(Denial::Expired("token")),
+            true => Ok(token.summary.role),
+        };
+        Self { name: format!("{TOKEN_PREFIX}{}", token.summary.name), role }
+    }
+
+    /// The proven role, if it includes `needed`.
+    pub(super) fn at_least(&self, needed: AdminRole) -> Result<AdminRole, Denial> {
+        let held = self.role?;
+        if held >= needed { Ok(held) } else { Err(Denial::TooLow { held, needed }) }
+    }
+}
+
+/// The facts of a certificate whose chain TLS has checked.
+#[derive(Debug)]
+pub(super) struct Certificate {
+    name: String,
+    role: Result<AdminRole, Denial>,
+    /// Unix seconds.
+    not_after: i64,
+}
+
+impl Certificate {
+    /// `None` if it can't be parsed.
+    pub(super) fn read(der: &CertificateDer<'_>, cluster_id: &str) -> Option<Self> {
+        let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
+        let subject = parsed.subject();
+        // The ASCII of a BMPString has a zero before each letter, and must not hide a role.
+        let text = |bytes| String::from_utf8_lossy(bytes).replace('\0', "");
+        let units: Vec<_> =
+            subject.iter_organizational_unit().map(|ou| text(ou.as_slice())).collect();
+        let mut organisations = subject.iter_organization().map(|o| text(o.as_slice()));
+        let role = match organisations.any(|name| names_other_cluster(&name, cluster_id)) {
+            true => Err(Denial::OtherCluster),
+            false => {
+                AdminRole::of_units(units.iter().map(String::as_str)).ok_or(Denial::UnknownRole)
+            }
+        };
+        let name = common_name(der).or_else(|| subject_name(der));
+        let name = name.as_deref().unwrap_or("(unnamed)").to_owned();
+        Some(Self { name, role, not_after: parsed.validity().not_after.timestamp() })
+    }
+
+    /// Its claim at `now`, in Unix seconds. A connection outlives neither it nor a new binding.
+    pub(super) fn claim(&self, policy: &Policy, now: i64) -> Claim {
+        let role = self.role.and_then(|own| {
+            if now > self.not_after {
+                return Err(Denial::Expired("certificate"));
+            }
+            if policy.records().get(&RecordKey::of::<Binding>(&self.name)).is_none() {
+                return Ok(own);
+            }
+            // A binding to a role that only newer brokers know locks out, too.
+            let limit = policy.get::<Binding>(&self.name).and_then(|binding| binding.role);
+            limit.map(|limit| own.min(limit)).ok_or(Denial::LockedOut)
+        });
+        Claim { name: self.name.clone(), role }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_admin_api::AdminRole::{Administrator, Operator, Viewer};
+    use broker_admin_api::TokenSummary;
+    use broker_policy::Record;
+    use rcgen::{CertificateParams, DnType, DnValue, KeyPair};
+
+    use super::*;
+
+    fn certificate(attribute: DnType, value: impl Into<DnValue>) -> Certificate {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "ada");
+        params.distinguished_name.push(attribute, value);
+        let signed = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        Certificate::read(signed.der(), "01K").unwrap()
+    }
+
+    #[test]
+    fn only_the_whole_token_gives_its_role_and_only_until_it_expires() {
+        let summary =
+            TokenSummary { name: "ci".into(), role: Viewer, created_at: 0, expires_at: 9 };
+        let (token, text) = Token::new(summary, [255; 32]);
+        let policy = Policy::from_records([Record::of(&token).unwrap()]).unwrap();
+        for (header, now, name, role) in [
+            (format!("Bearer {text}"), 8, "token:ci", Ok(Viewer)),
+            (format!("bEARER  {text} "), 8, "token:ci", Ok(Viewer)),
+            (format!("Bearer {text}"), 9, "token:ci", Err(Denial::Expired("token"))),
+            ("Bearer dunlin_ci_".to_owned(), 9, "token:ci", Err(Denial::WrongToken)),
+            ("Bearer dunlin_hunter2_x".to_owned(), 8, "", Err(Denial::WrongToken)),
+            (format!("Basic {text}"), 8, "", Err(Denial::NoProof)),
+        ] {
+            let claim = Claim::of_header(Some(&header), &policy, now);
+            assert_eq!((&*claim.name, claim.role), (name, role), "{header}");
+        }
+    }
+
+    #[test]
+    fn a_subject_limits_role_and_cluster_in_any_encoding() {
+        let wide = DnValue::BmpString("dunlin:viewer".try_into().unwrap());
+        assert_eq!(certificate(DnType::OrganizationalUnitName, wide).role, Ok(Viewer));
+        let of = |organisation| certificate(DnType::OrganizationName, organisation).role;
+        assert_eq!([of("Works"), of("dunlin:01K")], [Ok(Administrator); 2]);
+        assert_eq!(of("dunlin:01X"), Err(Denial::OtherCluster));
+    }
+
+    #[test]
+    fn a_binding_never_raises_a_role_nor_prolongs_a_certificate() {
+        let ada = certificate(DnType::OrganizationalUnitName, "dunlin:operator");
+        let bound = |role, now| {
+            let binding = Record::of(&Binding { name: "ada".into(), role }).unwrap();
+            ada.claim(&Policy::from_records([binding]).unwrap(), now).role
+        };
+        assert_eq!(bound(Some(Administrator), 0), Ok(Operator));
+        assert_eq!(bound(Some(Viewer), ada.not_after), Ok(Viewer));
+        assert_eq!(bound(Some(Viewer), ada.not_after + 1), Err(Denial::Expired("certificate")));
+        assert_eq!(bound(None, 0), Err(Denial::LockedOut));
+    }
+}

@@ -1,0 +1,64 @@
+//! Changes the records that the admin API owns. Each change waits until the brokers enforce it.
+
+use broker_admin_api::{Reason, RoleChanged};
+use broker_policy::{Edit, Policy, Record, RecordKey};
+use broker_records::audit::cut;
+use broker_records::{Actor, Kind, Owner};
+
+use super::AdminContext;
+use super::refusal::Refusal;
+
+/// Records of one kind. A further one is refused.
+const RECORDS_MAX: usize = 1_000;
+
+/// Stores a record. `may_replace` judges an older one of its name.
+pub(super) async fn put<K: Kind>(
+    context: &AdminContext,
+    actor: &Actor,
+    new: &K,
+    may_replace: impl Fn(K) -> Result<(), Refusal>,
+) -> Result<RoleChanged, Refusal> {
+    new.validate().map_err(invalid)?;
+    let record = Record::of(new).map_err(|error| invalid(error.to_string()))?;
+    let plan = |policy: &Policy| {
+        if let Some(old) = policy.get(new.name()) {
+            may_replace(old)?;
+        } else if policy.all::<K>().count() >= RECORDS_MAX {
+            return Err(invalid(format!("there are {RECORDS_MAX} {}s: remove one first", K::KIND)));
+        }
+        Ok(Edit::new(Owner::Console).put(record.clone()))
+    };
+    commit(context, actor, plan).await
+}
+
+/// Removes a record. A missing one is refused, so that a typo doesn't pass for a revocation.
+pub(super) async fn remove<K: Kind>(
+    context: &AdminContext,
+    actor: &Actor,
+    name: &str,
+) -> Result<RoleChanged, Refusal> {
+    let key = RecordKey::of::<K>(name);
+    let plan = |policy: &Policy| match policy.records().get(&key) {
+        Some(_) => Ok(Edit::new(Owner::Console).remove(key.clone())),
+        None => Err(invalid(format!("there is no {} {:?}: see their list", K::KIND, cut(name)))),
+    };
+    commit(context, actor, plan).await
+}
+
+async fn commit(
+    context: &AdminContext,
+    actor: &Actor,
+    plan: impl Fn(&Policy) -> Result<Edit, Refusal>,
+) -> Result<RoleChanged, Refusal> {
+    let plan = |policy: &Policy| match plan(policy) {
+        Ok(edit) => (edit, Ok(())),
+        Err(refusal) => (Edit::new(Owner::Console), Err(refusal)),
+    };
+    let edited = context.records.edit(actor, plan).await?;
+    edited.value?;
+    Ok(RoleChanged { enforced: context.records.enforced(edited.serial).await.is_empty() })
+}
+
+fn invalid(message: String) -> Refusal {
+    Refusal::new(Reason::InvalidField, message)
+}

@@ -1,0 +1,114 @@
+//! Tokens of the admin API: a kind of record, and its routes.
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use broker_admin_api::{
+    NameRequest, Reason, RoleChanged, TokenCreated, TokenRequest, TokenSummary,
+};
+use broker_records::{Actor, Kind};
+use ring::digest::{SHA256, digest};
+use ring::rand::SystemRandom;
+use serde::{Deserialize, Serialize};
+
+use super::refusal::Refusal;
+use super::routes::{Answer, Body};
+use super::{AdminContext, console};
+
+/// Begins every token, so that a scanner for leaked secrets can find one.
+const PREFIX: &str = "dunlin_";
+const NAME_BYTES_MAX: usize = 63;
+const DAY_SECONDS: u64 = 86_400;
+const DEFAULT_DAYS: u64 = 90;
+const DAYS_MAX: u64 = 3_650;
+
+/// A token as brokers keep it. Its text is `dunlin_NAME_SECRET`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Token {
+    #[serde(flatten)]
+    pub(super) summary: TokenSummary,
+    /// SHA-256 of the text. A secret of 256 random bits needs neither a salt nor a slow hash.
+    hash: String,
+}
+
+impl Kind for Token {
+    const KIND: &'static str = "admin-token";
+
+    fn name(&self) -> &str {
+        &self.summary.name
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        let is_letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+        let is_valid = self.name().len() <= NAME_BYTES_MAX
+            && self.name().starts_with(is_letter)
+            && self.name().chars().all(|c| is_letter(c) || "-.".contains(c));
+        is_valid.then_some(()).ok_or_else(|| {
+            format!(
+                "name: give 1 to {NAME_BYTES_MAX} lower-case letters, digits, - and ., with a letter \
+                 or digit first"
+            )
+        })
+    }
+}
+
+impl Token {
+    /// The record and the text of a new token.
+    pub(super) fn new(summary: TokenSummary, secret: [u8; 32]) -> (Self, String) {
+        let text = format!("{PREFIX}{}_{}", summary.name, URL_SAFE_NO_PAD.encode(secret));
+        (Self { summary, hash: hash(&text) }, text)
+    }
+
+    /// The name of the record that a text claims.
+    pub(super) fn name_in(text: &str) -> Option<&str> {
+        Some(text.strip_prefix(PREFIX)?.split_once('_')?.0)
+    }
+
+    /// The time of the comparison tells only about the hash, from which no text follows.
+    pub(super) fn matches(&self, text: &str) -> bool {
+        self.hash == hash(text)
+    }
+}
+
+fn hash(text: &str) -> String {
+    URL_SAFE_NO_PAD.encode(digest(&SHA256, text.as_bytes()))
+}
+
+pub(super) async fn list(State(context): State<AdminContext>) -> Json<Vec<TokenSummary>> {
+    Json(context.records.current().all::<Token>().map(|token| token.summary).collect())
+}
+
+pub(super) async fn create(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<TokenRequest>,
+) -> Answer<TokenCreated> {
+    let Json(TokenRequest { name, role, lifetime_seconds }) = body?;
+    let seconds = lifetime_seconds.unwrap_or(DEFAULT_DAYS * DAY_SECONDS);
+    if !(1..=DAYS_MAX * DAY_SECONDS).contains(&seconds) {
+        let message = format!("lifetime_seconds {seconds}: give 1 second to {DAYS_MAX} days");
+        return Err(Refusal::new(Reason::InvalidField, message));
+    }
+    let secret = ring::rand::generate::<[u8; 32]>(&SystemRandom::new())
+        .map_err(|_| Refusal::new(Reason::Internal, "the system gave no random bytes"))?;
+    let created_at = jiff::Timestamp::now().as_second();
+    let expires_at = created_at.saturating_add_unsigned(seconds);
+    let (record, token) =
+        Token::new(TokenSummary { name, role, created_at, expires_at }, secret.expose());
+    let may_replace = |old: Token| {
+        let message = format!("the token {} exists: revoke it, or choose another name", old.name());
+        let has_expired = old.summary.expires_at <= created_at;
+        has_expired.then_some(()).ok_or_else(|| Refusal::new(Reason::AlreadyExists, message))
+    };
+    console::put(&context, &actor, &record, may_replace).await?;
+    Ok(Json(TokenCreated { token, summary: record.summary }))
+}
+
+pub(super) async fn revoke(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<NameRequest>,
+) -> Answer<RoleChanged> {
+    console::remove::<Token>(&context, &actor, &body?.name).await.map(Json)
+}

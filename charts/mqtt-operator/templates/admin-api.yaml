@@ -1,0 +1,73 @@
+{{- if include "mqtt-operator.signs" . }}
+{{- $name := include "mqtt-operator.fullname" . -}}
+{{- $labels := include "mqtt-operator.labels" . -}}
+# The operator answers the requests for its own signer, and asks RBAC for the sender's role.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}-signer
+  labels: {{- $labels | nindent 4 }}
+rules:
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests]
+    verbs: [list, watch]
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests/approval, certificatesigningrequests/status]
+    verbs: [update]
+  - apiGroups: [certificates.k8s.io]
+    resources: [signers]
+    resourceNames: [mqtt.dunlin.io/admin-api]
+    verbs: [approve, sign]
+  - apiGroups: [authorization.k8s.io]
+    resources: [subjectaccessreviews]
+    verbs: [create]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $name }}-signer
+  labels: {{- $labels | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}-signer}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }}}
+---
+# For people, by a ClusterRoleBinding: they may ask for a certificate. This alone gives no role.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}-api-login
+  labels:
+    {{- $labels | nindent 4 }}
+    mqtt.dunlin.io/login: "true"
+rules:
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests]
+    verbs: [create, get]
+{{- range list "viewer" "operator" "administrator" }}
+---
+# For people, by a RoleBinding: the role {{ . }} in the admin API of a namespace's clusters.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}-api-{{ . }}
+  labels: {{- $labels | nindent 4 }}
+rules:
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters/{{ . }}]
+    verbs: [use]
+  - apiGroups: [mqtt.dunlin.io]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods, persistentvolumeclaims, events]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods/portforward]
+    verbs: [get, create]
+  {{- if ne . "viewer" }}
+  - apiGroups: [""] # the logs hold the audit trail
+    resources: [pods/log]
+    verbs: [get]
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,72 @@
+//! The certificate for the admin API: a personal one from the operator, or else the admin Secret's.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use k8s_openapi::api::rbac::v1::ClusterRole;
+use kube::api::PostParams;
+use kube::{Api, Client, ResourceExt as _};
+use operator_core::access::{self, LOGIN_ROLE_SELECTOR};
+use operator_core::cluster::names::ClusterNames;
+use operator_pki::{SecretData, SigningRequest};
+use tokio::time::{Instant, sleep};
+
+use super::platform::{Platform, in_time};
+use super::session::Session;
+
+/// Longest wait for the operator. It covers a change of its leader.
+const WAIT: Duration = Duration::from_secs(25);
+/// The same for a user who can take the Secret instead.
+const WAIT_WITH_SECRET: Duration = Duration::from_secs(3);
+/// Shortest pause between two looks at the request.
+const LOOK: Duration = Duration::from_millis(25);
+
+/// The operator's own certificate.
+pub(super) async fn shared(session: &Session, cluster: &str) -> Result<SecretData> {
+    session.platform.secret(&session.namespace, &ClusterNames::new(cluster).admin_secret()).await
+}
+
+/// Prefers a personal certificate, which puts the user's name into the audit trail.
+pub(super) async fn best(session: &Session, cluster: &str) -> Result<SecretData> {
+    let Platform::Kubernetes(client) = &session.platform else {
+        return shared(session, cluster).await;
+    };
+    let login_roles = session.platform.values::<ClusterRole>(None, LOGIN_ROLE_SELECTOR);
+    let (secret, login_roles) = tokio::join!(shared(session, cluster), login_roles);
+    // A cluster's administrator may always send a request, but shall not wait where nobody signs.
+    if login_roles.is_ok_and(|roles| roles.is_empty()) {
+        return secret;
+    }
+    let wait = if secret.is_ok() { WAIT_WITH_SECRET } else { WAIT };
+    match (personal(client, &session.namespace, cluster, wait).await, secret) {
+        (Ok(data), _) | (Err(_), Ok(data)) => Ok(data),
+        (Err(personal), Err(secret)) => {
+            bail!("you got no personal certificate: {personal:#}. Nor the shared one: {secret:#}")
+        }
+    }
+}
+
+/// The key never leaves this process.
+async fn personal(
+    client: &Client,
+    namespace: &str,
+    cluster: &str,
+    wait: Duration,
+) -> Result<SecretData> {
+    let (api, key) = (Api::all(client.clone()), SigningRequest::new()?);
+    let request = access::request(namespace, cluster, &key.pem);
+    let name = in_time(api.create(&PostParams::default(), &request)).await?.name_any();
+    let started = Instant::now();
+    while started.elapsed() < wait {
+        sleep(LOOK.max(started.elapsed() / 8)).await;
+        if let Some(outcome) = access::outcome(&in_time(api.get(&name)).await?) {
+            let chain = String::from_utf8_lossy(outcome.map_err(|why| anyhow!("{why}"))?);
+            return key.secret_data(&chain).context("the operator's answer lacks the CA");
+        }
+    }
+    bail!(
+        "the operator did not answer the CertificateSigningRequest {name} within {} s: check that it \
+         runs, and the chart's value personalCertificates",
+        wait.as_secs()
+    )
+}

@@ -1,0 +1,141 @@
+//! Answers requests for personal certificates of the admin API. IO; `operator_core::access` decides.
+
+use std::sync::Arc;
+
+use broker_admin_api::{AdminRole, cluster_organisation};
+use futures::StreamExt as _;
+use jiff::Timestamp;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::certificates::v1::{
+    CertificateSigningRequest, CertificateSigningRequestCondition,
+};
+use kube::api::PostParams;
+use kube::{Api, ResourceExt as _};
+use kube_runtime::WatchStreamExt as _;
+use kube_runtime::watcher::watcher;
+use operator_core::access::{Applicant, Denial, NAMESPACE_LABEL, SIGNER, check_levels};
+use operator_core::cluster::names::REPLICAS_MAX;
+use operator_pki::{Holder, sign_personal};
+
+use super::cache::watch_config;
+use super::cluster::brokers::endpoint;
+use super::error::{told, watch_told};
+use super::scope::{ClusterKey, Scope};
+use crate::policy_sync::survey;
+
+/// Requests that are answered at the same time. Further ones wait in the watch.
+const ANSWERS_MAX: usize = 8;
+
+type Requests = Api<CertificateSigningRequest>;
+
+/// Runs until it is dropped. A failed answer is not repeated: the next command sends a new request.
+pub(super) async fn run(scope: Arc<Scope>, namespace: Option<String>) {
+    if !scope.settings.signs_personal_certificates {
+        return std::future::pending().await;
+    }
+    let mut config = watch_config().fields(&format!("spec.signerName={SIGNER}"));
+    config.label_selector = namespace.map(|namespace| format!("{NAMESPACE_LABEL}={namespace}"));
+    let (scope, api) = (&*scope, &Requests::all(scope.kube_client.clone()));
+    let requests = watcher(api.clone(), config).default_backoff().applied_objects().boxed();
+    let answers = requests.for_each_concurrent(ANSWERS_MAX, |request| async move {
+        let error = match request {
+            Ok(request) => match answer(scope, api, request).await {
+                Ok(()) => return,
+                // The watch brings the newer version.
+                Err(kube::Error::Api(status)) if status.code == 409 => return,
+                Err(error) => told(&error),
+            },
+            Err(error) => watch_told(&error),
+        };
+        tracing::warn!(error, "could not answer requests for personal certificates");
+    });
+    answers.await;
+}
+
+/// Takes one step: the approval, or the certificate. RBAC is asked before each, so an approval by
+/// somebody else grants nothing.
+async fn answer(
+    scope: &Scope,
+    api: &Requests,
+    mut request: CertificateSigningRequest,
+) -> kube::Result<()> {
+    let Some(applicant) = Applicant::of(&request) else { return Ok(()) };
+    let role = role_of(scope, applicant).await?.ok_or(Denial::NoRole);
+    let mut conditions =
+        request.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let is_approved = conditions.any(|condition| condition.type_ == "Approved");
+    let step = match (role, is_approved) {
+        (Ok(role), false) => Step::Condition("Approved", format!("RBAC grants the role {role}")),
+        (Err(denial), false) => Step::Condition("Denied", denial.to_string()),
+        (role, true) => match sign(scope, applicant, role, &request.spec.request.0).await {
+            Ok(chain) => Step::Certificate(chain),
+            Err(denial) => Step::Condition("Failed", denial.to_string()),
+        },
+    };
+    let (name, user) = (request.name_any(), &request.spec.username);
+    let cluster = key_of(applicant);
+    let status = request.status.get_or_insert_default();
+    match step {
+        Step::Certificate(chain) => status.certificate = Some(ByteString(chain.into())),
+        Step::Condition(verdict, why) => {
+            tracing::info!(user, %cluster, verdict, why, "judged a request for a personal certificate");
+            status.conditions.get_or_insert_default().push(CertificateSigningRequestCondition {
+                type_: verdict.to_owned(),
+                status: "True".to_owned(),
+                reason: Some("MqttOperator".to_owned()),
+                message: Some(why),
+                ..Default::default()
+            });
+        }
+    }
+    let part = if is_approved { "status" } else { "approval" };
+    api.replace_subresource(part, &name, &PostParams::default(), &request).await.map(drop)
+}
+
+/// An addition to a request's status.
+enum Step {
+    /// Its type and message.
+    Condition(&'static str, String),
+    Certificate(String),
+}
+
+fn key_of(applicant: Applicant<'_>) -> ClusterKey {
+    ClusterKey { namespace: applicant.namespace.to_owned(), name: applicant.cluster.to_owned() }
+}
+
+async fn role_of(scope: &Scope, applicant: Applicant<'_>) -> kube::Result<Option<AdminRole>> {
+    let reviews = Api::all(scope.kube_client.clone());
+    for (role, review) in applicant.reviews() {
+        let review = reviews.create(&PostParams::default(), &review).await?;
+        if review.status.is_some_and(|status| status.allowed) {
+            return Ok(Some(role));
+        }
+    }
+    Ok(None)
+}
+
+async fn sign(
+    scope: &Scope,
+    applicant: Applicant<'_>,
+    role: Result<AdminRole, Denial>,
+    request: &[u8],
+) -> Result<String, Denial> {
+    let role = role?;
+    let prepared = scope.brokers.get(&key_of(applicant)).ok_or(Denial::NoAuthority)?;
+    let cluster = &prepared.cluster;
+    if role < AdminRole::Administrator {
+        let brokers: Vec<_> =
+            (0..REPLICAS_MAX).filter_map(|n| endpoint(scope, cluster, n)).collect();
+        let answers = survey(&*prepared.admin, &brokers, |_| false).await.answers;
+        let levels = answers.values().map(|of| (of.feature_level, of.cluster_feature_level));
+        check_levels(&levels.collect::<Vec<_>>())?;
+    }
+    let holder = Holder {
+        common_name: applicant.common_name()?,
+        unit: role.unit(),
+        organisation: cluster_organisation(&cluster.cluster_id),
+        lifetime: applicant.lifetime(),
+    };
+    sign_personal(&prepared.authority, &String::from_utf8_lossy(request), &holder, Timestamp::now())
+        .map_err(|error| Denial::NotSigned(crate::error_chain::chain(&error)))
+}
