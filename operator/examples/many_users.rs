@@ -117,6 +117,7 @@ fn start(
         operator_namespace: "dunlin-system".into(),
         identity: "operator-0".into(),
         cluster_domain: "cluster.local".into(),
+        signs_personal_certificates: false,
         monitoring: Default::default(),
         concurrency: 8,
         fleet: Default::default(),

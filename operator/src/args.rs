@@ -89,6 +89,9 @@ pub struct RunArgs {
     /// The address of your copy of docs/alerts.md, which alerts link to.
     #[arg(long, value_name = "URL")]
     pub runbook_url: Option<String>,
+    /// Sign personal certificates for the admin API, with the roles that RBAC grants.
+    #[arg(long, env = "DUNLIN_PERSONAL_CERTIFICATES")]
+    pub personal_certificates: bool,
     /// This process's name among the candidates for leadership.
     #[arg(long, value_name = "NAME", env = "POD_NAME", default_value = "mqtt-operator")]
     pub identity: String,

@@ -31,6 +31,7 @@ impl Operator {
                 operator_namespace: "dunlin-system".into(),
                 identity: "operator-0".into(),
                 cluster_domain: "cluster.local".into(),
+                signs_personal_certificates: false,
                 monitoring: Default::default(),
                 concurrency: 1,
                 fleet: Default::default(),

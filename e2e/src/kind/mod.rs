@@ -13,7 +13,9 @@ mod plugin;
 mod policy;
 mod removal;
 mod replacement;
+mod roles;
 mod scale;
+mod sources;
 mod traffic;
 mod upgrade;
 
@@ -71,6 +73,7 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     r.scenario("mqtt over tls from outside", minutes(3), policy::traffic(c)).await;
     r.scenario("passwords are in secrets only", minutes(2), install::secrets(c)).await;
     r.scenario("the plugin inspects and operates", minutes(3), plugin::run(c)).await;
+    r.scenario("rbac gives roles in the admin api", minutes(2), roles::run(c)).await;
     let name = "bad manifests are refused with a sentence";
     r.scenario(name, minutes(2), policy::refused(c)).await;
     let name = "an edited rule is enforced on all brokers";
@@ -85,6 +88,8 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     r.scenario("an operator restart disturbs nobody", minutes(6), fault).await;
     let name = "brokers find each other by endpoint slices (discovery)";
     r.scenario(name, minutes(5), discovery::by_endpoint_slices(v.from)).await;
+    let name = "sources of identity and dynamic security";
+    r.scenario(name, minutes(5), sources::outlive_their_secret(v.from)).await;
     r.scenario("an import from mosquitto", minutes(5), import::from_mosquitto()).await;
     r.scenario("backup and restore drill", minutes(8), backup::drill(v.from)).await;
     let name = "scaled from 3 to 5 and back under traffic";

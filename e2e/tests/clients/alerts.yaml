@@ -176,3 +176,12 @@
   series: ['operator failing_backups{} 1x30 0x20 1x20']
   minute: 65
   quiet: [MqttBackupFailing]
+
+- name: a source fails on two brokers
+  series: ['0,1 identity_breaker_open{source="db"} 1x9', '0,1 identity_failures_total{source="db"} 5+5x9']
+  minute: 4
+  fires: [MqttIdentitySourceDown]
+- name: nobody has asked the source since its outage
+  series: ['0 identity_breaker_open{source="db"} 1x20', '0 identity_failures_total{source="db"} 0 5x19']
+  minute: 10
+  quiet: [MqttIdentitySourceDown]

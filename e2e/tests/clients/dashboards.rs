@@ -7,6 +7,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use e2e::identity::{SIGNING_KEY, secret};
 use e2e::local::LocalUp;
 use e2e::optional::left_out;
 use e2e::program::{eventually, run};
@@ -169,6 +170,11 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     }
     let folder = tempfile::tempdir()?;
     let (manifests, state) = (quickstart(folder.path())?, folder.path().join("state"));
+    // Only a cluster with a source has the metrics of sources. Nobody asks this one.
+    let file = manifests.join("cluster.yaml");
+    let source = "  authentication: [{name: staff, jwt: {sharedSecretRef: {name: signing}}}]\n";
+    std::fs::write(&file, std::fs::read_to_string(&file)? + source)?;
+    std::fs::write(manifests.join("secret.yaml"), secret(SIGNING_KEY).to_string())?;
     let _turn = turn();
     let (operator, address) = (binaries().join("mqtt-operator"), free_address()?);
     let up = LocalUp::start_with(&operator, &manifests, &state, &["--http-listen", &address])?;

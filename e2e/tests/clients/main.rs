@@ -14,6 +14,7 @@ mod edit;
 mod migration;
 mod mosquitto_rr;
 mod mqttjs;
+mod outsiders;
 mod plugin;
 mod restart;
 mod rumqttc_checks;

@@ -66,7 +66,7 @@ pub struct MqttAclSpec {
 }
 
 /// Whom an MqttAcl concerns: exactly one of these.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + \
          (has(self.anonymous) ? 1 : 0) == 1",
@@ -83,9 +83,10 @@ pub struct Subject {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::name")]
     pub user: Option<String>,
-    /// The members of this group.
+    /// The members of this group: MqttUsers, users of a source of identity, and clients of dynamic
+    /// security.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::group")]
+    #[schemars(schema_with = "schema::outside_group")]
     pub group: Option<String>,
     /// Clients without credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -93,7 +94,7 @@ pub struct Subject {
 }
 
 /// Selects MqttUsers by their labels; an empty one selects all.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct UserSelector {
     /// Labels that the user must have with these values.

@@ -12,6 +12,7 @@ pub mod cluster;
 mod crds;
 pub mod measure;
 mod reference;
+pub mod remote;
 mod schema;
 #[cfg(test)]
 mod schema_test;

@@ -31,6 +31,32 @@ pub(crate) fn bounded<const MAX: u32>(_: &mut SchemaGenerator) -> Schema {
     string(0, MAX, &[])
 }
 
+/// A string of 1 to `MAX` characters.
+pub(crate) fn text<const MAX: u32>(_: &mut SchemaGenerator) -> Schema {
+    string(1, MAX, &[])
+}
+
+/// A server's host, with or without a port.
+pub(crate) fn address(_: &mut SchemaGenerator) -> Schema {
+    let rule = r"self.matches('^([-A-Za-z0-9._]+|\\[[0-9A-Fa-f:.]+\\])(:[0-9]{1,5})?$')";
+    string(1, 261, &[(rule, "must be host or host:port, as in db.iot.svc:5432")])
+}
+
+/// The URL of a web service.
+pub(crate) fn url(_: &mut SchemaGenerator) -> Schema {
+    let rule = "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')";
+    string(
+        1,
+        1024,
+        &[(rule, "must be a URL without credentials, as in https://login.example/mqtt")],
+    )
+}
+
+/// The names of some listeners.
+pub(crate) fn listener_names(_: &mut SchemaGenerator) -> Schema {
+    list(string(1, 15, &[]), 16)
+}
+
 /// The name of a Kubernetes object.
 pub(crate) fn name(_: &mut SchemaGenerator) -> Schema {
     string(1, 253, &[])
@@ -58,6 +84,17 @@ pub(crate) fn duration(_: &mut SchemaGenerator) -> Schema {
             "must be a duration of whole hours, minutes and seconds, as in 168h, 90m or 10s",
         )],
     )
+}
+
+/// A duration from `MIN` to `MAX` seconds.
+pub(crate) fn duration_within<const MIN: u32, const MAX: u32>(_: &mut SchemaGenerator) -> Schema {
+    let rule = format!(
+        "self.matches('^([0-9]{{1,6}}(h|m|s))+$') && duration(self) >= duration('{MIN}s') && \
+         duration(self) <= duration('{MAX}s')"
+    );
+    let message =
+        format!("must be a duration of whole seconds from {MIN}s to {MAX}s, as in 30s or 1m");
+    string(1, 32, &[(&rule, &message)])
 }
 
 /// The lifetime of a certificate: a duration from an hour to ten years.
@@ -187,6 +224,17 @@ pub(crate) fn groups(_: &mut SchemaGenerator) -> Schema {
     let mut schema = list(string(1, 63, &[GROUP_RULE]), 64);
     schema.insert("x-kubernetes-list-type".into(), json!("set"));
     schema
+}
+
+/// The name of a group that may come from a source of identity, such as `Domain Users`.
+pub(crate) fn outside_group(_: &mut SchemaGenerator) -> Schema {
+    let rule = r"!self.matches('[\\x00-\\x1f\\x7f-\\x{9f}]')";
+    string(1, 256, &[(rule, "a group's name must not contain control characters")])
+}
+
+/// A list of such groups.
+pub(crate) fn outside_groups(generator: &mut SchemaGenerator) -> Schema {
+    list(outside_group(generator), 32)
 }
 
 /// The client ids that a user may take.

@@ -4,6 +4,7 @@
 //! Everything here is pure: no client, no clock, no randomness; what was observed, the time and
 //! random bytes are passed in. Kubernetes and the local platform use the same functions.
 
+pub mod access;
 pub mod acl_status;
 pub mod backup;
 pub mod capacity;

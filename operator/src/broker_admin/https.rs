@@ -9,7 +9,8 @@ use broker_admin_api::{
     MembershipChanged, PolicyChangeApplied, PromoteRequest, RemoveRequest, TransferAccepted,
     TransferRequest, path,
 };
-use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests};
+use broker_policy::records::Ownership;
+use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, RecordKey};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use http_body_util::Full;
@@ -213,6 +214,14 @@ impl BrokerAdmin for HttpsAdmin {
             let path = format!("{}/{bucket}", path::POLICY_BUCKETS);
             self.get(broker, path).await
         })
+    }
+
+    fn policy_owners<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        keys: &'a [RecordKey],
+    ) -> Answer<'a, Vec<Ownership>> {
+        Box::pin(async move { self.post(broker, path::POLICY_OWNERS, &keys).await })
     }
 
     fn change_policy<'a>(

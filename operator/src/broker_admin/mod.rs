@@ -17,7 +17,8 @@ use broker_admin_api::{
     MembershipChanged, PolicyChangeApplied, PromoteRequest, RemoveRequest, TransferAccepted,
     TransferRequest,
 };
-use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests};
+use broker_policy::records::Ownership;
+use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, RecordKey};
 use futures::future::BoxFuture;
 
 pub use dial::{Dial, Tcp, Wire};
@@ -56,6 +57,12 @@ pub trait BrokerAdmin: Send + Sync {
         broker: &'a BrokerEndpoint,
         bucket: BucketIndex,
     ) -> Answer<'a, BucketKeys>;
+    /// Those of the keys that other writers own.
+    fn policy_owners<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        keys: &'a [RecordKey],
+    ) -> Answer<'a, Vec<Ownership>>;
     /// Commits a change of the policy.
     fn change_policy<'a>(
         &'a self,

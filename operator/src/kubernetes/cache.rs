@@ -8,6 +8,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use kube_runtime::WatchStreamExt;
 use kube_runtime::reflector::{self, Store, store};
 use kube_runtime::watcher::{Config, Event, watcher};
+use operator_core::policy::Editor;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
@@ -19,6 +20,11 @@ const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const PAGE: u32 = 500;
 /// How long a watch lasts before the next one goes on from there, in seconds. One that went silent is given up 5 s later.
 const WATCH_SECONDS: u32 = 50;
+
+/// The settings of every watch.
+pub(super) fn watch_config() -> Config {
+    Config::default().page_size(PAGE).timeout(WATCH_SECONDS)
+}
 
 /// What can be cached.
 pub(super) trait Cached:
@@ -86,7 +92,7 @@ impl Watches {
             Some(namespace) => Api::namespaced(self.kube_client.clone(), namespace),
             None => Api::all(self.kube_client.clone()),
         };
-        let mut config = Config::default().page_size(PAGE).timeout(WATCH_SECONDS);
+        let mut config = watch_config();
         if let Some(labels) = labels {
             config = config.labels(labels);
         }
@@ -149,8 +155,12 @@ fn notify<K>(event: &Event<K>, on_event: &impl Fn(&Change<'_, K>)) {
 }
 
 /// Drops what nobody here reads; it is most of what an object weighs.
-fn prune<K: Resource>(object: &mut K) {
-    object.managed_fields_mut().clear();
+fn prune<K: Cached>(object: &mut K) {
+    if K::group(&()) == operator_api::GROUP {
+        Editor::condense(object.meta_mut());
+    } else {
+        object.managed_fields_mut().clear();
+    }
     object.annotations_mut().remove(LAST_APPLIED);
 }
 

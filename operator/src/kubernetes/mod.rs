@@ -18,6 +18,7 @@ mod rights;
 mod run;
 mod scope;
 mod secrets;
+mod signer;
 mod status_writer;
 
 pub use apply::APPLIED_ANNOTATION;

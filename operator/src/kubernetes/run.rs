@@ -27,6 +27,7 @@ use super::monitoring;
 use super::rights::{self, Rights};
 use super::scope::{AdminFactory, Caches, ClusterKey, Scope, Settings};
 use super::secrets::Secrets;
+use super::signer;
 use crate::broker_admin::HttpsAdmin;
 use crate::health::Readiness;
 use crate::metrics::Metrics;
@@ -207,6 +208,7 @@ async fn look_after(
             .for_each(|_| std::future::ready(()));
     tokio::select! {
         () = controller => {}
+        () = signer::run(Arc::clone(&scope), namespace.clone()) => {}
         () = monitoring::run(Arc::clone(&scope), namespace) => {}
         () = backup::run(Arc::clone(&scope)) => {}
         () = rights::run(scope) => {}

@@ -80,6 +80,8 @@ pub struct Settings {
     pub concurrency: u16,
     /// The limit on rollouts, which all scopes share.
     pub fleet: super::Fleet,
+    /// Whether it answers requests for personal certificates, which takes cluster-wide rights.
+    pub signs_personal_certificates: bool,
 }
 
 /// What was last seen of every kind that the operator looks at; nothing is asked for twice.

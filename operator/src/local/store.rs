@@ -7,10 +7,11 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use operator_core::policy::SOURCE_ANNOTATION;
 use operator_core::user::SecretData;
 use serde::Serialize;
 
-use super::manifest::{Identity, Kind, ManifestObject, Objects, SOURCE_ANNOTATION, Stored, scoped};
+use super::manifest::{Identity, Kind, ManifestObject, Objects, Stored, scoped};
 use super::state::{StateDir, StateError, write_private};
 
 const OBJECTS: &str = "objects";

@@ -3,6 +3,7 @@
 //! [`PolicySync`] compares digests and sends only the records that differ. It remembers the brokers' last policy, so the usual
 //! edit is one request. After a restart it reads the digests again. [`survey()`] asks the brokers how far they are.
 
+mod owners;
 mod push;
 #[cfg(test)]
 mod push_test;

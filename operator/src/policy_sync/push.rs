@@ -3,18 +3,21 @@
 use std::collections::HashSet;
 
 use broker_admin_api::Reason;
+use broker_policy::records::Ownership;
 use broker_policy::{
     BucketKeys, DiffError, PolicyChange, PolicyDigests, Record, RecordKey, RecordSet, Revision,
 };
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use operator_core::policy::Provenances;
 use operator_core::rights::{Driver, FailureKind, PushFailure, Survey};
 
 use super::now;
+use super::owners::{Owners, owned_by_others};
 use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
 use crate::random;
 
 /// Records in one change: some hundred kilobytes.
-const RECORDS_PER_CHANGE: usize = 500;
+pub(super) const RECORDS_PER_CHANGE: usize = 500;
 /// Buckets that are read at the same time.
 const BUCKETS_AT_ONCE: usize = 16;
 /// How often the comparison starts anew when the policy moves meanwhile.
@@ -59,6 +62,9 @@ pub enum SyncError {
         "the policy on the brokers kept changing while it was compared; is another operator at work?"
     )]
     Contended,
+    /// Others own some of the records. The policy can be pushed without them.
+    #[error("another writer keeps taking names of the policy")]
+    Owned(Vec<Ownership>),
 }
 
 impl SyncError {
@@ -68,7 +74,7 @@ impl SyncError {
         match self {
             Self::NoBroker { .. } => "NoBrokerTakesPolicy",
             Self::Refused { .. } => "PolicyRefused",
-            Self::Contended => "PolicyContended",
+            Self::Contended | Self::Owned(_) => "PolicyContended",
         }
     }
 
@@ -80,7 +86,7 @@ impl SyncError {
             Self::NoBroker { .. } => {
                 format!("{self} now; the cluster's condition PolicyInSync says why")
             }
-            Self::Refused { .. } | Self::Contended => self.chain(),
+            Self::Refused { .. } | Self::Contended | Self::Owned(_) => self.chain(),
         }
     }
 
@@ -101,7 +107,7 @@ impl From<&SyncError> for PushFailure {
         let kind = match error {
             SyncError::NoBroker { .. } => FailureKind::NoBroker,
             SyncError::Refused { .. } => FailureKind::Refused,
-            SyncError::Contended => FailureKind::Contended,
+            SyncError::Contended | SyncError::Owned(_) => FailureKind::Contended,
         };
         Self { kind, reason: error.reason(), summary: error.summary(), detail: error.chain() }
     }
@@ -114,6 +120,7 @@ pub struct PolicySync {
     known: Option<RecordSet>,
     /// The records that differed when the brokers were asked.
     differing: Option<HashSet<RecordKey>>,
+    pub(super) owners: Owners,
 }
 
 /// Why one attempt did not succeed.
@@ -124,6 +131,8 @@ enum Attempt {
     NextBroker(Box<AdminError>),
     /// None will.
     Refused(Box<AdminError>),
+    /// Others own these records.
+    Owned(Vec<Ownership>),
 }
 
 impl PolicySync {
@@ -137,10 +146,18 @@ impl PolicySync {
         brokers: &[BrokerEndpoint],
         survey: &Survey,
     ) -> Option<Pushed> {
-        let records = driver.due(now())?;
         let endpoint = |name: &str| brokers.iter().find(|broker| broker.name == name).cloned();
         let order: Vec<_> = survey.leader_first().into_iter().filter_map(endpoint).collect();
-        let result = self.push(admin, &order, records, survey.applied()).await;
+        let (mut applied, mut attempts) = (survey.applied(), 1..ATTEMPTS);
+        let result = loop {
+            let (records, provenances) = (driver.due(now())?, driver.provenances());
+            match self.push(admin, &order, records, provenances.as_ref(), applied.take()).await {
+                Err(SyncError::Owned(owned)) if attempts.next().is_some() => {
+                    driver.learn_owners(&[], &owned)
+                }
+                result => break result,
+            }
+        };
         if let Some(differing) = self.differing() {
             driver.compared(survey, differing);
         }
@@ -163,6 +180,7 @@ impl PolicySync {
         admin: &dyn BrokerAdmin,
         brokers: &[BrokerEndpoint],
         desired: &RecordSet,
+        provenances: Option<&Provenances<'_>>,
         applied: Option<Revision>,
     ) -> Result<Pushed, SyncError> {
         if applied == Some(desired.revision()) {
@@ -176,7 +194,7 @@ impl PolicySync {
         let mut last = None;
         for broker in brokers {
             for _ in 0..ATTEMPTS {
-                match self.push_to(admin, broker, desired).await {
+                match self.push_to(admin, broker, desired, provenances).await {
                     Ok(pushed) => return Ok(pushed),
                     Err(Attempt::Moved) => {
                         self.known = None;
@@ -187,6 +205,7 @@ impl PolicySync {
                         break;
                     }
                     Err(Attempt::Refused(source)) => return Err(SyncError::Refused { source }),
+                    Err(Attempt::Owned(owned)) => return Err(SyncError::Owned(owned)),
                 }
             }
             if last.is_none() {
@@ -208,9 +227,11 @@ impl PolicySync {
         admin: &dyn BrokerAdmin,
         broker: &BrokerEndpoint,
         desired: &RecordSet,
+        provenances: Option<&Provenances<'_>>,
     ) -> Result<Pushed, Attempt> {
-        let changes = match self.known.take() {
-            Some(known) => changes_from(desired, &known)?,
+        let known = self.known.take();
+        let changes = match &known {
+            Some(known) => changes_from(desired, known)?,
             None => {
                 let changes = changes_by_asking(admin, broker, desired).await?;
                 let differing = self.differing.get_or_insert_default();
@@ -219,8 +240,19 @@ impl PolicySync {
             }
         };
         let mut pushed = Pushed::default();
-        for change in changes {
-            admin.change_policy(broker, &change).await.map_err(classified)?;
+        let mut changes = changes.into_iter();
+        while let Some(mut change) = changes.next() {
+            let trace = |key| provenances?.of(&key, known.as_ref()).map(|found| (key, found));
+            change.provenance = keys_of(&change).filter_map(trace).collect();
+            if let Err(error) = admin.change_policy(broker, &change).await {
+                if error.reason() != Some(Reason::OwnedByAnother) {
+                    return Err(classified(error));
+                }
+                let unsent = changes.as_slice().iter().chain([&change]);
+                let keys: Vec<RecordKey> = unsent.flat_map(keys_of).collect();
+                let owned = owned_by_others(admin, broker, &keys).await.map_err(classified)?;
+                return Err(if owned.is_empty() { Attempt::Moved } else { Attempt::Owned(owned) });
+            }
             pushed.upserts += change.upserts.len();
             pushed.removals += change.removals.len();
             pushed.changes += 1;

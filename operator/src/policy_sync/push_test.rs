@@ -26,7 +26,7 @@ fn brokers() -> FakeBrokers {
 async fn push(sync: &mut PolicySync, fake: &FakeBrokers, desired: &RecordSet) -> Pushed {
     let status = fake.status(&fake.endpoints()[0]).await.unwrap();
     let applied = status.policy.applied_revision.parse().ok();
-    sync.push(fake, &fake.endpoints(), desired, applied).await.unwrap()
+    sync.push(fake, &fake.endpoints(), desired, None, applied).await.unwrap()
 }
 
 #[tokio::test]
@@ -35,7 +35,7 @@ async fn nothing_is_sent_when_the_brokers_have_it() {
     let desired = records(&["a", "b"]);
     fake.set_policy(&desired);
     assert_eq!(push(&mut PolicySync::default(), &fake, &desired).await, Pushed::default());
-    let unseen = PolicySync::default().push(&fake, &fake.endpoints(), &desired, None).await;
+    let unseen = PolicySync::default().push(&fake, &fake.endpoints(), &desired, None, None).await;
     assert_eq!(unseen.unwrap(), Pushed::default());
     assert!(fake.changes().is_empty());
 }
@@ -67,7 +67,7 @@ async fn a_policy_that_was_changed_behind_our_back_is_compared_anew() {
     let seen = Some(fake.policy().revision());
     fake.set_policy(&records(&["intruder"]));
     let desired = records(&["a", "b"]);
-    sync.push(&fake, &fake.endpoints(), &desired, seen).await.unwrap();
+    sync.push(&fake, &fake.endpoints(), &desired, None, seen).await.unwrap();
     assert_eq!(fake.policy(), desired);
 }
 
@@ -86,7 +86,7 @@ async fn another_broker_is_asked_when_one_does_not_answer() {
     let fake = brokers();
     fake.set_up("fleet-0", false);
     let desired = records(&["a"]);
-    let pushed = PolicySync::default().push(&fake, &fake.endpoints(), &desired, None).await;
+    let pushed = PolicySync::default().push(&fake, &fake.endpoints(), &desired, None, None).await;
     assert_eq!(pushed.unwrap().records(), 1);
 }
 
@@ -97,10 +97,13 @@ async fn without_a_leader_the_push_fails_and_succeeds_later() {
     fake.set_up("fleet-1", false);
     let mut sync = PolicySync::default();
     let desired = records(&["a"]);
-    let failed = sync.push(&fake, &fake.endpoints(), &desired, None).await;
+    let failed = sync.push(&fake, &fake.endpoints(), &desired, None, None).await;
     assert!(matches!(failed, Err(SyncError::NoBroker { .. })), "{failed:?}");
     fake.set_up("fleet-1", true);
-    assert_eq!(sync.push(&fake, &fake.endpoints(), &desired, None).await.unwrap().records(), 1);
+    assert_eq!(
+        sync.push(&fake, &fake.endpoints(), &desired, None, None).await.unwrap().records(),
+        1
+    );
 }
 
 #[tokio::test]
@@ -109,11 +112,11 @@ async fn a_refused_policy_says_why_and_is_not_offered_to_the_next_broker() {
     fake.refuse_policy(true);
     let mut sync = PolicySync::default();
     let desired = records(&["a"]);
-    let refused = sync.push(&fake, &fake.endpoints(), &desired, None).await.unwrap_err();
+    let refused = sync.push(&fake, &fake.endpoints(), &desired, None, None).await.unwrap_err();
     assert_eq!(refused.reason(), "PolicyRefused");
     assert!(refused.summary().contains("not such a policy"), "{}", refused.summary());
     fake.refuse_policy(false);
-    assert_eq!(sync.push(&fake, &fake.endpoints(), &desired, None).await.unwrap().upserts, 1);
+    assert_eq!(sync.push(&fake, &fake.endpoints(), &desired, None, None).await.unwrap().upserts, 1);
 }
 
 #[tokio::test]
@@ -124,7 +127,7 @@ async fn what_every_object_is_told_is_the_same_whichever_broker_does_not_answer(
         fake.set_up(name, false);
         let endpoints: Vec<_> = fake.endpoints().into_iter().filter(|e| e.name == name).collect();
         let desired = records(&["a"]);
-        let failed = PolicySync::default().push(&fake, &endpoints, &desired, None).await;
+        let failed = PolicySync::default().push(&fake, &endpoints, &desired, None, None).await;
         let failed = failed.unwrap_err();
         assert!(failed.chain().contains(name), "{}", failed.chain());
         summaries.push(failed.summary());

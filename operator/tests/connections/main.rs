@@ -46,6 +46,7 @@ impl Operator {
                 operator_namespace: lease_in.into(),
                 identity: identity.into(),
                 cluster_domain: "cluster.local".into(),
+                signs_personal_certificates: false,
                 monitoring: Default::default(),
                 concurrency: 4,
                 fleet: Default::default(),

@@ -221,6 +221,7 @@ impl World {
             operator_namespace: "dunlin-system".into(),
             identity: "operator-0".into(),
             cluster_domain: "cluster.local".into(),
+            signs_personal_certificates: true,
             monitoring: Default::default(),
             concurrency: 4,
             fleet: Default::default(),

@@ -25,6 +25,7 @@ async fn a_namespace_that_is_deleted_keeps_no_user_and_is_looked_after_when_it_i
         operator_namespace: "dunlin-system".into(),
         identity: "operator-0".into(),
         cluster_domain: "cluster.local".into(),
+        signs_personal_certificates: false,
         monitoring: Default::default(),
         concurrency: 4,
         fleet: Default::default(),

@@ -4,14 +4,17 @@
 mod api_server;
 mod api_server_backups;
 mod api_server_edits;
+mod api_server_identity;
 mod api_server_old_crds;
 mod api_server_rights;
+mod api_server_roles;
 mod api_server_volumes;
 mod api_server_waits;
 mod backups;
 mod capacity;
 mod certificates;
 mod ending;
+mod identity;
 mod idle;
 mod imported;
 mod monitoring;

@@ -49,6 +49,7 @@ impl Running {
             operator_namespace: "dunlin-system".into(),
             identity: "operator-0".into(),
             cluster_domain: "cluster.local".into(),
+            signs_personal_certificates: false,
             monitoring: Default::default(),
             concurrency: 4,
             fleet,

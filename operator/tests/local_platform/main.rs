@@ -10,6 +10,7 @@ mod inspection;
 mod lifecycle;
 mod manifests;
 mod migration;
+mod outside_users;
 mod rollout;
 mod secrecy;
 mod trouble;

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+pub mod authentication;
 mod discovery;
 mod durability;
 mod founded_from;
@@ -89,6 +90,9 @@ use crate::schema;
      "message": "a durabilityRule with quorum needs at least 3 replicas and 3 voters: raise them, or use local"},
     {"rule": "self.listeners.all(l, self.listeners.exists_one(m, m.port == l.port))",
      "message": "each listener needs a port of its own: change one of those that are equal"},
+    {"rule": "!has(self.authentication) || self.authentication.all(s, !has(s.listeners) || \
+     s.listeners.all(n, self.listeners.exists(l, l.name == n)))",
+     "message": "a source in authentication names a listener that doesn't exist: use the names in spec.listeners"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct MqttClusterSpec {
@@ -131,6 +135,15 @@ pub struct MqttClusterSpec {
     #[schemars(length(min = 1, max = 16))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub listeners: Vec<Listener>,
+    /// Sources of identity, asked in this order after the cluster's own users. Their Secrets need
+    /// the label `mqtt.dunlin.io/watch=true`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    #[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "self.all(s, self.exists_one(t, t.name == s.name))",
+     "message": "each source needs a name of its own: change one of those that are equal"},
+]))]
+    pub authentication: Vec<authentication::IdentitySource>,
     /// Certificates.
     #[serde(default)]
     pub tls: Tls,

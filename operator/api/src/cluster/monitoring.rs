@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::reference::SecretKeyRef;
 use crate::schema;
 
 /// Objects for the monitoring system.
@@ -22,6 +23,10 @@ pub struct Monitoring {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::labels")]
     pub labels: BTreeMap<String, String>,
+    /// A token of the admin API for the PodMonitor; default key: `token`. With this field the
+    /// brokers' metrics need the role viewer. Without it they are open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token_secret_ref: Option<SecretKeyRef>,
 }
 
 /// Whether an optional object is made.

@@ -39,7 +39,7 @@ pub struct MqttClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub capacity: Option<String>,
     /// Ready, Available, QuorumHealthy, MembersAligned, PolicyInSync, CertificatesValid, Upgrading,
-    /// Reverted and Paused. QueuesFit is a warning, and does not affect Ready.
+    /// Reverted and Paused. QueuesFit and SourcesAnswer are warnings, and do not affect Ready.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

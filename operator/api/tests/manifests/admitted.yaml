@@ -80,3 +80,27 @@
 - {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: b}}}}
 - {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b, prefix: mqtt/a, credentialsSecretRef: {name: s}}}}}
 - {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: a}, authentication: {password: {hashSecretRef: {name: h}}}}}
+- kind: MqttCluster
+  metadata: {name: sources}
+  spec:
+    version: 0.1.0
+    monitoring: {tokenSecretRef: {name: prometheus}}
+    policy:
+      dynamicSecurityAdministrators: [{user: admin}, {group: Domain Admins}]
+      dynamicSecuritySecretRef: {name: initial}
+    authentication:
+    - {name: oidc, jwt: {issuer: "https://login.example", audience: mqtt, leeway: 0s, keysRefresh: 1h}, listeners: [tls]}
+    - {name: keys, jwt: {issuer: factory, jwksSecretRef: {name: keys, key: public.pem}, groupsClaim: ""}}
+    - {name: web, http: {url: "http://auth.iot.svc/login", tls: {mode: Disable}, headers: [{name: X-Key, secretRef: {name: web}}]}}
+    - {name: sidecar, http: {url: "http://127.0.0.1:8080", response: Status}, cache: 0s, timeout: 1m, grace: 168h}
+    - {name: pg, postgresql: {address: "[fd00::1]:5432", database: d, credentialsSecretRef: {name: db}, query: "SELECT h FROM t WHERE n = $1"}}
+    - {name: my, mysql: {address: db, database: d, credentialsSecretRef: {name: db}, query: "SELECT h FROM t WHERE n = ?"}}
+    - {name: redis, redis: {address: "redis.iot.svc:6380", tls: {mode: VerifyCa, caSecretRef: {name: ca}}}}
+    - {name: ad, ldap: {url: "ldaps://dc.example", flavor: ActiveDirectory, baseDN: "dc=example", groupNames: Dn}}
+    - {name: factory, certificates: {caSecretRef: {name: factory-ca}, usernameFrom: CommonName, groups: [pumps]}}
+- kind: MqttAcl
+  metadata: {name: outside}
+  spec:
+    clusterRef: {name: fleet}
+    subjects: [{group: Domänen-Benutzer}, {group: "/staff/C# + Rust"}, {group: "cn=ops,dc=example"}]
+    rules: [{effect: Allow, actions: [Publish], topics: [a]}]

@@ -154,3 +154,45 @@
   manifest: {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: a}, authentication: {password: {hashSecretRef: {name: h}, secretRef: {name: s}}}}}
 - says: scram needs the password itself
   manifest: {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: a}, authentication: {password: {hashSecretRef: {name: h}, scram: true}}}}
+- says: "exactly one of jwt, http"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, cache: 1s}]}}
+- says: "exactly one of jwt, http"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, http: {url: "https://a"}}]}}
+- says: "a name of its own"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}}, {name: a, redis: {address: r}}]}}
+- says: "a source's name consists"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}}, {name: B, redis: {address: r}}]}}
+- says: "names a listener that doesn't exist"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, listeners: [plain]}]}}
+- says: "from 1s to 60s"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, timeout: 500ms}]}}
+- says: "from 0s to 86400s"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, cache: 25h}]}}
+- says: "must be host or host:port"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: "redis://r"}}]}}
+- says: "write {username} for it"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r, key: users}}]}}
+- says: "this mode verifies nothing"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r, tls: {mode: Require, caSecretRef: {name: ca}}}}]}}
+- says: "write $1 for it"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, postgresql: {address: d, database: d, credentialsSecretRef: {name: s}, query: "SELECT ?"}}]}}
+- says: "write ? for it"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, mysql: {address: d, database: d, credentialsSecretRef: {name: s}, query: "SELECT $1"}}]}}
+- says: "set issuer and audience"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, jwt: {issuer: "https://a"}}]}}
+- says: "issuer must be encrypted"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, jwt: {issuer: "http://a", audience: b}}]}}
+- says: "the keys come from one place"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, jwt: {jwksSecretRef: {name: a}, sharedSecretRef: {name: b}}}]}}
+- says: "url must be encrypted"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, http: {url: "http://localhost.example"}}]}}
+- says: "a URL without credentials"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, http: {url: "https://me:pw@a"}}]}}
+- says: "exactly one of value and secretRef"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, http: {url: "https://a", headers: [{name: X}]}}]}}
+- says: "url must be ldaps://host"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, ldap: {url: dc.example, baseDN: dc=a}}]}}
+- says: "must not contain control characters"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, groups: ["a\nb"]}]}}
+- says: "anonymous clients can't be administrators"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, policy: {dynamicSecurityAdministrators: [{anonymous: true}]}}}

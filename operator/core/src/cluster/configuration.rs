@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 use super::build::TOKEN_FOLDER;
 use super::names::{ADMIN_PORT, PEER_PORT};
 use super::overlay::merged;
-use super::validate::{Problem, ProblemReason, ValidatedCluster};
+use super::{Problem, ProblemReason, SecretFiles, ValidatedCluster, authentication};
 
 /// Where a broker finds its files and which addresses it binds: what differs between platforms.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +29,8 @@ pub struct Placement {
     pub peer_tls_dir: PathBuf,
     /// Folder with `client-ca.crt` and `admin-ca.crt`.
     pub trust_dir: PathBuf,
+    /// Folder with the copies of [`SecretFiles`].
+    pub copies_dir: PathBuf,
     /// Address and port for links from other brokers.
     pub peer_listen: SocketAddr,
     /// Address and port of the admin API.
@@ -58,6 +60,7 @@ impl Placement {
             server_tls_dir: folder.join("tls/server"),
             peer_tls_dir: folder.join("tls/peer").join(ORDINAL_PLACEHOLDER),
             trust_dir: folder.join("tls/trust"),
+            copies_dir: folder,
             peer_listen: SocketAddr::new(any, PEER_PORT),
             admin_listen: SocketAddr::new(any, ADMIN_PORT),
             discovery: match cluster.discovery {
@@ -113,10 +116,7 @@ pub(crate) fn effective(cluster: &ValidatedCluster) -> Option<Config> {
 }
 
 fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
-    let asks_for_certificates = cluster
-        .listeners
-        .iter()
-        .any(|listener| listener.client_certificates() != api::ClientCertificates::None);
+    let mut files = SecretFiles::within(&placement.copies_dir);
     RawConfig {
         data_dir: placement.data_dir.clone(),
         workers: 0,
@@ -136,18 +136,12 @@ fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
             listen: placement.peer_listen,
             discovery: placement.discovery.clone(),
         }),
-        admin: Some(RawAdmin { listen: placement.admin_listen }),
-        metrics: None,
-        tls: Some(RawTls {
-            server_certificate: Some(placement.server_tls_dir.join("tls.crt")),
-            server_key: Some(placement.server_tls_dir.join("tls.key")),
-            peer_certificate: Some(placement.peer_tls_dir.join("tls.crt")),
-            peer_key: Some(placement.peer_tls_dir.join("tls.key")),
-            peer_ca: Some(placement.peer_tls_dir.join("ca.crt")),
-            admin_ca: Some(placement.trust_dir.join("admin-ca.crt")),
-            client_ca: asks_for_certificates.then(|| placement.trust_dir.join("client-ca.crt")),
-            ..RawTls::default()
+        admin: Some(RawAdmin {
+            listen: placement.admin_listen,
+            metrics_need_viewer: cluster.metrics_token.is_some(),
         }),
+        metrics: None,
+        tls: Some(raw_tls(cluster, placement)),
         policy: None,
         listeners: cluster.listeners.iter().map(|l| raw_listener(l, placement)).collect(),
         mqtt: RawMqtt::default(),
@@ -177,8 +171,27 @@ fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
             .collect(),
         rewrites: Vec::new(),
         auto_subscriptions: Vec::new(),
+        authentication: authentication::sources(cluster, &mut files),
+        control: authentication::control(cluster, &mut files),
         delayed: Default::default(),
         log: RawLog::default(),
+    }
+}
+
+fn raw_tls(cluster: &ValidatedCluster, placement: &Placement) -> RawTls {
+    let asks_for_certificates = cluster
+        .listeners
+        .iter()
+        .any(|listener| listener.client_certificates() != api::ClientCertificates::None);
+    RawTls {
+        server_certificate: Some(placement.server_tls_dir.join("tls.crt")),
+        server_key: Some(placement.server_tls_dir.join("tls.key")),
+        peer_certificate: Some(placement.peer_tls_dir.join("tls.crt")),
+        peer_key: Some(placement.peer_tls_dir.join("tls.key")),
+        peer_ca: Some(placement.peer_tls_dir.join("ca.crt")),
+        admin_ca: Some(placement.trust_dir.join("admin-ca.crt")),
+        client_ca: asks_for_certificates.then(|| placement.trust_dir.join("client-ca.crt")),
+        ..RawTls::default()
     }
 }
 

@@ -1,9 +1,11 @@
 //! What the conditions of a cluster say, from what was found. Pure.
 
+use std::collections::BTreeMap;
+
 use broker_admin_api::{BrokerState, BrokerStatus, Role};
 
 use super::refused::certificates_invalid;
-use super::status::{StatusInput, short_revision};
+use super::status::{SOURCES_ANSWER, StatusInput, short_revision};
 use crate::condition::{Finding, Verdict};
 use crate::membership::{Step, majority};
 use crate::rollout::{NextStep, Observed};
@@ -90,6 +92,7 @@ impl<'a> Found<'a> {
         findings.extend(others);
         findings.push(upgrading);
         findings.push(self.paused());
+        findings.extend(self.sources_answer());
         findings
     }
 
@@ -293,6 +296,28 @@ impl<'a> Found<'a> {
             return format!("every broker runs {version}");
         }
         format!("no broker has to be replaced for {version}; {answering} of {all} answer")
+    }
+
+    /// A warning that leaves `Ready` alone; `None` for a cluster without sources of identity.
+    fn sources_answer(&self) -> Option<Finding> {
+        self.input.cluster.authentication.first()?;
+        let mut failing = BTreeMap::new();
+        for answer in self.answers() {
+            for (source, cause) in &answer.failing_sources {
+                failing.entry(source).or_insert((cause, Vec::new())).1.push(&*answer.name);
+            }
+        }
+        if failing.is_empty() {
+            let message = "no broker reports a failure; a source is first asked at a login";
+            return Some(Finding::new(SOURCES_ANSWER, true, "NoFailure", message));
+        }
+        let messages = failing.iter().map(|(source, (cause, brokers))| {
+            // A cause may quote the source's server.
+            let cause = cause.replace(char::is_control, " ");
+            format!("source {source:?} failed on {}: {cause:.300}", brokers.join(", "))
+        });
+        let message = messages.collect::<Vec<_>>().join("; ");
+        Some(Finding::new(SOURCES_ANSWER, false, "SourceFailed", message))
     }
 
     fn paused(&self) -> Finding {

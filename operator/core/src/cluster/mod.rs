@@ -4,17 +4,23 @@
 //! `validate` nobody reads the raw spec.
 
 pub mod accepted;
+mod authentication;
 pub mod build;
 pub mod configuration;
 mod findings;
+mod held_back;
 mod identity;
 pub mod names;
 mod overlay;
+mod problem;
 pub mod refused;
+mod secret_files;
 pub mod status;
 pub mod validate;
 pub mod volumes;
 
+#[cfg(test)]
+mod authentication_test;
 #[cfg(test)]
 pub(crate) mod fixture;
 #[cfg(test)]
@@ -24,4 +30,6 @@ mod volumes_test;
 
 pub use identity::new_cluster_id;
 pub use names::ClusterNames;
-pub use validate::{ClusterFacts, Problem, ProblemReason, ValidatedCluster, validate};
+pub use problem::{Problem, ProblemReason};
+pub use secret_files::SecretFiles;
+pub use validate::{ClusterFacts, ValidatedCluster, validate};

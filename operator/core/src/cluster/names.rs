@@ -111,6 +111,12 @@ impl ClusterNames {
         format!("{}-admin", self.name)
     }
 
+    /// The Secret with the copies of [`super::SecretFiles`].
+    #[must_use]
+    pub fn copies_secret(&self) -> String {
+        format!("{}-secret-copies", self.name)
+    }
+
     /// The claim of a broker's volume.
     #[must_use]
     pub fn volume_claim(&self, ordinal: u16) -> String {

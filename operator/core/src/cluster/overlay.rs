@@ -3,7 +3,7 @@
 use broker_config::RawConfig;
 use serde_json::{Map, Value};
 
-use super::validate::{Problem, ProblemReason};
+use super::{Problem, ProblemReason};
 
 /// Tables and keys of the file that `brokerConfig` may hold as they are.
 const OPEN_KEYS: [&str; 10] = [
@@ -38,7 +38,9 @@ const PARTLY_OPEN: [(&str, &[&str]); 3] = [
 ];
 
 /// Keys that a field of the spec stands for.
-const FIELDS: [(&str, &str); 12] = [
+const FIELDS: [(&str, &str); 14] = [
+    ("authentication", "spec.authentication"),
+    ("control", "spec.policy.dynamicSecurityAdministrators"),
     ("durability", "spec.durability"),
     ("partition_policy", "spec.partitionPolicy"),
     ("listeners", "spec.listeners"),

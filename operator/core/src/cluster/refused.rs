@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 use operator_api::{MqttCluster, MqttClusterStatus};
 
-use super::validate::Problem;
+use super::Problem;
 use crate::condition::{Finding, set_conditions};
 
 /// The status of a cluster whose spec can't be acted upon: what was true of the brokers stays.

@@ -14,6 +14,9 @@ use crate::condition::set_conditions;
 use crate::membership::Step;
 use crate::rollout::{NextStep, Observed, Wanted};
 
+/// The condition that names failing sources of identity.
+pub const SOURCES_ANSWER: &str = "SourcesAnswer";
+
 /// The short form of a policy revision, as statuses show it.
 #[must_use]
 pub fn short_revision(revision: &str) -> String {
@@ -111,6 +114,9 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     status.endpoints = input.endpoints.to_vec();
     status.ca_secret_name = Some(ClusterNames::new(&*cluster.name).ca_bundle_secret());
     status.plan = input.plan.to_vec();
+    if cluster.authentication.is_empty() {
+        status.conditions.retain(|condition| condition.type_ != SOURCES_ANSWER);
+    }
     set_conditions(&mut status.conditions, &found.findings(), generation, input.now);
     set_conditions(&mut status.conditions, queues_fit(cluster).as_slice(), generation, input.now);
     status

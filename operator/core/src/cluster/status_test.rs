@@ -79,6 +79,7 @@ fn broker(ordinal: u64) -> Observed {
             started_at: 0,
             uptime_seconds: 1,
             usage: None,
+            failing_sources: Default::default(),
         }),
     }
 }
@@ -249,4 +250,23 @@ fn the_capacity_line_is_written_as_rarely_as_the_counters() {
     case.brokers[2].status.as_mut().unwrap().usage.get_or_insert_default().disk = disk;
     assert_eq!(case.status().capacity.as_deref(), Some("disk 50%"));
     assert!(!differs_beyond_counters(&well().status(), &case.status()));
+}
+
+#[test]
+fn a_failing_source_is_named_with_its_cause_and_leaves_the_cluster_ready() {
+    let spec = "{version: 0.1.0, authentication: [{name: db, redis: {address: r}}]}";
+    let mut case = Case { cluster: validated(spec), ..well() };
+    assert_eq!(condition(&case.status(), SOURCES_ANSWER).status, "True");
+    for broker in &mut case.brokers[1..] {
+        broker
+            .status
+            .as_mut()
+            .unwrap()
+            .failing_sources
+            .insert("db".into(), "wrong\npassword".into());
+    }
+    let status = case.status();
+    let message = r#"source "db" failed on fleet-1, fleet-2: wrong password"#;
+    assert_eq!(condition(&status, SOURCES_ANSWER).message, message);
+    assert_eq!(condition(&status, "Ready").status, "True");
 }

@@ -5,15 +5,18 @@
 
 use std::time::Duration;
 
+use operator_api::cluster::authentication::IdentitySource;
 use operator_api::cluster::{
     Discovery, Durability, DurabilityRule, FoundedFrom, Listener, PartitionPolicy, PolicySettings,
     PullPolicy, Resources, Retained, WhenDeleted,
 };
-use operator_api::{MqttCluster, measure};
+use operator_api::{MqttCluster, SecretKeyRef, measure};
 
 use super::build::pod_template::check_overlay;
 use super::configuration::{self, Placement};
 use super::names::ClusterNames;
+use super::{Problem, ProblemReason, authentication};
+use crate::policy::Editor;
 use crate::rollout::ValidatedRollout;
 
 /// What the operator knows beside the spec.
@@ -29,61 +32,6 @@ pub struct ClusterFacts {
     pub has_authority_secret: bool,
 }
 
-/// Why a spec, although well-formed, can't be acted upon.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ProblemReason {
-    /// A Secret that the spec names is not there.
-    SecretMissing,
-    /// The spec asks for what this version doesn't do yet.
-    NotSupported,
-    /// `podTemplate` can't be merged.
-    InvalidPodTemplate,
-    /// The brokers would refuse the configuration.
-    InvalidConfiguration,
-    /// A value is outside of what the schema should have held it to.
-    InvalidValue,
-    /// The version can't form a cluster with the running one.
-    VersionSkipRefused,
-    /// The version can't read the cluster's data.
-    DowngradeRefused,
-    /// The image failed in another cluster.
-    ImageFailedElsewhere,
-}
-
-impl ProblemReason {
-    /// The reason of a condition.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::SecretMissing => "SecretMissing",
-            Self::NotSupported => "NotSupported",
-            Self::InvalidPodTemplate => "InvalidPodTemplate",
-            Self::InvalidConfiguration => "InvalidConfiguration",
-            Self::InvalidValue => "InvalidValue",
-            Self::VersionSkipRefused => "VersionSkipRefused",
-            Self::DowngradeRefused => "DowngradeRefused",
-            Self::ImageFailedElsewhere => "ImageFailedElsewhere",
-        }
-    }
-}
-
-/// A problem with a spec, and what to change.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-#[error("{message}")]
-pub struct Problem {
-    /// What sort it is.
-    pub reason: ProblemReason,
-    /// What to change.
-    pub message: String,
-}
-
-impl Problem {
-    /// A problem.
-    pub fn new(reason: ProblemReason, message: impl Into<String>) -> Self {
-        Self { reason, message: message.into() }
-    }
-}
-
 /// A cluster that makes sense: typed, complete, with every default filled in.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ValidatedCluster {
@@ -95,6 +43,8 @@ pub struct ValidatedCluster {
     pub uid: String,
     /// The generation of the spec.
     pub generation: Option<i64>,
+    /// Who edited the spec last.
+    pub editor: Editor,
     /// The identity that was issued to it.
     pub cluster_id: String,
     /// The namespace that the operator runs in; empty outside Kubernetes.
@@ -121,6 +71,10 @@ pub struct ValidatedCluster {
     pub storage: ValidatedStorage,
     /// Where clients connect.
     pub listeners: Vec<Listener>,
+    /// The sources of identity, in order.
+    pub authentication: Vec<IdentitySource>,
+    /// The token that Prometheus shows; `None` if the metrics are open.
+    pub metrics_token: Option<SecretKeyRef>,
     /// A CA that was brought along: the Secret with it.
     pub authority_secret: Option<String>,
     /// DNS names and addresses of the server certificate, sorted.
@@ -232,6 +186,7 @@ pub fn validate(
     problems.extend(check_overlay(&spec.pod_template));
     problems.extend(check_account(cluster));
     let validated = typed(cluster, facts, &mut problems);
+    problems.extend(authentication::check(&validated));
     if let Err(problem) = configuration::render(&validated, &Placement::kubernetes(&validated)) {
         problems.push(problem);
     }
@@ -255,6 +210,7 @@ fn typed(
     ValidatedCluster {
         uid: cluster.metadata.uid.clone().unwrap_or_default(),
         generation: cluster.metadata.generation,
+        editor: Editor::of(&cluster.metadata),
         cluster_id: facts.cluster_id.clone(),
         operator_namespace: facts.operator_namespace.clone(),
         version: spec.version.clone(),
@@ -272,6 +228,8 @@ fn typed(
             when_deleted: spec.storage.when_deleted,
         },
         listeners: spec.listeners.clone(),
+        authentication: spec.authentication.clone(),
+        metrics_token: spec.monitoring.token_secret_ref.clone(),
         authority_secret: spec.tls.authority.secret_name.clone(),
         server_names: server_names(cluster, &names, &namespace, facts),
         leaf_lifetime: read.duration("tls.leafLifetime", &spec.tls.leaf_lifetime),

@@ -60,6 +60,8 @@ pub enum Area {
     Readiness,
     /// The enforcement of rights.
     Policy,
+    /// A source of identity.
+    Source,
     /// The room for queues.
     Capacity,
     /// An MqttBackup.

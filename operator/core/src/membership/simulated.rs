@@ -284,6 +284,7 @@ impl SimulatedCluster {
             started_at: 0,
             uptime_seconds: 0,
             usage: None,
+            failing_sources: Default::default(),
         }
     }
 

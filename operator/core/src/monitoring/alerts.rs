@@ -72,6 +72,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     let about = format!("MqttCluster {namespace}/{name}")
         + "{{ with $labels.pod }}, broker {{ . }}{{ end }}"
         + "{{ with $labels.certificate }}, {{ . }} certificate{{ end }}"
+        + "{{ with $labels.source }}, source {{ . }}{{ end }}"
         + "{{ with $labels.reason }}, reason {{ . }}{{ end }}";
     let mut alerts = Vec::new();
     if subject.is_founded {
@@ -82,6 +83,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     alerts.extend(certificates(subject.leaf_lifetime));
     alerts.extend(disk(subject.volume_bytes));
     alerts.extend(messages());
+    alerts.push(sources());
     let rules = alerts.into_iter().map(|alert| {
         let expression =
             alert.expression.replace("$brokers", &brokers).replace("$cluster", &cluster);
@@ -280,5 +282,18 @@ fn backups() -> Alert {
         expression: "max(max_over_time(mqtt_operator_failing_backups{$cluster}[5m])) > 0".into(),
         pending_seconds: HOUR,
         summary: "A scheduled backup keeps failing, so a restore would lose more and more.",
+    }
+}
+
+fn sources() -> Alert {
+    Alert {
+        name: "MqttIdentitySourceDown",
+        severity: CRITICAL,
+        // Only an answer closes a breaker, so an idle broker keeps it open.
+        expression: "max by (source) (mqtt_broker_identity_breaker_open{$brokers} == 1
+            and increase(mqtt_broker_identity_failures_total{$brokers}[5m]) > 0)"
+            .into(),
+        pending_seconds: 2 * MINUTE,
+        summary: "A source of identity keeps failing, so its users can't log in.",
     }
 }

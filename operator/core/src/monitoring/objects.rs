@@ -143,9 +143,9 @@ pub fn build(cluster: &ValidatedCluster, situation: &Situation, settings: &Setti
     }
 }
 
-/// Prometheus gets the public root certificate and no key, so the admin API stays closed to it.
+/// Prometheus gets the public root certificate and no key. It has a role only by the token of the spec.
 fn pod_monitor(cluster: &ValidatedCluster) -> Value {
-    json!({
+    let mut spec = json!({
         "selector": {"matchLabels": cluster.names.selector_labels()},
         "podMetricsEndpoints": [{
             "port": "admin",
@@ -157,7 +157,13 @@ fn pod_monitor(cluster: &ValidatedCluster) -> Value {
                 "serverName": cluster.broker_host(0),
             },
         }],
-    })
+    });
+    if let Some(token) = &cluster.metrics_token {
+        let key = token.key.as_deref().unwrap_or("token");
+        spec["podMetricsEndpoints"][0]["authorization"] =
+            json!({"type": "Bearer", "credentials": {"name": token.name, "key": key}});
+    }
+    spec
 }
 
 fn network_policy(cluster: &ValidatedCluster, names: &Names, settings: &Settings) -> NetworkPolicy {
@@ -247,6 +253,17 @@ mod tests {
         assert_eq!(
             json!(made.network_policy)["spec"]["ingress"],
             json!([{"from": from, "ports": [{"port": 8443, "protocol": "TCP"}]}])
+        );
+    }
+
+    #[test]
+    fn prometheus_shows_the_token_of_the_spec() {
+        let shown =
+            |spec| pod_monitor(&validated(spec))["podMetricsEndpoints"][0]["authorization"].take();
+        assert_eq!(shown("{version: 0.1.0}"), Value::Null);
+        assert_eq!(
+            shown("{version: 0.1.0, monitoring: {tokenSecretRef: {name: viewer}}}"),
+            json!({"type": "Bearer", "credentials": {"name": "viewer", "key": "token"}})
         );
     }
 

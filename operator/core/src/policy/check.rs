@@ -11,6 +11,8 @@ const USERNAME_MAX: usize = 128;
 const CLIENT_ID_MAX: usize = 256;
 /// Longest group name, in characters.
 const GROUP_MAX: usize = 63;
+/// Longest name of a group from a source of identity, in characters.
+const OUTSIDE_GROUP_MAX: usize = 256;
 /// Usernames that begin so are the system's own.
 const RESERVED_USERNAMES: [&str; 2] = ["dunlin:", "$"];
 /// First levels that the broker keeps for itself, and `$share`, which is added here.
@@ -75,6 +77,13 @@ pub fn check_group(group: &str) -> Result<(), String> {
              letter or digit"
         ));
     }
+    check_outside_group(group)
+}
+
+/// Checks the name of a group that may come from a source of identity, such as `Domain Users`.
+pub(crate) fn check_outside_group(group: &str) -> Result<(), String> {
+    check_length("group", group, OUTSIDE_GROUP_MAX)?;
+    check_characters("group", group)?;
     if group.starts_with(ROLE_PREFIX) {
         return Err(format!(
             "groups that start with {ROLE_PREFIX} are the operator's own; choose another than \

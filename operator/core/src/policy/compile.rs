@@ -14,9 +14,12 @@ use super::check::check_group;
 use super::conflict::{Contribution, find_conflicts};
 use super::problem::{Problem, ProblemReason};
 use super::rule::check_rules;
-use super::subjects::Directory;
+use super::subjects::{Directory, Subjects};
 use super::users::{CompiledUser, compile_users};
-use super::{ANONYMOUS_DENIED, ANONYMOUS_GROUP, AclFacts, CompiledPolicy, PolicyInput, role_name};
+use super::{
+    ANONYMOUS_DENIED, ANONYMOUS_GROUP, AclFacts, CompiledPolicy, Editor, PolicyInput,
+    administrators, role_name,
+};
 
 /// Compiles the policy of one cluster again and again: records that come out as before are neither
 /// checked nor hashed anew, which is most of the cost.
@@ -24,12 +27,14 @@ use super::{ANONYMOUS_DENIED, ANONYMOUS_GROUP, AclFacts, CompiledPolicy, PolicyI
 pub struct Compiler {
     /// What the last compilation came to.
     records: RecordSet,
+    /// Whether the cluster has sources of identity. They add members to groups.
+    pub(crate) has_sources: bool,
 }
 
 impl Compiler {
     /// As [`compile`], with the same outcome.
     pub fn compile(&mut self, input: &PolicyInput<'_>) -> CompiledPolicy {
-        let compiled = compile_after(&self.records, input);
+        let compiled = compile_after(self, input);
         self.records = compiled.records.clone();
         compiled
     }
@@ -40,20 +45,19 @@ impl Compiler {
 ///
 /// Cost: one pass over users and rules, and one assignment for each user that an MqttAcl concerns.
 pub fn compile(input: &PolicyInput<'_>) -> CompiledPolicy {
-    compile_after(&RecordSet::default(), input)
+    compile_after(&Compiler::default(), input)
 }
 
-fn compile_after(before: &RecordSet, input: &PolicyInput<'_>) -> CompiledPolicy {
+fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
     let mut problems = Vec::new();
     let anonymous_group = anonymous_group(input.settings, &mut problems);
     let mut users = compile_users(input);
-    let (contributions, mut acl_facts, mut groups) = {
-        let directory = Directory::new(&users.users, anonymous_group);
-        let (contributions, facts) = contributions(input, &directory);
-        let groups = directory.groups();
-        let groups = groups.into_keys().map(|name| (name.to_owned(), Vec::new()));
-        (contributions, facts, groups.collect::<Groups>())
-    };
+    let has_outsiders = before.has_sources || input.settings.has_dynamic_security();
+    let directory = Directory::new(&users.users, anonymous_group, has_outsiders);
+    let (contributions, mut acl_facts) = contributions(input, &directory);
+    let administrators = administrators::subjects(input.settings, &directory, &mut problems);
+    let mut groups: Groups =
+        directory.groups().into_keys().map(|name| (name.to_owned(), Vec::new())).collect();
     for (contribution, conflicts) in contributions.iter().zip(find_conflicts(&contributions)) {
         if let Some(facts) = acl_facts.get_mut(contribution.name) {
             facts.conflicts = conflicts;
@@ -64,8 +68,14 @@ fn compile_after(before: &RecordSet, input: &PolicyInput<'_>) -> CompiledPolicy 
     }
     let mut records = vec![settings_record(input.settings, anonymous_group.is_some())];
     for (contribution, acl) in contributions.iter().zip(input_order(input)) {
-        assign(input.namespace, contribution, acl.spec.priority, &mut users.users, &mut groups);
+        let role = role_name(input.namespace, contribution.name);
+        assign(&role, &contribution.subjects, acl.spec.priority, &mut users.users, &mut groups);
         records.push(role_record(input.namespace, contribution));
+    }
+    if let Some(subjects) = &administrators {
+        let (role, priority) = (administrators::ROLE, administrators::PRIORITY);
+        assign(role, subjects, priority, &mut users.users, &mut groups);
+        records.push(administrators::role());
     }
     records.extend(users.users.into_iter().map(|user| Record::Client(user.client)));
     records.extend(
@@ -73,7 +83,7 @@ fn compile_after(before: &RecordSet, input: &PolicyInput<'_>) -> CompiledPolicy 
             .into_iter()
             .map(|(name, roles)| Record::Group(Group { name, roles, ..Group::default() })),
     );
-    let (records, left_out) = checked(before, records);
+    let (records, left_out) = checked(&before.records, records);
     let mut compiled = CompiledPolicy { records, problems, users: users.facts, acls: acl_facts };
     for (key, what) in left_out {
         tell_left_out(&mut compiled, &key, &what);
@@ -107,8 +117,17 @@ fn contributions<'a>(
     let mut all_facts = BTreeMap::new();
     for acl in input_order(input) {
         let name = object_name(acl);
-        let mut facts = AclFacts { role: role_name(input.namespace, name), ..AclFacts::default() };
-        let subjects = directory.resolve(acl, &mut facts.problems, &mut facts.notes);
+        let mut facts = AclFacts {
+            role: role_name(input.namespace, name),
+            editor: Editor::of(&acl.metadata),
+            ..AclFacts::default()
+        };
+        let subjects = directory.resolve(
+            "spec.subjects",
+            &acl.spec.subjects,
+            &mut facts.problems,
+            &mut facts.notes,
+        );
         let mut rules = check_rules(acl, &mut facts.problems);
         if !facts.problems.is_empty() {
             // Fail-safe: what is not understood as a whole grants nothing, but still denies.
@@ -122,21 +141,19 @@ fn contributions<'a>(
 }
 
 fn assign(
-    namespace: &str,
-    contribution: &Contribution<'_>,
+    role: &str,
+    subjects: &Subjects,
     priority: i32,
     users: &mut [CompiledUser<'_>],
     groups: &mut Groups,
 ) {
-    let role = role_name(namespace, contribution.name);
-    let subjects = &contribution.subjects;
     for user in &subjects.users {
-        users[*user as usize].assign(&role, priority);
+        users[*user as usize].assign(role, priority);
     }
     let anonymous = subjects.anonymous.then_some(ANONYMOUS_GROUP);
     for group in subjects.groups.iter().map(String::as_str).chain(anonymous) {
         let roles = groups.entry(group.to_owned()).or_default();
-        roles.push(RoleAssignment::with_priority(role.clone(), priority));
+        roles.push(RoleAssignment::with_priority(role, priority));
     }
 }
 
@@ -249,7 +266,7 @@ fn tell_left_out(compiled: &mut CompiledPolicy, key: &RecordKey, what: &str) {
                 facts.problems.push(problem.clone());
             }
         }
-        RecordKind::Group | RecordKind::Settings => {}
+        RecordKind::Group | RecordKind::Settings | RecordKind::Other => {}
     }
     compiled.problems.push(problem);
 }

@@ -20,16 +20,20 @@
 //! - of several MqttUsers with one username the oldest has it, the others have no record.
 
 mod acl_entries;
+mod administrators;
 mod check;
 mod compile;
 mod conflict;
 mod cover;
 mod credential;
+mod editor;
+mod foreign;
 mod origin;
 mod problem;
 mod progress;
 #[cfg(test)]
 mod progress_test;
+mod provenance;
 mod rule;
 mod sources;
 mod subjects;
@@ -37,6 +41,8 @@ mod users;
 
 #[cfg(test)]
 mod compile_test;
+#[cfg(test)]
+mod outsiders_test;
 #[cfg(test)]
 mod property_test;
 #[cfg(test)]
@@ -49,15 +55,19 @@ use broker_policy::{PasswordHash, RecordSet, Revision, ScramCredential};
 use operator_api::cluster::PolicySettings;
 use operator_api::{MqttAcl, MqttUser};
 
+pub(crate) use check::check_outside_group;
 pub use check::{check_client_id, check_group, check_topic, check_username};
 pub use compile::{Compiler, compile};
 pub use conflict::{Conflict, RuleRef};
 pub use credential::{
     DATED_CERTIFICATES_LEVEL, PasswordOrigin, given_hash, hash_password, salt_of_user,
 };
+pub use editor::{Editor, SOURCE_ANNOTATION};
 pub use origin::{acl_of_role, rule_of_entry};
 pub use problem::{Problem, ProblemReason};
 pub use progress::{EnforcedRecords, Enforcement, Pending, Progress};
+pub(crate) use provenance::Home;
+pub use provenance::Provenances;
 pub use sources::{SourceChange, Sources};
 pub(crate) use users::seniority;
 
@@ -67,6 +77,9 @@ pub const ROLE_PREFIX: &str = "k8s:";
 pub const ANONYMOUS_GROUP: &str = "k8s:anonymous";
 /// The value of `spec.policy.anonymous` that refuses anonymous clients.
 pub const ANONYMOUS_DENIED: &str = "Deny";
+
+/// The feature level from which records have owners, and users may come from outside.
+pub const OWNED_RECORDS_LEVEL: u32 = 4;
 
 /// The role that an MqttAcl compiles to.
 pub fn role_name(namespace: &str, acl: &str) -> String {
@@ -136,6 +149,8 @@ impl CompiledPolicy {
 pub struct UserFacts {
     /// The name its clients give.
     pub username: String,
+    /// Who edited the object last.
+    pub editor: Editor,
     /// Whether the policy has a record for it.
     pub has_record: bool,
     /// What is wrong; empty: nothing.
@@ -147,6 +162,8 @@ pub struct UserFacts {
 pub struct AclFacts {
     /// The role it compiles to.
     pub role: String,
+    /// Who edited the object last.
+    pub editor: Editor,
     /// How many users it concerns now.
     pub subjects: usize,
     /// What is wrong; empty: it is compiled whole.

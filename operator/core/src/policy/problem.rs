@@ -39,6 +39,8 @@ pub enum ProblemReason {
     UnknownCluster,
     /// Another, older MqttUser has the username.
     UsernameTaken,
+    /// Another writer, such as dynamic security, has a record of the name.
+    OwnedByAnother,
     /// The username can't be one.
     InvalidUsername,
     /// A client id can't be one.
@@ -63,6 +65,7 @@ impl ProblemReason {
         match self {
             Self::UnknownCluster => "UnknownCluster",
             Self::UsernameTaken => "UsernameTaken",
+            Self::OwnedByAnother => "OwnedByAnother",
             Self::InvalidUsername => "InvalidUsername",
             Self::InvalidClientId => "InvalidClientId",
             Self::InvalidGroup => "InvalidGroup",

@@ -101,7 +101,7 @@ impl EnforcedRecords {
     }
 }
 
-fn only_in<'a>(
+pub(super) fn only_in<'a>(
     one: &'a [RoleAssignment],
     other: &'a [RoleAssignment],
 ) -> impl Iterator<Item = String> {
@@ -109,11 +109,11 @@ fn only_in<'a>(
 }
 
 /// The roles that a client or a group is given.
-fn assignments<'a>(records: &'a RecordSet, key: &RecordKey) -> &'a [RoleAssignment] {
+pub(super) fn assignments<'a>(records: &'a RecordSet, key: &RecordKey) -> &'a [RoleAssignment] {
     match records.get(key).map(|record| &**record) {
         Some(Record::Client(client)) => &client.roles,
         Some(Record::Group(group)) => &group.roles,
-        Some(Record::Role(_) | Record::Settings(_)) | None => &[],
+        Some(Record::Role(_) | Record::Settings(_) | Record::Other(_)) | None => &[],
     }
 }
 

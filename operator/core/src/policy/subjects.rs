@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use operator_api::MqttAcl;
 use operator_api::acl::{Subject, UserSelector};
 
-use super::check::check_group;
+use super::check::check_outside_group;
 use super::problem::{Problem, ProblemReason};
 use super::users::CompiledUser;
 
@@ -17,6 +16,8 @@ pub(super) struct Directory<'a> {
     by_group: HashMap<&'a str, Vec<u32>>,
     /// The group that anonymous clients stand for; `None`: they are refused.
     anonymous_group: Option<&'a str>,
+    /// Whether groups may have members that are no MqttUsers.
+    has_outsiders: bool,
 }
 
 /// Whom an MqttAcl concerns.
@@ -28,29 +29,37 @@ pub(super) struct Subjects {
     pub(super) groups: BTreeSet<String>,
     /// Whether it concerns anonymous clients.
     pub(super) anonymous: bool,
+    /// Whether it names groups that may have members beside `users`.
+    outsiders: bool,
 }
 
 impl Subjects {
     pub(super) fn is_empty(&self) -> bool {
-        self.users.is_empty() && !self.anonymous
+        self.users.is_empty() && !self.anonymous && !self.outsiders
     }
 
     /// Whether it concerns all that the other concerns.
     pub(super) fn includes(&self, other: &Self) -> bool {
         (self.anonymous || !other.anonymous)
+            && (!other.outsiders || other.groups.is_subset(&self.groups))
             && other.users.len() <= self.users.len()
             && other.users.iter().all(|user| self.users.binary_search(user).is_ok())
     }
 }
 
 impl<'a> Directory<'a> {
-    pub(super) fn new(users: &'a [CompiledUser<'a>], anonymous_group: Option<&'a str>) -> Self {
+    pub(super) fn new(
+        users: &'a [CompiledUser<'a>],
+        anonymous_group: Option<&'a str>,
+        has_outsiders: bool,
+    ) -> Self {
         let mut directory = Self {
             users,
             by_object: HashMap::new(),
             by_label: HashMap::new(),
             by_group: HashMap::new(),
             anonymous_group,
+            has_outsiders,
         };
         for (index, user) in (0..).zip(users) {
             directory.by_object.insert(user.object_name(), index);
@@ -65,21 +74,22 @@ impl<'a> Directory<'a> {
         directory
     }
 
-    /// Whom the MqttAcl concerns. Invalid subjects concern nobody and are reported as problems,
-    /// those that match nobody as notes.
+    /// Whom the subjects in `field` concern. Invalid ones concern nobody and are reported as
+    /// problems, those that match nobody as notes.
     pub(super) fn resolve(
         &self,
-        acl: &MqttAcl,
+        field: &str,
+        written: &[Subject],
         problems: &mut Vec<Problem>,
         notes: &mut Vec<String>,
     ) -> Subjects {
         let mut subjects = Subjects::default();
-        if acl.spec.subjects.is_empty() {
-            let message = "spec.subjects: it is empty; name whom the rules concern";
+        if written.is_empty() {
+            let message = format!("{field}: it is empty; name whom the rules concern");
             problems.push(Problem::new(ProblemReason::InvalidSubject, message));
         }
-        for (index, subject) in acl.spec.subjects.iter().enumerate() {
-            let field = format!("spec.subjects[{index}]");
+        for (index, subject) in written.iter().enumerate() {
+            let field = format!("{field}[{index}]");
             match self.add(subject, &mut subjects) {
                 Ok(None) => {}
                 Ok(Some(note)) => notes.push(format!("{field}: {note}")),
@@ -99,7 +109,7 @@ impl<'a> Directory<'a> {
             (Some(selector), None, None, None) => Ok(self.add_selected(selector, subjects)),
             (None, Some(name), None, None) => Ok(self.add_named(name, subjects)),
             (None, None, Some(group), None) => {
-                check_group(group)?;
+                check_outside_group(group)?;
                 Ok(self.add_group(group, subjects))
             }
             (None, None, None, Some(true)) => {
@@ -148,7 +158,8 @@ impl<'a> Directory<'a> {
         subjects.groups.insert(group.to_owned());
         let is_anonymous = self.anonymous_group == Some(group);
         subjects.anonymous |= is_anonymous;
-        let is_empty = members.is_empty() && !is_anonymous;
+        subjects.outsiders = self.has_outsiders;
+        let is_empty = members.is_empty() && !is_anonymous && !self.has_outsiders;
         is_empty.then(|| format!("no MqttUser of the cluster is in group {group:?}"))
     }
 

@@ -8,7 +8,7 @@ use operator_api::{MqttUser, measure};
 
 use super::check::{check_client_id, check_group, check_username};
 use super::problem::{Problem, ProblemReason};
-use super::{PolicyInput, UserCredential, UserFacts, UserInput};
+use super::{Editor, PolicyInput, UserCredential, UserFacts, UserInput};
 
 /// A user that has a record, and the roles it is given while the rules are compiled.
 pub(super) struct CompiledUser<'a> {
@@ -48,8 +48,11 @@ pub(super) fn compile_users<'a>(input: &PolicyInput<'a>) -> CompiledUsers<'a> {
     for candidate in candidates {
         let name = candidate.user.metadata.name.as_deref().unwrap_or_default();
         let username = candidate.user.username();
-        let mut facts =
-            UserFacts { username: username.clone(), has_record: false, problems: Vec::new() };
+        let mut facts = UserFacts {
+            username: username.clone(),
+            editor: Editor::of(&candidate.user.metadata),
+            ..UserFacts::default()
+        };
         if let Err(message) = check_username(&username) {
             let is_given = candidate.user.spec.username.is_some();
             let field = if is_given { "spec.username" } else { "metadata.name" };

@@ -1,8 +1,9 @@
 //! The state of one cluster's policy on its way to the brokers. Pure.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
+use broker_policy::records::{Owner, Ownership};
 use broker_policy::{RecordKey, RecordSet, Revision};
 use jiff::Timestamp;
 use operator_api::MqttAcl;
@@ -10,8 +11,8 @@ use operator_api::MqttAcl;
 use super::{Coverage, FailureKind, PushFailure, Report, RetrySchedule, Survey};
 use crate::cluster::ValidatedCluster;
 use crate::policy::{
-    CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, PolicyInput, Progress,
-    UserInput,
+    CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, Home, PolicyInput,
+    Progress, Provenances, UserInput,
 };
 
 /// How long statuses may wait for a change to arrive, so that an edit costs one write.
@@ -45,7 +46,13 @@ pub struct Obstacle {
 pub struct Driver {
     schedule: RetrySchedule,
     compiler: Compiler,
+    home: Home,
+    /// The wanted policy, without the records that others own.
     compiled: Option<CompiledPolicy>,
+    /// The keys of those records.
+    foreign: BTreeMap<RecordKey, Owner>,
+    /// The policy with those records, while there are any.
+    whole: Option<CompiledPolicy>,
     /// Whether the brokers can refuse certificates that are older than their user.
     knows_dates: bool,
     /// Whether `compiled` asks them to.
@@ -68,7 +75,10 @@ impl Driver {
         Self {
             schedule,
             compiler: Compiler::default(),
+            home: Home::default(),
             compiled: None,
+            foreign: BTreeMap::new(),
+            whole: None,
             knows_dates: false,
             is_dated: false,
             enforced: EnforcedRecords::default(),
@@ -96,6 +106,12 @@ impl Driver {
             };
             users = users.into_iter().map(undated).collect();
         }
+        self.home = Home {
+            namespace: cluster.namespace.clone(),
+            name: cluster.name.clone(),
+            editor: cluster.editor.clone(),
+        };
+        self.compiler.has_sources = !cluster.authentication.is_empty();
         let compiled = self.compiler.compile(&PolicyInput {
             namespace: &cluster.namespace,
             cluster: &cluster.name,
@@ -103,15 +119,54 @@ impl Driver {
             users,
             acls,
         });
+        self.want(compiled);
+    }
+
+    fn want(&mut self, whole: CompiledPolicy) {
+        self.foreign.retain(|key, _| whole.records.get(key).is_some());
+        let compiled;
+        (compiled, self.whole) = match self.foreign.is_empty() {
+            true => (whole, None),
+            false => (whole.without(&self.foreign), Some(whole)),
+        };
         self.enforced.note(&compiled.records, false);
         self.compiled = Some(compiled);
         self.retry_now();
     }
 
+    /// The keys that are left out of the policy because others own them.
+    #[must_use]
+    pub fn foreign(&self) -> Vec<RecordKey> {
+        self.foreign.keys().cloned().collect()
+    }
+
+    /// Notes that others own the keys in `owned`, and that the other `asked` keys are free. The
+    /// wanted revision changes if that is news.
+    pub fn learn_owners(&mut self, asked: &[RecordKey], owned: &[Ownership]) {
+        let before = self.foreign.clone();
+        for key in asked {
+            self.foreign.remove(key);
+        }
+        self.foreign.extend(owned.iter().map(|owned| (owned.key.clone(), owned.owner)));
+        if self.foreign != before
+            && let Some(whole) = self.whole.take().or_else(|| self.compiled.take())
+        {
+            self.want(whole);
+        }
+    }
+
+    /// Where the wanted records come from; `None` before the first compilation.
+    #[must_use]
+    pub fn provenances(&self) -> Option<Provenances<'_>> {
+        Some(Provenances::new(&self.home, self.compiled.as_ref()?))
+    }
+
     /// Whether the policy must be compiled even if no user or rule has changed.
     #[must_use]
     pub fn must_compile(&self, cluster: &ValidatedCluster) -> bool {
-        self.compiled.is_none() || self.is_dated != self.wants_dates(cluster)
+        self.compiled.is_none()
+            || self.is_dated != self.wants_dates(cluster)
+            || self.compiler.has_sources == cluster.authentication.is_empty()
     }
 
     /// An external authority may have issued a certificate before its user existed, so its certificates get no date.

@@ -122,6 +122,12 @@ impl History {
         self.proven.as_ref().map(|proven| proven.release.version.as_str())
     }
 
+    /// The highest feature level that the last good version reads.
+    #[must_use]
+    pub fn proven_level(&self) -> Option<u32> {
+        self.proven.as_ref().map(|proven| proven.level)
+    }
+
     /// A copy of the cluster with the last release that all brokers ran well, if there is one.
     #[must_use]
     pub fn with_proven(&self, cluster: &MqttCluster) -> MqttCluster {

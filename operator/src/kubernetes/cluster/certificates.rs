@@ -160,7 +160,7 @@ impl Issuer<'_> {
 /// What a Secret of ours holds. The cache may be behind a Secret that was just written, and issuing
 /// anew over it would be harm, so one that is not in the cache is asked for. One that is not the
 /// cluster's own is never read: its maker would be trusted by every broker.
-async fn existing(
+pub(super) async fn existing(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
@@ -202,7 +202,7 @@ pub(super) fn secret(
     }
 }
 
-async fn store(
+pub(super) async fn store(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,

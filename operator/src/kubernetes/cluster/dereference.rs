@@ -3,14 +3,15 @@
 use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
-use operator_api::{MqttCluster, MqttClusterStatus};
+use operator_api::MqttCluster;
 use operator_core::cluster::volumes::brokers_of;
 use operator_core::cluster::{ClusterFacts, ValidatedCluster};
 use operator_core::membership::brokers_now;
 use operator_core::rollout::Observed;
+use operator_pki::SecretData;
 
 use super::super::scope::{ClusterKey, Scope};
-use super::volumes;
+use super::{data_of, volumes};
 
 /// What the operator knows beside the spec.
 pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) -> ClusterFacts {
@@ -24,6 +25,12 @@ pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) ->
             scope.caches.given_secrets.get(&ObjectRef::new(name).within(&namespace)).is_some()
         }),
     }
+}
+
+/// The entries of a Secret that a user made and labelled for the operator.
+pub(super) fn given_secret(scope: &Scope, key: &ClusterKey, name: &str) -> Option<SecretData> {
+    let secret = scope.caches.given_secrets.get(&ObjectRef::new(name).within(&key.namespace))?;
+    Some(data_of(&secret))
 }
 
 /// The volume size in the StatefulSet that is there.
@@ -61,10 +68,10 @@ pub(super) fn replicas(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
-    before: &MqttClusterStatus,
+    is_founded: bool,
     brokers: &[Observed],
 ) -> u16 {
     let running = running(scope, key, cluster);
     let statuses = brokers.iter().filter_map(|broker| broker.status.as_ref().ok());
-    brokers_now(cluster, running, before.founded, statuses)
+    brokers_now(cluster, running, is_founded, statuses)
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use operator_api::MqttCluster;
-use operator_core::cluster::{ClusterFacts, Problem, ValidatedCluster};
+use operator_core::cluster::{ClusterFacts, Problem, SecretFiles, ValidatedCluster};
 use operator_core::cluster::{accepted, validate};
 use operator_core::rollout::{History, Others};
 
@@ -34,7 +34,10 @@ pub(super) fn find(
 ) -> Result<InForce, Vec<Problem>> {
     let facts = dereference::facts(scope, cluster, cluster_id);
     let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
-    let newest = validate(cluster, &facts);
+    let newest = validate(cluster, &facts).and_then(|validated| {
+        SecretFiles::of(&validated).check(|name| dereference::given_secret(scope, key, name))?;
+        Ok(validated)
+    });
     scope.settings.fleet.with(key, uid, |history, others| {
         let newest = newest.and_then(|validated| {
             history.check(cluster).map_err(|problem| vec![problem])?;
@@ -69,6 +72,7 @@ fn with_release(
     if history.is_reverted() || withheld.is_some() {
         validated = validate(&history.with_proven(cluster), facts)?;
     }
+    let problems = withheld.into_iter().chain(validated.hold_back(history)).collect();
     let record = accepted::record(cluster, history);
-    Ok(InForce { cluster: Arc::new(validated), record, problems: Vec::from_iter(withheld) })
+    Ok(InForce { cluster: Arc::new(validated), record, problems })
 }

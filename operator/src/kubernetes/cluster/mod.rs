@@ -25,6 +25,7 @@ mod act;
 mod apply;
 pub(super) mod brokers;
 mod certificates;
+mod copies;
 mod dereference;
 mod identity;
 mod in_force;
@@ -110,7 +111,7 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
         }
     };
     let brokers = observe::observe(scope, &key, &prepared).await;
-    let applied = apply_objects(scope, &key, &prepared, &in_force, &before, &brokers).await;
+    let applied = apply_objects(scope, &key, cluster, &prepared, &in_force, &brokers).await;
     scope.rights.wake_if_new(&key, &in_force.cluster);
     let plan = Plan::make(scope, &key, &in_force.cluster, &before, brokers, applied.is_set_applied);
     let Some(plan) = plan else { return Ok(Action::requeue(Duration::ZERO)) };
@@ -169,25 +170,29 @@ impl Pass {
 async fn apply_objects(
     scope: &Scope,
     key: &ClusterKey,
+    object: &MqttCluster,
     prepared: &Prepared,
     in_force: &InForce,
-    before: &MqttClusterStatus,
     brokers: &[operator_core::rollout::Observed],
 ) -> apply::Outcome {
     let cluster = &prepared.cluster;
-    let configuration = match render(cluster, &Placement::kubernetes(cluster)) {
+    let rendered = render(cluster, &Placement::kubernetes(cluster)).map_err(|problem| {
+        Error::Configuration { cluster: cluster.name.clone(), problem: problem.message }
+    });
+    // The copies come before the configuration that names them.
+    let configuration = match copies::ensure(scope, key, object, cluster).await.and(rendered) {
         Ok(configuration) => configuration,
-        Err(problem) => {
-            let (cluster, problem) = (cluster.name.clone(), problem.message);
+        Err(error) => {
             let mut outcome = apply::Outcome::new();
-            outcome.note(Err(Error::Configuration { cluster, problem }));
+            outcome.note(Err(error));
             return outcome;
         }
     };
     let authority = &prepared.authority;
     let anchor = |purpose| authority.trust_anchor_pem(purpose).to_owned();
+    let is_founded = object.status.as_ref().is_some_and(|status| status.founded);
     let facts = BuildFacts {
-        replicas: dereference::replicas(scope, key, cluster, before, brokers),
+        replicas: dereference::replicas(scope, key, cluster, is_founded, brokers),
         configuration,
         trust: TrustAnchors {
             root: authority.root_pem().to_owned(),

@@ -35,7 +35,9 @@ pub(super) enum Reached {
 impl Worker {
     /// Pushes the records that differ, and waits a short time for the brokers.
     pub(super) async fn enforce(&mut self, prepared: &Prepared) -> Reached {
-        let Some(revision) = self.driver.revision() else { return Reached::OnItsWay };
+        if self.driver.compiled().is_none() {
+            return Reached::OnItsWay;
+        }
         let (scope, admin) = (Arc::clone(&self.scope), &*prepared.admin);
         let endpoints = endpoints(&scope, prepared);
         let may_have_clients = |name: &str| is_ready(&scope, prepared, name);
@@ -43,6 +45,7 @@ impl Worker {
         if self.driver.learn_level(&before) {
             return self.interrupt();
         }
+        self.sync.tend_owners(&mut self.driver, admin, &endpoints, &before).await;
         match self.observe(&before) {
             Standing::Enforced { .. } => return Reached::Enforced,
             Standing::Unknown => return Reached::OnItsWay,
@@ -57,6 +60,7 @@ impl Worker {
             self.log_failure();
             return Reached::NotPushed;
         };
+        let Some(revision) = self.driver.revision() else { return Reached::OnItsWay };
         self.log_push(pushed, revision);
         let deadline = Instant::now() + ENFORCE_WITHIN;
         let after = tokio::select! {

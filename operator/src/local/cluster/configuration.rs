@@ -137,6 +137,7 @@ fn placement(
         server_tls_dir: secret(cluster.names.server_secret()),
         peer_tls_dir: secret(cluster.names.peer_secret(ordinal)),
         trust_dir: request.state.path(trust_dir(request.scoped_name)),
+        copies_dir: secret(cluster.names.copies_secret()),
         peer_listen: SocketAddr::new(loopback, ports.peer),
         admin_listen: SocketAddr::new(loopback, ports.admin),
         discovery: RawDiscovery::Static(peers.collect()),

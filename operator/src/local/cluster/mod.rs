@@ -7,6 +7,7 @@ mod backups;
 mod brokers;
 mod certificates;
 mod configuration;
+mod copies;
 mod crashes;
 mod credentials;
 pub(crate) mod desired;
@@ -27,7 +28,7 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
-use operator_core::cluster::ValidatedCluster;
+use operator_core::cluster::{Problem, ValidatedCluster};
 use tokio::sync::{mpsc, watch};
 
 use self::brokers::{Brokers, Program};
@@ -110,6 +111,8 @@ pub(crate) struct ClusterTask {
     record: Option<ClusterRecord>,
     /// The spec that is acted upon: the last one that made sense.
     cluster: Option<ValidatedCluster>,
+    /// Why that is not the whole of the newest spec.
+    problems: Vec<Problem>,
     certificates: Option<Certificates>,
     certificates_at: Option<Instant>,
     certificate_problems: Vec<String>,
@@ -151,6 +154,7 @@ impl ClusterTask {
             scoped_name,
             record: None,
             cluster: None,
+            problems: Vec::new(),
             certificates: None,
             certificates_at: None,
             certificate_problems: Vec::new(),

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use kube::ResourceExt as _;
 use operator_api::MqttCluster;
 use operator_api::cluster::AuthenticationMethod;
-use operator_core::cluster::{ClusterFacts, Problem, ProblemReason, ValidatedCluster, validate};
+use operator_core::cluster::{
+    ClusterFacts, Problem, ProblemReason, SecretFiles, ValidatedCluster, validate,
+};
 use operator_core::membership::{self, Step};
 use operator_core::rollout::{NextStep, Wanted};
 use operator_core::user::credentials::client_listener;
@@ -31,9 +33,13 @@ impl ClusterTask {
     pub(super) async fn pass(&mut self) -> Duration {
         if self.is_desired_new {
             self.is_desired_new = false;
-            if let Err(problems) = self.adopt() {
+            // Users, rules and Secrets take effect even if the spec is refused.
+            self.certificates_at = None;
+            let problems = self.adopt().err().unwrap_or_default();
+            if !problems.is_empty() {
                 self.refuse(&problems);
             }
+            self.problems = problems;
         }
         let Some(cluster) = self.cluster.clone() else { return AT_REST };
         if self.waits_for_archive(&cluster) {
@@ -77,7 +83,7 @@ impl ClusterTask {
         }
     }
 
-    /// Takes the newest spec as the one to act upon.
+    /// Takes the newest spec as the one to act upon. The error says which of it is not in force.
     fn adopt(&mut self) -> Result<(), Vec<Problem>> {
         let manifest = Arc::clone(&self.desired.cluster);
         let internal = |message: String| vec![Problem::new(ProblemReason::InvalidValue, message)];
@@ -96,15 +102,16 @@ impl ClusterTask {
             ..ClusterFacts::default()
         };
         let mut cluster = validate(&manifest, &facts)?;
+        SecretFiles::of(&cluster).check(|name| self.given_secret(name))?;
         if let Some(reverted) = self.reverted(&manifest) {
             cluster = validate(&reverted, &facts)?;
         }
+        let held_back = cluster.hold_back(&self.history());
         let replicas = self.brokers_now(&cluster);
         self.configure(&cluster, replicas)
             .map_err(|message| vec![Problem::new(ProblemReason::InvalidConfiguration, message)])?;
-        self.certificates_at = None;
         self.cluster = Some(cluster);
-        Ok(())
+        held_back.map_or(Ok(()), |problem| Err(vec![problem]))
     }
 
     /// How many brokers shall run now.
@@ -173,6 +180,7 @@ impl ClusterTask {
             return;
         }
         let is_new = self.certificates_at.replace(Instant::now()).is_none();
+        self.copy_secrets(cluster);
         self.ensure_certificates(cluster);
         let Some(made) = &self.certificates else { return };
         let uris = (

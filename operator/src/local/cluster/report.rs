@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use operator_api::MqttCluster;
 use operator_api::cluster::Endpoint;
+use operator_api::{MqttCluster, MqttClusterStatus};
 use operator_core::capacity::queue_warning;
 use operator_core::cluster::ValidatedCluster;
-use operator_core::cluster::status::{self, StatusInput};
+use operator_core::cluster::refused::refuse_spec;
+use operator_core::cluster::status::{self, SOURCES_ANSWER, StatusInput};
 use operator_core::condition::{is_true, keep_transition_times};
 use operator_core::membership::Step;
 use operator_core::rollout::{Decision, NextStep, Observed, Wanted};
@@ -73,11 +74,15 @@ impl ClusterTask {
             now,
         });
         self.tell_queues(queue_warning(&status.conditions));
+        self.tell_sources(&before, &status);
         found.rollout.report(&mut status, now);
+        let generation = self.desired.cluster.metadata.generation;
+        if !self.problems.is_empty() {
+            refuse_spec(&mut status, &self.problems, generation, now);
+        }
         keep_transition_times(&mut status.conditions, &before.conditions);
         status.founded = self.record.as_ref().is_some_and(|record| record.founded);
         self.explain_restore(&mut status);
-        let generation = self.desired.cluster.metadata.generation;
         let is_ready = is_true(&status.conditions, "Ready", generation);
         let problem = status
             .conditions
@@ -134,6 +139,13 @@ impl ClusterTask {
             self.say(&format!("warning: {new}"));
         }
         self.told.queue_warning = warning.map(str::to_owned);
+    }
+
+    fn tell_sources(&self, before: &MqttClusterStatus, after: &MqttClusterStatus) {
+        let found = after.conditions.iter().find(|condition| condition.type_ == SOURCES_ANSWER);
+        if let Some(new) = found.filter(|c| c.status == "False" && !before.conditions.contains(c)) {
+            self.say(&format!("warning: {}", new.message));
+        }
     }
 
     fn tell_brokers(&mut self, found: &Found) {

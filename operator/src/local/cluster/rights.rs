@@ -82,6 +82,11 @@ impl Rights {
         });
         let acls = desired.acls.iter().map(|acl| &**acl);
         self.driver.compile(cluster, users.collect(), acls.collect());
+        self.note_policy();
+    }
+
+    /// Notes that the driver wants another policy.
+    fn note_policy(&mut self) {
         self.driver.mark_behind(policy_sync::now());
         self.compilations += 1;
         let records =
@@ -89,7 +94,7 @@ impl Rights {
         self.counts = records.fold((0, 0), |(users, rules), record| match &**record {
             Record::Client(_) => (users + 1, rules),
             Record::Role(role) => (users, rules + role.acls.len()),
-            Record::Group(_) | Record::Settings(_) => (users, rules),
+            Record::Group(_) | Record::Settings(_) | Record::Other(_) => (users, rules),
         });
     }
 
@@ -111,11 +116,16 @@ impl Rights {
         if self.driver.learn_level(&survey) && self.driver.compiled().is_some() {
             self.compile(cluster, desired);
         }
-        if brokers.leader().is_none() || survey.applied() == self.driver.revision() {
-            return Pushed::default();
+        let (endpoints, wanted) = (brokers.endpoints(), self.driver.revision());
+        self.sync.tend_owners(&mut self.driver, admin, &endpoints, &survey).await;
+        let mut pushed = None;
+        if brokers.leader().is_some() && survey.applied() != self.driver.revision() {
+            pushed = self.sync.push_due(&mut self.driver, admin, &endpoints, &survey).await;
         }
-        let endpoints = brokers.endpoints();
-        self.sync.push_due(&mut self.driver, admin, &endpoints, &survey).await.unwrap_or_default()
+        if self.driver.revision() != wanted {
+            self.note_policy();
+        }
+        pushed.unwrap_or_default()
     }
 
     /// Notes the brokers' answers. Returns whether every serving broker enforces the policy.

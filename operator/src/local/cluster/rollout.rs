@@ -10,7 +10,7 @@ use operator_core::rollout::{
 use super::{ClusterTask, now};
 
 impl ClusterTask {
-    fn history(&self) -> History {
+    pub(super) fn history(&self) -> History {
         let kept = self.record.as_ref().map(|record| &record.history);
         let is_of_program = |kept: &&History| {
             kept.proven_version().is_none_or(|version| version == self.platform.version)
@@ -52,6 +52,9 @@ impl ClusterTask {
     /// Stores a decision's history. Returns whether a revert changes the settings in force.
     pub(super) fn remember(&mut self, decision: &Decision) -> bool {
         let is_changed = self.history().is_reverted() != decision.history.is_reverted();
+        // Fields that were held back may fit the new level.
+        let is_level_new = self.history().proven_level() != decision.history.proven_level();
+        self.is_desired_new |= is_level_new && !self.problems.is_empty();
         self.save_history(&decision.history);
         if is_changed {
             self.is_desired_new = true;

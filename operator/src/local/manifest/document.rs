@@ -7,10 +7,11 @@ use base64::Engine as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::admit::{Admission, Refusal};
 use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
+use operator_core::policy::SOURCE_ANNOTATION;
 use operator_core::user::SecretData;
 use serde_json::Value;
 
-use super::object::{Identity, Kind, ManifestObject, SOURCE_ANNOTATION};
+use super::object::{Identity, Kind, ManifestObject};
 use super::{ignored, located};
 
 /// The strict reading of YAML that manifests get: duplicate keys are errors.

@@ -3,13 +3,16 @@
 use serde_json::Value;
 
 /// Fields of an MqttCluster that have no meaning here.
-const CLUSTER_FIELDS: [&str; 7] = [
+const CLUSTER_FIELDS: [&str; 10] = [
     "image",
     "resources",
     "storage.size",
     "storage.className",
     "discovery",
-    "monitoring",
+    "monitoring.podMonitor",
+    "monitoring.dashboards",
+    "monitoring.alerts",
+    "monitoring.labels",
     "podTemplate",
 ];
 

@@ -16,9 +16,7 @@ mod split;
 mod folder_test;
 
 pub(crate) use folder::Folder;
-pub(crate) use object::{
-    Identity, Kind, ManifestObject, Objects, SOURCE_ANNOTATION, Stored, scoped,
-};
+pub(crate) use object::{Identity, Kind, ManifestObject, Objects, Stored, scoped};
 pub(crate) use patience::BELIEVED_AFTER;
 
 /// A sentence about a place in a file.

@@ -7,9 +7,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
 use operator_core::user::SecretData;
 
-/// The annotation that says which file an object came from.
-pub(crate) const SOURCE_ANNOTATION: &str = "mqtt.dunlin.io/manifest";
-
 /// The kinds that there are here, in the order in which they are listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Kind {

@@ -5,7 +5,9 @@ use broker_admin_api::{
     ErrorBody, MembershipChanged, PolicyChangeApplied, PromoteRequest, Reason, RemoveRequest,
     TransferAccepted, TransferRequest,
 };
-use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests};
+use broker_policy::records::{Owner, Ownership};
+use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, RecordKey};
+use operator_core::policy::OWNED_RECORDS_LEVEL;
 
 use super::FakeBrokers;
 use crate::broker_admin::{Answer, BrokerAdmin, BrokerEndpoint};
@@ -30,6 +32,19 @@ impl BrokerAdmin for FakeBrokers {
         self.answer(broker, |state| Ok(state.policy.bucket_keys(bucket)))
     }
 
+    fn policy_owners<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        keys: &'a [RecordKey],
+    ) -> Answer<'a, Vec<Ownership>> {
+        self.answer(broker, |state| {
+            let owned = keys.iter().filter(|key| state.foreign.contains(key)).cloned();
+            Ok(owned
+                .map(|key| Ownership { key, owner: Owner::Dynsec, origin: String::new() })
+                .collect())
+        })
+    }
+
     fn change_policy<'a>(
         &'a self,
         broker: &'a BrokerEndpoint,
@@ -42,6 +57,12 @@ impl BrokerAdmin for FakeBrokers {
             if state.is_policy_refused {
                 return Err(ErrorBody::new(Reason::BadRequest, "not such a policy"));
             }
+            if change.upserts.iter().any(|record| state.foreign.contains(&record.key())) {
+                return Err(ErrorBody::new(
+                    Reason::OwnedByAnother,
+                    "dynamic security has the name",
+                ));
+            }
             let applied = state.policy.apply(change).map_err(|error| {
                 let revision = Some(state.policy.revision().to_string());
                 ErrorBody {
@@ -49,6 +70,9 @@ impl BrokerAdmin for FakeBrokers {
                     ..ErrorBody::new(Reason::RevisionMismatch, error.to_string())
                 }
             })?;
+            if state.feature_level >= OWNED_RECORDS_LEVEL {
+                state.provenance.extend(change.provenance.clone());
+            }
             state.commit(applied);
             state.changes.push(format!(
                 "policy +{} -{}",

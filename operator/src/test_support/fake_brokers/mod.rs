@@ -7,7 +7,8 @@ mod state;
 use std::sync::{Mutex, MutexGuard};
 
 use broker_admin_api::{DrainStatus, ErrorBody, Member, MembershipChanged, NodeId, Reason};
-use broker_policy::RecordSet;
+use broker_policy::records::Provenance;
+use broker_policy::{RecordKey, RecordSet};
 
 use self::state::{Broker, State};
 use crate::broker_admin::{AdminError, Answer, BrokerEndpoint};
@@ -43,6 +44,8 @@ impl FakeBrokers {
                 log_index: 0,
                 leader: None,
                 policy: RecordSet::default(),
+                foreign: Vec::new(),
+                provenance: Default::default(),
                 changes: Vec::new(),
                 is_policy_refused: false,
                 feature_level: 1,
@@ -159,6 +162,17 @@ impl FakeBrokers {
     pub fn set_policy(&self, records: &RecordSet) {
         let mut state = self.lock();
         state.commit(records.clone());
+    }
+
+    /// Says which keys dynamic security owns.
+    pub fn set_foreign(&self, keys: &[RecordKey]) {
+        self.lock().foreign = keys.to_vec();
+    }
+
+    /// The last provenance of a record. Brokers below feature level 4 keep none.
+    #[must_use]
+    pub fn provenance(&self, key: &RecordKey) -> Option<Provenance> {
+        self.lock().provenance.get(key).cloned()
     }
 
     /// The policy that is committed.

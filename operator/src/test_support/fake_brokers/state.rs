@@ -6,7 +6,8 @@ use broker_admin_api::{
     BrokerState, BrokerStatus, CertificateStatus, DrainStatus, Member, MembershipChanged, NodeId,
     PeerLink, PolicyCounts, PolicyStatus, RaftStatus, Role,
 };
-use broker_policy::RecordSet;
+use broker_policy::records::Provenance;
+use broker_policy::{RecordKey, RecordSet};
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -16,6 +17,9 @@ pub(super) struct State {
     pub(super) log_index: u64,
     pub(super) leader: Option<NodeId>,
     pub(super) policy: RecordSet,
+    /// The keys that dynamic security owns.
+    pub(super) foreign: Vec<RecordKey>,
+    pub(super) provenance: BTreeMap<RecordKey, Provenance>,
     pub(super) changes: Vec<String>,
     pub(super) is_policy_refused: bool,
     pub(super) feature_level: u32,
@@ -130,6 +134,7 @@ impl State {
             started_at: 0,
             uptime_seconds: 1,
             usage: None,
+            failing_sources: Default::default(),
         })
     }
 

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::PodTemplateSpec;
 use serde_json::{Map, Value};
 
 use crate::cluster::names::{INSTANCE_LABEL, MANAGED_BY_LABEL, NAME_LABEL};
-use crate::cluster::validate::{Problem, ProblemReason};
+use crate::cluster::{Problem, ProblemReason};
 
 /// What the operator's own labels and annotations begin with.
 const OWN_PREFIX: &str = "mqtt.dunlin.io/";

@@ -20,8 +20,8 @@ use operator_api::cluster::WhenDeleted;
 
 use super::container::{DATA_VOLUME, SETTINGS_VOLUME};
 use super::{BuildFacts, config_map, container, metadata, peer_discovery, pod_template};
-use crate::cluster::ValidatedCluster;
 use crate::cluster::names::{CONFIG_DIGEST_ANNOTATION, REPLICAS_MAX, VERSION_ANNOTATION};
+use crate::cluster::{SecretFiles, ValidatedCluster};
 
 /// The user and group that brokers run as.
 const USER_ID: i64 = 10001;
@@ -168,6 +168,11 @@ fn settings(cluster: &ValidatedCluster) -> Volume {
         let folder = format!("tls/peer/{ordinal}");
         from_secret(names.peer_secret(ordinal), &folder, true, &["tls.crt", "tls.key", "ca.crt"])
     }));
+    if !SecretFiles::of(cluster).is_empty() {
+        let copies =
+            SecretProjection { name: names.copies_secret(), items: None, optional: Some(true) };
+        sources.push(VolumeProjection { secret: Some(copies), ..VolumeProjection::default() });
+    }
     Volume {
         name: SETTINGS_VOLUME.into(),
         projected: Some(ProjectedVolumeSource {

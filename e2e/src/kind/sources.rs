@@ -1,0 +1,52 @@
+//! A source of identity and dynamic security, in a cluster and a namespace of their own.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use serde_json::json;
+
+use super::cluster::{Cluster, NAME};
+use super::diagnostics;
+use crate::identity;
+use crate::program::{eventually, run};
+use crate::tunnel::{Credentials, Tunnel};
+
+const NAMESPACE: &str = "sources";
+const WITHIN: Duration = Duration::from_secs(90);
+
+/// A token logs in and creates a client. Both survive a deleted Secret and a new pod.
+pub(super) async fn outlive_their_secret(version: &str) -> Result<()> {
+    let cluster = Cluster::new(NAMESPACE);
+    let outcome = check(&cluster, version).await;
+    if outcome.is_err() {
+        diagnostics::print(&cluster);
+    }
+    let ended = cluster
+        .kubectl(&["delete", "mqttcluster", NAME, "--ignore-not-found", "--timeout=60s"])
+        .and_then(|_| run("kubectl", &["delete", "namespace", NAMESPACE, "--timeout=120s"]));
+    outcome.and(ended.map(drop))
+}
+
+async fn check(cluster: &Cluster, version: &str) -> Result<()> {
+    run("kubectl", &["create", "namespace", NAMESPACE])?;
+    cluster.apply(&identity::secret(identity::SIGNING_KEY).to_string())?;
+    cluster.apply(&identity::manifests(version).to_string())?;
+    cluster.wait("mqttcluster", NAME, "Ready", WITHIN).await?;
+    administer(cluster, "createClient").await?;
+    cluster.kubectl(&["delete", "secret", "signing"])?;
+    cluster.kubectl(&["delete", "pod", &cluster.brokers()[0]])?;
+    administer(cluster, "getClient").await
+}
+
+async fn administer(cluster: &Cluster, command: &str) -> Result<()> {
+    let ca = cluster.secret(&format!("{NAME}-ca-bundle"), "ca.crt")?;
+    let credentials = Credentials { ca, certificate: None };
+    eventually(command, WITHIN, async || {
+        let forward = cluster.forward(&cluster.brokers()[0])?;
+        let tunnel = Tunnel::open(forward.address(), "localhost", &credentials).await?;
+        let mut ada = identity::operator(tunnel.port).await?;
+        identity::role_names_its_object(&mut ada, NAMESPACE).await?;
+        identity::command(&mut ada, json!({"command": command, "username": "valve"})).await
+    })
+    .await
+}

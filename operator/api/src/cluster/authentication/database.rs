@@ -1,0 +1,108 @@
+//! Sources that hold password hashes. Pure.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::reference::SecretName;
+use crate::remote::RemoteTls;
+use crate::schema;
+
+/// Password hashes in an SQL database.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct SqlSource {
+    /// `host` or `host:port`.
+    #[schemars(schema_with = "schema::address")]
+    pub address: String,
+    /// The name of the database.
+    #[schemars(schema_with = "schema::text::<128>")]
+    pub database: String,
+    /// A Secret with the brokers' `username` and `password`. With a client certificate the password
+    /// is optional.
+    pub credentials_secret_ref: SecretName,
+    /// Selects a user's `password_hash`, and optionally `groups`, quotas and an expiry. `$1`
+    /// (MySQL: `?`) is the user name.
+    #[schemars(schema_with = "schema::text::<4096>")]
+    pub query: String,
+    /// For mosquitto-go-auth: selects a count. A user with a count above 0 may use every topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::text::<4096>")]
+    pub superuser_query: Option<String>,
+    /// For mosquitto-go-auth: selects topic filters by user name and access.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::text::<4096>")]
+    pub acl_query: Option<String>,
+    /// For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written.
+    #[serde(default)]
+    pub salt_encoding: SaltEncoding,
+    /// How many connections each broker opens; default: 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 256))]
+    pub connections_max: Option<u16>,
+    /// TLS towards the server. It is on by default.
+    #[serde(default)]
+    pub tls: RemoteTls,
+}
+
+/// Password hashes in Redis.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "!has(self.key) || self.key.contains('{username}')",
+     "message": "key must use the user name: write {username} for it"},
+]))]
+#[serde(rename_all = "camelCase")]
+pub struct RedisSource {
+    /// `host` or `host:port`.
+    #[schemars(schema_with = "schema::address")]
+    pub address: String,
+    /// The number of the database.
+    #[serde(default)]
+    #[schemars(range(min = 0, max = 65_535))]
+    pub database: u16,
+    /// A Secret with the brokers' `password`, and optionally their `username`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credentials_secret_ref: Option<SecretName>,
+    /// A user's key; default: `mqtt_user:{username}`, or `{username}` in the layout GoAuth.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::text::<256>")]
+    pub key: Option<String>,
+    /// How users are stored.
+    #[serde(default)]
+    pub layout: RedisLayout,
+    /// For mosquitto-go-auth: whether `KEY:su` is read.
+    #[serde(default)]
+    pub superusers: bool,
+    /// For mosquitto-go-auth: whether the sets `KEY:racls`, `common:racls` and the like are read.
+    #[serde(default)]
+    pub acls: bool,
+    /// For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written.
+    #[serde(default)]
+    pub salt_encoding: SaltEncoding,
+    /// How many connections each broker opens; default: 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 256))]
+    pub connections_max: Option<u16>,
+    /// TLS towards the server. It is on by default.
+    #[serde(default)]
+    pub tls: RemoteTls,
+}
+
+/// How Redis stores a user.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RedisLayout {
+    /// A Redis hash with the fields `password_hash`, `groups` and so on.
+    #[default]
+    Hash,
+    /// A string that is the password hash.
+    GoAuth,
+}
+
+/// How mosquitto-go-auth wrote the salt of a `PBKDF2$` hash.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SaltEncoding {
+    /// In base 64.
+    #[default]
+    Base64,
+    /// As text.
+    Utf8,
+}

@@ -1,0 +1,264 @@
+//! `[[authentication]]` and `[control]` of the brokers' configuration, from the spec. Pure.
+
+use std::path::PathBuf;
+
+use broker_config::{self as config, Secret};
+use operator_api::cluster::{AuthenticationMethod, authentication as api};
+use operator_api::remote::{RemoteTls, TlsMode};
+use operator_api::{SecretName, measure};
+
+use super::secret_files::{Content, SecretFiles};
+use super::{Problem, ProblemReason, ValidatedCluster};
+use crate::policy::check_outside_group;
+
+const CERTIFICATE: Content = Content::Pem("CERTIFICATE");
+
+/// Finds sources that no client can reach, and groups that no MqttAcl can name.
+pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for source in &cluster.authentication {
+        let mut note = |advice: String| {
+            let message = format!("authentication {:?}: {advice}", source.name);
+            problems.push(Problem::new(ProblemReason::InvalidValue, message));
+        };
+        let is_asked = cluster.listeners.iter().any(|listener| {
+            (source.listeners.is_empty() || source.listeners.contains(&listener.name))
+                && listener.authentication_methods().contains(&AuthenticationMethod::Password)
+        });
+        // The broker's own checks cover certificates.
+        if !is_asked && source.certificates.is_none() {
+            note("no listener asks this source: allow password on one of its listeners".into());
+        }
+        if let Some(group) = groups(source).find(|group| group.starts_with('$')) {
+            note(format!("groups that start with $ are reserved: rename {group:?}"));
+        }
+        groups(source).filter_map(|group| check_outside_group(group).err()).for_each(note);
+    }
+    problems
+}
+
+/// `[control]`; `None` while nobody could use it.
+pub(super) fn control(
+    cluster: &ValidatedCluster,
+    files: &mut SecretFiles,
+) -> Option<config::Control> {
+    files.field = "policy.dynamicSecuritySecretRef".into();
+    let document = cluster.policy.dynamic_security_secret_ref.as_ref();
+    cluster.policy.has_dynamic_security().then(|| config::Control {
+        initial_document: document.map(|at| files.key(at, "dynamic-security.json", Content::Text)),
+        ..config::Control::default()
+    })
+}
+
+/// `[[authentication]]`. It names files, and holds no secret.
+pub(super) fn sources(
+    cluster: &ValidatedCluster,
+    files: &mut SecretFiles,
+) -> Vec<config::RawSource> {
+    cluster.authentication.iter().map(|spec| source(spec, files)).collect()
+}
+
+fn source(spec: &api::IdentitySource, files: &mut SecretFiles) -> config::RawSource {
+    files.field = format!("authentication {:?}", spec.name);
+    config::RawSource {
+        name: spec.name.clone(),
+        cache_seconds: spec.cache.as_deref().map(seconds),
+        refusal_cache_seconds: spec.refusal_cache.as_deref().map(seconds),
+        grace_seconds: spec.grace.as_deref().map(seconds),
+        timeout_milliseconds: spec.timeout.as_deref().map(|t| seconds(t).saturating_mul(1000)),
+        cache_entries_max: spec.cache_entries_max,
+        requests_max: spec.requests_max,
+        continue_on_refusal: spec.continue_on_refusal,
+        groups: groups(spec).cloned().collect(),
+        listeners: spec.listeners.clone(),
+        jwt: spec.jwt.as_ref().map(|spec| jwt(spec, files)),
+        http: spec.http.as_ref().map(|spec| http(spec, files)),
+        postgresql: spec.postgresql.as_ref().map(|spec| sql(spec, files)),
+        mysql: spec.mysql.as_ref().map(|spec| sql(spec, files)),
+        redis: spec.redis.as_ref().map(|spec| redis(spec, files)),
+        ldap: spec.ldap.as_ref().map(|spec| ldap(spec, files)),
+        certificates: spec.certificates.as_ref().map(|spec| certificates(spec, files)),
+        file: None,
+    }
+}
+
+fn groups(spec: &api::IdentitySource) -> impl Iterator<Item = &String> {
+    spec.groups.iter().chain(spec.certificates.iter().flat_map(|spec| &spec.groups))
+}
+
+/// A malformed duration becomes a number that the broker's own checks refuse.
+fn seconds(text: &str) -> u32 {
+    measure::duration(text).and_then(|time| time.as_secs().try_into().ok()).unwrap_or(u32::MAX)
+}
+
+fn from_file(file: PathBuf) -> Secret {
+    Secret::File { file }
+}
+
+/// The user name and the password in a Secret, each with the content that it must have.
+fn credentials(
+    secret: Option<&SecretName>,
+    [username, password]: [Content; 2],
+    files: &mut SecretFiles,
+) -> [Option<Secret>; 2] {
+    [("username", username), ("password", password)]
+        .map(|(key, content)| Some(from_file(files.entry(&secret?.name, key, content))))
+}
+
+fn tls(spec: &RemoteTls, files: &mut SecretFiles) -> config::RemoteTls {
+    let own = spec.certificate_secret_ref.as_ref();
+    config::RemoteTls {
+        mode: match spec.mode {
+            TlsMode::VerifyFull => config::TlsMode::VerifyFull,
+            TlsMode::VerifyCa => config::TlsMode::VerifyCa,
+            TlsMode::Require => config::TlsMode::Require,
+            TlsMode::Disable => config::TlsMode::Disable,
+        },
+        ca_file: spec.ca_secret_ref.as_ref().map(|at| files.key(at, "ca.crt", CERTIFICATE)),
+        certificate_file: own.map(|own| files.entry(&own.name, "tls.crt", CERTIFICATE)),
+        key_file: own.map(|own| files.entry(&own.name, "tls.key", Content::Pem("PRIVATE KEY"))),
+    }
+}
+
+fn jwt(spec: &api::JwtSource, files: &mut SecretFiles) -> config::JwtSource {
+    let (keys, shared) = (spec.jwks_secret_ref.as_ref(), spec.shared_secret_ref.as_ref());
+    config::JwtSource {
+        issuer: spec.issuer.clone(),
+        audience: spec.audience.clone(),
+        jwks_url: spec.jwks_url.clone(),
+        username_claim: spec.username_claim.clone(),
+        groups_claim: spec.groups_claim.clone(),
+        keys_file: keys.map(|at| files.key(at, "jwks.json", Content::Text)),
+        secret: shared.map(|at| from_file(files.key(at, "secret", Content::Text))),
+        token_from: match spec.token_from {
+            api::TokenFrom::Password => config::TokenFrom::Password,
+            api::TokenFrom::Username => config::TokenFrom::Username,
+        },
+        allow_missing_expiry: spec.allow_missing_expiry,
+        leeway_seconds: spec.leeway.as_deref().map(seconds),
+        keys_refresh_seconds: spec.keys_refresh.as_deref().map(seconds),
+        tls: tls(&spec.tls, files),
+        ..config::JwtSource::default()
+    }
+}
+
+fn http(spec: &api::HttpSource, files: &mut SecretFiles) -> config::HttpSource {
+    let token = spec.bearer_token_secret_ref.as_ref();
+    let headers = spec.headers.iter().map(|header| {
+        let value = match &header.secret_ref {
+            Some(at) => from_file(files.key(at, "value", Content::Text)),
+            None => Secret::Text(header.value.clone().unwrap_or_default()),
+        };
+        (header.name.clone(), value)
+    });
+    config::HttpSource {
+        url: spec.url.clone(),
+        superuser_url: spec.superuser_url.clone(),
+        request: match spec.request {
+            api::HttpRequest::Json => config::HttpRequest::Json,
+            api::HttpRequest::Form => config::HttpRequest::Form,
+        },
+        response: match spec.response {
+            api::HttpResponse::Identity => config::HttpResponse::Identity,
+            api::HttpResponse::Status => config::HttpResponse::Status,
+            api::HttpResponse::Json => config::HttpResponse::Json,
+            api::HttpResponse::Text => config::HttpResponse::Text,
+        },
+        headers: headers.collect(),
+        bearer_token: token.map(|at| from_file(files.key(at, "token", Content::Text))),
+        tls: tls(&spec.tls, files),
+    }
+}
+
+fn sql(spec: &api::SqlSource, files: &mut SecretFiles) -> config::SqlSource {
+    let has_certificate = spec.tls.certificate_secret_ref.is_some();
+    let contents =
+        [Content::Text, if has_certificate { Content::Optional("") } else { Content::Text }];
+    let [username, password] = credentials(Some(&spec.credentials_secret_ref), contents, files);
+    config::SqlSource {
+        address: spec.address.clone(),
+        database: spec.database.clone(),
+        query: spec.query.clone(),
+        superuser_query: spec.superuser_query.clone(),
+        acl_query: spec.acl_query.clone(),
+        username,
+        password,
+        salt_encoding: salt_encoding(spec.salt_encoding),
+        connections_max: spec.connections_max,
+        tls: tls(&spec.tls, files),
+    }
+}
+
+fn redis(spec: &api::RedisSource, files: &mut SecretFiles) -> config::RedisSource {
+    let contents = [Content::Optional("default"), Content::Text];
+    let [username, password] = credentials(spec.credentials_secret_ref.as_ref(), contents, files);
+    config::RedisSource {
+        address: spec.address.clone(),
+        key: spec.key.clone(),
+        database: spec.database,
+        superusers: spec.superusers,
+        acls: spec.acls,
+        username,
+        password,
+        layout: match spec.layout {
+            api::RedisLayout::Hash => config::RedisLayout::Hash,
+            api::RedisLayout::GoAuth => config::RedisLayout::GoAuth,
+        },
+        salt_encoding: salt_encoding(spec.salt_encoding),
+        connections_max: spec.connections_max,
+        tls: tls(&spec.tls, files),
+    }
+}
+
+fn salt_encoding(spec: api::SaltEncoding) -> config::SaltEncoding {
+    match spec {
+        api::SaltEncoding::Base64 => config::SaltEncoding::Base64,
+        api::SaltEncoding::Utf8 => config::SaltEncoding::Utf8,
+    }
+}
+
+fn ldap(spec: &api::LdapSource, files: &mut SecretFiles) -> config::LdapSource {
+    let account = spec.credentials_secret_ref.as_ref();
+    let [bind_dn, bind_password] = credentials(account, [Content::Text; 2], files);
+    config::LdapSource {
+        url: spec.url.clone(),
+        flavor: match spec.flavor {
+            api::LdapFlavor::Generic => config::LdapFlavor::Generic,
+            api::LdapFlavor::ActiveDirectory => config::LdapFlavor::ActiveDirectory,
+        },
+        bind_dn,
+        bind_password,
+        base_dn: spec.base_dn.clone(),
+        user_filter: spec.user_filter.clone(),
+        username_attribute: spec.username_attribute.clone(),
+        domain: spec.domain.clone(),
+        group_base_dn: spec.group_base_dn.clone(),
+        group_filter: spec.group_filter.clone(),
+        nested_groups: spec.nested_groups,
+        group_names: match spec.group_names {
+            api::GroupNames::CommonName => config::GroupNames::CommonName,
+            api::GroupNames::Dn => config::GroupNames::Dn,
+            api::GroupNames::None => config::GroupNames::None,
+        },
+        superuser_filter: spec.superuser_filter.clone(),
+        acl_topic_attribute: spec.acl_topic_attribute.clone(),
+        acl_access_attribute: spec.acl_access_attribute.clone(),
+        connections_max: spec.connections_max,
+        tls: tls(&spec.tls, files),
+    }
+}
+
+fn certificates(
+    spec: &api::CertificateSource,
+    files: &mut SecretFiles,
+) -> config::CertificateSource {
+    let lists = spec.crl_secret_ref.as_ref();
+    config::CertificateSource {
+        ca_file: files.key(&spec.ca_secret_ref, "ca.crt", CERTIFICATE),
+        crl_file: lists.map(|at| files.key(at, "ca.crl", Content::Pem("CRL"))),
+        username_from: match spec.username_from {
+            api::UsernameFrom::CommonName => config::CertificateUsername::CommonName,
+            api::UsernameFrom::Subject => config::CertificateUsername::Subject,
+        },
+    }
+}

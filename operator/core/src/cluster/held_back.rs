@@ -1,0 +1,37 @@
+//! Fields of a spec that wait for newer brokers, because older ones would refuse to start. Pure.
+
+use super::{Problem, ProblemReason, ValidatedCluster, configuration};
+use crate::policy::OWNED_RECORDS_LEVEL;
+use crate::rollout::History;
+
+impl ValidatedCluster {
+    /// Removes the fields that the brokers are too old for, and names them in a problem.
+    ///
+    /// The rest of the spec stays, so one edit can upgrade the brokers and add such a field.
+    pub fn hold_back(&mut self, history: &History) -> Option<Problem> {
+        let fields = [
+            ("spec.authentication", !self.authentication.is_empty()),
+            ("the dynamic security API", self.policy.has_dynamic_security()),
+            ("spec.monitoring.tokenSecretRef", self.metrics_token.is_some()),
+        ];
+        let used: Vec<&str> = fields.iter().filter(|field| field.1).map(|field| field.0).collect();
+        if used.is_empty() {
+            return None;
+        }
+        let is_low = |level: &u32| *level < OWNED_RECORDS_LEVEL;
+        let cap = configuration::effective(self).and_then(|all| all.cluster?.feature_level_max);
+        let (level, advice) = match cap.map(u32::from).filter(is_low) {
+            Some(cap) => (cap, "remove brokerConfig.cluster.feature_level_max"),
+            None => (history.proven_level().filter(is_low)?, "upgrade all brokers"),
+        };
+        self.authentication.clear();
+        self.policy.dynamic_security_api = false;
+        self.metrics_token = None;
+        let message = format!(
+            "the brokers have feature level {level}, and need {OWNED_RECORDS_LEVEL} for {}: \
+             {advice}. The rest of the spec is in force",
+            used.join(" and ")
+        );
+        Some(Problem::new(ProblemReason::BrokersTooOld, message))
+    }
+}

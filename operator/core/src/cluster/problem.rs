@@ -1,0 +1,62 @@
+//! A problem with a spec that only the operator can see. Pure data.
+
+/// Why a spec, although well-formed, can't be acted upon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProblemReason {
+    /// A Secret that the spec names is not there.
+    SecretMissing,
+    /// A Secret lacks an entry that the spec needs.
+    SecretIncomplete,
+    /// Some fields wait for an upgrade of the brokers.
+    BrokersTooOld,
+    /// The spec asks for what this version doesn't do yet.
+    NotSupported,
+    /// `podTemplate` can't be merged.
+    InvalidPodTemplate,
+    /// The brokers would refuse the configuration.
+    InvalidConfiguration,
+    /// A value is outside of what the schema should have held it to.
+    InvalidValue,
+    /// The version can't form a cluster with the running one.
+    VersionSkipRefused,
+    /// The version can't read the cluster's data.
+    DowngradeRefused,
+    /// The image failed in another cluster.
+    ImageFailedElsewhere,
+}
+
+impl ProblemReason {
+    /// The reason of a condition.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::SecretMissing => "SecretMissing",
+            Self::SecretIncomplete => "SecretIncomplete",
+            Self::BrokersTooOld => "BrokersTooOld",
+            Self::NotSupported => "NotSupported",
+            Self::InvalidPodTemplate => "InvalidPodTemplate",
+            Self::InvalidConfiguration => "InvalidConfiguration",
+            Self::InvalidValue => "InvalidValue",
+            Self::VersionSkipRefused => "VersionSkipRefused",
+            Self::DowngradeRefused => "DowngradeRefused",
+            Self::ImageFailedElsewhere => "ImageFailedElsewhere",
+        }
+    }
+}
+
+/// A problem with a spec, and what to change.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[error("{message}")]
+pub struct Problem {
+    /// What sort it is.
+    pub reason: ProblemReason,
+    /// What to change.
+    pub message: String,
+}
+
+impl Problem {
+    /// A problem.
+    pub fn new(reason: ProblemReason, message: impl Into<String>) -> Self {
+        Self { reason, message: message.into() }
+    }
+}

@@ -1,0 +1,156 @@
+//! The entries of users' Secrets that brokers read as files. Pure.
+//!
+//! Brokers read copies, which are in one Secret of the cluster. So a deleted or broken Secret neither
+//! ends logins nor keeps a broker from starting.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use operator_api::{MqttCluster, SecretKeyRef};
+use sha2::{Digest, Sha256};
+
+use super::names::WATCH_LABEL;
+use super::{Problem, ProblemReason, ValidatedCluster, authentication};
+use crate::condition::is_true;
+use crate::user::SecretData;
+
+/// The content that an entry must have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Content {
+    /// Anything but nothing.
+    Text,
+    /// A PEM block whose label ends like this.
+    Pem(&'static str),
+    /// Anything. This text replaces a missing entry.
+    Optional(&'static str),
+}
+
+/// One entry of a user's Secret.
+#[derive(Debug)]
+struct Entry {
+    /// The part of the spec that names it.
+    field: String,
+    secret: String,
+    key: String,
+    content: Content,
+}
+
+impl Entry {
+    /// The name of the copy. It depends on the Secret, so that during a rollout an old broker never
+    /// sends a new server's password to the old server.
+    fn file(&self) -> String {
+        let digest = Sha256::digest(format!("{}/{}", self.secret, self.key));
+        let digest: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let name = format!("{:.100}.{:.100}.{digest}", self.secret, self.key);
+        format!("secret.{}", name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-"))
+    }
+
+    fn read(&self, data: Option<&SecretData>) -> Result<Vec<u8>, Problem> {
+        let Self { field, secret, key, .. } = self;
+        let Some(data) = data else {
+            let message = format!(
+                "{field}: the Secret {secret:?} is not there: create it, with the label \
+                 {WATCH_LABEL}=true"
+            );
+            return Err(Problem::new(ProblemReason::SecretMissing, message));
+        };
+        let is_pem =
+            |value, label| String::from_utf8_lossy(value).contains(&format!("{label}-----"));
+        let value = data.get(key).filter(|value| !value.trim_ascii().is_empty());
+        let lack = match (value, self.content) {
+            (None, Content::Optional(text)) => return Ok(text.into()),
+            (None, _) => "a value".to_owned(),
+            (Some(value), Content::Pem(label)) if !is_pem(value, label) => {
+                format!("a {label} in PEM")
+            }
+            (Some(value), _) => return Ok(value.clone()),
+        };
+        let message = format!("{field}: the Secret {secret:?} needs {lack} under the key {key:?}");
+        Err(Problem::new(ProblemReason::SecretIncomplete, message))
+    }
+}
+
+/// The entries that a cluster's configuration names.
+#[derive(Debug, Default)]
+pub struct SecretFiles {
+    folder: PathBuf,
+    /// The part of the spec that is being read.
+    pub(super) field: String,
+    entries: Vec<Entry>,
+}
+
+impl SecretFiles {
+    /// No entries yet; brokers find the copies in `folder`.
+    pub(super) fn within(folder: &Path) -> Self {
+        Self { folder: folder.to_owned(), ..Self::default() }
+    }
+
+    /// The entries that the brokers of a cluster read.
+    #[must_use]
+    pub fn of(cluster: &ValidatedCluster) -> Self {
+        let mut files = Self::default();
+        authentication::sources(cluster, &mut files);
+        authentication::control(cluster, &mut files);
+        files
+    }
+
+    /// Whether the brokers read none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Notes an entry, and returns the path of its copy.
+    pub(super) fn entry(&mut self, secret: &str, key: &str, content: Content) -> PathBuf {
+        let (field, secret, key) = (self.field.clone(), secret.to_owned(), key.to_owned());
+        let entry = Entry { field, secret, key, content };
+        let path = self.folder.join(entry.file());
+        self.entries.push(entry);
+        path
+    }
+
+    /// As [`Self::entry`], for a reference whose default key is `key`.
+    pub(super) fn key(&mut self, at: &SecretKeyRef, key: &str, content: Content) -> PathBuf {
+        self.entry(&at.name, at.key.as_deref().unwrap_or(key), content)
+    }
+
+    /// Checks the entries. `secret` finds a user's Secret by its name.
+    ///
+    /// # Errors
+    /// Each missing Secret, and each missing or broken entry.
+    pub fn check(&self, secret: impl Fn(&str) -> Option<SecretData>) -> Result<(), Vec<Problem>> {
+        let read = self.entries.iter().map(|entry| entry.read(secret(&entry.secret).as_ref()));
+        let mut problems: Vec<Problem> = read.filter_map(Result::err).collect();
+        problems.sort();
+        problems.dedup();
+        if problems.is_empty() { Ok(()) } else { Err(problems) }
+    }
+
+    /// Updates the `copies`. A Secret with a broken entry keeps all its old copies, because a
+    /// certificate and its key must change together.
+    ///
+    /// Copies that the spec no longer names stay until `cluster` is Ready: old brokers read them.
+    #[must_use]
+    pub fn copy(
+        &self,
+        cluster: &MqttCluster,
+        mut copies: SecretData,
+        secret: impl Fn(&str) -> Option<SecretData>,
+    ) -> SecretData {
+        let generation = cluster.metadata.generation;
+        if cluster.status.as_ref().is_some_and(|s| is_true(&s.conditions, "Ready", generation)) {
+            let named: Vec<String> = self.entries.iter().map(Entry::file).collect();
+            copies.retain(|file, _| named.contains(file));
+        }
+        let names: BTreeSet<&str> = self.entries.iter().map(|entry| &*entry.secret).collect();
+        for name in names {
+            let data = secret(name);
+            let entries = self.entries.iter().filter(|entry| entry.secret == name);
+            let read: Option<SecretData> = entries
+                .map(|entry| Some((entry.file(), entry.read(data.as_ref()).ok()?)))
+                .collect();
+            copies.extend(read.unwrap_or_default());
+        }
+        copies
+    }
+}

@@ -1,0 +1,61 @@
+//! Names that another writer of the cluster's records took first. Pure.
+
+use std::collections::BTreeMap;
+
+use broker_policy::records::Owner;
+use broker_policy::{RecordKey, RecordKind};
+
+use super::progress::assignments;
+use super::{CompiledPolicy, Problem, ProblemReason, acl_of_role, administrators};
+
+impl CompiledPolicy {
+    /// The policy without the records that others own. The objects that wanted them get a problem.
+    pub(crate) fn without(&self, foreign: &BTreeMap<RecordKey, Owner>) -> Self {
+        let mut rest = self.clone();
+        // Removals alone can't be invalid.
+        if let Ok(records) =
+            self.records.derive(Vec::new(), foreign.keys().cloned().collect::<Vec<_>>())
+        {
+            rest.records = records;
+        }
+        for facts in rest.users.values_mut().filter(|facts| facts.has_record) {
+            if let Some((key, owner)) = foreign.get_key_value(&RecordKey::client(&facts.username)) {
+                facts.has_record = false;
+                facts.problems.push(taken("spec.username", key, *owner));
+            }
+        }
+        for (key, owner) in foreign {
+            let (field, roles) = match key.kind() {
+                RecordKind::Client => continue,
+                RecordKind::Group => {
+                    let roles = assignments(&self.records, key).iter().map(|role| &*role.name);
+                    ("spec.subjects", roles.collect())
+                }
+                RecordKind::Role => ("metadata.name", vec![key.name()]),
+                RecordKind::Settings | RecordKind::Other => {
+                    rest.problems.push(taken("spec.policy", key, *owner));
+                    continue;
+                }
+            };
+            for role in roles {
+                match acl_of_role(role).and_then(|name| rest.acls.get_mut(name)) {
+                    Some(facts) => facts.problems.push(taken(field, key, *owner)),
+                    None => rest.problems.push(taken(administrators::FIELD, key, *owner)),
+                }
+            }
+        }
+        rest
+    }
+}
+
+fn taken(field: &str, key: &RecordKey, owner: Owner) -> Problem {
+    let effect = match key.kind() {
+        RecordKind::Group => ", so only its MqttUsers get these rights",
+        _ => "",
+    };
+    let (kind, name) = (key.kind_name(), key.name());
+    let message = format!(
+        "{field}: {kind} {name:?} belongs to {owner}{effect}; delete it there, or choose another name"
+    );
+    Problem::new(ProblemReason::OwnedByAnother, message)
+}

@@ -1,0 +1,79 @@
+//! The object that a record comes from, and who caused its change. Pure.
+
+use std::collections::HashMap;
+
+use broker_policy::records::Provenance;
+use broker_policy::{RecordKey, RecordKind, RecordSet};
+
+use super::progress::{assignments, only_in};
+use super::{ANONYMOUS_GROUP, CompiledPolicy, Editor, acl_of_role};
+
+/// The MqttCluster of a policy.
+#[derive(Debug, Default)]
+pub(crate) struct Home {
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    pub(crate) editor: Editor,
+}
+
+/// Gives the provenance of a compiled policy's records.
+#[derive(Debug)]
+pub struct Provenances<'a> {
+    home: &'a Home,
+    compiled: &'a CompiledPolicy,
+    /// The names of the MqttUsers whose username is another, by username.
+    renamed: HashMap<&'a str, &'a str>,
+}
+
+impl<'a> Provenances<'a> {
+    pub(crate) fn new(home: &'a Home, compiled: &'a CompiledPolicy) -> Self {
+        let users = compiled.users.iter();
+        let renamed = users.filter(|(name, facts)| facts.has_record && **name != facts.username);
+        let renamed = renamed.map(|(name, facts)| (&*facts.username, &**name)).collect();
+        Self { home, compiled, renamed }
+    }
+
+    /// The provenance of a record; `None` if the policy doesn't hold it.
+    ///
+    /// `before` are the brokers' records, if they are known. An edit of an MqttAcl changes the
+    /// records of its subjects too, so the actor is the latest editor of the objects involved.
+    /// Kubernetes doesn't say who deleted an object.
+    #[must_use]
+    pub fn of(&self, key: &RecordKey, before: Option<&RecordSet>) -> Option<Provenance> {
+        self.compiled.records.get(key)?;
+        let roles = assignments(&self.compiled.records, key);
+        let namespace = &self.home.namespace;
+        let (origin, editor) = match (key.kind(), roles.first()) {
+            (RecordKind::Client, _) => {
+                let name = self.renamed.get(key.name()).copied().unwrap_or(key.name());
+                let editor = self.compiled.users.get(name).map(|facts| &facts.editor);
+                (format!("MqttUser {namespace}/{name}"), editor)
+            }
+            (RecordKind::Role, _) => self.of_role(key.name()),
+            (RecordKind::Group, _) if key.name() == ANONYMOUS_GROUP => self.of_cluster(),
+            (RecordKind::Group, Some(role)) => self.of_role(&role.name),
+            (RecordKind::Group, None) => (format!("spec.groups of MqttUsers in {namespace}"), None),
+            (RecordKind::Settings | RecordKind::Other, _) => self.of_cluster(),
+        };
+        let before = before.filter(|before| before.get(key).is_some());
+        let earlier = before.map_or(roles, |before| assignments(before, key));
+        let mut moved = only_in(roles, earlier).chain(only_in(earlier, roles));
+        let latest = moved.try_fold(editor, |latest, role| {
+            let other = self.of_role(&role).1?;
+            Some(latest.filter(|latest| latest.time > other.time).or(Some(other)))
+        });
+        let actor = latest.flatten().map(|editor| editor.name.to_string()).unwrap_or_default();
+        Some(Provenance { origin, actor })
+    }
+
+    fn of_role(&self, role: &str) -> (String, Option<&'a Editor>) {
+        let Some(name) = acl_of_role(role) else { return self.of_cluster() };
+        let editor = self.compiled.acls.get(name).map(|facts| &facts.editor);
+        (format!("MqttAcl {}/{name}", self.home.namespace), editor)
+    }
+
+    fn of_cluster(&self) -> (String, Option<&'a Editor>) {
+        let Home { namespace, name, editor } = self.home;
+        (format!("MqttCluster {namespace}/{name}"), Some(editor))
+    }
+}

@@ -1,0 +1,98 @@
+//! Keeps track of the names that others own, and tells the brokers the origins of records. IO.
+
+use std::time::{Duration, Instant};
+
+use broker_policy::records::Ownership;
+use broker_policy::{PolicyChange, RecordKey};
+use operator_core::policy::OWNED_RECORDS_LEVEL;
+use operator_core::rights::{Driver, Survey};
+
+use super::push::RECORDS_PER_CHANGE;
+use super::{PolicySync, now};
+use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
+
+/// The shortest time between two looks at the owners.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The state of that work.
+#[derive(Debug, Default)]
+pub(super) struct Owners {
+    next_look: Option<Instant>,
+    /// Whether all origins were sent. Records from before an upgrade have none.
+    has_sent_origins: bool,
+}
+
+impl PolicySync {
+    /// Asks whether foreign names are free again, and sends all origins once. The wanted revision
+    /// may change. It does nothing while an edit waits to be pushed.
+    pub async fn tend_owners(
+        &mut self,
+        driver: &mut Driver,
+        admin: &dyn BrokerAdmin,
+        brokers: &[BrokerEndpoint],
+        survey: &Survey,
+    ) {
+        let owners = &mut self.owners;
+        let leader = survey.leader_first().first().copied();
+        let Some(leader) = brokers.iter().find(|broker| Some(&*broker.name) == leader) else {
+            return;
+        };
+        let mut levels = survey.answers.values().map(|status| status.cluster_feature_level);
+        if !levels.all(|level| level >= OWNED_RECORDS_LEVEL)
+            || driver.revision().is_none_or(|wanted| survey.applied() != Some(wanted))
+            || owners.next_look.is_some_and(|at| now() < at)
+        {
+            return;
+        }
+        let log = |error: AdminError| {
+            tracing::warn!(error = error.chain(), "the owners of records were not updated");
+        };
+        if !owners.has_sent_origins {
+            owners.has_sent_origins =
+                send_origins(driver, admin, leader).await.map_err(log).is_ok();
+        }
+        let asked = driver.foreign();
+        match owned_by_others(admin, leader, &asked).await {
+            Ok(owned) => driver.learn_owners(&asked, &owned),
+            Err(error) => log(error),
+        }
+        owners.next_look = Some(now() + LOOK_EVERY);
+    }
+}
+
+/// Those of the keys that other writers own.
+pub(super) async fn owned_by_others(
+    admin: &dyn BrokerAdmin,
+    broker: &BrokerEndpoint,
+    keys: &[RecordKey],
+) -> Result<Vec<Ownership>, AdminError> {
+    let mut owned = Vec::new();
+    for keys in keys.chunks(RECORDS_PER_CHANGE) {
+        owned.extend(admin.policy_owners(broker, keys).await?);
+    }
+    Ok(owned)
+}
+
+/// Brokers commit nothing for origins that they have already.
+async fn send_origins(
+    driver: &Driver,
+    admin: &dyn BrokerAdmin,
+    broker: &BrokerEndpoint,
+) -> Result<(), AdminError> {
+    let Some((compiled, provenances)) = driver.compiled().zip(driver.provenances()) else {
+        return Ok(());
+    };
+    let keys: Vec<RecordKey> = compiled.records.records().map(|record| record.key()).collect();
+    for keys in keys.chunks(RECORDS_PER_CHANGE) {
+        let trace = |key: &RecordKey| Some((key.clone(), provenances.of(key, None)?));
+        let change = PolicyChange {
+            from: compiled.revision(),
+            to: compiled.revision(),
+            upserts: Vec::new(),
+            removals: Vec::new(),
+            provenance: keys.iter().filter_map(trace).collect(),
+        };
+        admin.change_policy(broker, &change).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,110 @@
+//! Sources of identity, and records that others own.
+
+use broker_policy::RecordKey;
+use serde_json::{Value, json};
+
+use super::world::{Running, World};
+
+const COPIES: &str = "fleet-secret-copies";
+
+async fn ready(level: u32) -> (World, Running) {
+    let world = World::new();
+    world.brokers.set_feature_level(level);
+    world.apply_quickstart();
+    let running = world.start();
+    world.until("everything is ready", World::is_all_ready).await;
+    (world, running)
+}
+
+fn add_source(world: &World, version: &str) {
+    world.apply_cluster(json!({"version": version, "rollout": {"minimumStable": "0s"},
+        "authentication": [{"name": "staff", "jwt": {"sharedSecretRef": {"name": "signing"}}}]}));
+}
+
+fn put_secret(world: &World, base64: &str) {
+    world.server.put("/api/v1/namespaces/iot/secrets/signing", |secret| {
+        secret["apiVersion"] = json!("v1");
+        secret["kind"] = json!("Secret");
+        secret["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
+        secret["data"] = json!({"secret": base64});
+    });
+}
+
+fn has_copy(world: &World, base64: &str) -> bool {
+    world.secret(COPIES)["data"].to_string().contains(base64)
+}
+
+fn is_configured(world: &World) -> bool {
+    let config = world.server.object("/api/v1/namespaces/iot/configmaps/fleet-config");
+    config.expect("a ConfigMap")["data"]["broker.toml"].to_string().contains("[[authentication]]")
+}
+
+async fn until_reason(world: &World, reason: &str) {
+    world.until(reason, |world| World::reason(&world.cluster(), "Ready") == reason).await;
+}
+
+#[tokio::test]
+async fn a_source_waits_for_its_secret_which_then_rotates_without_a_restart() {
+    let (world, running) = ready(4).await;
+    add_source(&world, "0.1.0");
+    until_reason(&world, "SecretMissing").await;
+    assert!(world.cluster_message("Ready").contains(r#"the Secret "signing""#));
+    assert!(!is_configured(&world) && world.deleted_pods().is_empty());
+
+    put_secret(&world, "b25l");
+    world.until("it is rolled out", World::is_all_ready).await;
+    assert!(is_configured(&world) && has_copy(&world, "b25l"));
+    put_secret(&world, "dHdv");
+    world.until("the copy follows", |world| has_copy(world, "dHdv")).await;
+    put_secret(&world, "");
+    until_reason(&world, "SecretIncomplete").await;
+    assert!(is_configured(&world) && has_copy(&world, "dHdv"));
+    assert_eq!(world.deleted_pods().len(), 3);
+
+    world.apply_cluster(json!({"version": "0.1.0", "rollout": {"paused": true}}));
+    until_reason(&world, "Paused").await;
+    assert!(has_copy(&world, "dHdv"), "the old brokers still read it");
+    world.apply_quickstart();
+    let is_gone = |world: &World| {
+        world.touch();
+        world.secret(COPIES) == Value::Null
+    };
+    world.until("the copies are gone", is_gone).await;
+    assert_eq!(world.deleted_pods().len(), 6);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn old_brokers_are_upgraded_before_they_get_sources_and_origins() {
+    let (world, running) = ready(3).await;
+    put_secret(&world, "b25l");
+    add_source(&world, "0.2.0");
+    until_reason(&world, "BrokersTooOld").await;
+    world.until("the upgrade goes on", |world| world.deleted_pods().len() == 3).await;
+    assert!(!is_configured(&world));
+
+    world.brokers.set_feature_level(4);
+    world.touch();
+    world.until("the source is rolled out", World::is_all_ready).await;
+    assert!(is_configured(&world));
+    let origin = |world: &World| world.brokers.provenance(&RecordKey::client("pump-1"));
+    world.until("old records have origins", |world| origin(world).is_some()).await;
+    assert_eq!(origin(&world).unwrap().origin, "MqttUser iot/pump-1");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_name_of_dynamic_security_blocks_only_its_own_object_until_it_is_free() {
+    let (world, running) = ready(4).await;
+    world.brokers.set_foreign(&[RecordKey::client("valve")]);
+    world.apply_user("valve", json!({"clusterRef": {"name": "fleet"}}));
+    let is_told = |world: &World| World::reason(&world.user("valve"), "Ready") == "OwnedByAnother";
+    world.until("the user says so", is_told).await;
+    world.edit_rule("elsewhere/#");
+    world.until("the others go on", World::is_all_ready).await;
+    assert!(world.is_enforced("elsewhere/#") && is_told(&world));
+
+    world.brokers.set_foreign(&[]);
+    world.until("the user has its name", |world| World::is_ready(&world.user("valve"))).await;
+    running.stop().await;
+}
