@@ -27,6 +27,8 @@ pub(crate) struct Document {
     path: PathBuf,
     form: DocumentForm,
     stamp: Option<Stamp>,
+    /// Whether the file has entries that `policy` lacks, because they are unusable.
+    has_skipped: bool,
 }
 
 /// Changes when a file is written or replaced.
@@ -43,7 +45,8 @@ impl Document {
         let mut read = import(&read_text(path)?).map_err(|error| Chain(&error).to_string())?;
         read.records.push(State { change_index: read.change_index, ..State::default() }.record());
         let policy = Policy::from_records(read.records).map_err(|error| error.to_string())?;
-        Ok(Self { policy, path: path.to_owned(), form: read.form, stamp })
+        let has_skipped = !read.skipped.is_empty();
+        Ok(Self { policy, path: path.to_owned(), form: read.form, stamp, has_skipped })
     }
 
     /// Whether the file is as it was last read or written here.
@@ -51,8 +54,17 @@ impl Document {
         stamp(&self.path) == self.stamp
     }
 
-    /// Stores new records, in the form that the file had.
+    /// Stores new records, in the form that the file had. Skipped entries survive in a copy.
     pub(crate) fn write(&mut self, policy: Policy) -> io::Result<()> {
+        if self.has_skipped {
+            let text = read_text(&self.path).map_err(io::Error::other)?;
+            let checksum = crc32fast::hash(text.as_bytes());
+            let copy = self.path.with_added_extension(format!("{checksum:08x}.bak"));
+            replace(&copy, &text)?;
+            let copy = copy.display();
+            tracing::warn!(%copy, "a change drops unusable entries from the file: a copy has them");
+            self.has_skipped = false;
+        }
         replace(&self.path, &export_at(&policy, self.form, Some(State::of(&policy).change_index)))?;
         (self.policy, self.stamp) = (policy, stamp(&self.path));
         Ok(())

@@ -39,12 +39,17 @@ impl PolicyFiles {
         let realm_of = |listener: &Listener| listener.policy.as_ref().map(|p| Arc::clone(&p.realm));
         let part = |realm: Option<Arc<str>>, paths| {
             let own = || config.listeners.iter().filter(|l| realm_of(l) == realm);
-            let names_guests = |way: &Authentication| {
-                matches!(way, Authentication::Believed | Authentication::X509)
+            let names_guests = |listener: &Listener| {
+                // A certificate of a source's authority names an outside user, not a guest.
+                let tls = listener.tls.as_ref().or(config.tls.as_ref());
+                let has_own_ca = tls
+                    .is_some_and(|tls| tls.client_ca.is_some() || tls.client_ca_folder.is_some());
+                listener.allows(Authentication::Believed)
+                    || listener.allows(Authentication::X509) && has_own_ca
             };
             Part {
                 admits_anonymous: own().any(|listener| listener.anonymous),
-                admits_guests: own().any(|l| l.authentication.iter().any(names_guests)),
+                admits_guests: own().any(names_guests),
                 has_sources: !config.authentication.is_empty(),
                 realm,
                 paths,

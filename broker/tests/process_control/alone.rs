@@ -64,6 +64,16 @@ fn a_command_keeps_an_edit_by_hand_and_changes_nothing_if_the_file_fails() {
 }
 
 #[test]
+fn an_unusable_entry_survives_a_change_in_a_copy_that_the_log_names() {
+    let (broker, mut admin) = started("");
+    let mistyped = text(&broker, "rights.json").replace("$CONTROL/broker/#", "#/a");
+    fs::write(broker.path("rights.json"), &mistyped).unwrap();
+    admin.ok(CREATE_ANN);
+    let line = broker.log("a copy has them");
+    assert_eq!(text(&broker, line.split_once("copy=").unwrap().1), mistyped);
+}
+
+#[test]
 fn a_missing_file_is_created_with_a_given_password_or_with_random_ones() {
     let mut broker = folder("plugin_opt_password_init_file first\n");
     broker.write("first", "secret \r\nignored\n");

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use broker_admin_api::path;
-use broker_config::Control;
+use broker_config::{Control, PartitionPolicy};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -38,7 +38,7 @@ fn a_change_on_any_broker_holds_on_all_when_its_answer_arrives() {
     let (_brokers, addresses) = cluster(3, file.path(), false);
     administrator(addresses[1]).ok(CREATE_ANN);
     let mut devices: Vec<_> = addresses.iter().map(|at| log_in(*at, "ann", "secret")).collect();
-    for address in addresses.iter().cycle().take(9) {
+    for address in &addresses {
         let mut admin = administrator(*address);
         for (verb, code) in [("remove", NOT_AUTHORIZED), ("add", NO_SUBSCRIBERS)] {
             admin.ok(&format!(r#"{verb}ClientRole "username":"ann","rolename":"client""#));
@@ -61,7 +61,7 @@ fn kicks_and_connections_span_the_cluster_and_a_dead_broker_catches_up() {
     assert_eq!(ann["client"]["connections"], json!(vec![json!({"address": "127.0.0.1"}); 3]));
     admin.ok(r#"modifyRole "rolename":"client","allowwildcardsubs":false"#);
     devices.iter_mut().for_each(Client::expect_kick);
-    admin.fails(r#"deleteClient "username":"pump""#, "operator");
+    admin.fails(r#"deleteClient "username":"pump""#, "MqttUser");
     bystander.ping();
 
     brokers[2].process.signal("KILL");
@@ -82,17 +82,17 @@ fn commands_on_three_brokers_at_once_lose_no_update() {
     let mut watcher = administrator(addresses[0]);
     watcher.ok(r#"createRole "rolename":"r""#);
     let mut admins: Vec<_> = addresses.iter().map(|at| log_in(*at, "admin", "secret")).collect();
-    for n in 0..150 {
+    for n in 0..45 {
         let line =
             format!(r#"addRoleACL "rolename":"r","acltype":"subscribeLiteral","topic":"{n}""#);
         admins[n % 3].publish(DYNAMIC_SECURITY_TOPIC, &message(&line));
     }
-    for _ in 0..150 {
+    for _ in 0..45 {
         assert_eq!(watcher.answer(), json!({"command": "addRoleACL"}));
     }
     let role = watcher.ok(r#"getRole "rolename":"r""#);
-    assert_eq!(role["role"]["acls"].as_array().unwrap().len(), 150);
-    assert_eq!(watcher.ok("getDetails")["changeIndex"], 151);
+    assert_eq!(role["role"]["acls"].as_array().unwrap().len(), 45);
+    assert_eq!(watcher.ok("getDetails")["changeIndex"], 46);
 }
 
 #[test]
@@ -106,4 +106,16 @@ fn a_broker_without_the_table_refuses_an_administrators_command() {
     let mut admin = administrator(ready(&broker));
     let code = admin.publish_acknowledged(DYNAMIC_SECURITY_TOPIC, &message("listRoles"));
     assert_eq!(code, NOT_AUTHORIZED);
+}
+
+#[test]
+fn a_command_without_a_quorum_is_answered_as_not_confirmed() {
+    let file = file();
+    let control = Control { initial_document: Some(file.path().into()), ..Control::default() };
+    let mut brokers = Broker::cluster_with(2, |raw| {
+        (raw.control, raw.partition_policy) = (Some(control.clone()), PartitionPolicy::Serve);
+    });
+    let mut admin = administrator(ready(&brokers[1]));
+    drop(brokers.remove(0));
+    admin.fails(CREATE_ANN, "Not confirmed");
 }

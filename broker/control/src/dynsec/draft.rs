@@ -17,6 +17,8 @@ pub(super) const INVALID_ROLES: Failure =
 pub(super) struct Draft<'a> {
     pub(super) policy: Policy,
     pub(super) kicks: BTreeSet<String>,
+    /// The groups and roles whose users are in `kicks`.
+    kicked: BTreeSet<RecordKey>,
     context: Context<'a>,
     /// The sender's rights before the batch.
     rights: [bool; 3],
@@ -25,7 +27,8 @@ pub(super) struct Draft<'a> {
 impl<'a> Draft<'a> {
     pub(super) fn new(policy: &Policy, context: Context<'a>) -> Self {
         let rights = context.sender.rights(policy);
-        Self { policy: policy.clone(), kicks: BTreeSet::new(), context, rights }
+        let (kicks, kicked) = Default::default();
+        Self { policy: policy.clone(), kicks, kicked, context, rights }
     }
 
     /// Applies the whole change of one command, or none of it.
@@ -69,6 +72,20 @@ impl<'a> Draft<'a> {
     pub(super) fn put_client(&mut self, client: Client) -> Result<(), Failure> {
         let kicks = vec![client.username.clone()];
         self.apply([Record::Client(client)], None, kicks)
+    }
+
+    /// Replaces a group or a role, and kicks its users. They are listed once in a batch: a user who
+    /// joins later is kicked by that command.
+    pub(super) fn put_shared(
+        &mut self,
+        record: Record,
+        users: impl Fn(&Self, &str) -> Vec<String>,
+    ) -> Result<(), Failure> {
+        let key = record.key();
+        let kicks = if self.kicked.contains(&key) { Vec::new() } else { users(self, key.name()) };
+        self.apply([record], None, kicks)?;
+        self.kicked.insert(key);
+        Ok(())
     }
 
     pub(super) fn client(&self, username: &str) -> Result<&Client, Failure> {

@@ -87,14 +87,14 @@ pub(super) fn add_role(draft: &mut Draft<'_>, command: &Command) -> Result<(), F
     let (name, _) = (command.groupname()?, command.rolename()?);
     let mut group = draft.group(name)?.clone();
     draft.assign(&mut group.roles, command, "Group is already in this role".into())?;
-    draft.apply([Record::Group(group)], None, draft.members(name))
+    draft.put_shared(Record::Group(group), Draft::members)
 }
 
 pub(super) fn remove_role(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let (name, role) = (command.groupname()?, command.rolename()?);
     let mut group = draft.group(name)?.clone();
     draft.withdraw(&mut group.roles, role)?;
-    draft.apply([Record::Group(group)], None, draft.members(name))
+    draft.put_shared(Record::Group(group), Draft::members)
 }
 
 pub(super) fn add_client(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {

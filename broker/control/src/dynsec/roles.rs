@@ -51,8 +51,10 @@ pub(super) fn modify(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
         changes_rights |= allow != role.allow_wildcard_subscriptions;
         role.allow_wildcard_subscriptions = allow;
     }
-    let kicks = if changes_rights { holders(draft, &role.name) } else { Vec::new() };
-    draft.apply([Record::Role(role)], None, kicks)
+    match changes_rights {
+        true => draft.put_shared(Record::Role(role), holders),
+        false => draft.apply([Record::Role(role)], None, Vec::new()),
+    }
 }
 
 pub(super) fn add_acl(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
@@ -62,14 +64,14 @@ pub(super) fn add_acl(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fa
         return Err("ACL with this topic already exists".into());
     }
     role.acls.push(acl);
-    draft.apply([Record::Role(role)], None, holders(draft, name))
+    draft.put_shared(Record::Role(role), holders)
 }
 
 pub(super) fn remove_acl(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let name = command.rolename()?;
     let (mut role, acl) = (draft.role(name)?.clone(), acl(&command.fields)?);
     role.acls.remove(position(&role, &acl).ok_or(Failure::NotFound("ACL"))?);
-    draft.apply([Record::Role(role)], None, holders(draft, name))
+    draft.put_shared(Record::Role(role), holders)
 }
 
 /// The users that hold a role, directly or through a group.
