@@ -2,18 +2,23 @@
 
 pub mod admin;
 pub mod args;
+mod audit;
 pub mod cluster;
+mod control;
 pub mod hub;
 pub mod identity;
 pub mod latency;
 pub mod listener;
+pub mod login;
 pub mod metrics;
+pub mod records;
 pub mod run;
 pub mod shutdown;
 pub mod storage;
 mod sync;
 pub mod sys;
 pub mod telemetry;
+mod text_file;
 pub mod threads;
 pub mod tls;
 pub mod totals;

@@ -16,7 +16,11 @@ const FILE_LINES_MAX: usize = 500;
 const LONG_FILES: [(&str, usize); 0] = [];
 
 /// Crates that know no socket, clock or runtime, and a package that their dependencies must not contain.
-const PURE: [(&str, &str); 7] = [
+const PURE: [(&str, &str); 11] = [
+    ("broker-records", "tokio"),
+    ("broker-records", "broker-policy"),
+    ("broker-control", "tokio"),
+    ("broker-identity", "tokio"),
     ("broker-backup", "tokio"),
     ("operator-mosquitto", "openraft"),
     ("broker-core", "tokio"),
@@ -27,7 +31,10 @@ const PURE: [(&str, &str); 7] = [
 ];
 
 /// Folders of pure code, and words that must not stand in it.
-const LAYERS: [(&str, &[&str]); 9] = [
+const LAYERS: [(&str, &[&str]); 12] = [
+    ("broker/records/src", PURE_FILE),
+    ("broker/control/src", PURE_FILE),
+    ("broker/identity/src", PURE_FILE),
     ("operator/mosquitto/src", &["tokio::", "Timestamp::now", "std::fs::"]),
     ("broker/client/src/protocol", PURE_FILE),
     (
@@ -68,7 +75,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     breaches.extend(crate::docs::breaches(root, &sources)?);
     for (package, forbidden) in PURE {
         if depends_on(root, package, forbidden)? {
-            breaches.push(format!("{package} depends on {forbidden}: the crate is pure"));
+            breaches.push(format!("{package} depends on {forbidden}, which belongs to a higher layer"));
         }
     }
     dependencies::check(root, &mut breaches)?;

@@ -1,7 +1,7 @@
 //! Who may connect, what they may do, and how that policy is named, compared and changed.
 //!
-//! A policy is a set of dynamic-security [`Record`]s (clients, groups, roles, settings). It lies in
-//! 256 buckets; a bucket has a digest, and the digest over all buckets is the policy's
+//! A policy is a set of dynamic-security [`Record`]s (clients, groups, roles, settings). They lie in
+//! a [`Catalogue`], beside records of other kinds. The digest over the operator's share is the
 //! [`Revision`]. A [`PolicyChange`] leads from one revision to another. [`Policy`] is an immutable
 //! snapshot that answers two questions: may this client connect ([`Policy::authenticate`]), and may
 //! it do this with that topic ([`Policy::authorizer`]).
@@ -12,15 +12,15 @@
 pub mod authentication;
 pub mod authorizer;
 mod catalogue;
-pub mod change;
-pub mod diff;
 pub mod digest;
 pub mod document;
+pub mod outside;
 pub mod password;
 pub mod realm;
 pub mod record;
 pub mod record_set;
 pub mod renewal;
+mod rights;
 pub mod scram;
 pub mod snapshot;
 pub mod topic;
@@ -28,21 +28,22 @@ pub mod topic;
 #[cfg(test)]
 mod authentication_test;
 #[cfg(test)]
+mod outside_test;
+#[cfg(test)]
 mod realm_test;
 #[cfg(test)]
 mod record_set_test;
 
 pub use authentication::{AuthDecision, Credential, RefusalReason};
 pub use authorizer::{Action, Authorizer, Because, DecisionCache, Explanation};
-pub use change::{ChangeError, PolicyChange};
-pub use diff::{BucketKeys, DiffError, PolicyDigests};
+pub use broker_records::{self as records, BucketKeys, DiffError, Digests as PolicyDigests};
 pub use digest::{BUCKET_COUNT, BucketIndex, Digest, Revision, bucket_of};
 pub use password::{PasswordError, PasswordHash, VerificationCost};
 pub use record::{
     Acl, AclType, Client, ClientIdPattern, DefaultAccess, Group, GroupMembership, InvalidRecord,
     Quotas, Record, RecordKey, RecordKind, Role, RoleAssignment, Settings, Substitution,
 };
-pub use record_set::RecordSet;
+pub use record_set::{Catalogue, ChangeError, Edit, EditError, PolicyChange, RecordSet};
 pub use renewal::Renewal;
 pub use scram::{ScramCost, ScramCredential};
 pub use snapshot::{Impact, Policy, PolicyCounts};

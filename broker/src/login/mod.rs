@@ -10,6 +10,7 @@ mod remote;
 mod source;
 mod start;
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -161,6 +162,14 @@ impl Logins {
             .iter()
             .flat_map(|source| &source.remote)
             .for_each(|remote| remote.forget(name));
+    }
+
+    /// The sources whose latest question has failed, each with the cause.
+    pub(crate) fn failing(&self) -> BTreeMap<String, String> {
+        let sources = self.sources.iter();
+        sources
+            .filter_map(|one| Some((one.config.name.clone(), one.remote.as_ref()?.failure()?)))
+            .collect()
     }
 
     /// The numbers of each source.

@@ -20,6 +20,9 @@ use crate::telemetry::LineLimit;
 use crate::threads::Clock;
 use crate::vital::{self, panic_message};
 
+/// A cause may quote a server, and it goes into the status.
+const CAUSE_CHARS_MAX: usize = 400;
+
 static FAILED: LineLimit = LineLimit::new("sources of identity failed more often");
 static UNUSABLE: LineLimit = LineLimit::new("more entries of sources of identity were unusable");
 
@@ -51,6 +54,8 @@ pub(super) struct Remote {
     driver: Driver,
     keys: Keys,
     scheduler: Mutex<Scheduler<Asker>>,
+    /// The cause, if the latest question has failed.
+    failure: Mutex<Option<String>>,
     shared: Arc<Shared>,
 }
 
@@ -58,7 +63,14 @@ impl Remote {
     pub(super) fn new(config: &Arc<Source>, driver: Driver, shared: Arc<Shared>) -> Arc<Self> {
         let keys = Keys::new(shared.secret, driver.traits());
         let scheduler = Mutex::new(Scheduler::new(config));
-        Arc::new(Self { config: Arc::clone(config), driver, keys, scheduler, shared })
+        Arc::new(Self {
+            config: Arc::clone(config),
+            driver,
+            keys,
+            scheduler,
+            failure: Mutex::default(),
+            shared,
+        })
     }
 
     /// `None`: the client can't be one of this source.
@@ -151,6 +163,10 @@ impl Remote {
     }
 
     fn check(&self, answer: Answer) -> Finding {
+        *lock(&self.failure) = match &answer {
+            Answer::Unavailable(cause) => Some(cause.chars().take(CAUSE_CHARS_MAX).collect()),
+            _ => None,
+        };
         let source = self.config.name.as_str();
         let user = |identity, hash| {
             User::new(&self.config, identity, hash).map_err(|error| error.to_string())
@@ -203,6 +219,10 @@ impl Remote {
 
     pub(super) fn forget(&self, name: &str) {
         lock(&self.scheduler).forget(name);
+    }
+
+    pub(super) fn failure(&self) -> Option<String> {
+        lock(&self.failure).clone()
     }
 
     pub(super) fn load(&self) -> Load {

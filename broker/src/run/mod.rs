@@ -11,9 +11,11 @@ mod admin;
 mod alone;
 mod cluster_thread;
 mod config;
+mod control;
 mod daemon;
 mod earlier_data;
 mod error;
+mod file_store;
 mod limits;
 mod listeners;
 mod memory;
@@ -50,6 +52,7 @@ use crate::tls::TlsStore;
 
 use cluster_thread::{Cluster, ClusterParts};
 use daemon::Daemon;
+use file_store::FileStore;
 use pid_file::PidFile;
 use policy_files::PolicyFiles;
 use prepare::{Prepared, prepare};
@@ -101,9 +104,9 @@ pub fn run(args: &RunArgs, version: &'static str) -> Result<(), RunError> {
 /// [`StartError`]: what is wrong with it, or with the files that say who may connect.
 pub fn test(args: &RunArgs) -> Result<Vec<String>, StartError> {
     let loaded = load_for(args).map_err(|source| StartError::Config { source })?;
-    let mut skipped = Vec::new();
-    let records = PolicyFiles::of(&loaded.config).map(|files| files.read_with(&mut skipped));
-    records.transpose().map_err(|faults| StartError::Alone { source: faults.into() })?;
+    let files = PolicyFiles::of(&loaded.config);
+    let skipped = files.map_or(Ok(Vec::new()), |files| files.test(&loaded.config));
+    let skipped = skipped.map_err(|faults| StartError::Alone { source: faults.into() })?;
     Ok(loaded.warnings.into_iter().chain(skipped.iter().map(ToString::to_string)).collect())
 }
 
@@ -157,7 +160,7 @@ struct Broker {
     cluster: Cluster,
     workers: Workers,
     /// Where the policy comes from, if not from an operator.
-    policy: Option<PolicyFiles>,
+    policy: Option<FileStore>,
     /// Whether anything outlives the process.
     keeps: bool,
     /// Lets new clients in, or makes them wait.
@@ -250,8 +253,10 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let mut shared = workers::shared(&config, clock, &tls, &cluster.meta, hub_sender, &handles)?;
     shared.engine.node = facts.identity.node_id;
     let sys_tree = sys::place(&config, &mut shared);
+    let commands = control::place(&config, &mut shared);
     let workers = Workers::start(shared, handles, inboxes)?;
     let (policy, records) = policy.unzip();
+    let policy = policy.map(|files| FileStore::new(files, &cluster.meta));
     let keeps = config.durability != Durability::Memory;
     let admission = Arc::clone(&watch.admission);
     let mut broker =
@@ -259,14 +264,16 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let parts = admin::parts(&broker, &config, facts, counters, gate.clone(), &watch);
     watch.counters.set_damaged_set_aside(count_set_aside(&config.data_dir));
     let admin = admin::start(&mut broker, &config, parts).await?;
-    if let Some(records) = records {
-        let Cluster { meta, hub, .. } = &broker.cluster;
-        if let Err(source) = alone::start(meta, hub, &records, prepared.database.as_deref()).await {
+    if let (Some(files), Some(records)) = (&broker.policy, records) {
+        let database = prepared.database.as_deref();
+        if let Err(source) = alone::start(&broker.cluster.meta, files, &records, database).await {
             stop::stop(broker).await;
             return Err(StartError::Alone { source });
         }
     }
     broker.tasks.spawn(crate::tls::watch(Arc::clone(&broker.tls)));
+    broker.tasks.spawn(crate::audit::run(broker.cluster.meta.clone(), config.cluster.is_none()));
+    control::start(&broker, &config, commands)?;
     watch.start(&mut broker);
     if config.cluster.is_some() {
         let Cluster { totals, links, .. } = &broker.cluster;

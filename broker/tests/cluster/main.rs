@@ -12,6 +12,7 @@ mod meta;
 mod node;
 #[path = "../support/optional.rs"]
 mod optional;
+mod records;
 mod retained;
 mod storage;
 mod strangers;

@@ -83,9 +83,11 @@ fn a_new_password_and_an_outage_take_effect_around_the_cache() {
     postgres.server.stop();
     (0..5).for_each(|_| assert_eq!(code(&broker, "d-2", "new"), 0x88));
     assert_eq!(metric(&broker, "breaker_open"), 1);
+    assert!(broker.status().failing_sources.contains_key("outside"));
     assert_eq!((code(&broker, "d-1", "new"), code(&broker, "pump", "secret")), (0, 0));
     postgres.server.restart();
     eventually("the breaker closes", || (code(&broker, "d-2", "new") == 0).then_some(()));
+    assert!(broker.status().failing_sources.is_empty());
 }
 
 #[test]

@@ -11,7 +11,8 @@ use broker::threads::{
     WorkerHandle, WorkerId, WorkerReading,
 };
 use broker::tls::{TlsFiles, TlsStore};
-use broker::worker::{self, PasswordPool, WorkerShared};
+use broker::login::PasswordPool;
+use broker::worker::{self, WorkerShared};
 use broker_config::{Authentication, Bind, ClientCertificates, Listener, ListenerLimits, Protocol};
 use broker_core::cluster_state::RetainedStore;
 use broker_core::engine::EngineConfig;
@@ -147,11 +148,13 @@ impl Node {
             .unzip();
         let workers: Arc<[WorkerHandle]> = workers.into();
         let shared = WorkerShared {
+            control: None,
             clock: Clock::start(),
             engine: options.engine,
             listeners: Arc::clone(&listeners),
             tls: Arc::clone(&tls),
             passwords: Arc::new(PasswordPool::start(1).unwrap()),
+            logins: Arc::default(),
             secret: Arc::default(),
             policy: Arc::new(options.policy),
             retained: options.retained,

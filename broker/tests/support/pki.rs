@@ -21,7 +21,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// An authority, and a folder with the files of brokers.
 pub(crate) struct Pki {
     pub(crate) folder: PathBuf,
-    authority: Authority,
+    pub(crate) authority: Authority,
 }
 
 impl Pki {
@@ -133,7 +133,7 @@ impl Pki {
         Arc::new(self.trusting().with_client_auth_cert(chain, key).unwrap())
     }
 
-    fn trusting(&self) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
+    pub(crate) fn trusting(&self) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
         let mut roots = RootCertStore::empty();
         let root = CertificateDer::from_pem_slice(self.authority.root_pem().as_bytes()).unwrap();
         roots.add(root).unwrap();

@@ -39,6 +39,7 @@ pub(crate) fn config(pki: &Pki) -> RawConfig {
     let (paths, cluster_paths) = (pki.paths(), pki.cluster_paths());
     let local = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
     RawConfig {
+        control: None,
         data_dir: pki.folder.join("data"),
         workers: 2,
         pid_file: None,
@@ -54,7 +55,7 @@ pub(crate) fn config(pki: &Pki) -> RawConfig {
             listen: local(free_port()),
             discovery: RawDiscovery::Static(Vec::<RawStaticPeer>::new()),
         }),
-        admin: Some(RawAdmin { listen: local(free_port()) }),
+        admin: Some(RawAdmin { listen: local(free_port()), metrics_need_viewer: false }),
         metrics: None,
         tls: Some(RawTls {
             server_certificate: Some(paths.server_certificate),
@@ -77,6 +78,7 @@ pub(crate) fn config(pki: &Pki) -> RawConfig {
         durability_rules: Vec::new(),
         rewrites: Vec::new(),
         auto_subscriptions: Vec::new(),
+        authentication: Vec::new(),
         delayed: Default::default(),
         log: Default::default(),
     }
