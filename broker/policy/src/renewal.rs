@@ -84,6 +84,13 @@ impl Renewal<'_> {
         self.scope == Scope::Users && self.users.is_empty() && self.holders.is_empty()
     }
 
+    /// The users that are concerned, by the names of their records; `None`: everybody is.
+    pub fn only_users(&self) -> Option<impl Iterator<Item = &str>> {
+        let users =
+            self.users.iter().map(String::as_str).chain(self.holders.iter().map(|name| &**name));
+        (self.scope == Scope::Users).then_some(users)
+    }
+
     fn singles_out(&self, username: Option<&str>) -> bool {
         self.names(username) || username.is_some_and(|username| self.holders.contains(username))
     }

@@ -136,7 +136,7 @@ impl RecordsState {
         if matches!(impact, Impact::Users(users) if users.is_empty()) {
             return;
         }
-        sessions.end_sessions_of(|username, client_id| {
+        sessions.end_sessions_of(impact, |username, client_id| {
             let is_concerned = match impact {
                 Impact::Everyone => true,
                 Impact::Users(users) => {

@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, MutexGuard};
 
+use broker_policy::Impact;
+
 use super::applied::{ApplyContext, SessionBatchResult};
 use super::batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 use super::control::{Control, Proposer};
@@ -12,7 +14,7 @@ use super::publish::Receivers;
 use super::record::SessionRecord;
 use super::store::{SessionStore, is_indexed, is_membership};
 use super::{ALL_SHARDS, SessionKey, shard_of};
-use crate::session::SubscriptionState;
+use crate::session::{SubscriptionState, UserHash};
 use crate::types::Millis;
 
 /// Proposers that are remembered; the one that started first is forgotten beyond that.
@@ -46,14 +48,21 @@ impl SessionStore {
         applying.end()
     }
 
-    /// Ends the sessions of users who may not act any more; their wills are dropped.
-    pub fn end_sessions_of(&self, is_gone: impl Fn(Option<&str>, &str) -> bool) {
+    /// Ends the sessions of users who may not act any more; their wills are dropped. It asks about the
+    /// sessions within `impact`, and perhaps about others.
+    pub fn end_sessions_of(&self, impact: &Impact, is_gone: impl Fn(Option<&str>, &str) -> bool) {
+        let users = match impact {
+            Impact::Everyone => None,
+            Impact::Users(users) => Some(UserHash::all(users.iter().map(String::as_str))),
+        };
         for number in 0..super::SHARDS {
             let gone: Vec<SessionKey> = {
                 let shard = self.shard_at(number);
                 let is_gone =
                     |r: &&Arc<SessionRecord>| is_gone(r.username.as_deref(), r.client_id.as_str());
-                let gone = shard.iter().filter(is_gone);
+                let asked =
+                    users.as_ref().map_or_else(|| shard.iter().collect(), |u| shard.of_users(u));
+                let gone = asked.into_iter().filter(is_gone);
                 gone.map(|record| record.client_id.clone()).collect()
             };
             for key in gone {

@@ -338,7 +338,7 @@ fn sessions_whose_clients_are_away_are_counted_with_their_subscriptions() {
     machine.attach("c");
     machine.one(Operation::NodeGone { node: NodeId(7), start: 1 });
     assert_eq!(away(&machine), (1, 0, 0));
-    machine.store.end_sessions_of(|_, _| true);
+    machine.store.end_sessions_of(&broker_policy::Impact::Everyone, |_, _| true);
     assert_eq!(away(&machine), (0, 0, 0));
 }
 
@@ -414,4 +414,21 @@ fn a_session_without_room_is_named_once_until_its_queue_was_empty() {
         assert_eq!(named, [vec![], vec![ClientId::new("a")], vec![]]);
         machine.one(Operation::Acknowledge { session: session("a", a), seqs: vec![round] });
     }
+}
+
+#[test]
+fn a_change_of_one_user_looks_at_the_sessions_of_no_other() {
+    let mut machine = Machine::new();
+    // Bob takes the identifier `c`, and with it the slot of Ann's session.
+    for (client_id, user) in [("a", "ann"), ("b", "ann"), ("c", "ann"), ("c", "bob"), ("d", "eve")]
+    {
+        machine
+            .one(Operation::Attach(AttachForm { username: Some(user), ..attach_form(client_id) }));
+    }
+    let ann = broker_policy::Impact::Users(["ann".to_owned()].into());
+    machine.store.end_sessions_of(&ann, |_, _| true);
+    assert_eq!(
+        ["a", "b", "c", "d"].map(|id| machine.store.contains(id)),
+        [false, false, true, true]
+    );
 }

@@ -10,6 +10,7 @@ use super::batch::SessionLimits;
 use super::record::{Entry, SessionRecord};
 use super::{SessionHolder, SessionKey};
 use crate::codec::packet::SubscriptionOptions;
+use crate::session::{ByUser, SessionSlot, UserHash};
 use crate::stored::StoredMessage;
 use crate::topic::FilterTrie;
 use crate::types::{Millis, QoS, SubscriptionId};
@@ -72,6 +73,7 @@ impl KeepCount {
 pub(super) struct Shard {
     sessions: Slab<Arc<SessionRecord>>,
     by_id: BTreeMap<SessionKey, usize>,
+    by_user: ByUser,
     filters: FilterTrie<Holding>,
     timers: BTreeSet<(Millis, SessionKey)>,
     matched: Vec<Holding>,
@@ -82,6 +84,7 @@ impl Shard {
         Self {
             sessions: Slab::new(),
             by_id: BTreeMap::new(),
+            by_user: ByUser::default(),
             filters: FilterTrie::with_seed(seed),
             timers: BTreeSet::new(),
             matched: Vec::new(),
@@ -92,18 +95,24 @@ impl Shard {
         self.sessions.get(*self.by_id.get(client_id)?)
     }
 
-    /// To change what is neither in the tree nor in the timers. A snapshot that is being written
+    /// To change anything but the user, the tree and the timers. A snapshot that is being written
     /// keeps the record as it was.
     pub(super) fn get_mut(&mut self, client_id: &str) -> Option<&mut SessionRecord> {
         let slot = *self.by_id.get(client_id)?;
         self.sessions.get_mut(slot).map(Arc::make_mut)
     }
 
-    /// To change when something is due.
+    /// To change the user, or when something is due.
     pub(super) fn change(&mut self, client_id: &str, change: impl FnOnce(&mut SessionRecord)) {
-        let Some(record) = self.get_mut(client_id) else { return };
+        let Some(&slot) = self.by_id.get(client_id) else { return };
+        let Some(record) = self.sessions.get_mut(slot).map(Arc::make_mut) else { return };
+        let user = record.username.clone();
         let (key, before) = (record.client_id.clone(), record.due_at());
         change(record);
+        if user != record.username {
+            self.by_user.remove(user.as_deref(), slot as SessionSlot);
+            self.by_user.insert(record.username.as_deref(), slot as SessionSlot);
+        }
         let after = record.due_at();
         if before != after {
             self.timers.remove(&(before, key.clone()));
@@ -122,6 +131,7 @@ impl Shard {
         let subscriptions = record.subscriptions.to_vec();
         let slot = self.sessions.insert(record);
         self.by_id.insert(key, slot);
+        self.by_user.insert(self.sessions[slot].username.as_deref(), slot as SessionSlot);
         for subscription in &subscriptions {
             if super::store::is_indexed(subscription) {
                 let (options, id) = (subscription.options, subscription.id);
@@ -134,6 +144,7 @@ impl Shard {
     pub(super) fn remove(&mut self, client_id: &str) -> Option<Arc<SessionRecord>> {
         let slot = self.by_id.remove(client_id)?;
         let record = self.sessions.try_remove(slot)?;
+        self.by_user.remove(record.username.as_deref(), slot as SessionSlot);
         self.timers.remove(&(record.due_at(), record.client_id.clone()));
         for subscription in record.subscriptions.iter() {
             self.filters.remove(&subscription.filter, |holding| holding.slot == slot);
@@ -164,6 +175,15 @@ impl Shard {
     /// All sessions, in the order of their Client Identifiers.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<SessionRecord>> {
         self.by_id.values().filter_map(|slot| self.sessions.get(*slot))
+    }
+
+    /// The sessions of these users, and perhaps of others, in the same order.
+    pub(super) fn of_users(&self, users: &BTreeSet<UserHash>) -> Vec<&Arc<SessionRecord>> {
+        let slots = self.by_user.slots(users);
+        let mut records: Vec<_> =
+            slots.filter_map(|slot| self.sessions.get(slot as usize)).collect();
+        records.sort_by(|a, b| a.client_id.cmp(&b.client_id));
+        records
     }
 
     /// The sessions behind this Client Identifier, in the same order.

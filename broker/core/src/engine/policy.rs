@@ -62,11 +62,7 @@ impl Engine {
         if renewal.is_empty() {
             return;
         }
-        let concerned = self.sessions.iter().filter(|(_, session)| {
-            let username = session.identity.username.as_deref();
-            renewal.concerns(username)
-        });
-        let slots: Vec<SessionSlot> = concerned.map(|(slot, _)| slot).collect();
+        let slots = self.sessions.concerned_by(&renewal);
         if renewal.concerns_admission() {
             // All are looked at from the beginning.
             self.unchecked.clear();

@@ -3,6 +3,7 @@
 //! Layer: above topics and messages, below the engine, which moves bytes between sessions and
 //! connections. Spec: MQTT 5.0 section 4.1.
 
+mod by_user;
 mod delivery;
 mod durable_view;
 mod handover;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 
 use broker_policy::{Action, Authorizer};
 
+pub(crate) use by_user::{ByUser, UserHash};
 pub(crate) use delivery::Delivery;
 pub(crate) use durable_view::DurableView;
 pub(crate) use handover::Handover;

@@ -1,10 +1,11 @@
-//! The sessions of an engine, by slot and by Client Identifier. Pure.
+//! The sessions of an engine, by slot, user and Client Identifier. Pure.
 
 use std::collections::HashMap;
 
+use broker_policy::Renewal;
 use slab::Slab;
 
-use super::{Session, SessionSlot};
+use super::{ByUser, Session, SessionSlot, UserHash};
 use crate::types::ClientId;
 
 /// All sessions of an engine.
@@ -12,6 +13,8 @@ use crate::types::ClientId;
 pub(crate) struct Sessions {
     slots: Slab<Session>,
     by_client_id: HashMap<ClientId, SessionSlot>,
+    /// A session never changes its user.
+    by_user: ByUser,
     serial: u32,
 }
 
@@ -26,6 +29,7 @@ impl Sessions {
     pub(crate) fn insert(&mut self, session: Session) -> SessionSlot {
         let client_id = session.client_id.clone();
         let slot = self.slots.insert(session) as SessionSlot;
+        self.by_user.insert(self.slots[slot as usize].identity.username.as_deref(), slot);
         let earlier = self.by_client_id.insert(client_id, slot);
         debug_assert!(earlier.is_none(), "one session per client identifier");
         slot
@@ -33,7 +37,22 @@ impl Sessions {
 
     pub(crate) fn remove(&mut self, slot: SessionSlot) -> Option<Session> {
         self.forget_name(slot);
-        self.slots.try_remove(slot as usize)
+        let session = self.slots.try_remove(slot as usize)?;
+        self.by_user.remove(session.identity.username.as_deref(), slot);
+        Some(session)
+    }
+
+    /// The sessions that a change of the policy concerns.
+    pub(crate) fn concerned_by(&self, renewal: &Renewal<'_>) -> Vec<SessionSlot> {
+        let Some(users) = renewal.only_users().map(UserHash::all) else {
+            return self.iter().map(|(slot, _)| slot).collect();
+        };
+        let is_concerned =
+            |session: &Session| renewal.concerns(session.identity.username.as_deref());
+        self.by_user
+            .slots(&users)
+            .filter(|slot| self.get(*slot).is_some_and(is_concerned))
+            .collect()
     }
 
     /// The session keeps its slot, but another one may have its Client Identifier from now on.

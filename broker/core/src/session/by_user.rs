@@ -1,0 +1,46 @@
+//! Finds the sessions of a user, so that a change of one user looks at no others. Pure.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+use broker_policy::realm::name_of;
+
+use super::SessionSlot;
+
+/// A hash of a user's plain name, without realm or source. Different users may share one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct UserHash(u32);
+
+impl UserHash {
+    /// `None` for an anonymous user.
+    pub(crate) fn of(username: Option<&str>) -> Option<Self> {
+        Some(Self(BuildHasherDefault::<DefaultHasher>::new().hash_one(name_of(username)?) as u32))
+    }
+
+    /// The distinct hashes of these users.
+    pub(crate) fn all<'a>(usernames: impl Iterator<Item = &'a str>) -> BTreeSet<Self> {
+        usernames.filter_map(|username| Self::of(Some(username))).collect()
+    }
+}
+
+/// Slots by user, in entries of eight bytes.
+#[derive(Debug, Default)]
+pub(crate) struct ByUser(BTreeSet<(UserHash, SessionSlot)>);
+
+impl ByUser {
+    pub(crate) fn insert(&mut self, username: Option<&str>, slot: SessionSlot) {
+        self.0.extend(UserHash::of(username).map(|user| (user, slot)));
+    }
+
+    pub(crate) fn remove(&mut self, username: Option<&str>, slot: SessionSlot) {
+        if let Some(user) = UserHash::of(username) {
+            self.0.remove(&(user, slot));
+        }
+    }
+
+    /// The slots of these users, and perhaps of others: the caller compares the names.
+    pub(crate) fn slots(&self, users: &BTreeSet<UserHash>) -> impl Iterator<Item = SessionSlot> {
+        let own = users.iter().flat_map(|&user| self.0.range((user, 0)..=(user, SessionSlot::MAX)));
+        own.map(|(_, slot)| *slot)
+    }
+}
