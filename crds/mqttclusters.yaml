@@ -60,6 +60,952 @@ spec:
             spec:
               description: "A cluster of MQTT brokers."
               properties:
+                authentication:
+                  description: "Sources of identity, asked in this order after the cluster's own users. Their Secrets need\nthe label `mqtt.dunlin.io/watch=true`."
+                  items:
+                    description: "A source of identity. It has exactly one kind."
+                    properties:
+                      cache:
+                        description: "How long an answer is kept; default: 60s."
+                        maxLength: 32
+                        minLength: 1
+                        type: "string"
+                        x-kubernetes-validations:
+                          -
+                            message: "must be a duration of whole seconds from 0s to 86400s, as in 30s or 1m"
+                            rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('86400s')"
+                      cacheEntriesMax:
+                        description: "How many answers each broker keeps; default: 100,000."
+                        maximum: 10000000.0
+                        minimum: 1.0
+                        type: "integer"
+                      certificates:
+                        description: "Client certificates of your own CA."
+                        properties:
+                          caSecretRef:
+                            description: "The CA's certificates in PEM; default key: `ca.crt`."
+                            properties:
+                              "key":
+                                description: "The key within the Secret."
+                                maxLength: 253
+                                type: "string"
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          crlSecretRef:
+                            description: "The CA's revocation lists in PEM; default key: `ca.crl`."
+                            properties:
+                              "key":
+                                description: "The key within the Secret."
+                                maxLength: 253
+                                type: "string"
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          groups:
+                            description: "Groups that every holder of a certificate has, beside the source's `groups`."
+                            items:
+                              maxLength: 256
+                              minLength: 1
+                              type: "string"
+                              x-kubernetes-validations:
+                                -
+                                  message: "a group's name must not contain control characters"
+                                  rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
+                            maxItems: 32
+                            type: "array"
+                          usernameFrom:
+                            default: "CommonName"
+                            description: "The part of the certificate that is the user name."
+                            enum:
+                              - "CommonName"
+                              - "Subject"
+                            type: "string"
+                        required:
+                          - "caSecretRef"
+                        type: "object"
+                      continueOnRefusal:
+                        default: false
+                        description: "Whether the next source is asked after a refusal or a failure."
+                        type: "boolean"
+                      grace:
+                        description: "How long connected users stay while the source is down; default: 1h."
+                        maxLength: 32
+                        minLength: 1
+                        type: "string"
+                        x-kubernetes-validations:
+                          -
+                            message: "must be a duration of whole seconds from 0s to 604800s, as in 30s or 1m"
+                            rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('604800s')"
+                      groups:
+                        description: "Groups that every user of this source has."
+                        items:
+                          maxLength: 256
+                          minLength: 1
+                          type: "string"
+                          x-kubernetes-validations:
+                            -
+                              message: "a group's name must not contain control characters"
+                              rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
+                        maxItems: 32
+                        type: "array"
+                      http:
+                        description: "A web service that checks passwords."
+                        properties:
+                          bearerTokenSecretRef:
+                            description: "A token for the header `Authorization: Bearer`; default key: `token`."
+                            properties:
+                              "key":
+                                description: "The key within the Secret."
+                                maxLength: 253
+                                type: "string"
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          headers:
+                            description: "More headers of each request."
+                            items:
+                              description: "A header of a request."
+                              properties:
+                                name:
+                                  description: "The header's name."
+                                  maxLength: 128
+                                  minLength: 1
+                                  type: "string"
+                                secretRef:
+                                  description: "Its value in a Secret; default key: `value`."
+                                  properties:
+                                    "key":
+                                      description: "The key within the Secret."
+                                      maxLength: 253
+                                      type: "string"
+                                    name:
+                                      description: "The name of the Secret."
+                                      maxLength: 253
+                                      minLength: 1
+                                      type: "string"
+                                  required:
+                                    - "name"
+                                  type: "object"
+                                value:
+                                  description: "Its value, if that is no secret."
+                                  maxLength: 1024
+                                  minLength: 1
+                                  type: "string"
+                              required:
+                                - "name"
+                              type: "object"
+                              x-kubernetes-validations:
+                                -
+                                  message: "a header takes exactly one of value and secretRef"
+                                  rule: "has(self.value) != has(self.secretRef)"
+                                -
+                                  message: "a header's name consists of letters, digits and - _ ."
+                                  rule: "self.name.matches('^[-A-Za-z0-9_.]+$')"
+                                -
+                                  message: "a header's value consists of printable ASCII characters"
+                                  rule: "!has(self.value) || self.value.matches('^[ -~]+$')"
+                            maxItems: 16
+                            type: "array"
+                            x-kubernetes-list-map-keys:
+                              - "name"
+                            x-kubernetes-list-type: "map"
+                          request:
+                            default: "Json"
+                            description: "The form of the request."
+                            enum:
+                              - "Json"
+                              - "Form"
+                            type: "string"
+                          response:
+                            default: "Identity"
+                            description: "The form of the response."
+                            enum:
+                              - "Identity"
+                              - "Status"
+                              - "Json"
+                              - "Text"
+                            type: "string"
+                          superuserURL:
+                            description: "For mosquitto-go-auth: a user that this URL accepts may use every topic."
+                            maxLength: 1024
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be a URL without credentials, as in https://login.example/mqtt"
+                                rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                          "tls":
+                            default:
+                              mode: "VerifyFull"
+                            description: "TLS towards the service."
+                            properties:
+                              caSecretRef:
+                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                properties:
+                                  "key":
+                                    description: "The key within the Secret."
+                                    maxLength: 253
+                                    type: "string"
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              certificateSecretRef:
+                                description: "A Secret with the brokers' client certificate in `tls.crt` and `tls.key`."
+                                properties:
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              mode:
+                                default: "VerifyFull"
+                                description: "How the server is verified."
+                                enum:
+                                  - "VerifyFull"
+                                  - "VerifyCa"
+                                  - "Require"
+                                  - "Disable"
+                                type: "string"
+                            type: "object"
+                            x-kubernetes-validations:
+                              -
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                              -
+                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                          "url":
+                            description: "The URL that gets a POST for a login."
+                            maxLength: 1024
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be a URL without credentials, as in https://login.example/mqtt"
+                                rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                        required:
+                          - "url"
+                        type: "object"
+                        x-kubernetes-validations:
+                          -
+                            message: "url must be encrypted: use https://, or set tls.mode to Disable"
+                            rule: "self.tls.mode == 'Disable' || self.url.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
+                      "jwt":
+                        description: "JSON Web Tokens, such as those of an OpenID Connect provider."
+                        properties:
+                          allowMissingExpiry:
+                            default: false
+                            description: "Whether a token without `exp` is accepted."
+                            type: "boolean"
+                          audience:
+                            description: "An `aud` of the tokens. Required unless the keys are in a Secret."
+                            maxLength: 1024
+                            minLength: 1
+                            type: "string"
+                          groupsClaim:
+                            description: "The claim with the groups; default: `groups`; empty: none."
+                            maxLength: 256
+                            type: "string"
+                          issuer:
+                            description: "The `iss` of the tokens. Required unless the keys are in a Secret."
+                            maxLength: 1024
+                            minLength: 1
+                            type: "string"
+                          jwksSecretRef:
+                            description: "A JSON Web Key Set, or public keys in PEM; default key: `jwks.json`."
+                            properties:
+                              "key":
+                                description: "The key within the Secret."
+                                maxLength: 253
+                                type: "string"
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          jwksURL:
+                            description: "The URL of a JSON Web Key Set."
+                            maxLength: 1024
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be a URL without credentials, as in https://login.example/mqtt"
+                                rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                          keysRefresh:
+                            description: "The age at which keys are fetched again; default: 5m."
+                            maxLength: 32
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be a duration of whole seconds from 1s to 86400s, as in 30s or 1m"
+                                rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('86400s')"
+                          leeway:
+                            description: "How far `nbf` may lie in the future; default: 30s."
+                            maxLength: 32
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be a duration of whole seconds from 0s to 600s, as in 30s or 1m"
+                                rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('600s')"
+                          sharedSecretRef:
+                            description: "The shared secret of HS256, HS384 and HS512; default key: `secret`."
+                            properties:
+                              "key":
+                                description: "The key within the Secret."
+                                maxLength: 253
+                                type: "string"
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          "tls":
+                            default:
+                              mode: "VerifyFull"
+                            description: "TLS towards the issuer."
+                            properties:
+                              caSecretRef:
+                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                properties:
+                                  "key":
+                                    description: "The key within the Secret."
+                                    maxLength: 253
+                                    type: "string"
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              certificateSecretRef:
+                                description: "A Secret with the brokers' client certificate in `tls.crt` and `tls.key`."
+                                properties:
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              mode:
+                                default: "VerifyFull"
+                                description: "How the server is verified."
+                                enum:
+                                  - "VerifyFull"
+                                  - "VerifyCa"
+                                  - "Require"
+                                  - "Disable"
+                                type: "string"
+                            type: "object"
+                            x-kubernetes-validations:
+                              -
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                              -
+                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                          tokenFrom:
+                            default: "Password"
+                            description: "The field of CONNECT that holds the token."
+                            enum:
+                              - "Password"
+                              - "Username"
+                            type: "string"
+                          usernameClaim:
+                            description: "The claim with the user name; default: `sub`. Dots lead into nested objects."
+                            maxLength: 256
+                            minLength: 1
+                            type: "string"
+                        type: "object"
+                        x-kubernetes-validations:
+                          -
+                            message: "the keys come from one place: keep one of jwksURL, jwksSecretRef and sharedSecretRef"
+                            rule: "(has(self.jwksURL) ? 1 : 0) + (has(self.jwksSecretRef) ? 1 : 0) + (has(self.sharedSecretRef) ? 1 : 0) <= 1"
+                          -
+                            message: "set issuer and audience, so that tokens for other applications are refused"
+                            rule: "has(self.jwksSecretRef) || has(self.sharedSecretRef) || (has(self.issuer) && has(self.audience))"
+                          -
+                            message: "jwksURL must be encrypted: use https://, or set tls.mode to Disable"
+                            rule: "!has(self.jwksURL) || self.tls.mode == 'Disable' || self.jwksURL.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
+                          -
+                            message: "issuer must be encrypted: use https://, or set tls.mode to Disable"
+                            rule: "has(self.jwksURL) || has(self.jwksSecretRef) || has(self.sharedSecretRef) || !has(self.issuer) || self.tls.mode == 'Disable' || self.issuer.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
+                      ldap:
+                        description: "An LDAP directory, or Active Directory."
+                        properties:
+                          aclAccessAttribute:
+                            description: "For mosquitto-go-auth: the attribute with their access."
+                            maxLength: 128
+                            minLength: 1
+                            type: "string"
+                          aclTopicAttribute:
+                            description: "For mosquitto-go-auth: the attribute with topic filters, in the entries of `groupFilter`."
+                            maxLength: 128
+                            minLength: 1
+                            type: "string"
+                          baseDN:
+                            description: "The subtree with the users."
+                            maxLength: 1024
+                            minLength: 1
+                            type: "string"
+                          connectionsMax:
+                            description: "How many connections each broker opens; default: 4."
+                            maximum: 256.0
+                            minimum: 1.0
+                            type: "integer"
+                          credentialsSecretRef:
+                            description: "A Secret with the account that searches: its DN in `username`, and its `password`. Without\nit searches are anonymous."
+                            properties:
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          domain:
+                            description: "The NetBIOS domain that `DOMAIN\\user` must name in Active Directory; default: any."
+                            maxLength: 128
+                            minLength: 1
+                            type: "string"
+                          flavor:
+                            default: "Generic"
+                            description: "The kind of directory. It chooses the defaults of other fields."
+                            enum:
+                              - "Generic"
+                              - "ActiveDirectory"
+                            type: "string"
+                          groupBaseDN:
+                            description: "Only groups in this subtree count."
+                            maxLength: 1024
+                            minLength: 1
+                            type: "string"
+                          groupFilter:
+                            description: "Finds a user's groups by `{dn}` or `{username}`; default: `memberOf` lists them."
+                            maxLength: 2048
+                            minLength: 1
+                            type: "string"
+                          groupNames:
+                            default: "CommonName"
+                            description: "How an MqttAcl names the directory's groups."
+                            enum:
+                              - "CommonName"
+                              - "Dn"
+                              - "None"
+                            type: "string"
+                          nestedGroups:
+                            description: "Whether the groups of groups count; default: only in Active Directory."
+                            type: "boolean"
+                          superuserFilter:
+                            description: "For mosquitto-go-auth: a user that this filter finds by `{username}` may use every topic."
+                            maxLength: 2048
+                            minLength: 1
+                            type: "string"
+                          "tls":
+                            default:
+                              mode: "VerifyFull"
+                            description: "TLS towards the server. It is on by default."
+                            properties:
+                              caSecretRef:
+                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                properties:
+                                  "key":
+                                    description: "The key within the Secret."
+                                    maxLength: 253
+                                    type: "string"
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              certificateSecretRef:
+                                description: "A Secret with the brokers' client certificate in `tls.crt` and `tls.key`."
+                                properties:
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              mode:
+                                default: "VerifyFull"
+                                description: "How the server is verified."
+                                enum:
+                                  - "VerifyFull"
+                                  - "VerifyCa"
+                                  - "Require"
+                                  - "Disable"
+                                type: "string"
+                            type: "object"
+                            x-kubernetes-validations:
+                              -
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                              -
+                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                          "url":
+                            description: "`ldaps://host`, or `ldap://host`, which uses StartTLS unless `tls.mode` is Disable."
+                            maxLength: 512
+                            minLength: 1
+                            type: "string"
+                          userFilter:
+                            description: "Finds a user by `{username}`; default: by `uid`, or in Active Directory by `sAMAccountName`\nor `userPrincipalName`."
+                            maxLength: 2048
+                            minLength: 1
+                            type: "string"
+                          usernameAttribute:
+                            description: "The attribute with the user's name; default: `uid` or `sAMAccountName`; empty: the name\nstays as the client wrote it."
+                            maxLength: 128
+                            type: "string"
+                        required:
+                          - "baseDN"
+                          - "url"
+                        type: "object"
+                        x-kubernetes-validations:
+                          -
+                            message: "url must be ldaps://host or ldap://host, without credentials"
+                            rule: "self.url.matches('^ldaps?://[^@ ]+$')"
+                          -
+                            message: "userFilter must use the user name: write {username} for it"
+                            rule: "!has(self.userFilter) || self.userFilter.contains('{username}')"
+                          -
+                            message: "groupFilter must name the user: write {dn} or {username}"
+                            rule: "!has(self.groupFilter) || self.groupFilter.contains('{dn}') || self.groupFilter.contains('{username}')"
+                      listeners:
+                        description: "The listeners that ask this source; default: all."
+                        items:
+                          maxLength: 15
+                          minLength: 1
+                          type: "string"
+                        maxItems: 16
+                        type: "array"
+                      mysql:
+                        description: "Password hashes in MySQL or MariaDB."
+                        properties:
+                          aclQuery:
+                            description: "For mosquitto-go-auth: selects topic filters by user name and access."
+                            maxLength: 4096
+                            minLength: 1
+                            type: "string"
+                          address:
+                            description: "`host` or `host:port`."
+                            maxLength: 261
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be host or host:port, as in db.iot.svc:5432"
+                                rule: "self.matches('^([-A-Za-z0-9._]+|\\\\[[0-9A-Fa-f:.]+\\\\])(:[0-9]{1,5})?$')"
+                          connectionsMax:
+                            description: "How many connections each broker opens; default: 4."
+                            maximum: 256.0
+                            minimum: 1.0
+                            type: "integer"
+                          credentialsSecretRef:
+                            description: "A Secret with the brokers' `username` and `password`. With a client certificate the password\nis optional."
+                            properties:
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          database:
+                            description: "The name of the database."
+                            maxLength: 128
+                            minLength: 1
+                            type: "string"
+                          query:
+                            description: "Selects a user's `password_hash`, and optionally `groups`, quotas and an expiry. `$1`\n(MySQL: `?`) is the user name."
+                            maxLength: 4096
+                            minLength: 1
+                            type: "string"
+                          saltEncoding:
+                            default: "Base64"
+                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written."
+                            enum:
+                              - "Base64"
+                              - "Utf8"
+                            type: "string"
+                          superuserQuery:
+                            description: "For mosquitto-go-auth: selects a count. A user with a count above 0 may use every topic."
+                            maxLength: 4096
+                            minLength: 1
+                            type: "string"
+                          "tls":
+                            default:
+                              mode: "VerifyFull"
+                            description: "TLS towards the server. It is on by default."
+                            properties:
+                              caSecretRef:
+                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                properties:
+                                  "key":
+                                    description: "The key within the Secret."
+                                    maxLength: 253
+                                    type: "string"
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              certificateSecretRef:
+                                description: "A Secret with the brokers' client certificate in `tls.crt` and `tls.key`."
+                                properties:
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              mode:
+                                default: "VerifyFull"
+                                description: "How the server is verified."
+                                enum:
+                                  - "VerifyFull"
+                                  - "VerifyCa"
+                                  - "Require"
+                                  - "Disable"
+                                type: "string"
+                            type: "object"
+                            x-kubernetes-validations:
+                              -
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                              -
+                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                        required:
+                          - "address"
+                          - "credentialsSecretRef"
+                          - "database"
+                          - "query"
+                        type: "object"
+                      name:
+                        description: "The source's name in logs, metrics and explanations. Sessions of its users are bound to it."
+                        maxLength: 63
+                        minLength: 1
+                        type: "string"
+                      postgresql:
+                        description: "Password hashes in PostgreSQL."
+                        properties:
+                          aclQuery:
+                            description: "For mosquitto-go-auth: selects topic filters by user name and access."
+                            maxLength: 4096
+                            minLength: 1
+                            type: "string"
+                          address:
+                            description: "`host` or `host:port`."
+                            maxLength: 261
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be host or host:port, as in db.iot.svc:5432"
+                                rule: "self.matches('^([-A-Za-z0-9._]+|\\\\[[0-9A-Fa-f:.]+\\\\])(:[0-9]{1,5})?$')"
+                          connectionsMax:
+                            description: "How many connections each broker opens; default: 4."
+                            maximum: 256.0
+                            minimum: 1.0
+                            type: "integer"
+                          credentialsSecretRef:
+                            description: "A Secret with the brokers' `username` and `password`. With a client certificate the password\nis optional."
+                            properties:
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          database:
+                            description: "The name of the database."
+                            maxLength: 128
+                            minLength: 1
+                            type: "string"
+                          query:
+                            description: "Selects a user's `password_hash`, and optionally `groups`, quotas and an expiry. `$1`\n(MySQL: `?`) is the user name."
+                            maxLength: 4096
+                            minLength: 1
+                            type: "string"
+                          saltEncoding:
+                            default: "Base64"
+                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written."
+                            enum:
+                              - "Base64"
+                              - "Utf8"
+                            type: "string"
+                          superuserQuery:
+                            description: "For mosquitto-go-auth: selects a count. A user with a count above 0 may use every topic."
+                            maxLength: 4096
+                            minLength: 1
+                            type: "string"
+                          "tls":
+                            default:
+                              mode: "VerifyFull"
+                            description: "TLS towards the server. It is on by default."
+                            properties:
+                              caSecretRef:
+                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                properties:
+                                  "key":
+                                    description: "The key within the Secret."
+                                    maxLength: 253
+                                    type: "string"
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              certificateSecretRef:
+                                description: "A Secret with the brokers' client certificate in `tls.crt` and `tls.key`."
+                                properties:
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              mode:
+                                default: "VerifyFull"
+                                description: "How the server is verified."
+                                enum:
+                                  - "VerifyFull"
+                                  - "VerifyCa"
+                                  - "Require"
+                                  - "Disable"
+                                type: "string"
+                            type: "object"
+                            x-kubernetes-validations:
+                              -
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                              -
+                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                        required:
+                          - "address"
+                          - "credentialsSecretRef"
+                          - "database"
+                          - "query"
+                        type: "object"
+                      redis:
+                        description: "Password hashes in Redis."
+                        properties:
+                          acls:
+                            default: false
+                            description: "For mosquitto-go-auth: whether the sets `KEY:racls`, `common:racls` and the like are read."
+                            type: "boolean"
+                          address:
+                            description: "`host` or `host:port`."
+                            maxLength: 261
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be host or host:port, as in db.iot.svc:5432"
+                                rule: "self.matches('^([-A-Za-z0-9._]+|\\\\[[0-9A-Fa-f:.]+\\\\])(:[0-9]{1,5})?$')"
+                          connectionsMax:
+                            description: "How many connections each broker opens; default: 4."
+                            maximum: 256.0
+                            minimum: 1.0
+                            type: "integer"
+                          credentialsSecretRef:
+                            description: "A Secret with the brokers' `password`, and optionally their `username`."
+                            properties:
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          database:
+                            default: 0
+                            description: "The number of the database."
+                            maximum: 65535.0
+                            minimum: 0.0
+                            type: "integer"
+                          "key":
+                            description: "A user's key; default: `mqtt_user:{username}`, or `{username}` in the layout GoAuth."
+                            maxLength: 256
+                            minLength: 1
+                            type: "string"
+                          layout:
+                            default: "Hash"
+                            description: "How users are stored."
+                            enum:
+                              - "Hash"
+                              - "GoAuth"
+                            type: "string"
+                          saltEncoding:
+                            default: "Base64"
+                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written."
+                            enum:
+                              - "Base64"
+                              - "Utf8"
+                            type: "string"
+                          superusers:
+                            default: false
+                            description: "For mosquitto-go-auth: whether `KEY:su` is read."
+                            type: "boolean"
+                          "tls":
+                            default:
+                              mode: "VerifyFull"
+                            description: "TLS towards the server. It is on by default."
+                            properties:
+                              caSecretRef:
+                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                properties:
+                                  "key":
+                                    description: "The key within the Secret."
+                                    maxLength: 253
+                                    type: "string"
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              certificateSecretRef:
+                                description: "A Secret with the brokers' client certificate in `tls.crt` and `tls.key`."
+                                properties:
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              mode:
+                                default: "VerifyFull"
+                                description: "How the server is verified."
+                                enum:
+                                  - "VerifyFull"
+                                  - "VerifyCa"
+                                  - "Require"
+                                  - "Disable"
+                                type: "string"
+                            type: "object"
+                            x-kubernetes-validations:
+                              -
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                              -
+                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                        required:
+                          - "address"
+                        type: "object"
+                        x-kubernetes-validations:
+                          -
+                            message: "key must use the user name: write {username} for it"
+                            rule: "!has(self.key) || self.key.contains('{username}')"
+                      refusalCache:
+                        description: "How long a refusal is kept; default: 10s, or `cache` if that is less."
+                        maxLength: 32
+                        minLength: 1
+                        type: "string"
+                        x-kubernetes-validations:
+                          -
+                            message: "must be a duration of whole seconds from 0s to 86400s, as in 30s or 1m"
+                            rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('86400s')"
+                      requestsMax:
+                        description: "How many requests of each broker may be under way; default: 32."
+                        maximum: 4096.0
+                        minimum: 1.0
+                        type: "integer"
+                      timeout:
+                        description: "How long the source may take to answer; default: 5s."
+                        maxLength: 32
+                        minLength: 1
+                        type: "string"
+                        x-kubernetes-validations:
+                          -
+                            message: "must be a duration of whole seconds from 1s to 60s, as in 30s or 1m"
+                            rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('60s')"
+                    required:
+                      - "name"
+                    type: "object"
+                    x-kubernetes-validations:
+                      -
+                        message: "a source takes exactly one of jwt, http, postgresql, mysql, redis, ldap and certificates: make one entry for each"
+                        rule: "(has(self.jwt) ? 1 : 0) + (has(self.http) ? 1 : 0) + (has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + (has(self.redis) ? 1 : 0) + (has(self.ldap) ? 1 : 0) + (has(self.certificates) ? 1 : 0) == 1"
+                      -
+                        message: "a source's name consists of lower-case letters, digits and - between them"
+                        rule: "self.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
+                      -
+                        message: "postgresql.query must use the user name: write $1 for it, without quotes"
+                        rule: "!has(self.postgresql) || self.postgresql.query.contains('$1')"
+                      -
+                        message: "mysql.query must use the user name: write ? for it, without quotes"
+                        rule: "!has(self.mysql) || self.mysql.query.contains('?')"
+                  maxItems: 16
+                  type: "array"
+                  x-kubernetes-validations:
+                    -
+                      message: "each source needs a name of its own: change one of those that are equal"
+                      rule: "self.all(s, self.exists_one(t, t.name == s.name))"
                 brokerConfig:
                   description: "Settings of the broker that have no field here, as its configuration file names them:\n`workers`, `mqtt`, `limits`, `log`, `sys`, `redirect`, `delayed`, `rewrites`,\n`auto_subscriptions`, `durability_rules`; of `sessions` and `retained` the keys that have no\nfield; of `cluster` `feature_level_max`."
                   maxProperties: 64
@@ -371,6 +1317,21 @@ spec:
                         - "Auto"
                         - "Never"
                       type: "string"
+                    tokenSecretRef:
+                      description: "A token of the admin API for the PodMonitor; default key: `token`. With this field the\nbrokers' metrics need the role viewer. Without it they are open."
+                      properties:
+                        "key":
+                          description: "The key within the Secret."
+                          maxLength: 253
+                          type: "string"
+                        name:
+                          description: "The name of the Secret."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "name"
+                      type: "object"
                   type: "object"
                 partitionPolicy:
                   default: "fence"
@@ -442,10 +1403,107 @@ spec:
                             - "Deny"
                           type: "string"
                       type: "object"
+                    dynamicSecurityAdministrators:
+                      description: "Who may use that API, written as the subjects of an MqttAcl. They can create clients with\nany right."
+                      items:
+                        description: "Whom an MqttAcl concerns: exactly one of these."
+                        properties:
+                          anonymous:
+                            description: "Clients without credentials."
+                            type: "boolean"
+                          group:
+                            description: "The members of this group: MqttUsers, users of a source of identity, and clients of dynamic\nsecurity."
+                            maxLength: 256
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "a group's name must not contain control characters"
+                                rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
+                          user:
+                            description: "The MqttUser object of this name."
+                            maxLength: 253
+                            minLength: 1
+                            type: "string"
+                          users:
+                            description: "The MqttUsers with these labels."
+                            properties:
+                              matchExpressions:
+                                description: "Requirements that the user's labels must meet."
+                                items:
+                                  description: "A requirement on one label."
+                                  properties:
+                                    "key":
+                                      description: "The label's key."
+                                      maxLength: 253
+                                      minLength: 1
+                                      type: "string"
+                                    operator:
+                                      description: "How its value relates to `values`."
+                                      enum:
+                                        - "In"
+                                        - "NotIn"
+                                        - "Exists"
+                                        - "DoesNotExist"
+                                      type: "string"
+                                    values:
+                                      description: "The values."
+                                      items:
+                                        maxLength: 63
+                                        type: "string"
+                                      maxItems: 32
+                                      type: "array"
+                                  required:
+                                    - "key"
+                                    - "operator"
+                                  type: "object"
+                                  x-kubernetes-validations:
+                                    -
+                                      message: "operators In and NotIn need values; Exists and DoesNotExist take none"
+                                      rule: "(self.operator in ['In', 'NotIn']) == (has(self.values) && self.values.size() > 0)"
+                                maxItems: 16
+                                type: "array"
+                              matchLabels:
+                                additionalProperties:
+                                  maxLength: 63
+                                  type: "string"
+                                description: "Labels that the user must have with these values."
+                                maxProperties: 32
+                                type: "object"
+                            type: "object"
+                        type: "object"
+                        x-kubernetes-validations:
+                          -
+                            message: "a subject takes exactly one of users, user, group and anonymous: make one entry for each"
+                            rule: "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1"
+                          -
+                            message: "anonymous must be true: leave the entry out for no right"
+                            rule: "!has(self.anonymous) || self.anonymous"
+                      maxItems: 16
+                      type: "array"
+                      x-kubernetes-validations:
+                        -
+                          message: "anonymous clients can't be administrators: name a user or a group"
+                          rule: "self.all(s, !has(s.anonymous))"
                     dynamicSecurityApi:
                       default: true
-                      description: "Whether `$CONTROL/dynamic-security/v1` edits what the operator doesn't own. No effect yet:\nbrokers have no such API."
+                      description: "Whether `$CONTROL/dynamic-security/v1` edits what the operator doesn't own. The API is on\nonly together with `dynamicSecurityAdministrators` or `dynamicSecuritySecretRef`."
                       type: "boolean"
+                    dynamicSecuritySecretRef:
+                      description: "A file of Mosquitto's dynamic security, such as `mosquitto_ctrl dynsec init` writes; default\nkey: `dynamic-security.json`. The cluster imports its clients, groups and roles once."
+                      properties:
+                        "key":
+                          description: "The key within the Secret."
+                          maxLength: 253
+                          type: "string"
+                        name:
+                          description: "The name of the Secret."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "name"
+                      type: "object"
                   type: "object"
                 replicas:
                   default: 3
@@ -763,6 +1821,9 @@ spec:
                 -
                   message: "each listener needs a port of its own: change one of those that are equal"
                   rule: "self.listeners.all(l, self.listeners.exists_one(m, m.port == l.port))"
+                -
+                  message: "a source in authentication names a listener that doesn't exist: use the names in spec.listeners"
+                  rule: "!has(self.authentication) || self.authentication.all(s, !has(s.listeners) || s.listeners.all(n, self.listeners.exists(l, l.name == n)))"
             status:
               description: "What is true of a cluster now."
               properties:
@@ -813,7 +1874,7 @@ spec:
                   description: "The identity of the cluster, issued once and never changed."
                   type: "string"
                 conditions:
-                  description: "Ready, Available, QuorumHealthy, MembersAligned, PolicyInSync, CertificatesValid, Upgrading,\nReverted and Paused. QueuesFit is a warning, and does not affect Ready."
+                  description: "Ready, Available, QuorumHealthy, MembersAligned, PolicyInSync, CertificatesValid, Upgrading,\nReverted and Paused. QueuesFit and SourcesAnswer are warnings, and do not affect Ready."
                   items:
                     description: "Condition contains details for one aspect of the current state of this API Resource."
                     properties:

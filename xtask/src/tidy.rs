@@ -75,7 +75,8 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     breaches.extend(crate::docs::breaches(root, &sources)?);
     for (package, forbidden) in PURE {
         if depends_on(root, package, forbidden)? {
-            breaches.push(format!("{package} depends on {forbidden}, which belongs to a higher layer"));
+            breaches
+                .push(format!("{package} depends on {forbidden}, which belongs to a higher layer"));
         }
     }
     dependencies::check(root, &mut breaches)?;

@@ -5,13 +5,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
 use broker::listener::{self, BoundListener};
+use broker::login::PasswordPool;
 use broker::threads::{
     Admission, AdmissionLimits, Clock, Gate, GateHandle, GateState, HUB_QUEUE_MESSAGES_MAX,
     ListenerCounters, ListenerId, ListenerReading, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX,
     WorkerHandle, WorkerId, WorkerReading,
 };
 use broker::tls::{TlsFiles, TlsStore};
-use broker::login::PasswordPool;
 use broker::worker::{self, WorkerShared};
 use broker_config::{Authentication, Bind, ClientCertificates, Listener, ListenerLimits, Protocol};
 use broker_core::cluster_state::RetainedStore;

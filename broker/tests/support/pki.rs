@@ -133,7 +133,9 @@ impl Pki {
         Arc::new(self.trusting().with_client_auth_cert(chain, key).unwrap())
     }
 
-    pub(crate) fn trusting(&self) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
+    pub(crate) fn trusting(
+        &self,
+    ) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
         let mut roots = RootCertStore::empty();
         let root = CertificateDer::from_pem_slice(self.authority.root_pem().as_bytes()).unwrap();
         roots.add(root).unwrap();

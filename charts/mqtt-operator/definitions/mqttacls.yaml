@@ -158,14 +158,14 @@ spec:
                         description: "Clients without credentials."
                         type: "boolean"
                       group:
-                        description: "The members of this group."
-                        maxLength: 63
+                        description: "The members of this group: MqttUsers, users of a source of identity, and clients of dynamic\nsecurity."
+                        maxLength: 256
                         minLength: 1
                         type: "string"
                         x-kubernetes-validations:
                           -
-                            message: "a group's name consists of letters, digits and . _ : - and starts and ends with a letter or digit"
-                            rule: "self.matches('^[A-Za-z0-9]([A-Za-z0-9._:-]*[A-Za-z0-9])?$')"
+                            message: "a group's name must not contain control characters"
+                            rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
                       user:
                         description: "The MqttUser object of this name."
                         maxLength: 253
