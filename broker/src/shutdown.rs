@@ -1,12 +1,22 @@
 //! Signals: when to stop, when to read files again, and what else a person asks for.
 
 use std::io::{self, Read as _};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Notify;
 
 /// Told when standard input has closed, once somebody listens to that.
 static STDIN_CLOSED: Notify = Notify::const_new();
+
+/// The handler of HUP sets it. Tokio's notice may come later, because any runtime's thread can carry it.
+static IS_RELOAD_DUE: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
+/// Whether a HUP has arrived that [`Signals::next`] has not returned yet.
+pub(crate) fn is_reload_due() -> bool {
+    IS_RELOAD_DUE.load(Ordering::SeqCst)
+}
 
 /// From now on the end of standard input asks to stop, as TERM does: a parent that dies, in whatever way, closes the pipe.
 ///
@@ -49,10 +59,14 @@ impl Signals {
     /// # Errors
     /// The system refuses.
     pub fn listen() -> io::Result<Self> {
+        // Handlers run in this order, so a notice follows each setting of the flag and clears it.
+        signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::clone(&IS_RELOAD_DUE))?;
+        let hang_up = signal(SignalKind::hangup())?;
+        IS_RELOAD_DUE.store(false, Ordering::SeqCst);
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
-            hang_up: signal(SignalKind::hangup())?,
+            hang_up,
             user: [signal(SignalKind::user_defined1())?, signal(SignalKind::user_defined2())?],
         })
     }
@@ -64,7 +78,10 @@ impl Signals {
             _ = self.terminate.recv() => Request::Stop,
             _ = self.interrupt.recv() => Request::Stop,
             () = STDIN_CLOSED.notified() => Request::Stop,
-            _ = self.hang_up.recv() => Request::Reload,
+            _ = self.hang_up.recv() => {
+                IS_RELOAD_DUE.store(false, Ordering::SeqCst);
+                Request::Reload
+            }
             _ = save.recv() => Request::Save,
             _ = tell.recv() => Request::Tell,
         }

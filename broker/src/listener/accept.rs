@@ -9,6 +9,7 @@ use super::acceptor::{Accepted, Acceptor};
 use super::rate::TokenBucket;
 use broker_config::Bind;
 
+use crate::shutdown::is_reload_due;
 use crate::threads::{AcceptedSocket, Admission, ConnectionSlot, Gate, ToWorker, WorkerHandle};
 use crate::vital;
 
@@ -95,7 +96,7 @@ async fn accept_all(
     }
 }
 
-/// Waits while as many clients are coming in as the broker takes in at a time.
+/// Waits during a reload, and while as many clients are coming in as the broker takes in at a time.
 async fn until_not_busy(
     listener: &BoundListener,
     workers: &[WorkerHandle],
@@ -103,7 +104,7 @@ async fn until_not_busy(
 ) {
     let is_busy = || {
         let handshakes = workers.iter().map(|worker| worker.counters.handshakes_waiting()).sum();
-        admission.is_busy(handshakes)
+        is_reload_due() || admission.is_busy(handshakes)
     };
     if is_busy() {
         listener.counters.accept_paused();
