@@ -36,7 +36,9 @@ impl Keys {
     /// The query of a login. `None`: the client lacks the name or password that the source needs.
     pub fn login(&self, question: &Question) -> Option<Query> {
         let proof = self.traits.proof;
-        let is_complete = !question.username.is_empty() && question.password.is_some();
+        // An empty password has the key of a look-up, and would find its cached answer.
+        let has_password = question.password.as_ref().is_some_and(|password| !password.is_empty());
+        let is_complete = !question.username.is_empty() && has_password;
         (is_complete || proof == Proof::Token)
             .then(|| self.query(question, proof != Proof::StoredHash))
     }

@@ -72,7 +72,7 @@ impl Driver {
             }
             SourceKind::Ldap(ldap) => if_built!(
                 "ldap",
-                Self::of(Proof::PasswordAndLookUp, crate::ldap::Directory::new(ldap)?)
+                Self::of(Proof::PasswordAndLookUp, crate::ldap::Directory::new(ldap, timeout)?)
             )?,
         }))
     }

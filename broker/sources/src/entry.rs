@@ -167,8 +167,11 @@ pub(crate) fn flag(value: &Value) -> Option<bool> {
     }
 }
 
+/// The end of the year 9999. A larger number counts milliseconds, and would never expire.
+pub(crate) const UNIX_SECONDS_MAX: i64 = 253_402_300_799;
+
 fn time(value: &Value) -> Option<u64> {
-    number(value).or_else(|| {
+    number(value).filter(|seconds| *seconds <= UNIX_SECONDS_MAX.unsigned_abs()).or_else(|| {
         let time: jiff::Timestamp = value.as_str()?.parse().ok()?;
         Some(time.as_second().try_into().unwrap_or(0))
     })

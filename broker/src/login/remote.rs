@@ -1,6 +1,5 @@
 //! Carries out what the scheduler of one source decides.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
 
 use broker_config::Source;
@@ -9,7 +8,6 @@ use broker_identity::{
 };
 use broker_policy::RefusalReason;
 use broker_sources::Driver;
-use futures::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -18,7 +16,7 @@ use super::unix_time;
 use crate::sync::lock;
 use crate::telemetry::LineLimit;
 use crate::threads::Clock;
-use crate::vital::{self, panic_message};
+use crate::vital;
 
 /// A cause may quote a server, and it goes into the status.
 const CAUSE_CHARS_MAX: usize = 400;
@@ -143,26 +141,20 @@ impl Remote {
             let remote = Arc::clone(self);
             self.shared.thread.spawn(vital::task("login", async move {
                 let answer = Box::pin(remote.request(&question)).await;
-                remote.answered(key, Reply { finding: remote.check(answer), asked_at });
+                remote.answered(key, Reply { finding: remote.check(&question, answer), asked_at });
             }));
         }
     }
 
     async fn request(&self, question: &Question) -> Answer {
-        // A library that panics at a server's garbage costs one question.
-        let asked =
-            AssertUnwindSafe(self.driver.ask(question, unix_time().as_secs())).catch_unwind();
-        let timeout = self.config.timeout;
-        match tokio::time::timeout(timeout, asked).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(panic)) => {
-                Answer::Unavailable(format!("its driver panicked: {}", panic_message(&*panic)))
-            }
-            Err(_) => Answer::Unavailable(format!("no answer within {} ms", timeout.as_millis())),
-        }
+        let (timeout, asked) =
+            (self.config.timeout, self.driver.ask(question, unix_time().as_secs()));
+        tokio::time::timeout(timeout, asked).await.unwrap_or_else(|_| {
+            Answer::Unavailable(format!("no answer within {} ms", timeout.as_millis()))
+        })
     }
 
-    fn check(&self, answer: Answer) -> Finding {
+    fn check(&self, question: &Question, answer: Answer) -> Finding {
         *lock(&self.failure) = match &answer {
             Answer::Unavailable(cause) => Some(cause.chars().take(CAUSE_CHARS_MAX).collect()),
             _ => None,
@@ -186,7 +178,15 @@ impl Remote {
         };
         user.map(Finding::User).unwrap_or_else(|error| {
             if UNUSABLE.allows_one() {
-                tracing::warn!(source, error, "a source of identity has an unusable entry");
+                // A token may stand in the place of the name.
+                let username =
+                    self.driver.traits().proof.can_look_up().then_some(&*question.username);
+                tracing::warn!(
+                    source,
+                    username,
+                    error,
+                    "a source of identity has an unusable entry"
+                );
             }
             Finding::Refused(RefusalReason::UnusableIdentity)
         })

@@ -87,6 +87,14 @@ fn a_login_without_a_password_never_becomes_a_look_up() {
 }
 
 #[test]
+fn an_empty_password_never_finds_the_answer_to_a_look_up() {
+    let password = Some(Vec::<u8>::new().into());
+    let question = Question { username: "ann".into(), password, ..Question::default() };
+    let traits = Traits { proof: Proof::PasswordAndLookUp, uses_client_id: false };
+    assert!(Keys::new([7; 64], traits).login(&question).is_none());
+}
+
+#[test]
 fn ten_thousand_clients_of_one_user_share_one_question() {
     let (mut scheduler, ann) = (Scheduler::new(&source()), query("ann"));
     let mut clients = vec![scheduler.arrive(0, &ann)];

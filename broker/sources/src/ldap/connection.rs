@@ -1,5 +1,7 @@
 //! Connections to a directory. A bind changes a connection's user, so searches have their own.
 
+use std::time::Duration;
+
 use broker_config::{LdapSource, TlsMode};
 use broker_identity::Refusal;
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, Scope, SearchEntry};
@@ -17,12 +19,17 @@ const SIZE_LIMIT_EXCEEDED: u32 = 4;
 
 type Connection = (Ldap, SocketTask);
 
-async fn open(config: &LdapSource) -> Result<Connection> {
+async fn open(config: &LdapSource, timeout: Duration) -> Result<Connection> {
     let mut settings = LdapConnSettings::new();
     if config.tls.mode != TlsMode::Disable || config.url.starts_with("ldaps:") {
         settings = settings.set_starttls(true).set_config(client_config(&config.tls).await?.into());
     }
-    let (socket, ldap) = LdapConnAsync::with_settings(settings, &config.url).await?;
+    // The library waits for ever if a server hangs up at StartTLS, as one on an ldaps port does.
+    // This limit ends before that of the question, so that the log gets the advice.
+    let opening = LdapConnAsync::with_settings(settings, &config.url);
+    let advice = "no connection in time: check the address, and write ldaps:// for a TLS port";
+    let opened = tokio::time::timeout(timeout * 9 / 10, opening).await;
+    let (socket, ldap) = opened.map_err(|_| Failure::Source(advice.into()))??;
     Ok((ldap, SocketTask::spawn(socket.drive())))
 }
 
@@ -33,8 +40,8 @@ pub(super) struct Search {
     pub(super) attributes: Vec<String>,
 }
 
-/// Searches as the broker's account.
-pub(super) struct Searches(pub(super) LdapSource);
+/// Searches as the broker's account, with the source's time-out.
+pub(super) struct Searches(pub(super) LdapSource, pub(super) Duration);
 
 impl Protocol for Searches {
     type Connection = Connection;
@@ -46,7 +53,7 @@ impl Protocol for Searches {
     }
 
     async fn connect(&self) -> Result<Connection> {
-        let (mut ldap, socket) = open(&self.0).await?;
+        let (mut ldap, socket) = open(&self.0, self.1).await?;
         if let (Some(dn), Some(password)) = (&self.0.bind_dn, &self.0.bind_password) {
             let (dn, password) = (secret(dn).await?, secret(password).await?);
             if password.is_empty() {
@@ -81,7 +88,7 @@ impl Protocol for Searches {
 }
 
 /// Checks a user's password by a bind with its distinguished name.
-pub(super) struct Binds(pub(super) LdapSource);
+pub(super) struct Binds(pub(super) LdapSource, pub(super) Duration);
 
 impl Protocol for Binds {
     type Connection = Connection;
@@ -93,7 +100,7 @@ impl Protocol for Binds {
     }
 
     async fn connect(&self) -> Result<Connection> {
-        open(&self.0).await
+        open(&self.0, self.1).await
     }
 
     async fn exchange(

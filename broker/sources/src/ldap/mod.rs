@@ -5,6 +5,8 @@ mod connection;
 mod dn;
 mod groups;
 
+use std::time::Duration;
+
 use broker_config::{LdapFlavor, LdapSource};
 use broker_identity::{Answer, Identity, Question, Refusal};
 use futures::future::BoxFuture;
@@ -32,7 +34,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(crate) fn new(config: &LdapSource) -> Result<Self> {
+    pub(crate) fn new(config: &LdapSource, timeout: Duration) -> Result<Self> {
         for (key, filter) in [
             ("user_filter", &config.user_filter),
             ("group_filter", &config.group_filter),
@@ -55,8 +57,8 @@ impl Directory {
             domain_dn: Dn::parse(&config.base_dn)
                 .domain()
                 .unwrap_or_else(|| config.base_dn.clone()),
-            searches: Pool::new(Searches(config.clone()), config.connections_max),
-            binds: Pool::new(Binds(config.clone()), config.connections_max),
+            searches: Pool::new(Searches(config.clone(), timeout), config.connections_max),
+            binds: Pool::new(Binds(config.clone(), timeout), config.connections_max),
             config: config.clone(),
         })
     }

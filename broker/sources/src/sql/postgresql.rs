@@ -107,7 +107,9 @@ impl Protocol for Server {
         entry::check_count(outcome.as_ref().map_or(0, Vec::len))?;
         connection.is_busy = false;
         outcome.or_else(|error| match error.code() {
-            Some(code) if IMPOSSIBLE_VALUE.contains(code) => Ok(Vec::new()),
+            Some(code) if IMPOSSIBLE_VALUE.contains(code) && is_about_the_name(&error) => {
+                Ok(Vec::new())
+            }
             // These classes depend on the data, which the server's message may show.
             Some(code) if matches!(code.code().get(..2), Some("21" | "22" | "P0")) => {
                 Err(Failure::User(format!("the query failed with SQLSTATE {}", code.code())))
@@ -115,6 +117,11 @@ impl Protocol for Server {
             _ => Err(error.into()),
         })
     }
+}
+
+/// Whether the server blames the parameter, and not stored data. PostgreSQL says so from version 14 on.
+fn is_about_the_name(error: &tokio_postgres::Error) -> bool {
+    error.as_db_error().and_then(|error| error.where_()).is_some_and(|place| place.contains("$1"))
 }
 
 async fn select(client: &Client, query: &Query) -> Result<Vec<Row>, tokio_postgres::Error> {
@@ -161,7 +168,9 @@ struct Cell(Value);
 
 impl FromSql<'_> for Cell {
     fn from_sql(ty: &Type, raw: &[u8]) -> Converted<Self> {
-        let time = |seconds: i64| Value::from((seconds + EPOCH_UNIX_SECONDS).max(0));
+        let time = |seconds: i64| {
+            Value::from((seconds + EPOCH_UNIX_SECONDS).clamp(0, entry::UNIX_SECONDS_MAX))
+        };
         Ok(Self(match (ty, ty.kind()) {
             (&Type::BOOL, _) => bool::from_sql(ty, raw)?.into(),
             (&Type::INT2, _) => i16::from_sql(ty, raw)?.into(),

@@ -11,7 +11,7 @@ use crate::support::*;
 const KINDS: [&str; 5] = ["http", "postgresql", "mysql", "redis", "ldap"];
 
 /// A driver, and the socket that it connects to.
-async fn pair(kind: &str, tls: &str) -> (Driver, TcpListener) {
+async fn pair(kind: &str, tls: &str, timeout_milliseconds: Option<u32>) -> (Driver, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let mut table = match kind {
@@ -22,7 +22,7 @@ async fn pair(kind: &str, tls: &str) -> (Driver, TcpListener) {
     };
     table["tls"] = json!({"mode": tls});
     let raw: RawSource = serde_json::from_value(json!({kind: table, "requests_max": 1})).unwrap();
-    (build(raw), listener)
+    (build(RawSource { timeout_milliseconds, ..raw }), listener)
 }
 
 /// Waits until the driver waits for a reply. A MySQL server speaks first.
@@ -41,7 +41,9 @@ async fn garbage_makes_a_source_unavailable() {
         [b"", b"SSH-2.0-x\r\n", b"\x01\0\0\0\x0a", b"\x30\0", b"\x30\x05\x02\x01\x01\x64\0"];
     for (kind, tls) in KINDS.into_iter().flat_map(|kind| [(kind, "disable"), (kind, "require")]) {
         for reply in replies {
-            let (driver, listener) = pair(kind, tls).await;
+            // Only its time-out ends a StartTLS that the server has left.
+            let timeout = ((kind, tls) == ("ldap", "require")).then_some(2_000);
+            let (driver, listener) = pair(kind, tls, timeout).await;
             let serve = async {
                 let mut stream = accept(&listener, kind).await;
                 stream.write_all(reply).await.unwrap();
@@ -57,7 +59,7 @@ async fn garbage_makes_a_source_unavailable() {
 #[tokio::test]
 async fn an_abandoned_question_closes_its_connection_so_a_late_reply_reaches_nobody() {
     for (kind, tls) in KINDS.into_iter().flat_map(|kind| [(kind, "disable"), (kind, "require")]) {
-        let (driver, listener) = pair(kind, tls).await;
+        let (driver, listener) = pair(kind, tls, None).await;
         // More rounds than the pool has connections.
         for _ in 0..5 {
             let mut stream = tokio::select! {

@@ -144,10 +144,16 @@ async fn postgresql_answers_with_its_rows() {
     let typed = dialect.selecting("to_timestamp(4000000000) AS expires_at, 3 AS max_connections");
     let pump = identity(&typed, "pump", None).await;
     assert_eq!((pump.expires_at, pump.quotas.connections), (Some(4_000_000_000), Some(3)));
+    let in_millis = dialect.selecting("1600000000000 AS expires_at");
+    expect(&in_millis, "pump", "Unusable…Unix seconds").await;
+    let endless = dialect.selecting("'infinity'::timestamptz AS expires_at");
+    assert_eq!(identity(&endless, "pump", None).await.expires_at, Some(253_402_300_799));
     let by_id =
         dialect.with(|sql| sql.query = "SELECT crypt('pw', gen_salt('bf', 4)) WHERE 7 = $1".into());
     expect(&by_id, "7", "7 []").await;
     expect(&by_id, "seven", "NotMine").await;
+    let miscast = dialect.selecting("version()::int AS max_connections");
+    expect(&miscast, "pump", "Unusable…22P02").await;
     let untyped =
         dialect.with(|sql| sql.acl_query = Some("SELECT 't' WHERE $1 > '' AND $2 = $2".into()));
     assert_eq!(identity(&untyped, "pump", None).await.grants.len(), 3);
