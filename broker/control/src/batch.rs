@@ -78,7 +78,7 @@ impl Batch {
             let correlation = command.text("correlationData").map(str::to_owned);
             Response { command: name.to_owned(), correlation, result }
         });
-        Responses(responses.chain(self.end.clone()).collect())
+        Responses::new(responses.chain(self.end.clone()).collect())
     }
 }
 

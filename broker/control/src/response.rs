@@ -45,17 +45,25 @@ impl Response {
 
 /// The answers to the commands of one message, in their order.
 #[derive(Debug)]
-pub struct Responses(pub(crate) Vec<Response>);
+pub struct Responses {
+    each: Vec<Response>,
+    /// The brokers that did not confirm the message's change.
+    pub unconfirmed_brokers: Vec<String>,
+}
 
 impl Responses {
+    pub(crate) const fn new(each: Vec<Response>) -> Self {
+        Self { each, unconfirmed_brokers: Vec::new() }
+    }
+
     /// The commands that failed, each with its reason.
     pub fn failures(&self) -> impl Iterator<Item = (&str, &Failure)> {
-        self.0.iter().filter_map(|one| Some((one.command.as_str(), one.result.as_ref().err()?)))
+        self.each.iter().filter_map(|one| Some((one.command.as_str(), one.result.as_ref().err()?)))
     }
 
     /// The users whose connections [`render`](Self::render) needs.
     pub fn described_users(&self) -> BTreeSet<&str> {
-        let users = self.0.iter().flat_map(|response| match &response.result {
+        let users = self.each.iter().flat_map(|response| match &response.result {
             Ok(Some(Data::Deferred(policy, query))) => query.described_users(policy),
             _ => Vec::new(),
         });
@@ -66,7 +74,7 @@ impl Responses {
     pub fn render(&self, connections: &Connections) -> Vec<u8> {
         let (mut data_room, mut error_room) = (Room(DATA_BYTES_MAX), ERROR_BYTES_MAX);
         let mut responses = Vec::new();
-        for Response { command, correlation, result } in &self.0 {
+        for Response { command, correlation, result } in &self.each {
             let result = match result {
                 Ok(Some(data)) => data_room.fit(data, connections).map(Some),
                 Ok(None) => Ok(None),
@@ -81,14 +89,22 @@ impl Responses {
             let (correlation_data, data) = (correlation.as_deref(), result.ok().flatten());
             responses.push(Entry { command, error, correlation_data, data });
         }
-        serde_json::to_vec(&BTreeMap::from([("responses", responses)]))
+        serde_json::to_vec(&Answer { responses, unconfirmed_brokers: &self.unconfirmed_brokers })
             .expect("invariant: an answer has string keys and no fallible part")
     }
 }
 
 /// The answer to a message that is refused unread.
 pub fn refusal(failure: Failure) -> Vec<u8> {
-    Responses(vec![Response::malformed(None, failure)]).render(&Connections::new())
+    Responses::new(vec![Response::malformed(None, failure)]).render(&Connections::new())
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Answer<'a> {
+    responses: Vec<Entry<'a>>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    unconfirmed_brokers: &'a [String],
 }
 
 #[derive(Serialize)]

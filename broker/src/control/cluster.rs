@@ -38,12 +38,13 @@ impl Store for Records {
             (edit, Ok((outcome, is_change)))
         };
         let edited = self.edit(actor, plan).await.map_err(unconfirmed)?;
-        let (outcome, is_change) = edited.value?;
+        let (mut outcome, is_change) = edited.value?;
         if is_change {
             let brokers = self.enforced(edited.serial).await;
             if !brokers.is_empty() {
                 tracing::warn!(?brokers, "these brokers did not confirm a $CONTROL change");
             }
+            outcome.responses.unconfirmed_brokers = brokers;
         }
         Ok(Some(outcome))
     }

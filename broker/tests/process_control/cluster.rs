@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use broker_admin_api::path;
+use broker_admin_api::{AuditLine, AuditPage, path};
 use broker_config::{Control, PartitionPolicy};
 use serde_json::json;
 use tempfile::NamedTempFile;
@@ -118,4 +118,57 @@ fn a_command_without_a_quorum_is_answered_as_not_confirmed() {
     let mut admin = administrator(ready(&brokers[1]));
     drop(brokers.remove(0));
     admin.fails(CREATE_ANN, "Not confirmed");
+}
+
+#[test]
+fn every_broker_logs_a_change_and_a_refusal_as_json_with_the_fields_of_the_trail() {
+    let file = file();
+    let (brokers, addresses) = cluster(3, file.path(), true);
+    administrator(addresses[1]).ok(&CREATE_ANN.replace("secret", "hidden-right"));
+    assert_ne!(Client::plain(addresses[2]).connect("phone", Some("ann"), b"hidden-wrong"), 0);
+    for wanted in [["created", "control", "admin"], ["refused", "mqtt", "ann"]] {
+        let entry = eventually("the trail has the entry", || {
+            let (_, page) = brokers[0].call("GET", path::AUDIT, "");
+            let mut entries = serde_json::from_str::<AuditPage>(&page).unwrap().entries.into_iter();
+            entries.find(|entry| [&*entry.event, &*entry.via, &*entry.actor] == wanted)
+        });
+        assert_eq!(entry.address.as_deref(), Some("127.0.0.1"));
+        for broker in &brokers {
+            let line = eventually("the log has the entry", || {
+                let mut lines = broker.process.lines().into_iter();
+                lines.find(|line| line["message"] == "audit" && line["number"] == entry.number)
+            });
+            assert_eq!(serde_json::from_value::<AuditLine>(line).unwrap(), entry);
+            let log = Value::Array(broker.process.lines()).to_string();
+            assert!(!log.contains("hidden-") && !log.contains("$7$"), "{log}");
+        }
+    }
+}
+
+#[test]
+fn a_silent_broker_is_named_and_enforces_the_change_when_it_is_back() {
+    let file = file();
+    let (brokers, addresses) = cluster(3, file.path(), true);
+    let mut admin = administrator(addresses[0]);
+    admin.ok(CREATE_ANN);
+    let mut device = log_in(addresses[2], "ann", "secret");
+    let log_in_at = |broker: &Broker| {
+        let mut client = Client::try_plain(broker.process.listener("plain")).ok()?;
+        Some(client.connect("", Some("ann"), b"secret"))
+    };
+
+    brokers[2].process.signal("STOP");
+    admin.publish(DYNAMIC_SECURITY_TOPIC, &message(r#"disableClient "username":"ann""#));
+    assert_eq!(
+        serde_json::from_slice::<Value>(&admin.message().1).unwrap(),
+        json!({"responses": [{"command": "disableClient"}], "unconfirmedBrokers": ["fleet-2"]})
+    );
+    let refusal = log_in_at(&brokers[1]).unwrap();
+    assert_ne!(refusal, 0);
+    let line = brokers[0].process.log("these brokers did not confirm a $CONTROL change");
+    assert_eq!(line["brokers"], r#"["fleet-2"]"#);
+
+    brokers[2].process.signal("CONT");
+    device.until_closed();
+    eventually("it refuses ann too", || log_in_at(&brokers[2]).filter(|code| *code == refusal));
 }
