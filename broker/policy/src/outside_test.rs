@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use crate::outside::{EVERYONE, Grant, OutsideUser, group_of_user, in_realm};
 use crate::realm::{enter, may_resume, name_of, record_name, user_in, without_attributes};
+use crate::record::GroupMembership;
+use crate::records::Owner;
 use crate::{
-    Acl, AclType, Action, Client, Group, Policy, Record, RefusalReason, Role, RoleAssignment,
+    Acl, AclType, Action, Client, Edit, Group, Policy, Record, RefusalReason, Role, RoleAssignment,
     Settings,
 };
 
@@ -55,6 +57,22 @@ fn priority_decides_across_all_groups() {
     assert!(may(&policy, &user.stored_name("ann"), "news"));
     assert!(!may(&policy, &user.stored_name("ann"), "valve"));
     assert!(may(&policy, &user.stored_name("bob"), "valve"));
+}
+
+#[test]
+fn priority_decides_across_the_operators_groups_for_a_client_of_dynamic_security_too() {
+    for (owner, membership, is_allowed) in
+        [(Owner::Operator, 0, false), (Owner::Operator, 1, true), (Owner::Dynsec, 0, true)]
+    {
+        let upserts = [group("a", 0, "#", true), group("z", 100, "valve", false)].concat();
+        let groups = [("a", membership), ("z", 0)]
+            .map(|(name, priority)| GroupMembership { priority, ..GroupMembership::new(name) });
+        let ann = Client { username: "ann".into(), groups: groups.into(), ..Client::default() };
+        let policy = Policy::default().edited(&Edit { upserts, ..Edit::new(owner) }).unwrap();
+        let policy = policy.edited(&Edit::new(Owner::Dynsec).put(Record::Client(ann))).unwrap();
+        assert!(may(&policy, &"ann".into(), "news"));
+        assert_eq!(may(&policy, &"ann".into(), "valve"), is_allowed, "{owner} {membership}");
+    }
 }
 
 #[test]

@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use broker_records::Content;
+use broker_records::{Content, Owner};
 
 use crate::authorizer::{Authorizer, Identity, RuleSource};
 use crate::outside::{self, OutsideUser};
 use crate::realm::{self, RealmUser};
-use crate::record::{Client, DefaultAccess, Quotas, Record, Role};
+use crate::record::{Client, DefaultAccess, Group, Quotas, Record, RecordKey, Role};
 use crate::record_set::Entry;
 use crate::snapshot::Policy;
 
@@ -106,20 +106,35 @@ impl Policy {
             Some(realm) => self.group(&realm::name_in(realm, name)),
             None => self.group(name).filter(|_| !is_of_realm(name)),
         });
+        let own = [said.superuser_role(), said.granted_role()].into_iter().flatten();
+        own.filter_map(unlisted).chain(self.merged_roles(groups)).collect()
+    }
+
+    /// The roles of all these groups by priority, then by name.
+    fn merged_roles<'a>(&self, groups: impl Iterator<Item = &'a Group>) -> Vec<Arc<Entry>> {
         let mut assigned: Vec<_> = groups.flat_map(|group| &group.roles).collect();
         assigned.sort_by_key(|&role| (Reverse(role.priority), &role.name));
-        let roles =
-            assigned.into_iter().filter_map(|role| self.catalogue.role(&role.name).cloned());
-        let own = [said.superuser_role(), said.granted_role()].into_iter().flatten();
-        own.filter_map(unlisted).chain(once_each(roles)).collect()
+        once_each(assigned.into_iter().filter_map(|role| self.catalogue.role(&role.name).cloned()))
     }
 
     /// The client's own roles, then those of its groups, each in evaluation order, each once.
     /// Assignments are in that order already: the records are in their normal form.
     fn ordered_roles_of_client(&self, client: &Client) -> Vec<Arc<Entry>> {
         let own = client.roles.iter().filter_map(|role| self.catalogue.role(&role.name).cloned());
-        let groups = client.groups.iter().map(|group| group.name.as_str());
-        once_each(own.chain(self.ordered_roles_of_groups(groups)))
+        let is_dynamic = |key| self.records().check(Owner::Dynsec, &key).is_ok();
+        if client.groups.len() < 2 || !is_dynamic(RecordKey::client(&client.username)) {
+            let groups = client.groups.iter().map(|group| group.name.as_str());
+            return once_each(own.chain(self.ordered_roles_of_groups(groups)));
+        }
+        // Among equal memberships, an MqttAcl's priority must not lose to the name of a group.
+        let equals = client.groups.chunk_by(|one, next| one.priority == next.priority);
+        once_each(own.chain(equals.flat_map(|equal| {
+            let names = equal.iter().map(|group| group.name.as_str());
+            let (dynamic, declared): (Vec<_>, Vec<_>) =
+                names.partition(|name| is_dynamic(RecordKey::group(name)));
+            let declared = self.merged_roles(declared.iter().filter_map(|name| self.group(name)));
+            declared.into_iter().chain(self.ordered_roles_of_groups(dynamic))
+        })))
     }
 
     fn ordered_roles_of_groups<'a>(

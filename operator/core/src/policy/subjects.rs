@@ -149,7 +149,14 @@ impl<'a> Directory<'a> {
     fn add_named(&self, name: &str, subjects: &mut Subjects) -> Option<String> {
         let found = self.by_object.get(name);
         subjects.users.extend(found);
-        found.is_none().then(|| format!("the cluster has no MqttUser {name:?}"))
+        found.is_none().then(|| match self.has_outsiders {
+            true => format!(
+                "the cluster has no MqttUser {name:?}; other users get rules by group, such as \
+                 {:?} for a user of a source",
+                broker_policy::outside::group_of_user(name)
+            ),
+            false => format!("the cluster has no MqttUser {name:?}"),
+        })
     }
 
     fn add_group(&self, group: &str, subjects: &mut Subjects) -> Option<String> {
