@@ -66,6 +66,8 @@ pub struct Person {
     pub named_in: BTreeSet<String>,
     /// The identity sources whose answers are cached, each with the user's groups.
     pub cached: BTreeMap<String, Vec<String>>,
+    /// The identity source that has an account of this name, if it can be asked.
+    pub source: Option<String>,
     /// The sessions.
     pub sessions: Vec<ClientDetail>,
     /// The topic filters that the rules give to this user by name.

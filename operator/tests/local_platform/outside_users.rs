@@ -1,4 +1,4 @@
-//! `can` and `why` for the users of a real database.
+//! `can`, `why`, `export` and `forget` for the users of a real database.
 
 use test_servers::{DATABASE, PASSWORD, Postgres, USER, hash};
 
@@ -9,7 +9,7 @@ const ACL: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata
     rules: [{effect: Allow, actions: [Publish], topics: ['desk/%u']}]}}";
 
 #[test]
-fn can_and_why_name_the_source_and_the_groups() {
+fn the_commands_find_the_source_and_the_groups() {
     let (Some(mut desk), Some(postgres)) = (Desk::with_brokers(), Postgres::start()) else {
         return;
     };
@@ -34,6 +34,9 @@ fn can_and_why_name_the_source_and_the_groups() {
     desk.up();
     desk.is_ready_within("60s");
     for (line, is_yes, part) in [
+        // No cache has ann yet.
+        ("export ann", true, "\"topics\": [\n    \"desk/ann\""),
+        ("forget ann", true, "the account at the source people"),
         ("can ann publish desk/ann", true, "MqttAcl staff, spec.rules[0]"),
         ("can ann publish desk/bob", false, "Source:        people\nGroups:        staff"),
         ("can eve publish desk/eve", false, "give --source and --group"),

@@ -13,9 +13,10 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use broker_admin_api::{ClientDetail, Person, PersonRecord, PersonRequest, Reason};
+use broker_identity::Question;
 use broker_policy::outside::OutsideUser;
 use broker_policy::topic::validate_filter;
-use broker_policy::{Policy, RecordKey};
+use broker_policy::{Policy, RecordKey, RefusalReason};
 use tokio::task::spawn_blocking;
 
 pub(super) use self::export::export;
@@ -38,18 +39,28 @@ pub(super) async fn find(
     let request = checked(&context, body)?;
     let policy = context.records.fresh().await?;
     let mut sessions = sessions_in_memory(&context, &request).await?;
+    let (source, looked_up) = match request.local_only || policy.client(&request.username).is_some()
+    {
+        true => (None, None),
+        false => look_up(&context, &request.username).await,
+    };
     let describe = move || {
         let (name, store) = (&request.username, context.meta.sessions());
         let mut stored: BTreeSet<_> = context.logins.cached(name).into_iter().collect();
         let outside = stored.iter().filter_map(|stored| OutsideUser::of(stored));
         let cached = outside.map(|user| (user.source, user.groups)).collect();
+        stored.extend(looked_up);
         let durable = if request.local_only { Vec::new() } else { store.sessions_of(&request) };
         for (client_id, username) in durable {
             stored.insert(username);
             add(&mut sessions, store.client(client_id.as_str()))?;
         }
-        let mut person =
-            Person { cached, sessions: sessions.into_values().collect(), ..Person::default() };
+        let mut person = Person {
+            cached,
+            source,
+            sessions: sessions.into_values().collect(),
+            ..Person::default()
+        };
         person.sessions.iter_mut().for_each(|session| store.count_queue(&mut session.summary));
         if !request.local_only {
             person.record = record(&policy, name);
@@ -60,6 +71,22 @@ pub(super) async fn find(
         Ok(Json(person))
     };
     spawn_blocking(describe).await?
+}
+
+/// Asks the sources, since an absent user's groups are in no cache. Gives the source and the stored
+/// name, and adds nothing about the user to the caches.
+async fn look_up(context: &AdminContext, name: &str) -> (Option<String>, Option<Arc<str>>) {
+    let was_cached = !context.logins.cached(name).is_empty();
+    let question = Question { username: name.to_owned(), ..Question::default() };
+    let found = context.logins.look_up(&question).await;
+    if !was_cached {
+        context.logins.forget(name);
+    }
+    match found {
+        Ok(stored) => (OutsideUser::of(&stored).map(|user| user.source), Some(stored)),
+        Err(None | Some((RefusalReason::SourceUnavailable, _))) => (None, None),
+        Err(Some((_, source))) => (Some(source.to_owned()), None),
+    }
 }
 
 fn checked(

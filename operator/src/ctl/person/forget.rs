@@ -1,6 +1,6 @@
 //! `forget`: erases a user's data, looks again, and says what went and what stays.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
@@ -88,8 +88,7 @@ async fn plan(session: &Session, inventory: &Inventory) -> Result<Report> {
         .later
         .extend((term > 0).then(|| format!("the name in recent audit entries, the last {end}")));
 
-    let in_sessions = person.sessions.iter().filter_map(|one| one.summary.source.as_ref());
-    let sources: BTreeSet<_> = person.cached.keys().chain(in_sessions).collect();
+    let sources = super::sources(person);
     let untouched = &mut report.untouched;
     untouched.extend(
         sources.iter().map(|source| format!("the account at the source {source}: delete it there")),

@@ -4,6 +4,8 @@ mod export;
 mod forget;
 mod objects;
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, bail};
 use broker_admin_api::{
     AuditLine, AuditQuery, Person, PersonMessage, PersonMessages, PersonRequest, path,
@@ -29,6 +31,9 @@ struct PersonArgs {
     /// Take only the filters of --topic, and none from the user's rules.
     #[arg(long)]
     only_given_topics: bool,
+    /// Go on if several sources of identity know this name, and take the data of all these users.
+    #[arg(long)]
+    all_sources: bool,
 }
 
 /// One user's data without its messages, and the brokers that hold it.
@@ -64,10 +69,15 @@ impl Inventory {
             person: Person::default(),
         };
         let mut person = all.describe().await?;
-        let is_known =
-            person.record.is_some() || !person.sessions.is_empty() || !person.cached.is_empty();
+        let is_known = person.record.is_some()
+            || person.source.is_some()
+            || !person.sessions.is_empty()
+            || !person.cached.is_empty();
         if let Some(other) = all.objects.other_username.as_ref().filter(|_| !is_known) {
             bail!("the MqttUser {} has the username {other:?}: give that name", args.user);
+        }
+        if !args.all_sources {
+            refuse_namesakes(&person)?;
         }
         let topics = &mut all.request.topics;
         match args.only_given_topics {
@@ -94,7 +104,7 @@ impl Inventory {
         let mut all = Person::default();
         for (broker, request) in self.requests() {
             let one: Person = self.brokers.ask(broker, path::PERSON_DESCRIBE, &request).await?;
-            (all.record, all.named_in) = (one.record, one.named_in);
+            (all.record, all.named_in, all.source) = (one.record, one.named_in, one.source);
             all.cached.extend(one.cached);
             all.sessions.extend(one.sessions);
             all.topics.extend(one.topics);
@@ -139,5 +149,36 @@ impl Inventory {
             let word = crate::shell::quoted(filter);
             format!("{filter} may be shared: add --topic {word} if it is the user's")
         })
+    }
+}
+
+/// The sources of identity that are known to have a user of this name.
+fn sources(person: &Person) -> BTreeSet<&String> {
+    let in_sessions = person.sessions.iter().filter_map(|one| one.summary.source.as_ref());
+    person.cached.keys().chain(in_sessions).chain(&person.source).collect()
+}
+
+fn refuse_namesakes(person: &Person) -> Result<()> {
+    let sources = sources(person);
+    if sources.len() > 1 {
+        bail!(
+            "the sources {sources:?} each have a user of this name, and they may be different \
+             people: add --all-sources to take the data of all"
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_name_at_two_sources_is_not_taken_for_one_person() {
+        let cached = [("staff".to_owned(), Vec::new())].into();
+        let one = Person { cached, source: Some("staff".into()), ..Person::default() };
+        assert!(refuse_namesakes(&one).is_ok());
+        let error = refuse_namesakes(&Person { source: Some("guests".into()), ..one }).unwrap_err();
+        assert!(error.to_string().contains(r#"{"guests", "staff"}"#), "{error}");
     }
 }
