@@ -84,6 +84,19 @@ fn a_misspelled_acl_query_gets_two_warnings() {
 }
 
 #[test]
+fn files_without_any_acl_file_get_a_warning() {
+    for (line, is_open) in [("", true), ("@files_acl_path a", false), ("acl_file a", false)] {
+        let lines = format!("@backends files\n@files_password_path p\n{line}\n");
+        let warnings = translated(&lines).unwrap().warnings;
+        assert_eq!(
+            warnings.iter().any(|one| one.message.contains("every topic")),
+            is_open,
+            "{line}"
+        );
+    }
+}
+
+#[test]
 fn only_registered_checks_give_rights() {
     for (lines, has_superusers, acl_file) in [
         ("", true, None),

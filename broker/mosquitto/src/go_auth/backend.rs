@@ -109,7 +109,7 @@ impl Backend {
     fn open_without(&mut self, options: &mut Options<'_>, missing: &str, rights: Rights) {
         if self.checks.acl {
             self.rights = rights;
-            options.warn(missing, "it is absent, so users may use every topic, as with go-auth");
+            options.warn_of_open_topics(missing);
         }
     }
 

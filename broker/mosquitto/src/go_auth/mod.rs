@@ -49,7 +49,7 @@ impl GoAuth {
         let backends: Vec<Backend> = others
             .filter_map(|name| Backend::read(&mut options, name, own_acl.is_none()))
             .collect();
-        let files = Files::read(&mut options, &names, &backends);
+        let files = Files::read(&mut options, &names, &backends, own_acl.is_some());
         let is_open = files.is_open || backends.iter().any(|own| own.rights == Rights::Open);
         let mosquitto_acl = is_open || own_acl.is_some();
         let acl = own_acl.map(|own| own.text.as_str()).or(files.acl.filter(|_| !is_open));
@@ -104,7 +104,12 @@ struct Files<'a> {
 }
 
 impl<'a> Files<'a> {
-    fn read(options: &mut Options<'a>, names: &[&str], backends: &[Backend]) -> Self {
+    fn read(
+        options: &mut Options<'a>,
+        names: &[&str],
+        backends: &[Backend],
+        has_own_acl: bool,
+    ) -> Self {
         if !names.contains(&"files") {
             return Self::default();
         }
@@ -120,6 +125,9 @@ impl<'a> Files<'a> {
         let names_only = source.is_some() || !checks.user;
         let policy = GoAuthPolicy { salt_encoding, names_only, mosquitto_acl: false };
         let is_open = checks.acl && acl.is_none() && names.len() == 1;
+        if is_open && !has_own_acl {
+            options.warn_of_open_topics("files_acl_path");
+        }
         Self { passwords, acl, policy, is_open, source }
     }
 }

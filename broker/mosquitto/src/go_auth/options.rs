@@ -126,6 +126,10 @@ impl<'a> Options<'a> {
         self.warnings.push(Warning { at, message });
     }
 
+    pub(super) fn warn_of_open_topics(&mut self, missing: &str) {
+        self.warn(missing, "it is absent, so users may use every topic, as with go-auth");
+    }
+
     pub(super) fn refuse(&mut self, name: &str, why: &str) {
         let (at, name) = (self.place(name), format!("auth_opt_{name}"));
         self.faults.push(Fault::Refused { at, name, why: why.to_owned() });
