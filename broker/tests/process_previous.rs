@@ -1,4 +1,4 @@
-//! Three brokers of the version before this one, upgraded and taken back one at a time under load.
+//! Upgrades from the version before this one: a cluster under load, and a stand-alone broker.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 mod support;
@@ -6,14 +6,17 @@ mod support;
 use std::path::{Path, PathBuf};
 
 use broker_admin_api::path;
+use broker_control::{DYNAMIC_SECURITY_TOPIC, first_records, hash_password, response_topic};
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
+use broker_policy::document::{DocumentForm, export};
 use broker_policy::{Policy, Record};
 use broker_records::Opaque;
 
 use support::broker::Broker;
-use support::client::{Client, PUBACK, packet};
+use support::client::{CONNACK, Client, PUBACK, connect_with_will, packet};
 use support::eventually;
 use support::load::Load;
+use support::mosquitto::{Mosquitto, publish};
 use support::node::policy;
 use support::optional::left_out;
 use support::pki::{CLUSTER_ID, Pki};
@@ -177,4 +180,43 @@ fn a_cluster_is_upgraded_taken_back_and_upgraded_again_and_nothing_acknowledged_
     assert!(mixed.brokers[0].metric("peer_refusals_total{reason=\"feature_level\"}") > 0);
 
     mixed.load.finish();
+}
+
+#[test]
+fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_records() {
+    let Some(previous) = previous() else { return };
+    let mut broker = Mosquitto::new();
+    broker.write(
+        "m.conf",
+        "user root\nlistener PORT 127.0.0.1\npersistence true\n\
+         plugin mosquitto_dynamic_security.so\nplugin_opt_config_file rights.json\n",
+    );
+    let records = first_records(vec![hash_password("secret", &Default::default()); 2]);
+    let document = export(&records, DocumentForm::V2_0).replace("democlient", "pump");
+    broker.write("rights.json", &document);
+    let resume = |broker: &Mosquitto| {
+        let mut pump = Client::plain(broker.address);
+        pump.send(&connect_with_will("p", "last", b"will", 0));
+        (pump.expect(CONNACK).body[0], pump)
+    };
+
+    broker.program = previous;
+    broker.start(&["-c", "m.conf"]);
+    let (_, mut pump) = resume(&broker);
+    pump.subscribe("kept", 1);
+    assert_eq!(publish(&mut broker.client("w", Some("pump"), b"secret"), "kept", true), 0);
+    assert!(broker.stop().success());
+
+    broker.program = PROGRAM.into();
+    broker.start(&["-c", "m.conf"]);
+    let (is_present, mut pump) = resume(&broker);
+    assert_eq!((is_present, pump.acknowledged_message()), (1, b"x".to_vec()));
+    let mut admin = broker.client("a", Some("admin"), b"secret");
+    admin.subscribe("kept", 0);
+    assert_eq!(admin.message().1, b"x");
+    admin.subscribe(&response_topic(DYNAMIC_SECURITY_TOPIC), 0);
+    let delete = br#"{"commands":[{"command":"deleteClient","username":"pump"}]}"#;
+    admin.publish(DYNAMIC_SECURITY_TOPIC, delete);
+    assert_eq!(admin.message().1, br#"{"responses":[{"command":"deleteClient"}]}"#);
+    assert_ne!(broker.refusal(Some("pump"), b"secret"), 0);
 }

@@ -8,11 +8,13 @@ use std::sync::{Arc, Mutex};
 
 use super::client::{Client, PUBACK, publish_qos1};
 use super::eventually;
-use super::process::{free_port, program};
+use super::process::{PROGRAM, free_port, program_at};
 
 /// A folder with files, and a broker that runs in it.
 pub(crate) struct Mosquitto {
     pub(crate) folder: tempfile::TempDir,
+    /// The file that it runs.
+    pub(crate) program: PathBuf,
     child: Option<Child>,
     lines: Arc<Mutex<Vec<String>>>,
     pub(crate) address: SocketAddr,
@@ -26,7 +28,8 @@ impl Mosquitto {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("tmp")).unwrap();
         let metrics = SocketAddr::from(([127, 0, 0, 1], free_port()));
-        Self { folder, child: None, lines: Arc::default(), address, metrics }
+        let program = PROGRAM.into();
+        Self { folder, program, child: None, lines: Arc::default(), address, metrics }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -41,7 +44,7 @@ impl Mosquitto {
 
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let port = self.address.port().to_string();
-        let mut command = program();
+        let mut command = program_at(&self.program);
         command
             .args(arguments.iter().map(|word| word.replace("PORT", &port)))
             .current_dir(self.folder.path())

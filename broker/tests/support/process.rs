@@ -128,7 +128,7 @@ pub(crate) fn program() -> Command {
 }
 
 /// Another one.
-fn program_at(path: &Path) -> Command {
+pub(crate) fn program_at(path: &Path) -> Command {
     let mut command = Command::new(path);
     for name in ["RUST_LOG", "DUNLIN_CONFIG", "DUNLIN_NAME", "DUNLIN_METRICS_ADDRESS"] {
         command.env_remove(name);

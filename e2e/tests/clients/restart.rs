@@ -42,18 +42,19 @@ pub(crate) async fn is_stored(people: &People) -> Result<()> {
     Ok(())
 }
 
-fn goes_on_with_the_state_of(earlier: &Path) -> Result<()> {
+/// Stores messages under the operator `earlier`, and finds them under today's.
+fn goes_on_with_the_state_of(earlier: &Path, flags: [&[&str]; 2]) -> Result<()> {
     let _turn = turn();
     let folder = tempfile::tempdir()?;
     let (manifests, state) = (quickstart(folder.path())?, folder.path().join("state"));
     let runtime = tokio::runtime::Runtime::new()?;
-    let up = LocalUp::start(earlier, &manifests, &state)?;
+    let up = LocalUp::start_with(earlier, &manifests, &state, flags[0])?;
     wait_until_ready(&up)?;
     let people = People::of(&up)?;
     runtime.block_on(store(&people))?;
     // In order: SIGTERM, and the brokers stop.
     drop(up);
-    let up = LocalUp::start(&binaries().join("mqtt-operator"), &manifests, &state)?;
+    let up = LocalUp::start_with(&binaries().join("mqtt-operator"), &manifests, &state, flags[1])?;
     wait_until_ready(&up)?;
     let found = runtime.block_on(is_stored(&people.at(&up)?));
     found.with_context(|| format!("local up printed:\n{}", up.printed()))
@@ -61,10 +62,24 @@ fn goes_on_with_the_state_of(earlier: &Path) -> Result<()> {
 
 #[test]
 fn messages_and_credentials_outlive_a_restart_of_the_local_platform() -> Result<()> {
-    goes_on_with_the_state_of(&binaries().join("mqtt-operator"))
+    goes_on_with_the_state_of(&binaries().join("mqtt-operator"), [&[], &[]])
 }
 
 #[test]
 fn messages_and_credentials_of_the_previous_version_are_taken_up() -> Result<()> {
-    previous_operator().map_or(Ok(()), |previous| goes_on_with_the_state_of(&previous))
+    previous_operator().map_or(Ok(()), |previous| goes_on_with_the_state_of(&previous, [&[], &[]]))
+}
+
+#[test]
+fn the_previous_operator_runs_todays_brokers() -> Result<()> {
+    let Some(previous) = previous_operator() else { return Ok(()) };
+    let flag = format!("--broker-binary={}", binaries().join("mqtt-broker").display());
+    goes_on_with_the_state_of(&previous, [&[flag.as_str()], &[]])
+}
+
+#[test]
+fn todays_operator_runs_the_previous_brokers() -> Result<()> {
+    let Some(previous) = previous_operator() else { return Ok(()) };
+    let flag = format!("--broker-binary={}", previous.with_file_name("mqtt-broker").display());
+    goes_on_with_the_state_of(&previous, [&[], &[flag.as_str()]])
 }
