@@ -105,3 +105,12 @@ fn a_capped_feature_level_leaves_the_configuration_that_old_brokers_read() {
     let placement = Placement::kubernetes(&old);
     assert_eq!(render(&new, &placement), render(&old, &placement));
 }
+
+#[test]
+fn a_cap_that_comes_after_the_raise_removes_no_source() {
+    let capped = "version: 0.1.0, brokerConfig: {cluster: {feature_level_max: 3}}";
+    let mut raised = validated(&SOURCES.replace("version: 0.1.0", capped));
+    let history: History = serde_json::from_str(r#"{"level": 4}"#).unwrap();
+    assert_eq!(raised.hold_back(&history), None);
+    assert_eq!(raised.authentication.len(), 2);
+}

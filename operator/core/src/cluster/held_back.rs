@@ -20,6 +20,8 @@ impl ValidatedCluster {
         }
         let is_low = |level: &u32| *level < OWNED_RECORDS_LEVEL;
         let cap = configuration::effective(self).and_then(|all| all.cluster?.feature_level_max);
+        // A cap doesn't lower a level that the cluster has reached.
+        let cap = cap.filter(|_| is_low(&history.level()));
         let (level, advice) = match cap.map(u32::from).filter(is_low) {
             Some(cap) => (cap, "remove brokerConfig.cluster.feature_level_max"),
             None => (history.proven_level().filter(is_low)?, "upgrade all brokers"),

@@ -122,6 +122,12 @@ impl History {
         self.proven.as_ref().map(|proven| proven.release.version.as_str())
     }
 
+    /// The cluster's feature level; 0 before a broker has reported it.
+    #[must_use]
+    pub const fn level(&self) -> u32 {
+        self.level
+    }
+
     /// The highest feature level that the last good version reads.
     #[must_use]
     pub fn proven_level(&self) -> Option<u32> {
