@@ -41,6 +41,9 @@ pub enum Failure {
     /// The answer exceeds its limit.
     #[error("The answer is longer than {DATA_BYTES_MAX} bytes: ask for less with count and offset")]
     AnswerTooLong,
+    /// The reads of a message would keep too many versions of records.
+    #[error("The message changes too much between its reads: send this read in another message")]
+    TooManyVersions,
     /// The queue of messages is full.
     #[error("Too many commands wait, so a message was dropped: wait for answers and send it again")]
     Busy,

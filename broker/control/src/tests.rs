@@ -195,6 +195,18 @@ fn an_answer_stays_within_its_limit_and_says_how_to_ask_for_less() {
 }
 
 #[test]
+fn reads_between_changes_keep_a_bounded_number_of_versions_and_all_changes_count() {
+    let mut cluster = Cluster::new();
+    cluster.say(&format!(r#"createRole "rolename":"r","textname":"{}""#, "x".repeat(60_000)));
+    let change = |number: u32| format!(r#"modifyRole "rolename":"r","textdescription":"{number}""#);
+    let changes: Vec<_> = (0..150).map(change).collect();
+    let lines: Vec<_> = changes.iter().flat_map(|line| [line.as_str(), "getDetails"]).collect();
+    let (answer, _) = cluster.send(message(&lines));
+    assert_eq!(answer.matches("between its reads").count(), 150 - 140);
+    assert_eq!(cluster.0.role("r").unwrap().text_description, "149");
+}
+
+#[test]
 fn a_document_is_imported_once_and_replaces_nothing() {
     let document = import(INIT).unwrap().records;
     let before = Policy::from_records([Record::Role(Role::new("admin"))]).unwrap();

@@ -14,6 +14,9 @@ use crate::state::State;
 pub(super) const INVALID_ROLES: Failure =
     Failure::Text("'roles' not an array or missing/invalid rolename");
 
+/// Most bytes of changed records that the reads of one batch keep until the answer is written.
+const KEPT_BYTES_MAX: usize = 8 << 20;
+
 pub(super) struct Draft<'a> {
     pub(super) policy: Policy,
     pub(super) kicks: BTreeSet<String>,
@@ -22,13 +25,31 @@ pub(super) struct Draft<'a> {
     context: Context<'a>,
     /// The sender's rights before the batch.
     rights: [bool; 3],
+    /// The records as the latest read saw them.
+    last_read: Option<Policy>,
+    kept_bytes: usize,
 }
 
 impl<'a> Draft<'a> {
     pub(super) fn new(policy: &Policy, context: Context<'a>) -> Self {
         let rights = context.sender.rights(policy);
-        let (kicks, kicked) = Default::default();
-        Self { policy: policy.clone(), kicks, kicked, context, rights }
+        let (kicks, kicked, last_read, kept_bytes) = Default::default();
+        Self { policy: policy.clone(), kicks, kicked, context, rights, last_read, kept_bytes }
+    }
+
+    /// A copy for a read. It keeps its own version of each record that changed since the last one.
+    pub(super) fn copy_for_read(&mut self) -> Result<Box<Policy>, Failure> {
+        if let Some(earlier) = self.last_read.replace(self.policy.clone()) {
+            let records = self.policy.records();
+            for key in records.keys_changed_since(earlier.records()) {
+                let bytes = records.get(&key).map_or(0, |record| record.json_bytes());
+                self.kept_bytes = self.kept_bytes.saturating_add(bytes);
+            }
+        }
+        if self.kept_bytes > KEPT_BYTES_MAX {
+            return Err(Failure::TooManyVersions);
+        }
+        Ok(Box::new(self.policy.clone()))
     }
 
     /// Applies the whole change of one command, or none of it.

@@ -113,7 +113,7 @@ impl Batch {
                 return change(&mut draft, command).map(|()| None);
             }
             let (name, read) = command.find(query::QUERIES).ok_or(Failure::UnknownCommand)?;
-            Ok(Some((name, Data::Deferred(Box::new(draft.policy.clone()), read(command)?))))
+            Ok(Some((name, Data::Deferred(draft.copy_for_read()?, read(command)?))))
         });
         (draft.policy, Outcome { responses, kicks: draft.kicks })
     }
