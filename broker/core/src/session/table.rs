@@ -1,6 +1,6 @@
 //! The sessions of an engine, by slot, user and Client Identifier. Pure.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use broker_policy::Renewal;
 use slab::Slab;
@@ -40,6 +40,16 @@ impl Sessions {
         let session = self.slots.try_remove(slot as usize)?;
         self.by_user.remove(session.identity.username.as_deref(), slot);
         Some(session)
+    }
+
+    /// The sessions of these users, and perhaps of others. The empty name stands for clients without
+    /// one. They are in no index, so asking for them gives all sessions.
+    pub(crate) fn of_users(&self, users: &HashSet<String>) -> Vec<&Session> {
+        let hash = |user: &String| UserHash::of(Some(user.as_str())).filter(|_| !user.is_empty());
+        let Some(hashes) = users.iter().map(hash).collect::<Option<BTreeSet<_>>>() else {
+            return self.iter().map(|(_, session)| session).collect();
+        };
+        self.by_user.slots(&hashes).filter_map(|slot| self.get(slot)).collect()
     }
 
     /// The sessions that a change of the policy concerns.

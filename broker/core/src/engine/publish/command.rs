@@ -77,7 +77,7 @@ impl Engine {
 
     /// The connections of these users. The empty name stands for clients without one.
     pub fn connections_of<'a>(&self, users: &'a HashSet<String>) -> Vec<(&'a str, ConnectionId)> {
-        let found = self.sessions.iter().filter_map(|(_, session)| {
+        let found = self.sessions.of_users(users).into_iter().filter_map(|session| {
             let user = users.get(session.identity.username.as_deref().unwrap_or_default())?;
             Some((user.as_str(), self.connections.at(session.connection?)?.id))
         });
