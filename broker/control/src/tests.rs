@@ -186,6 +186,17 @@ fn the_operators_records_can_be_read_and_used_and_a_change_names_their_object() 
 }
 
 #[test]
+fn the_operator_takes_the_settings_from_a_command_that_came_first() {
+    let (mut cluster, command) = (Cluster::new(), r#"setDefaultACLAccess "acls":[]"#);
+    assert_eq!(cluster.say(command), "ok");
+    let change = cluster.0.change(vec![Record::Settings(Settings::default())], Vec::new()).unwrap();
+    let edit = cluster.0.apply(&change).unwrap().edit_since(&cluster.0, Owner::Operator);
+    cluster.edit(&edit);
+    assert_eq!(cluster.0.revision(), change.to);
+    assert!(cluster.say(command).contains("MqttCluster"));
+}
+
+#[test]
 fn an_answer_stays_within_its_limit_and_says_how_to_ask_for_less() {
     let mut cluster = Cluster::new();
     cluster.say(&format!(r#"createRole "rolename":"r","textname":"{}""#, "x".repeat(60_000)));

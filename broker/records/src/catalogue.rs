@@ -10,7 +10,7 @@ use crate::change::{Change, ChangeError};
 use crate::content::{Content, Entry, entries_of, json_bytes};
 use crate::edit::{Edit, EditError};
 use crate::journal::Journal;
-use crate::key::RecordKey;
+use crate::key::{RecordKey, RecordKind};
 use crate::owner::{Owner, Ownership};
 use crate::record_set::RecordSet;
 
@@ -113,11 +113,15 @@ impl<R: Content> Catalogue<R> {
         Some(Ownership { key: key.clone(), owner: *owner, origin: origin.to_string() })
     }
 
-    /// Checks that the key is free or belongs to the writer.
+    /// Checks that the key is free or belongs to the writer. Objects and files may always take the
+    /// settings, because those have no other name and no command deletes them.
     ///
     /// # Errors
     /// It has another owner.
     pub fn check(&self, writer: Owner, key: &RecordKey) -> Result<(), Ownership> {
+        if writer.declares() && key.kind() == RecordKind::Settings {
+            return Ok(());
+        }
         self.ownership(key).filter(|held| !writer.may_change(held.owner)).map_or(Ok(()), Err)
     }
 
@@ -189,9 +193,11 @@ impl<R: Content> Catalogue<R> {
         let (mut edits, mut edit, mut bytes) = (Vec::new(), Edit::new(owner), 0_usize);
         let unnamed = Label(owner, Arc::default());
         for key in keys {
-            let (slot, differs) = (self.slots.get(key), self.differs(earlier, key));
-            let record = slot.filter(|_| differs).map(|slot| &*slot.entry.record);
+            let slot = self.slots.get(key);
             let before = earlier.slots.get(key).map_or(&unnamed, |slot| &slot.label);
+            let has_new_owner = slot.is_some_and(|slot| !slot.label.0.may_change(before.0));
+            let differs = has_new_owner || self.differs(earlier, key);
+            let record = slot.filter(|_| differs).map(|slot| &*slot.entry.record);
             let origin = slot.filter(|slot| slot.label != *before).map(|slot| &*slot.label.1);
             if !differs && origin.is_none() {
                 continue;

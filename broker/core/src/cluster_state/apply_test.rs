@@ -1,6 +1,6 @@
 use broker_policy::records::audit::{Note, TrailChange};
 use broker_policy::records::{Actor, Opaque, Owner, Via};
-use broker_policy::{Edit, PolicyChange, Record, RecordKey, Settings};
+use broker_policy::{Edit, PolicyChange, Record, RecordKey, Role, Settings};
 
 use super::*;
 use crate::cluster_state::testing::{read, written};
@@ -228,12 +228,13 @@ fn a_snapshot_keeps_unknown_kinds_owners_and_the_trail_and_a_repeated_edit_count
 
 #[test]
 fn a_stale_or_foreign_change_leaves_neither_a_record_nor_a_note() {
-    let (mut state, settings) = (newest(), Record::Settings(Settings::default()));
-    run(&mut state, 2, put(1, 1, Owner::Dynsec, settings.clone()));
+    let (mut state, role) = (newest(), Record::Role(Role::new("r")));
+    run(&mut state, 2, put(1, 1, Owner::Dynsec, role.clone()));
     let before = written(&state);
     assert_eq!(run(&mut state, 3, put(2, 1, Owner::Dynsec, sink())), Outcome::RecordsConflict);
-    for command in [put(3, 2, Owner::Console, settings), Command::ApplyPolicy(change(&state))] {
-        let reason = "the settings come from here: change them there".to_owned();
+    let change = state.policy().change(vec![role.clone()], Vec::new()).unwrap();
+    for command in [put(3, 2, Owner::Console, role), Command::ApplyPolicy(change)] {
+        let reason = r#"role "r" comes from here: change it there"#.to_owned();
         assert_eq!(run(&mut state, 4, command), Outcome::PolicyInvalid { reason });
     }
     assert_eq!(written(&state), before);
