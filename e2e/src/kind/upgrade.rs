@@ -49,7 +49,10 @@ pub(super) async fn listener(cluster: &Cluster) -> Result<std::net::SocketAddr> 
     let tls = json!([{"name": "tls", "protocol": "mqtts", "port": 8883, "service": {"type": "NodePort"}}]);
     cluster.patch("mqttcluster", NAME, &json!({"spec": {"listeners": tls}}))?;
     eventually("a NodePort", Duration::from_secs(30), async || {
-        cluster.node_port("dunlin-control-plane")
+        let address = cluster.node_port("dunlin-control-plane")?;
+        // The Service names the port before kube-proxy has opened it.
+        std::net::TcpStream::connect_timeout(&address, Duration::from_secs(2))?;
+        Ok(address)
     })
     .await
 }
