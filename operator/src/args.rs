@@ -68,7 +68,7 @@ passwords, data, logs, the objects' status) is below the state folder, by defaul
 /// `mqtt-operator run`.
 #[derive(Debug, Clone, ClapArgs)]
 pub struct RunArgs {
-    /// Where /healthz, /readyz and /metrics are served; [::] stands for IPv4 too.
+    /// Where /healthz, /readyz and /metrics are served; `[::]` stands for IPv4 too.
     #[arg(long, value_name = "ADDRESS", default_value = "[::]:8080")]
     pub http_listen: SocketAddr,
     /// How many objects of a kind are reconciled at the same time.

@@ -1,7 +1,7 @@
 //! `kubectl mqtt` and `mqtt-operator ctl`: the commands for a running cluster. IO.
 //!
 //! `platform` hides whether objects come from an API server or a state folder, and `brokers` how
-//! the brokers are reached. Each command returns an [`Answer`]. Diagnoses and redaction are decided
+//! the brokers are reached. Each command returns an `Answer`. Diagnoses and redaction are decided
 //! in `operator_core::diagnosis`.
 
 mod args;

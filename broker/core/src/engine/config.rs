@@ -93,7 +93,7 @@ pub struct EngineConfig {
     pub message_expiry_seconds_max: u32,
     /// Most Subscriptions of one session.
     pub subscriptions_max: usize,
-    /// Most levels of a Topic Name or Topic Filter (`a/b` has two); no more than [`LEVELS_MAX`].
+    /// Most levels of a Topic Name or Topic Filter (`a/b` has two); no more than `LEVELS_MAX`.
     pub topic_levels_max: usize,
     /// Longest time that a retained message is kept, in seconds; `u32::MAX` for any.
     pub retained_expiry_seconds_max: u32,
