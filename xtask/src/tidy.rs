@@ -16,7 +16,9 @@ const FILE_LINES_MAX: usize = 500;
 const LONG_FILES: [(&str, usize); 0] = [];
 
 /// Crates that know no socket, clock or runtime, and a package that their dependencies must not contain.
-const PURE: [(&str, &str); 11] = [
+const PURE: [(&str, &str); 13] = [
+    ("broker-rules", "tokio"),
+    ("broker-integration", "tokio"),
     ("broker-records", "tokio"),
     ("broker-records", "broker-policy"),
     ("broker-control", "tokio"),
@@ -31,7 +33,9 @@ const PURE: [(&str, &str); 11] = [
 ];
 
 /// Folders of pure code, and words that must not stand in it.
-const LAYERS: [(&str, &[&str]); 12] = [
+const LAYERS: [(&str, &[&str]); 14] = [
+    ("broker/rules/src", PURE_FILE),
+    ("broker/integration/src", PURE_FILE),
     ("broker/records/src", PURE_FILE),
     ("broker/control/src", PURE_FILE),
     ("broker/identity/src", PURE_FILE),

@@ -1,0 +1,1 @@
+//! Rules, sinks and bridges as checked records.

@@ -1,0 +1,1 @@
+//! The SQL of rules, its functions, and templates.

@@ -1,0 +1,1 @@
+//! Drivers that write batches to the targets of rules.
