@@ -68,6 +68,9 @@ pub enum ConfigError {
     /// A source of identity.
     #[error(transparent)]
     Source(#[from] SourceError),
+    /// A rule, a sink or a bridge.
+    #[error(transparent)]
+    Integration(#[from] crate::IntegrationError),
     /// How brokers find each other.
     #[error(transparent)]
     Discovery(#[from] DiscoveryError),

@@ -11,6 +11,7 @@ mod discovery;
 mod error;
 mod features;
 mod go_auth;
+mod integration;
 mod limits;
 mod listener;
 mod name;
@@ -20,6 +21,7 @@ mod raw_discovery;
 mod raw_features;
 mod raw_listener;
 mod remote;
+mod table;
 mod validate;
 mod validate_cluster;
 mod validate_discovery;
@@ -51,6 +53,13 @@ pub use discovery::{Discovery, EtcdPeers, KubernetesPeers, Server, StaticPeer};
 pub use error::{ConfigError, ParseError};
 pub use features::{AutoSubscription, Delayed, DurabilityRule, Redirect, Rewrite, RewriteAction};
 pub use go_auth::GoAuthPolicy;
+pub use integration::{
+    ActionSpec, AwsLogin, AzureLogin, BatchSpec, BridgeAction, BridgeAddress, BridgeProfile,
+    BridgeRemote, BridgeSpec, BridgeTopic, BridgeWill, Direction, HttpMethod, HttpSink,
+    INTEGRATIONS_MAX, IntegrationError, Integrations, KafkaCompression, KafkaSink, Notifications,
+    QueueSpec, RedisSink, RepublishAction, RuleSpec, SaslMechanism, Setting, SinkAction, SinkKind,
+    SinkSpec, SinkTarget, SqlSink, WhenFull,
+};
 pub use limits::{BUDGET_PERCENT, DURABLE_CACHE_BYTES, Limits, Retained, Sessions};
 pub use listener::{
     Authentication, Bind, CertificateUsername, ClientCertificates, Listener, ListenerLimits,

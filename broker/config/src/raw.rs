@@ -100,6 +100,15 @@ pub struct RawConfig {
     /// What is logged, and how.
     #[serde(default)]
     pub log: RawLog,
+    /// The sinks of a broker that stands alone.
+    #[serde(default, rename = "sink", skip_serializing_if = "Vec::is_empty")]
+    pub sinks: Vec<crate::SinkSpec>,
+    /// The rules of a broker that stands alone.
+    #[serde(default, rename = "rule", skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<crate::RuleSpec>,
+    /// The bridges of a broker that stands alone.
+    #[serde(default, rename = "bridge", skip_serializing_if = "Vec::is_empty")]
+    pub bridges: Vec<crate::BridgeSpec>,
 }
 
 /// `[cluster]`.

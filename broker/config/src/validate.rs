@@ -29,7 +29,7 @@ const MOSQUITTO_PACKET_BYTES_MIN: u32 = 20;
 /// Far from what a Maximum Packet Size or a text may hold.
 const RESPONSE_INFORMATION_BYTES_MAX: usize = 1024;
 /// Queue limit of one Session.
-const QUEUED_MESSAGES_MAX: u32 = 100_000_000;
+pub(crate) const QUEUED_MESSAGES_MAX: u32 = 100_000_000;
 /// Below it the broker would not come up.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
 /// Subscriptions of one Session.
@@ -59,6 +59,7 @@ impl TryFrom<RawConfig> for Config {
             });
         }
         Ok(Self {
+            integrations: (&raw).try_into()?,
             control: crate::control::control(&raw)?,
             metrics: metrics(raw.metrics.as_ref(), cluster.is_some())?,
             policy: policy(raw.policy, cluster.is_some(), is_policy_needed)?,

@@ -65,7 +65,7 @@ fn highest_reference(destination: &str) -> usize {
 }
 
 /// How many wildcards a topic filter holds; `None` for what is none.
-fn wildcards(filter: &str) -> Option<usize> {
+pub(crate) fn wildcards(filter: &str) -> Option<usize> {
     if filter.is_empty() || filter.len() > TEXT_BYTES_MAX || filter.chars().any(char::is_control) {
         return None;
     }

@@ -25,13 +25,12 @@ pub struct SourceError {
     pub advice: String,
 }
 
-/// A table of one source.
-struct Table<'a> {
-    source: &'a str,
-    prefix: String,
-}
-
+type Table<'a> = crate::table::Table<'a, SourceError>;
 type Checked = Result<(), SourceError>;
+
+fn table(name: &str) -> Table<'_> {
+    Table::new(name, |name, key, advice| SourceError { name, key, advice })
+}
 
 pub(crate) fn sources(
     raw: &[RawSource],
@@ -39,7 +38,7 @@ pub(crate) fn sources(
 ) -> Result<Vec<Source>, SourceError> {
     let mut sources: Vec<Source> = Vec::new();
     for raw in raw {
-        let table = Table { source: &raw.name, prefix: String::new() };
+        let table = table(&raw.name);
         table.need(
             sources.len() < SOURCES_MAX,
             "name",
@@ -76,7 +75,7 @@ impl TryFrom<RawSource> for Source {
     type Error = SourceError;
 
     fn try_from(raw: RawSource) -> Result<Self, SourceError> {
-        let table = Table { source: &raw.name, prefix: String::new() };
+        let table = table(&raw.name);
         let advice = "use 1 to 63 lower-case letters, digits and \"-\" between them";
         table.need(is_label(&raw.name), "name", advice)?;
         table.range("cache_seconds", raw.cache_seconds, 0, DAY_SECONDS)?;
@@ -123,24 +122,6 @@ impl TryFrom<RawSource> for Source {
 }
 
 impl Table<'_> {
-    fn inner(&self, name: &str) -> Self {
-        Self { source: self.source, prefix: format!("{}{name}.", self.prefix) }
-    }
-
-    fn error(&self, key: &str, advice: &str) -> SourceError {
-        let key = format!("{}{key}", self.prefix);
-        SourceError { name: self.source.to_owned(), key, advice: advice.to_owned() }
-    }
-
-    fn need(&self, holds: bool, key: &str, advice: &str) -> Checked {
-        if holds { Ok(()) } else { Err(self.error(key, advice)) }
-    }
-
-    fn range(&self, key: &str, value: Option<impl Into<u32>>, min: u32, max: u32) -> Checked {
-        let holds = value.is_none_or(|value| (min..=max).contains(&value.into()));
-        self.need(holds, key, &format!("use a number from {min} to {max}"))
-    }
-
     /// A query or filter without the user name would give everybody the same answer.
     fn names_user(&self, key: &str, text: Option<&str>, placeholder: &str) -> Checked {
         let advice = format!("write {placeholder} for the user name, without quotes");
@@ -149,15 +130,9 @@ impl Table<'_> {
         self.need(text.is_none_or(has_it), key, &advice)
     }
 
-    fn url(&self, key: &str, url: Option<&str>, tls: &RemoteTls) -> Checked {
-        let advice = "give an https:// URL without credentials; http:// to another machine needs tls.mode \"disable\"";
-        self.need(url.is_none_or(|url| tls.allows_url(url)), key, advice)
-    }
-
     fn connections(&self, max: Option<u16>, tls: &RemoteTls) -> Checked {
         self.range("connections_max", max, 1, 256)?;
-        let is_pair = tls.certificate_file.is_some() == tls.key_file.is_some();
-        self.need(is_pair, "tls", "give both certificate_file and key_file, or neither")
+        self.tls(tls)
     }
 
     fn kind(&self, kind: &SourceKind) -> Checked {
@@ -214,23 +189,12 @@ impl Table<'_> {
     fn http(&self, http: &HttpSource) -> Checked {
         self.url("url", Some(&http.url), &http.tls)?;
         self.url("superuser_url", http.superuser_url.as_deref(), &http.tls)?;
-        let is_name = |name: &String| {
-            !name.is_empty()
-                && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
-        };
-        self.need(
-            http.headers.keys().all(is_name),
-            "headers",
-            "use letters, digits and \"-\" in names",
-        )?;
+        self.header_names(http.headers.keys())?;
         self.connections(None, &http.tls)
     }
 
     fn sql(&self, sql: &SqlSource, query: Option<&str>, placeholder: &str) -> Checked {
-        let is_address = sql.address.starts_with('/') || host_and_port(&sql.address, 1).is_some();
-        self.need(is_address, "address", "give host, host:port or the path of a socket")?;
-        self.need(!sql.database.is_empty(), "database", "name the database")?;
-        self.need(sql.username.is_some(), "username", "name the broker's user at the server")?;
+        self.database(&sql.address, &sql.database, sql.username.as_ref())?;
         self.names_user("query", query, placeholder)?;
         self.names_user("superuser_query", sql.superuser_query.as_deref(), placeholder)?;
         self.names_user("acl_query", sql.acl_query.as_deref(), placeholder)?;

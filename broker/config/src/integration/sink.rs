@@ -1,0 +1,257 @@
+//! `[[sink]]`: the connection to one system. Pure.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::raw::is_default;
+use crate::remote::{RemoteTls, Secret};
+
+/// A sink. It has exactly one target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct SinkSpec {
+    /// Unique among sinks: 1 to 400 bytes without `+`, `#` and control characters.
+    pub name: String,
+    /// Most connections, 1 to 256; default: 4.
+    pub connections_max: u16,
+    /// How long the target may take to connect or answer, 1 to 600,000; default: 15,000.
+    pub timeout_milliseconds: u32,
+    /// How many messages are written at once.
+    pub batch: BatchSpec,
+    /// PostgreSQL.
+    pub postgresql: Option<SqlSink>,
+    /// MySQL or MariaDB.
+    pub mysql: Option<SqlSink>,
+    /// Redis.
+    pub redis: Option<RedisSink>,
+    /// Kafka.
+    pub kafka: Option<KafkaSink>,
+    /// A web service.
+    pub http: Option<HttpSink>,
+}
+
+impl Default for SinkSpec {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            connections_max: 4,
+            timeout_milliseconds: 15_000,
+            batch: BatchSpec::default(),
+            postgresql: None,
+            mysql: None,
+            redis: None,
+            kafka: None,
+            http: None,
+        }
+    }
+}
+
+impl SinkSpec {
+    /// The target; `None` unless there is exactly one.
+    pub fn target(&self) -> Option<SinkTarget<'_>> {
+        let targets = [
+            self.postgresql.as_ref().map(SinkTarget::Postgresql),
+            self.mysql.as_ref().map(SinkTarget::Mysql),
+            self.redis.as_ref().map(SinkTarget::Redis),
+            self.kafka.as_ref().map(SinkTarget::Kafka),
+            self.http.as_ref().map(SinkTarget::Http),
+        ];
+        let mut targets = targets.into_iter().flatten();
+        targets.next().filter(|_| targets.next().is_none())
+    }
+
+    /// The type of the target; `None` unless there is exactly one.
+    pub fn kind(&self) -> Option<SinkKind> {
+        Some(match self.target()? {
+            SinkTarget::Postgresql(_) => SinkKind::Postgresql,
+            SinkTarget::Mysql(_) => SinkKind::Mysql,
+            SinkTarget::Redis(_) => SinkKind::Redis,
+            SinkTarget::Kafka(_) => SinkKind::Kafka,
+            SinkTarget::Http(_) => SinkKind::Http,
+        })
+    }
+
+    /// Every secret, in a fixed order.
+    pub fn secrets_mut(&mut self) -> Vec<&mut Secret> {
+        let sql = self.postgresql.iter_mut().chain(&mut self.mysql);
+        let logins = sql
+            .map(|sql| [&mut sql.username, &mut sql.password])
+            .chain(self.redis.iter_mut().map(|redis| [&mut redis.username, &mut redis.password]))
+            .chain(self.kafka.iter_mut().map(|kafka| [&mut kafka.username, &mut kafka.password]));
+        let mut secrets: Vec<_> = logins.flatten().flatten().collect();
+        if let Some(http) = &mut self.http {
+            let login = [&mut http.username, &mut http.password, &mut http.bearer_token];
+            secrets.extend(login.into_iter().flatten().chain(http.headers.values_mut()));
+        }
+        secrets
+    }
+}
+
+/// The target of a sink.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SinkTarget<'a> {
+    /// PostgreSQL.
+    Postgresql(&'a SqlSink),
+    /// MySQL or MariaDB.
+    Mysql(&'a SqlSink),
+    /// Redis.
+    Redis(&'a RedisSink),
+    /// Kafka.
+    Kafka(&'a KafkaSink),
+    /// A web service.
+    Http(&'a HttpSink),
+}
+
+/// The type of a sink's target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SinkKind {
+    /// PostgreSQL.
+    Postgresql,
+    /// MySQL or MariaDB.
+    Mysql,
+    /// Redis.
+    Redis,
+    /// Kafka.
+    Kafka,
+    /// A web service.
+    Http,
+}
+
+impl SinkKind {
+    /// The key of the target's table.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Postgresql => "postgresql",
+            Self::Mysql => "mysql",
+            Self::Redis => "redis",
+            Self::Kafka => "kafka",
+            Self::Http => "http",
+        }
+    }
+}
+
+/// `[sink.batch]`. A batch is written when it reaches one of these limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct BatchSpec {
+    /// Most messages, 1 to 10,000; default: 500.
+    pub messages_max: u32,
+    /// Most bytes, 1 KiB to 64 MiB; default: 4 MiB.
+    pub bytes_max: u32,
+    /// How long the first message waits for more, 0 to 60,000; default: 20.
+    pub linger_milliseconds: u32,
+}
+
+impl Default for BatchSpec {
+    fn default() -> Self {
+        Self { messages_max: 500, bytes_max: 4 << 20, linger_milliseconds: 20 }
+    }
+}
+
+/// `[sink.postgresql]` and `[sink.mysql]`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct SqlSink {
+    /// `host`, `host:port`, or the absolute path of a Unix socket (PostgreSQL: also of its folder).
+    pub address: String,
+    /// The name of the database.
+    pub database: String,
+    /// The broker's user at the server; required.
+    pub username: Option<Secret>,
+    /// That user's password.
+    pub password: Option<Secret>,
+    /// TLS towards the server. A Unix socket has none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls: RemoteTls,
+}
+
+/// `[sink.redis]`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RedisSink {
+    /// `host` or `host:port`.
+    pub address: String,
+    /// The number of the database.
+    pub database: u16,
+    /// The broker's user at the server; absent: the default user.
+    pub username: Option<Secret>,
+    /// That user's password.
+    pub password: Option<Secret>,
+    /// TLS towards the server.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls: RemoteTls,
+}
+
+/// `[sink.kafka]`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct KafkaSink {
+    /// The bootstrap servers, each `host` or `host:port`; 1 to 16.
+    #[serde(alias = "address", deserialize_with = "super::words")]
+    pub addresses: Vec<String>,
+    /// The SASL user; absent: no SASL.
+    pub username: Option<Secret>,
+    /// That user's password.
+    pub password: Option<Secret>,
+    /// The SASL mechanism.
+    pub mechanism: SaslMechanism,
+    /// How batches are compressed.
+    pub compression: KafkaCompression,
+    /// Most bytes of a produce request, 1 KiB to 64 MiB; absent: what Kafka accepts by default.
+    pub request_bytes_max: Option<u32>,
+    /// TLS towards the servers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls: RemoteTls,
+}
+
+/// How Kafka's record batches are compressed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum KafkaCompression {
+    /// Not at all.
+    #[default]
+    None,
+    /// With gzip.
+    Gzip,
+    /// With Snappy.
+    Snappy,
+}
+
+/// How a Kafka user logs in.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SaslMechanism {
+    /// PLAIN.
+    #[default]
+    #[serde(alias = "PLAIN")]
+    Plain,
+    /// SCRAM-SHA-256.
+    #[serde(alias = "SCRAM-SHA-256")]
+    ScramSha256,
+    /// SCRAM-SHA-512.
+    #[serde(alias = "SCRAM-SHA-512")]
+    ScramSha512,
+}
+
+/// `[sink.http]`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct HttpSink {
+    /// The URL. An action's path follows it.
+    pub url: String,
+    /// The user of Basic authentication.
+    pub username: Option<Secret>,
+    /// That user's password.
+    pub password: Option<Secret>,
+    /// Sent as `Authorization: Bearer …`.
+    pub bearer_token: Option<Secret>,
+    /// Whether one request carries many bodies, as a JSON array.
+    pub json_array: bool,
+    /// More headers of each request.
+    #[serde(skip_serializing_if = "is_default")]
+    pub headers: BTreeMap<String, Secret>,
+    /// TLS towards the service.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls: RemoteTls,
+}

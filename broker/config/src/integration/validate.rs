@@ -1,0 +1,208 @@
+//! Checks `[[rule]]` and `[[sink]]`, and the three lists as a whole. Pure.
+
+use std::collections::BTreeSet;
+
+use super::{
+    ActionSpec, BridgeSpec, HttpSink, Integrations, KafkaSink, QueueSpec, RuleSpec, SinkSpec,
+    SinkTarget,
+};
+use crate::raw::RawConfig;
+use crate::remote::host_and_port;
+use crate::validate::QUEUED_MESSAGES_MAX;
+use crate::validate_topics::wildcards;
+
+/// Most rules, most sinks and most bridges of one broker.
+pub const INTEGRATIONS_MAX: usize = 1_000;
+/// A namespace and a name of Kubernetes fit.
+const NAME_BYTES_MAX: usize = 400;
+const ACTIONS_MAX: usize = 16;
+const ADDRESSES_MAX: usize = 16;
+const BATCH_BYTES_MAX: u32 = 64 << 20;
+
+/// A key of an integration that must change. The message holds no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{kind} {name:?}, {key}: {advice}")]
+pub struct IntegrationError {
+    /// `rule`, `sink` or `bridge`.
+    pub kind: &'static str,
+    /// The integration.
+    pub name: String,
+    /// The key, such as `actions[0].sink.statement`.
+    pub key: String,
+    /// The change to make.
+    pub advice: String,
+}
+
+pub(super) type Table<'a> = crate::table::Table<'a, IntegrationError>;
+pub(super) type Checked = Result<(), IntegrationError>;
+
+impl TryFrom<&RawConfig> for Integrations {
+    type Error = IntegrationError;
+
+    fn try_from(raw: &RawConfig) -> Result<Self, IntegrationError> {
+        let is_alone = raw.cluster.is_none();
+        list(raw.rules.iter().map(|rule| (&rule.name, rule.table())), is_alone)?;
+        list(raw.sinks.iter().map(|sink| (&sink.name, sink.table())), is_alone)?;
+        list(raw.bridges.iter().map(|bridge| (&bridge.name, bridge.table())), is_alone)?;
+        raw.rules.iter().try_for_each(RuleSpec::validate)?;
+        raw.sinks.iter().try_for_each(SinkSpec::validate)?;
+        raw.bridges.iter().try_for_each(BridgeSpec::validate)?;
+        Ok(Self {
+            rules: raw.rules.clone(),
+            sinks: raw.sinks.clone(),
+            bridges: raw.bridges.clone(),
+        })
+    }
+}
+
+fn list<'a>(entries: impl Iterator<Item = (&'a String, Table<'a>)>, is_alone: bool) -> Checked {
+    let mut names = BTreeSet::new();
+    for (name, table) in entries {
+        let advice = "remove it; a cluster takes MqttRule, MqttSink and MqttBridge instead";
+        table.need(is_alone, "its table", advice)?;
+        table.need(names.insert(name), "name", "give each its own name")?;
+        let advice = format!("give at most {INTEGRATIONS_MAX} of this kind");
+        table.need(names.len() <= INTEGRATIONS_MAX, "its table", &advice)?;
+    }
+    Ok(())
+}
+
+impl RuleSpec {
+    fn table(&self) -> Table<'_> {
+        Table::new(&self.name, |name, key, advice| IntegrationError {
+            kind: "rule",
+            name,
+            key,
+            advice,
+        })
+    }
+
+    /// Checks everything but the query, the templates and the references.
+    ///
+    /// # Errors
+    /// The first key that must change.
+    pub fn validate(&self) -> Result<(), IntegrationError> {
+        let table = self.table();
+        table.name(&self.name)?;
+        table.need(
+            !self.sql.trim().is_empty(),
+            "sql",
+            "write a query, such as SELECT * FROM \"a/#\"",
+        )?;
+        let advice = format!("give 1 to {ACTIONS_MAX} of republish, sink and bridge");
+        table.need((1..=ACTIONS_MAX).contains(&self.actions.len()), "actions", &advice)?;
+        for (index, action) in self.actions.iter().enumerate() {
+            if let ActionSpec::Sink(sink) = action {
+                table.inner(&format!("actions[{index}].sink")).header_names(sink.headers.keys())?;
+            }
+        }
+        table.queue(&self.queue, &self.dead_letter_topic())
+    }
+}
+
+impl SinkSpec {
+    fn table(&self) -> Table<'_> {
+        Table::new(&self.name, |name, key, advice| IntegrationError {
+            kind: "sink",
+            name,
+            key,
+            advice,
+        })
+    }
+
+    /// Checks every key.
+    ///
+    /// # Errors
+    /// The first key that must change.
+    pub fn validate(&self) -> Result<(), IntegrationError> {
+        let table = self.table();
+        table.name(&self.name)?;
+        table.range("connections_max", Some(self.connections_max), 1, 256)?;
+        table.range("timeout_milliseconds", Some(self.timeout_milliseconds), 1, 600_000)?;
+        table.range("batch.messages_max", Some(self.batch.messages_max), 1, 10_000)?;
+        table.range("batch.bytes_max", Some(self.batch.bytes_max), 1_024, BATCH_BYTES_MAX)?;
+        table.range(
+            "batch.linger_milliseconds",
+            Some(self.batch.linger_milliseconds),
+            0,
+            60_000,
+        )?;
+        let Some((kind, target)) = self.kind().zip(self.target()) else {
+            let advice = "give exactly one of postgresql, mysql, redis, kafka and http";
+            return Err(table.error("its target", advice));
+        };
+        let table = table.inner(kind.name());
+        match target {
+            SinkTarget::Postgresql(sql) | SinkTarget::Mysql(sql) => {
+                table.database(&sql.address, &sql.database, sql.username.as_ref())?;
+                table.tls(&sql.tls)
+            }
+            SinkTarget::Redis(redis) => {
+                table.need(is_host(&redis.address), "address", "give host or host:port")?;
+                let is_whole = redis.username.is_none() || redis.password.is_some();
+                table.need(is_whole, "password", "give the user's password")?;
+                table.tls(&redis.tls)
+            }
+            SinkTarget::Kafka(kafka) => table.kafka(kafka),
+            SinkTarget::Http(http) => table.webhook(http),
+        }
+    }
+}
+
+fn is_host(address: &str) -> bool {
+    host_and_port(address, 1).is_some()
+}
+
+impl Table<'_> {
+    pub(super) fn name(&self, name: &str) -> Checked {
+        let advice = format!("use 1 to {NAME_BYTES_MAX} bytes without +, # and control characters");
+        self.need(name.len() <= NAME_BYTES_MAX && wildcards(name) == Some(0), "name", &advice)
+    }
+
+    pub(super) fn topic(&self, key: &str, topic: &str) -> Checked {
+        self.need(
+            wildcards(topic) == Some(0),
+            key,
+            "give a topic of 1 to 1024 bytes without + and #",
+        )
+    }
+
+    pub(super) fn queue(&self, queue: &QueueSpec, dead_letter_topic: &str) -> Checked {
+        self.need(queue.bytes_max >= 1_024, "queue.bytes_max", "use at least 1024")?;
+        self.range("queue.messages_max", Some(queue.messages_max), 1, QUEUED_MESSAGES_MAX)?;
+        self.topic("dead_letter_topic", dead_letter_topic)?;
+        let advice = "give a topic that doesn't start with $";
+        self.need(!dead_letter_topic.starts_with('$'), "dead_letter_topic", advice)
+    }
+
+    pub(super) fn addresses(
+        &self,
+        all: &[String],
+        is_valid: fn(&str) -> bool,
+        form: &str,
+    ) -> Checked {
+        let holds = (1..=ADDRESSES_MAX).contains(&all.len()) && all.iter().all(|a| is_valid(a));
+        self.need(holds, "address", &format!("give 1 to {ADDRESSES_MAX} addresses, each {form}"))
+    }
+
+    fn kafka(&self, kafka: &KafkaSink) -> Checked {
+        self.addresses(&kafka.addresses, is_host, "host or host:port")?;
+        let is_pair = kafka.username.is_some() == kafka.password.is_some();
+        self.need(is_pair, "username", "give both username and password, or neither")?;
+        self.range("request_bytes_max", kafka.request_bytes_max, 1_024, BATCH_BYTES_MAX)?;
+        self.tls(&kafka.tls)
+    }
+
+    fn webhook(&self, http: &HttpSink) -> Checked {
+        let advice = "move the placeholders to the path of the rule's action";
+        self.need(!http.url.contains("${"), "url", advice)?;
+        self.need(!http.url.contains('#'), "url", "remove the fragment")?;
+        self.url("url", Some(&http.url), &http.tls)?;
+        let has_user = http.username.is_some();
+        self.need(has_user || http.password.is_none(), "username", "name the password's user")?;
+        let advice = "give either a token or a user";
+        self.need(!has_user || http.bearer_token.is_none(), "bearer_token", advice)?;
+        self.header_names(http.headers.keys())?;
+        self.tls(&http.tls)
+    }
+}
