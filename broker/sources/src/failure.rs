@@ -12,23 +12,24 @@ pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// A failure, with a text for the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// It affects every user, and counts towards the circuit breaker. A client must not be able to
     /// cause it.
     Source(String),
-    /// It affects this user only.
+    /// The server works, and objects to this user or request only.
     User(String),
 }
 
 impl Failure {
     /// Names the file, server or step that failed.
-    pub(crate) fn at(mut self, place: impl Display) -> Self {
+    pub fn at(mut self, place: impl Display) -> Self {
         let (Self::Source(text) | Self::User(text)) = &mut self;
         *text = format!("{place}: {text}");
         self
     }
 
-    pub(crate) fn text(&self) -> String {
+    /// One line of limited length.
+    pub fn text(&self) -> String {
         let (Self::Source(text) | Self::User(text)) = self;
         text.chars().take(TEXT_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect()
     }

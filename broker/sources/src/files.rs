@@ -17,7 +17,7 @@ async fn bytes(path: &Path) -> Result<Vec<u8>> {
 }
 
 /// A secret that is text.
-pub(crate) async fn secret(secret: &Secret) -> Result<Zeroizing<String>> {
+pub async fn secret(secret: &Secret) -> Result<Zeroizing<String>> {
     Ok(Zeroizing::new(match secret {
         Secret::Text(text) => text.clone(),
         Secret::File { file } => {
@@ -26,7 +26,8 @@ pub(crate) async fn secret(secret: &Secret) -> Result<Zeroizing<String>> {
     }))
 }
 
-pub(crate) async fn optional_secret(given: Option<&Secret>) -> Result<Option<Zeroizing<String>>> {
+/// Like [`secret`], for one that may be absent.
+pub async fn optional_secret(given: Option<&Secret>) -> Result<Option<Zeroizing<String>>> {
     match given {
         Some(given) => secret(given).await.map(Some),
         None => Ok(None),

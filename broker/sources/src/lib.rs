@@ -35,6 +35,7 @@ mod password_file;
 mod pool;
 #[cfg(feature = "redis")]
 mod redis;
+pub mod remote;
 mod service;
 mod sql;
 mod tls;

@@ -1,8 +1,9 @@
 //! Sockets, and the tasks that serve them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use broker_config::RemoteTls;
+use broker_config::{RemoteTls, Secret};
 use futures::FutureExt as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -12,16 +13,32 @@ use tokio_rustls::TlsConnector;
 use crate::failure::{Failure, Result};
 use crate::tls::client_config;
 
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+/// Where a database server is, and how the broker logs in.
+#[derive(Clone, Copy)]
+pub struct Login<'a> {
+    /// `host` or `host:port`. SQL servers also take the path of a Unix socket.
+    pub address: &'a str,
+    /// The broker's user.
+    pub username: Option<&'a Secret>,
+    /// That user's password.
+    pub password: Option<&'a Secret>,
+    /// How the server is verified.
+    pub tls: &'a RemoteTls,
+}
+
+/// A socket with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-pub(crate) fn host_and_port(address: &str, default_port: u16) -> Result<(&str, u16)> {
+/// Splits `host` or `host:port`.
+pub fn host_and_port(address: &str, default_port: u16) -> Result<(&str, u16)> {
     broker_config::host_and_port(address, default_port)
         .ok_or_else(|| Failure::Source("the address must be host or host:port".into()))
 }
 
-pub(crate) async fn connect(
+/// Opens a TCP connection, with TLS if `tls` is given.
+pub async fn connect(
     (host, port): (&str, u16),
     tls: Option<&RemoteTls>,
 ) -> Result<Box<dyn Stream>> {
@@ -32,8 +49,14 @@ pub(crate) async fn connect(
     Ok(Box::new(connector.connect(host.to_owned().try_into()?, stream).await?))
 }
 
+/// Abandons `future` after `timeout`.
+pub async fn within<F: Future>(timeout: Duration, future: F) -> Result<F::Output> {
+    let outcome = tokio::time::timeout(timeout, future).await;
+    outcome.map_err(|_| Failure::Source(format!("no answer within {timeout:?}")))
+}
+
 /// The task that owns a socket. Dropping this closes the socket, even if the server is silent.
-pub(crate) struct SocketTask(JoinHandle<()>);
+pub struct SocketTask(JoinHandle<()>);
 
 impl SocketTask {
     pub(crate) fn spawn(future: impl Future + Send + 'static) -> Self {

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::failure::{Failure, Result};
+use crate::net::within;
 
 const CONNECTIONS_DEFAULT: u16 = 4;
 /// An older connection is not used again. The pool thus follows DNS and new credentials, and avoids
@@ -15,16 +16,21 @@ const CONNECTIONS_DEFAULT: u16 = 4;
 const AGE_MAX: Duration = Duration::from_secs(60);
 
 /// How to talk to a server. A request must be safe to repeat.
-pub(crate) trait Protocol: Send + Sync {
+pub trait Protocol: Send + Sync {
+    /// An open connection. Dropping it closes it.
     type Connection: Send;
+    /// What the broker sends.
     type Request: Sync;
+    /// What the server answers.
     type Reply: Send;
 
     /// The server's name in messages.
     fn address(&self) -> &str;
 
+    /// Connects and logs in.
     fn connect(&self) -> impl Future<Output = Result<Self::Connection>> + Send;
 
+    /// Sends one request. The pool closes the connection after a failure.
     fn exchange(
         &self,
         connection: &mut Self::Connection,
@@ -32,31 +38,48 @@ pub(crate) trait Protocol: Send + Sync {
     ) -> impl Future<Output = Result<Self::Reply>> + Send;
 }
 
-pub(crate) struct Pool<P: Protocol> {
+/// The connections to one server.
+pub struct Pool<P: Protocol> {
     protocol: P,
-    /// The source's `requests_max` bounds the requests that wait here.
+    /// The caller bounds the requests that wait here.
     permits: Semaphore,
     idle: Mutex<Vec<(P::Connection, Instant)>>,
 }
 
 impl<P: Protocol> Pool<P> {
-    pub(crate) fn new(protocol: P, connections_max: Option<u16>) -> Self {
+    /// An empty pool. It connects at the first request.
+    pub fn new(protocol: P, connections_max: Option<u16>) -> Self {
         let permits = Semaphore::new(connections_max.unwrap_or(CONNECTIONS_DEFAULT).into());
         Self { protocol, permits, idle: Mutex::default() }
     }
 
     pub(crate) async fn send(&self, request: &P::Request) -> Result<P::Reply> {
-        let located = |failure: Failure| failure.at(self.protocol.address());
         let _permit = self.permits.acquire().await?;
+        self.send_now(request).await.map_err(|failure| failure.at(self.protocol.address()))
+    }
+
+    /// Sends a request. The wait for a free connection does not count towards `timeout`.
+    pub async fn send_within(&self, timeout: Duration, request: &P::Request) -> Result<P::Reply> {
+        let _permit = self.permits.acquire().await?;
+        let outcome = within(timeout, self.send_now(request)).await.flatten();
+        outcome.map_err(|failure| failure.at(self.protocol.address()))
+    }
+
+    /// The server.
+    pub fn protocol(&self) -> &P {
+        &self.protocol
+    }
+
+    async fn send_now(&self, request: &P::Request) -> Result<P::Reply> {
         if let Some(used) = self.take_idle().await {
             match self.exchange(used, request).await {
                 // The server may have closed the connection while it was idle.
                 Err(Failure::Source(_)) => {}
-                outcome => return outcome.map_err(located),
+                outcome => return outcome,
             }
         }
-        let connection = self.protocol.connect().await.map_err(located)?;
-        self.exchange((connection, Instant::now()), request).await.map_err(located)
+        let connection = self.protocol.connect().await?;
+        self.exchange((connection, Instant::now()), request).await
     }
 
     async fn take_idle(&self) -> Option<(P::Connection, Instant)> {

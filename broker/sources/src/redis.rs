@@ -10,7 +10,7 @@ use crate::driver::Ask;
 use crate::entry::{self, Entry, ITEMS_MAX, READ, SUBSCRIBE, WRITE};
 use crate::failure::{Failure, Result};
 use crate::files::optional_secret;
-use crate::net::{self, SocketTask};
+use crate::net::{self, Login, SocketTask};
 use crate::pool::{Pool, Protocol};
 
 const PORT: u16 = 6379;
@@ -98,20 +98,9 @@ impl Protocol for RedisSource {
     }
 
     async fn connect(&self) -> Result<Self::Connection> {
-        let mut login =
-            RedisConnectionInfo::default().set_db(self.database.into()).set_skip_set_lib_name();
-        if let Some(username) = optional_secret(self.username.as_ref()).await? {
-            login = login.set_username(username.as_str());
-        }
-        if let Some(password) = optional_secret(self.password.as_ref()).await? {
-            login = login.set_password(password.as_str());
-        }
-        let tls = (self.tls.mode != TlsMode::Disable).then_some(&self.tls);
-        let stream = net::connect(net::host_and_port(&self.address, PORT)?, tls).await?;
-        let patient = AsyncConnectionConfig::new().set_response_timeout(None);
-        let (client, socket) =
-            MultiplexedConnection::new_with_config(&login, stream, patient).await?;
-        Ok((client, SocketTask::spawn(socket)))
+        let (username, password) = (self.username.as_ref(), self.password.as_ref());
+        let server = Login { address: &self.address, username, password, tls: &self.tls };
+        connect(server, self.database.into()).await
     }
 
     async fn exchange(&self, (client, _): &mut Self::Connection, command: &Cmd) -> Result<Value> {
@@ -121,4 +110,23 @@ impl Protocol for RedisSource {
             _ => error.into(),
         })
     }
+}
+
+/// Connects to Redis, logs in and selects the database.
+pub async fn connect(
+    server: Login<'_>,
+    database: i64,
+) -> Result<(MultiplexedConnection, SocketTask)> {
+    let mut login = RedisConnectionInfo::default().set_db(database).set_skip_set_lib_name();
+    if let Some(username) = optional_secret(server.username).await? {
+        login = login.set_username(username.as_str());
+    }
+    if let Some(password) = optional_secret(server.password).await? {
+        login = login.set_password(password.as_str());
+    }
+    let tls = (server.tls.mode != TlsMode::Disable).then_some(server.tls);
+    let stream = net::connect(net::host_and_port(server.address, PORT)?, tls).await?;
+    let patient = AsyncConnectionConfig::new().set_response_timeout(None);
+    let (client, socket) = MultiplexedConnection::new_with_config(&login, stream, patient).await?;
+    Ok((client, SocketTask::spawn(socket)))
 }

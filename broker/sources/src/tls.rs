@@ -33,6 +33,17 @@ pub(crate) async fn anchors(tls: &RemoteTls) -> Result<Certificates> {
     }
 }
 
+/// The certificates of `ca_file` and of the files in `folder`. The folder may hold other files too.
+async fn anchors_with(tls: &RemoteTls, folder: &Path) -> Result<Certificates> {
+    let located = |error| Failure::from(error).at(folder.display());
+    let mut found = if tls.ca_file.is_some() { anchors(tls).await? } else { Vec::new() };
+    let mut entries = tokio::fs::read_dir(folder).await.map_err(located)?;
+    while let Some(entry) = entries.next_entry().await.map_err(located)? {
+        found.extend(certificates(&entry.path()).await.unwrap_or_default());
+    }
+    if found.is_empty() { Err(not_pem(folder, "certificates")) } else { Ok(found) }
+}
+
 async fn certificates(path: &Path) -> Result<Certificates> {
     let text = files::text(path).await?;
     let found: Option<Certificates> =
@@ -45,14 +56,23 @@ fn not_pem(path: &Path, expected: &str) -> Failure {
 }
 
 /// The settings of one connection. [`TlsMode::Disable`] verifies fully, for URLs that demand TLS.
-pub(crate) async fn client_config(tls: &RemoteTls) -> Result<ClientConfig> {
+pub async fn client_config(tls: &RemoteTls) -> Result<ClientConfig> {
+    client_config_with(tls, None).await
+}
+
+/// Like [`client_config`]. The certificates in `ca_dir` take the place of the system's.
+pub async fn client_config_with(tls: &RemoteTls, ca_dir: Option<&Path>) -> Result<ClientConfig> {
     let provider = crypto::ring::default_provider();
     let algorithms = provider.signature_verification_algorithms;
     let builder = ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()?;
     let mut roots = None;
     if tls.mode != TlsMode::Require {
-        let (roots, anchors) = (roots.insert(RootCertStore::empty()), anchors(tls).await?);
+        let roots = roots.insert(RootCertStore::empty());
+        let anchors = match ca_dir {
+            Some(folder) => anchors_with(tls, folder).await?,
+            None => anchors(tls).await?,
+        };
         if anchors.is_empty() {
             roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
         }

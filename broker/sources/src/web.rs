@@ -3,8 +3,9 @@
 use broker_config::RemoteTls;
 use bytes::Bytes;
 use http::header::{HOST, USER_AGENT};
-use http::{HeaderValue, Request, StatusCode, Uri};
+use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 
@@ -13,14 +14,16 @@ use crate::failure::{Failure, Result};
 use crate::net::{self, SocketTask};
 use crate::pool::Protocol;
 
-pub(crate) struct Endpoint {
+/// The server and the path of a URL.
+pub struct Endpoint {
     authority: String,
     target: Uri,
     tls: Option<RemoteTls>,
 }
 
 impl Endpoint {
-    pub(crate) fn new(url: &str, tls: &RemoteTls) -> Result<Self> {
+    /// Fails if the URL is malformed, or if `tls` does not allow it.
+    pub fn new(url: &str, tls: &RemoteTls) -> Result<Self> {
         let uri: Uri = url.parse()?;
         let authority = uri.authority().filter(|_| tls.allows_url(url));
         let authority =
@@ -31,6 +34,23 @@ impl Endpoint {
             target: format!("{}{query}", uri.path()).parse()?,
             tls: (uri.scheme_str() == Some("https")).then(|| tls.clone()),
         })
+    }
+
+    /// The path and the query of the URL.
+    pub fn target(&self) -> &Uri {
+        &self.target
+    }
+
+    /// Sends a request with a path of its own, and leaves the response's body to the caller.
+    pub async fn send(
+        &self,
+        (sender, _): &mut <Self as Protocol>::Connection,
+        mut request: Request<Bytes>,
+    ) -> Result<Response<Incoming>> {
+        request.headers_mut().entry(HOST).or_insert(self.authority.parse()?);
+        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("dunlin"));
+        sender.ready().await?;
+        Ok(sender.send_request(request.map(Full::new)).await?)
     }
 }
 
@@ -71,15 +91,12 @@ impl Protocol for Endpoint {
 
     async fn exchange(
         &self,
-        (sender, _): &mut Self::Connection,
+        connection: &mut Self::Connection,
         request: &Self::Request,
     ) -> Result<Self::Reply> {
-        let mut request = request.clone().map(Full::new);
+        let mut request = request.clone();
         *request.uri_mut() = self.target.clone();
-        request.headers_mut().entry(HOST).or_insert(self.authority.parse()?);
-        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("dunlin"));
-        sender.ready().await?;
-        let (head, body) = sender.send_request(request).await?.into_parts();
+        let (head, body) = self.send(connection, request).await?.into_parts();
         let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
         Ok((head.status, body.map_err(|error| Failure::from(&*error).at("the body"))?.to_bytes()))
     }

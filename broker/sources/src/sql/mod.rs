@@ -1,9 +1,9 @@
 //! The sources `postgresql` and `mysql`: the queries, and the meaning of their rows.
 
 #[cfg(feature = "mysql")]
-mod mysql;
+pub(crate) mod mysql;
 #[cfg(feature = "postgresql")]
-mod postgresql;
+pub(crate) mod postgresql;
 
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use serde_json::Value;
 use crate::driver::Ask;
 use crate::entry::{self, Entry, READ, SUBSCRIBE, WRITE};
 use crate::failure::{Failure, Result};
+use crate::net::Login;
 use crate::pool::{Pool, Protocol};
 
 /// A statement and the values that are bound to it.
@@ -110,6 +111,11 @@ impl Ask for Sql {
             Ok(answer)
         })
     }
+}
+
+fn login(config: &SqlSource) -> Login<'_> {
+    let SqlSource { address, username, password, tls, .. } = config;
+    Login { address, username: username.as_ref(), password: password.as_ref(), tls }
 }
 
 /// Makes one entry of the rows of a join. They may differ in their groups only.

@@ -8,11 +8,11 @@ use mysql_async::prelude::Queryable as _;
 use mysql_async::{ClientIdentity, Conn, Error, OptsBuilder, SslOpts, Value as Cell};
 use serde_json::Value;
 
-use super::{Query, Row};
+use super::{Query, Row, login};
 use crate::entry::{self, ITEMS_MAX, REPLY_BYTES_MAX};
 use crate::failure::{Failure, Result};
 use crate::files::optional_secret;
-use crate::net::host_and_port;
+use crate::net::{Login, host_and_port};
 use crate::pool::Protocol;
 use crate::tls::anchors;
 
@@ -39,21 +39,8 @@ impl Protocol for Server {
     }
 
     async fn connect(&self) -> Result<Conn> {
-        let SqlSource { address, database, username, password, tls, .. } = &self.config;
-        let options = OptsBuilder::default()
-            .user(optional_secret(username.as_ref()).await?.as_deref())
-            .pass(optional_secret(password.as_ref()).await?.as_deref())
-            .db_name(Some(database))
-            .prefer_socket(false)
-            .tcp_keepalive(Some(KEEPALIVE))
-            .max_allowed_packet(Some(REPLY_BYTES_MAX));
-        let options = if address.starts_with('/') {
-            options.socket(Some(address))
-        } else {
-            let (host, port) = host_and_port(address, PORT)?;
-            options.ip_or_hostname(host).tcp_port(port).ssl_opts(tls_options(tls).await?)
-        };
-        let mut connection = Conn::new(options).await?;
+        let options = options(login(&self.config), &self.config.database).await?;
+        let mut connection = Conn::new(options.max_allowed_packet(Some(REPLY_BYTES_MAX))).await?;
         // The server must end abandoned queries, and must not cut a list of groups short.
         // MariaDB knows the first variable, and MySQL the second.
         for setting in [
@@ -61,10 +48,7 @@ impl Protocol for Server {
             format!("max_execution_time = {}", self.timeout.as_millis()),
             format!("group_concat_max_len = {REPLY_BYTES_MAX}"),
         ] {
-            match connection.query_drop(format!("SET SESSION {setting}")).await {
-                Ok(()) | Err(Error::Server(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
+            set_if_known(&mut connection, &setting).await?;
         }
         Ok(connection)
     }
@@ -82,6 +66,31 @@ impl Protocol for Server {
             }
             Err(error) => Err(error.into()),
         }
+    }
+}
+
+/// The settings of one connection to MySQL or MariaDB.
+pub async fn options(login: Login<'_>, database: &str) -> Result<OptsBuilder> {
+    let Login { address, username, password, tls } = login;
+    let options = OptsBuilder::default()
+        .user(optional_secret(username).await?.as_deref())
+        .pass(optional_secret(password).await?.as_deref())
+        .db_name(Some(database))
+        .prefer_socket(false)
+        .tcp_keepalive(Some(KEEPALIVE));
+    Ok(if address.starts_with('/') {
+        options.socket(Some(address))
+    } else {
+        let (host, port) = host_and_port(address, PORT)?;
+        options.ip_or_hostname(host).tcp_port(port).ssl_opts(tls_options(tls).await?)
+    })
+}
+
+/// Sets a variable of the session, unless the server refuses it.
+pub async fn set_if_known(connection: &mut Conn, setting: &str) -> Result<()> {
+    match connection.query_drop(format!("SET SESSION {setting}")).await {
+        Ok(()) | Err(Error::Server(_)) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 

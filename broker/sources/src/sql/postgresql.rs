@@ -14,11 +14,11 @@ use tokio_postgres::types::{Format, FromSql, IsNull, Kind, ToSql, Type, to_sql_c
 use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::{Query, Row};
+use super::{Query, Row, login};
 use crate::entry::{self, ITEMS_MAX};
 use crate::failure::{Failure, Result};
 use crate::files::optional_secret;
-use crate::net::{SocketTask, host_and_port};
+use crate::net::{Login, SocketTask, host_and_port};
 use crate::pool::Protocol;
 use crate::tls::client_config;
 
@@ -40,12 +40,45 @@ pub(super) struct Server {
     pub(super) timeout: Duration,
 }
 
-pub(super) struct Connection {
-    client: Client,
+/// A connection to PostgreSQL.
+pub struct Connection {
+    /// Runs statements.
+    pub client: Client,
     socket: Option<SocketTask>,
     tls: MakeRustlsConnect,
     timeout: Duration,
-    is_busy: bool,
+    /// Whether a statement runs. Dropping the connection then cancels it.
+    pub is_busy: bool,
+}
+
+impl Connection {
+    /// Connects and logs in. `timeout` limits the time that closing takes.
+    pub async fn open(login: Login<'_>, database: &str, timeout: Duration) -> Result<Self> {
+        let Login { address, username, password, tls } = login;
+        let is_socket = address.starts_with('/');
+        let (host, port) = match address.rsplit_once("/.s.PGSQL.") {
+            Some((folder, port)) => (folder, port.parse()?),
+            None if is_socket => (address, PORT),
+            None => host_and_port(address, PORT)?,
+        };
+        let mut config = Config::new();
+        config.host(host).port(port).dbname(database).application_name("dunlin");
+        if let Some(username) = optional_secret(username).await? {
+            config.user(username.as_str());
+        }
+        if let Some(password) = optional_secret(password).await? {
+            config.password(password.as_bytes());
+        }
+        // The library wants a connector in any case. This one reads no files.
+        let unused = RemoteTls { mode: TlsMode::Require, ..RemoteTls::default() };
+        let is_plain = is_socket || tls.mode == TlsMode::Disable;
+        let (mode, tls) =
+            if is_plain { (SslMode::Disable, &unused) } else { (SslMode::Require, tls) };
+        let tls = MakeRustlsConnect::new(client_config(tls).await?);
+        let (client, socket) = config.ssl_mode(mode).connect(tls.clone()).await?;
+        let socket = Some(SocketTask::spawn(socket));
+        Ok(Self { client, socket, tls, timeout, is_busy: false })
+    }
 }
 
 impl Drop for Connection {
@@ -75,30 +108,7 @@ impl Protocol for Server {
     }
 
     async fn connect(&self) -> Result<Connection> {
-        let SqlSource { address, database, username, password, tls, .. } = &self.config;
-        let is_socket = address.starts_with('/');
-        let (host, port) = match address.rsplit_once("/.s.PGSQL.") {
-            Some((folder, port)) => (folder, port.parse()?),
-            None if is_socket => (address.as_str(), PORT),
-            None => host_and_port(address, PORT)?,
-        };
-        let mut config = Config::new();
-        config.host(host).port(port).dbname(database).application_name("dunlin");
-        if let Some(username) = optional_secret(username.as_ref()).await? {
-            config.user(username.as_str());
-        }
-        if let Some(password) = optional_secret(password.as_ref()).await? {
-            config.password(password.as_bytes());
-        }
-        // The library wants a connector in any case. This one reads no files.
-        let unused = RemoteTls { mode: TlsMode::Require, ..RemoteTls::default() };
-        let is_plain = is_socket || tls.mode == TlsMode::Disable;
-        let (mode, tls) =
-            if is_plain { (SslMode::Disable, &unused) } else { (SslMode::Require, tls) };
-        let tls = MakeRustlsConnect::new(client_config(tls).await?);
-        let (client, socket) = config.ssl_mode(mode).connect(tls.clone()).await?;
-        let socket = Some(SocketTask::spawn(socket));
-        Ok(Connection { client, socket, tls, timeout: self.timeout, is_busy: false })
+        Connection::open(login(&self.config), &self.config.database, self.timeout).await
     }
 
     async fn exchange(&self, connection: &mut Connection, query: &Query) -> Result<Vec<Row>> {
