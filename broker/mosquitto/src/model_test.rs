@@ -78,15 +78,12 @@ fn plugins_are_known_by_their_files_and_used_where_they_are_loaded() {
 }
 
 #[test]
-fn bridges_are_kept_with_what_is_said_of_them_and_told_of_once() {
+fn bridges_are_kept_with_what_is_said_of_them() {
     let built = build("connection up\naddress example.com:8883\ntopic a/# out 1\ntopic b in\n");
     assert_eq!(built.faults.to_string(), "");
     let bridge = &built.config.bridges[0];
     assert_eq!((bridge.name.as_str(), bridge.settings.all("topic").len()), ("up", 2));
-    let warnings: Vec<_> = built.warnings.iter().map(ToString::to_string).collect();
-    let expected = "m.conf:1: connection up: bridges are not supported yet: this one is read and \
-                    not started";
-    assert_eq!(warnings, [expected]);
+    assert_eq!(built.warnings, []);
 }
 
 #[test]

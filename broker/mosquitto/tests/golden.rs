@@ -1,6 +1,8 @@
 //! Whole configurations: what becomes of them, and what is said of bad ones.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
+mod bridges;
+
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};

@@ -89,10 +89,7 @@ impl Builder {
             Fate::WarnedUnless(harmless, _) | Fate::RefusedUnless(harmless, _)
                 if value == harmless => {}
             Fate::Warned(why) | Fate::WarnedUnless(_, why) => {
-                let message = match directive.name {
-                    "connection" => format!("{name} {value}: {why}"),
-                    _ => format!("{name}: {why}"),
-                };
+                let message = format!("{name}: {why}");
                 self.built.warnings.push(Warning { at: Some(at), message });
             }
             Fate::Refused(why) | Fate::RefusedUnless(_, why) => {

@@ -82,7 +82,7 @@ impl Plugin {
     }
 }
 
-/// A connection to another broker; kept for the day when it can be used.
+/// A connection to another broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bridge {
     /// The line that begins it.

@@ -47,7 +47,7 @@ pub(super) fn check(line: &Line, directive: &Directive) -> Result<String, Fault>
     }
 }
 
-/// Whether anything follows from the text.
+/// Whether the broker needs the text to start. An unreadable bridge is only left out.
 fn matters(directive: &Directive) -> bool {
     directive.fate == Fate::Applied && directive.scope != Scope::Bridge
 }

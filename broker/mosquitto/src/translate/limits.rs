@@ -13,13 +13,13 @@ const MEMORY_BYTES_MIN: u64 = 64 << 20;
 const INFLIGHT_MAX: u16 = 20;
 const QUEUED_MESSAGES_MAX: u32 = 1_000;
 /// In place of "no limit": the most that the configuration holds.
-const QUEUED_MESSAGES_UNLIMITED: u32 = 100_000_000;
+pub(super) const QUEUED_MESSAGES_UNLIMITED: u32 = 100_000_000;
 /// The longest queue of a durable session: each entry has a Packet Identifier of its own.
 const DURABLE_QUEUE_MAX: u32 = 65_535;
 /// In place of "no limit": more than any machine has, and a number that TOML can hold.
 const BYTES_UNLIMITED: u64 = 1 << 50;
 /// The largest that the protocol has. Spec: MQTT 5.0 section 1.5.5, plus the fixed header.
-const PACKET_BYTES_PROTOCOL: u32 = 268_435_455 + 5;
+pub(super) const PACKET_BYTES_PROTOCOL: u32 = 268_435_455 + 5;
 /// Mosquitto takes 200 separators.
 const TOPIC_LEVELS_MAX: u16 = 201;
 /// Mosquitto has no limit: the most that the configuration holds.

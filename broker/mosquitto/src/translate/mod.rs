@@ -1,5 +1,6 @@
 //! [`MosquittoConfig`] -> the broker's own configuration, and what will not be as it was. Pure.
 
+mod bridges;
 mod control;
 mod go_auth;
 mod limits;
@@ -214,6 +215,9 @@ impl Translator<'_> {
             durability_rules: Vec::new(),
             rewrites: Vec::new(),
             auto_subscriptions: Vec::new(),
+            rules: Vec::new(),
+            sinks: Vec::new(),
+            bridges: self.bridges(config, is_persistent),
             authentication: self.sources(),
             control: self.control(config),
             // To Mosquitto these topics are like others.

@@ -1,0 +1,96 @@
+//! `connection` sections.
+
+use broker_config::Direction::{Both, In, Out};
+use broker_config::{BridgeSpec, Notifications, TlsMode};
+use broker_mosquitto::{Translation, translate};
+
+use crate::{One, options};
+
+fn read(lines: &str) -> Result<Translation, String> {
+    translate(Some("m"), &mut One(&format!("connection up\n{lines}")), options())
+        .map_err(|faults| faults.to_string())
+}
+
+fn bridge(lines: &str) -> BridgeSpec {
+    read(lines).unwrap().config.bridges.remove(0)
+}
+
+#[test]
+fn topic_lines_have_defaults_quotes_and_comments() {
+    for (line, expected) in [
+        ("#", (Out, 0, "#", "#")),
+        ("a/+  IN # a comment", (In, 0, "a/+", "a/+")),
+        ("# both 2 l/ r/\r", (Both, 2, "l/#", "r/#")),
+        ("# out 1 \"\" r/", (Out, 1, "#", "r/#")),
+        ("\"\" in 1 l r", (In, 1, "l", "r")),
+        ("\"a b/#\" in 1 l/ # caf\u{fffd}", (In, 1, "l/a b/#", "a b/#")),
+    ] {
+        let topic = bridge(&format!("address h\ntopic {line}")).topics.remove(0);
+        assert_eq!(
+            (topic.direction, topic.qos, &*topic.local_filter(), &*topic.remote_filter()),
+            expected
+        );
+    }
+}
+
+#[test]
+fn trust_anchors_turn_tls_on_and_insecure_still_checks_the_issuer() {
+    let plain = bridge("addresses h ::1:5 [::1] # spare").remote;
+    assert_eq!(plain.addresses, ["mqtt://h:1883", "mqtt://[::1]:5", "mqtt://[::1]:1883"]);
+    for line in ["bridge_cafile f", "bridge_capath d", "bridge_tls_use_os_certs true"] {
+        let remote = bridge(&format!("address h\nbridge_insecure true\n{line}")).remote;
+        assert_eq!((&*remote.addresses[0], remote.tls.mode), ("mqtts://h:1883", TlsMode::VerifyCa));
+    }
+}
+
+#[test]
+fn old_names_and_stated_limits_apply() {
+    let BridgeSpec { remote, queue, notifications, .. } = bridge(
+        "address h\nclientid c\nusername u\npassword a b#\nkeepalive_interval 1\nrestart_timeout 0 9\n\
+         notifications_local_only true\nmax_queued_messages 77\nmax_inflight_messages 1",
+    );
+    assert_eq!((remote.client_id, remote.password), (Some("c".into()), Some("a b#".into())));
+    assert_eq!(
+        (remote.reconnect_min_milliseconds, remote.reconnect_max_milliseconds),
+        (1_000, 9_000)
+    );
+    assert_eq!((remote.keep_alive_seconds, remote.inflight_max), (5, Some(1)));
+    assert_eq!((queue.messages_max, notifications), (77, Notifications::Local));
+}
+
+#[test]
+fn a_difference_is_a_warning_and_an_unsafe_bridge_is_left_out() {
+    for (line, bridges, part) in [
+        ("bridge_psk hunter2", 0, "not started: pre-shared keys"),
+        ("bridge_require_ocsp true", 0, "not started: OCSP"),
+        ("remote_password hunter2\u{fffd}", 0, "not started"),
+        ("start_type lazy", 1, "always connects"),
+        ("cleansession true", 1, "outgoing messages wait"),
+        ("bridge_certfile c", 1, "has no TLS"),
+    ] {
+        let Translation { config, warnings, .. } =
+            read(&format!("address h\ntopic #\n{line}")).unwrap();
+        let warning = warnings[0].to_string();
+        assert!(
+            warning.starts_with("m:4:") && warning.contains(part) && !warning.contains("hunter2"),
+            "{warning}"
+        );
+        assert_eq!(config.bridges.len(), bridges, "{line}");
+    }
+}
+
+#[test]
+fn a_malformed_section_is_a_fault_with_its_line() {
+    for (lines, start) in [
+        ("topic #", "m:1: connection up: write `address HOST:PORT`"),
+        ("address mqtt://u:hunter2@h:1", "m:2: connection up: write `address"),
+        ("address h:70000", "m:2: connection up: write `address"),
+        ("address h\ntopic # sideways", "m:3: topic \"# sideways\": PATTERN"),
+        ("address h\ntopic a\ntopic # in 3", "m:4: connection up, qos: use a number from 0 to 2"),
+        ("address h\ntopic # in 1 l", "m:3: connection up, local_prefix: end it with /"),
+        ("address h\nrestart_timeout 9 1", "m:3: restart_timeout"),
+    ] {
+        let fault = read(lines).unwrap_err();
+        assert!(fault.starts_with(start) && !fault.contains("hunter2"), "{fault}");
+    }
+}
