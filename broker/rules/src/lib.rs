@@ -1,1 +1,32 @@
 //! The SQL of rules, its functions, and templates.
+//!
+//! [`Query::parse`] checks a statement in EMQX's dialect. [`Query::run`] turns a [`Message`] into
+//! [`Row`]s, and a [`Template`] turns a row into text. The time and random bits come in a
+//! [`Context`]. `docs/rule-sql.md` describes the language.
+
+mod error;
+mod event;
+mod expression;
+mod functions;
+mod input;
+mod jq;
+mod json;
+mod limits;
+mod number;
+mod operator;
+mod parser;
+mod path;
+mod query;
+mod row;
+mod template;
+mod value;
+
+pub use error::{EvalError, SyntaxError};
+pub use event::Event;
+pub use functions::function_names;
+pub use input::{Context, Message, Properties};
+pub use path::Path;
+pub use query::Query;
+pub use row::Row;
+pub use template::{Part, Template};
+pub use value::{Map, Value};

@@ -1,0 +1,86 @@
+//! The events that `FROM` can name, and their fields.
+
+use crate::input::COMMON_FIELDS;
+
+/// Something that happens in a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// A client has connected.
+    Connected,
+    /// A connection has ended.
+    Disconnected,
+    /// A CONNECT was accepted or refused.
+    Connack,
+    /// A session has subscribed.
+    Subscribed,
+    /// A session has unsubscribed.
+    Unsubscribed,
+    /// A message has reached no session.
+    Dropped,
+    /// One session's copy of a message was dropped, or has expired.
+    DeliveryDropped,
+}
+
+impl Event {
+    /// Every event.
+    pub const ALL: [Self; 7] = [
+        Self::Connected,
+        Self::Disconnected,
+        Self::Connack,
+        Self::Subscribed,
+        Self::Unsubscribed,
+        Self::Dropped,
+        Self::DeliveryDropped,
+    ];
+
+    /// The topic on which the broker hands it to rules.
+    pub fn topic(self) -> &'static str {
+        self.topics()[0]
+    }
+
+    /// Its topic in older and in newer versions of EMQX.
+    pub(crate) fn topics(self) -> [&'static str; 2] {
+        match self {
+            Self::Connected => ["$events/client_connected", "$events/client/connected"],
+            Self::Disconnected => ["$events/client_disconnected", "$events/client/disconnected"],
+            Self::Connack => ["$events/client_connack", "$events/client/connack"],
+            Self::Subscribed => ["$events/session_subscribed", "$events/session/subscribed"],
+            Self::Unsubscribed => ["$events/session_unsubscribed", "$events/session/unsubscribed"],
+            Self::Dropped => ["$events/message_dropped", "$events/message/dropped"],
+            Self::DeliveryDropped => {
+                ["$events/delivery_dropped", "$events/message/delivery_dropped"]
+            }
+        }
+    }
+
+    /// The event that has this topic, in either spelling.
+    pub fn from_topic(topic: &str) -> Option<Self> {
+        topic.strip_prefix('$')?;
+        Self::ALL.into_iter().find(|event| event.topics().contains(&topic))
+    }
+
+    /// The value of the field `event`.
+    pub(crate) fn name(self) -> String {
+        self.topic().trim_start_matches("$events/").replace('_', ".")
+    }
+
+    /// The fields that a rule may name. They are EMQX's; those that the broker lacks are missing.
+    pub fn fields(self) -> impl Iterator<Item = &'static str> {
+        const CLIENT: &str = "clientid username peerhost peername sockname mountpoint client_attrs";
+        const CONNECT: &str =
+            "proto_name proto_ver keepalive clean_start expiry_interval connected_at conn_props";
+        const MESSAGE: &str = "reason topic payload qos flags pub_props publish_received_at";
+        let groups: &[&str] = match self {
+            Self::Connected => &[CLIENT, CONNECT, "is_bridge receive_maximum"],
+            Self::Disconnected => {
+                &[CLIENT, "proto_name proto_ver reason connected_at disconnected_at disconn_props"]
+            }
+            Self::Connack => &[CLIENT, CONNECT, "reason_code"],
+            Self::Subscribed => &[CLIENT, "topic qos sub_props"],
+            Self::Unsubscribed => &[CLIENT, "topic qos unsub_props"],
+            Self::Dropped => &[CLIENT, MESSAGE],
+            Self::DeliveryDropped => &[CLIENT, MESSAGE, "from_clientid from_username"],
+        };
+        COMMON_FIELDS.into_iter().chain(groups.iter().flat_map(|group| group.split(' ')))
+    }
+}

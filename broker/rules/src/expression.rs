@@ -1,0 +1,151 @@
+//! Expressions whose names are resolved, and their evaluation.
+
+use crate::Value;
+use crate::error::{Result, fail};
+use crate::functions::{Function, Prepared};
+use crate::input::Input;
+use crate::limits::ROWS_MAX;
+use crate::operator::{Operator, equal};
+use crate::path::{Step, position};
+
+/// Chains are lists and not trees, so only the nesting that the parser limits uses the stack.
+#[derive(Debug)]
+pub(crate) enum Expression {
+    Constant(Value),
+    /// A field of the message.
+    Field(Box<str>),
+    /// The value of an earlier `AS`, by its position.
+    Alias(usize),
+    /// `a` after `AS a.b` and `AS a.c`.
+    Aliases(Vec<(Vec<Step>, usize)>),
+    Access(Box<Self>, Vec<Access>),
+    Array(Vec<Self>),
+    Range(Box<[Self; 2]>),
+    Not(Box<Self>),
+    /// Operators that apply from left to right.
+    Chain(Box<Self>, Vec<(Operator, Self)>),
+    Case {
+        subject: Option<Box<Self>>,
+        branches: Vec<[Self; 2]>,
+        otherwise: Box<Self>,
+    },
+    Call(&'static Function, Vec<Self>, Prepared),
+}
+
+#[derive(Debug)]
+pub(crate) enum Access {
+    Steps(Vec<Step>),
+    Index(Expression),
+    Slice([Expression; 2]),
+}
+
+/// What the names in an expression stand for.
+pub(crate) struct Scope<'a> {
+    pub(crate) input: Input<'a>,
+    pub(crate) aliases: Vec<Value>,
+}
+
+impl Scope<'_> {
+    pub(crate) fn evaluate(&self, expression: &Expression) -> Result<Value> {
+        let budget = &self.input.budget;
+        budget.spend(1)?;
+        match expression {
+            Expression::Constant(value) => Ok(value.clone()),
+            Expression::Field(name) => Ok(self.input.field(name)),
+            Expression::Alias(slot) => Ok(self.alias(*slot)),
+            Expression::Aliases(members) => {
+                let mut map = Value::Undefined;
+                for (steps, slot) in members {
+                    self.input.walker().put(&mut map, steps, self.alias(*slot))?;
+                }
+                budget.pay(map)
+            }
+            Expression::Access(base, accesses) => accesses
+                .iter()
+                .try_fold(self.evaluate(base)?, |value, access| self.access(&value, access)),
+            Expression::Array(items) => budget.pay(self.each(items)?.into()),
+            Expression::Range(ends) => match self.ends(ends)? {
+                (first, last) if last.saturating_sub(first) < ROWS_MAX as i64 => {
+                    budget.pay((first..=last).map(Value::Int).collect())
+                }
+                _ => fail(format!("a range has more than {ROWS_MAX} elements")),
+            },
+            Expression::Not(inner) => Ok((!self.evaluate(inner)?.is_true()).into()),
+            Expression::Chain(first, rest) => {
+                rest.iter().try_fold(self.evaluate(first)?, |left, (operator, right)| {
+                    self.operate(&left, *operator, right)
+                })
+            }
+            Expression::Case { subject, branches, otherwise } => {
+                self.evaluate(self.branch(subject.as_deref(), branches)?.unwrap_or(otherwise))
+            }
+            Expression::Call(function, arguments, prepared) => {
+                function.call(&self.each(arguments)?, prepared, &self.input)
+            }
+        }
+    }
+
+    fn alias(&self, slot: usize) -> Value {
+        self.aliases.get(slot).cloned().unwrap_or_default()
+    }
+
+    fn each(&self, expressions: &[Expression]) -> Result<Vec<Value>> {
+        expressions.iter().map(|expression| self.evaluate(expression)).collect()
+    }
+
+    fn operate(&self, left: &Value, operator: Operator, right: &Expression) -> Result<Value> {
+        if let (Operator::Or, true) | (Operator::And, false) = (operator, left.is_true()) {
+            return Ok(left.is_true().into());
+        }
+        let right = self.input.budget.pay(self.evaluate(right)?)?;
+        // `IN` reads its left side once for each element.
+        let reads = if let Value::Array(items) = &right { items.len().max(1) } else { 1 };
+        self.input.budget.spend(left.text_bytes().saturating_mul(reads))?;
+        let result = operator.apply(left, &right)?;
+        self.input.budget.spend(result.text_bytes()).map(|()| result)
+    }
+
+    fn branch<'e>(
+        &self,
+        subject: Option<&Expression>,
+        branches: &'e [[Expression; 2]],
+    ) -> Result<Option<&'e Expression>> {
+        let subject = subject.map(|subject| self.evaluate(subject)).transpose()?;
+        for [when, then] in branches {
+            let when = self.evaluate(when)?;
+            if subject.as_ref().map_or(when.is_true(), |subject| equal(subject, &when)) {
+                return Ok(Some(then));
+            }
+        }
+        Ok(None)
+    }
+
+    fn ends(&self, [first, last]: &[Expression; 2]) -> Result<(i64, i64)> {
+        match (self.evaluate(first)?, self.evaluate(last)?) {
+            (Value::Int(first), Value::Int(last)) => Ok((first, last)),
+            _ => fail("both ends of a range must be integers"),
+        }
+    }
+
+    fn access(&self, value: &Value, access: &Access) -> Result<Value> {
+        let walker = self.input.walker();
+        match access {
+            Access::Steps(steps) => walker.get(value, steps),
+            Access::Index(index) => match self.evaluate(index)? {
+                Value::Int(index) => walker.get(value, &[Step::Index(index)]),
+                Value::Text(key) => walker.get(value, &[Step::Key(key)]),
+                other => {
+                    fail(format!("an index must be an integer or a string, not {}", other.kind()))
+                }
+            },
+            Access::Slice(ends) => {
+                let Value::Array(items) = walker.open(value)? else { return Ok(Value::Undefined) };
+                let (first, last) = self.ends(ends)?;
+                let before = position(first, items.len()).saturating_sub(1);
+                walker.budget.pay(
+                    items.iter().take(position(last, items.len())).skip(before).cloned().collect(),
+                )
+            }
+        }
+    }
+}

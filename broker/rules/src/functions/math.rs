@@ -1,0 +1,51 @@
+//! Functions of numbers, and random values.
+
+use super::{Call, Function, function};
+use crate::error::Result;
+use crate::{Value, number};
+
+pub(super) const TABLE: &[Function] = &[
+    function("abs", 1..=1, abs),
+    function("ceil", 1..=1, |call| number::rounded(call.value(0), f64::ceil)),
+    function("floor", 1..=1, |call| number::rounded(call.value(0), f64::floor)),
+    function("round", 1..=1, |call| number::rounded(call.value(0), f64::round)),
+    function("sqrt", 1..=1, |call| Value::float(call.float(0)?.sqrt())),
+    function("exp", 1..=1, |call| Value::float(call.float(0)?.exp())),
+    function("log", 1..=1, |call| Value::float(call.float(0)?.ln())),
+    function("log2", 1..=1, |call| Value::float(call.float(0)?.log2())),
+    function("log10", 1..=1, |call| Value::float(call.float(0)?.log10())),
+    function("sin", 1..=1, |call| Value::float(call.float(0)?.sin())),
+    function("cos", 1..=1, |call| Value::float(call.float(0)?.cos())),
+    function("tan", 1..=1, |call| Value::float(call.float(0)?.tan())),
+    function("asin", 1..=1, |call| Value::float(call.float(0)?.asin())),
+    function("acos", 1..=1, |call| Value::float(call.float(0)?.acos())),
+    function("atan", 1..=1, |call| Value::float(call.float(0)?.atan())),
+    function("sinh", 1..=1, |call| Value::float(call.float(0)?.sinh())),
+    function("cosh", 1..=1, |call| Value::float(call.float(0)?.cosh())),
+    function("tanh", 1..=1, |call| Value::float(call.float(0)?.tanh())),
+    function("asinh", 1..=1, |call| Value::float(call.float(0)?.asinh())),
+    function("acosh", 1..=1, |call| Value::float(call.float(0)?.acosh())),
+    function("atanh", 1..=1, |call| Value::float(call.float(0)?.atanh())),
+    function("power", 2..=2, |call| Value::float(call.float(0)?.powf(call.float(1)?))),
+    function("fmod", 2..=2, |call| Value::float(call.float(0)? % call.float(1)?)),
+    function("random", 0..=0, |call| {
+        Value::float((call.input.draw() % (1 << 53)) as f64 / 2f64.powi(53))
+    }),
+    function("uuid_v4", 0..=0, |call| Ok(uuid(call, "-"))),
+    function("uuid_v4_no_hyphen", 0..=0, |call| Ok(uuid(call, ""))),
+];
+
+fn abs(call: &Call) -> Result<Value> {
+    match call.value(0) {
+        Value::Int(number) => Ok(Value::integer(number.unsigned_abs().into())),
+        Value::Big(digits) => Ok(Value::Big(digits.trim_start_matches('-').into())),
+        _ => Value::float(call.float(0)?.abs()),
+    }
+}
+
+/// Random bits, with the version and the variant of RFC 9562.
+fn uuid(call: &Call, hyphen: &str) -> Value {
+    let bits = (call.input.draw() & !((0xf << 76) | (0b11 << 62))) | (4 << 76) | (0b10 << 62);
+    let hex = format!("{bits:032x}");
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join(hyphen).into()
+}

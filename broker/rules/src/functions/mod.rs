@@ -1,0 +1,252 @@
+//! The table of built-in functions, and the checks of their arguments.
+
+mod bits;
+mod collections;
+mod encoding;
+mod math;
+mod patterns;
+mod sparkplug;
+mod sprintf;
+mod strings;
+mod time;
+mod types;
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use crate::error::{Result, brief, fail, nearest};
+use crate::input::Input;
+use crate::{Map, Value, number};
+
+pub(crate) use encoding::from_hex;
+
+const TABLES: [&[Function]; 9] = [
+    math::TABLE,
+    types::TABLE,
+    strings::TABLE,
+    patterns::TABLE,
+    collections::TABLE,
+    encoding::TABLE,
+    bits::TABLE,
+    time::TABLE,
+    sparkplug::TABLE,
+];
+
+/// The most arguments of a function that takes a list.
+const MANY: usize = 64;
+
+/// How the names of EMQX's other functions start, and why they are absent.
+const ABSENT: [(&str, &str); 5] = [
+    ("schema_", "there is no schema registry"),
+    ("kv_store_", "rules keep no state"),
+    ("proc_dict_", "rules keep no state"),
+    ("getenv", "rules can't read the broker's environment"),
+    (
+        "join_to_sql_values_string",
+        "sinks bind values as parameters; write one placeholder for each",
+    ),
+];
+
+type Run = fn(&Call) -> Result<Value>;
+/// Compiles an argument. It gets `None` for one that is not a constant.
+type Compile = fn(Option<&Value>) -> Result<Prepared>;
+/// The positions of options, and the words that each can be.
+type Options = &'static [(usize, &'static [&'static str])];
+
+#[derive(Debug)]
+pub(crate) struct Function {
+    name: &'static str,
+    arguments: RangeInclusive<usize>,
+    options: Options,
+    compile: Option<(usize, Compile)>,
+    run: Run,
+}
+
+/// An argument that is compiled once, with the statement.
+#[derive(Debug)]
+pub(crate) enum Prepared {
+    Nothing,
+    Regex(Box<regex::bytes::Regex>),
+    Jq(Box<crate::jq::Program>),
+}
+
+const fn function(name: &'static str, arguments: RangeInclusive<usize>, run: Run) -> Function {
+    Function { name, arguments, options: &[], compile: None, run }
+}
+
+/// The names of all built-in functions.
+pub fn function_names() -> impl Iterator<Item = &'static str> {
+    TABLES.into_iter().flatten().map(|function| function.name)
+}
+
+impl Function {
+    const fn options(self, options: Options) -> Self {
+        Self { options, ..self }
+    }
+
+    const fn compiles(self, index: usize, compile: Compile) -> Self {
+        Self { compile: Some((index, compile)), ..self }
+    }
+
+    pub(crate) fn find(name: &str) -> Result<&'static Self, String> {
+        let name = brief(name).to_ascii_lowercase();
+        TABLES.into_iter().flatten().find(|function| function.name == name).ok_or_else(|| {
+            let absent = ABSENT.iter().find(|(start, _)| name.starts_with(start));
+            match (absent, nearest(&name, function_names())) {
+                (Some((_, why)), _) => format!("`{name}` is not supported: {why}"),
+                (_, Some(near)) => format!("there is no function `{name}`; did you mean `{near}`?"),
+                _ => format!("there is no function `{name}`; docs/rule-sql.md lists them"),
+            }
+        })
+    }
+
+    pub(crate) fn check_count(&self, count: usize) -> Result<(), String> {
+        let wanted = match self.arguments.clone().into_inner() {
+            _ if self.arguments.contains(&count) => return Ok(()),
+            (1, 1) => "1 argument".into(),
+            (least, most) if least == most => format!("{least} arguments"),
+            (least, most) => format!("{least} to {most} arguments"),
+        };
+        Err(format!("`{}` takes {wanted}, not {count}", self.name))
+    }
+
+    /// Checks and compiles an argument, as far as that is possible without a message.
+    pub(crate) fn prepare(
+        &self,
+        index: usize,
+        constant: Option<&Value>,
+        prepared: &mut Prepared,
+    ) -> Result<()> {
+        if let Some((_, compile)) = self.compile.filter(|(at, _)| *at == index) {
+            *prepared = compile(constant)?;
+        }
+        constant.map_or(Ok(()), |value| self.check_option(index, value))
+    }
+
+    fn check_option(&self, index: usize, value: &Value) -> Result<()> {
+        match self.options.iter().find(|(at, _)| *at == index) {
+            Some((_, words)) if !value.as_str().is_some_and(|word| words.contains(&word)) => {
+                fail(format!("argument {} must be '{}'", index + 1, words.join("' or '")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn call(
+        &self,
+        arguments: &[Value],
+        prepared: &Prepared,
+        input: &Input,
+    ) -> Result<Value> {
+        let run = || {
+            for (index, argument) in arguments.iter().enumerate() {
+                self.check_option(index, argument)?;
+                input.budget.spend(argument.text_bytes())?;
+            }
+            input.budget.pay((self.run)(&Call { arguments, prepared, input })?)
+        };
+        run().or_else(|error| fail(format!("{}(): {error}", self.name)))
+    }
+}
+
+/// One call. Its methods take the position of an argument, from 0.
+struct Call<'a> {
+    arguments: &'a [Value],
+    prepared: &'a Prepared,
+    input: &'a Input<'a>,
+}
+
+impl Call<'_> {
+    fn has(&self, index: usize) -> bool {
+        index < self.arguments.len()
+    }
+
+    fn value(&self, index: usize) -> &Value {
+        self.arguments.get(index).unwrap_or(&Value::Undefined)
+    }
+
+    /// An argument that the function reads to its full depth.
+    fn whole(&self, index: usize) -> Result<Value> {
+        self.input.budget.pay(self.value(index).clone())
+    }
+
+    fn wrong<T>(&self, index: usize, wanted: &str) -> Result<T> {
+        fail(format!(
+            "argument {} must be {wanted}, and is {}",
+            index + 1,
+            self.value(index).kind()
+        ))
+    }
+
+    fn text(&self, index: usize) -> Result<&str> {
+        self.value(index).as_str().map_or_else(|| self.wrong(index, "a string"), Ok)
+    }
+
+    fn text_or(&self, index: usize, default: &'static str) -> Result<&str> {
+        if self.has(index) { self.text(index) } else { Ok(default) }
+    }
+
+    fn is(&self, index: usize, option: &str) -> bool {
+        self.value(index).as_str() == Some(option)
+    }
+
+    fn bytes(&self, index: usize) -> Result<&[u8]> {
+        self.value(index)
+            .as_bytes()
+            .map_or_else(|| self.wrong(index, "a string or binary data"), Ok)
+    }
+
+    fn float(&self, index: usize) -> Result<f64> {
+        number::approximate(self.value(index)).map_or_else(|| self.wrong(index, "a number"), Ok)
+    }
+
+    fn integer(&self, index: usize) -> Result<i128> {
+        let value = self.value(index);
+        if number::is_integer(value) {
+            number::exact(value)
+        } else {
+            self.wrong(index, "an integer")
+        }
+    }
+
+    fn count(&self, index: usize) -> Result<usize> {
+        usize::try_from(self.integer(index)?)
+            .or_else(|_| fail(format!("argument {} is negative or too large", index + 1)))
+    }
+
+    /// How many elements come before a position that counts from 1.
+    fn before(&self, index: usize) -> Result<usize> {
+        self.count(index)?.checked_sub(1).map_or_else(|| fail("the first position is 1"), Ok)
+    }
+
+    /// An argument, or what it says if it is a string of JSON.
+    fn opened(&self, index: usize) -> Result<Value> {
+        self.input.walker().open(self.value(index))
+    }
+
+    /// A string that has to be JSON.
+    fn json(&self, index: usize) -> Result<Value> {
+        match self.input.payload.get().and_then(|payload| payload.json_of(self.value(index))) {
+            Some(json) => json.cloned(),
+            None => Value::from_json(self.bytes(index)?),
+        }
+    }
+
+    fn array(&self, index: usize) -> Result<Arc<Vec<Value>>> {
+        match self.opened(index)? {
+            Value::Array(items) => Ok(items),
+            _ => self.wrong(index, "an array"),
+        }
+    }
+
+    fn map(&self, index: usize) -> Result<Arc<Map>> {
+        match self.opened(index)? {
+            Value::Map(map) => Ok(map),
+            _ => self.wrong(index, "a map"),
+        }
+    }
+}
+
+fn size(count: usize) -> Result<Value> {
+    Ok(Value::integer(count as i128))
+}

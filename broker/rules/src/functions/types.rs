@@ -1,0 +1,103 @@
+//! Functions that test and convert types, and that supply defaults.
+
+use super::{Call, Function, MANY, function};
+use crate::Value;
+use crate::error::{Result, fail};
+use crate::number::{self, is_integer, is_number};
+use crate::operator::stringify;
+
+/// The most digits after the point, as in EMQX.
+pub(super) const DECIMALS_MAX: usize = 253;
+
+pub(super) const TABLE: &[Function] = &[
+    function("is_null", 1..=1, |call| Ok((*call.value(0) == Value::Undefined).into())),
+    function("is_not_null", 1..=1, |call| Ok((*call.value(0) != Value::Undefined).into())),
+    function("is_null_var", 1..=1, |call| Ok(call.value(0).is_null().into())),
+    function("is_not_null_var", 1..=1, |call| Ok((!call.value(0).is_null()).into())),
+    function("is_str", 1..=1, |call| Ok(call.value(0).as_bytes().is_some().into())),
+    function("is_bool", 1..=1, |call| Ok(matches!(call.value(0), Value::Bool(_)).into())),
+    function("is_num", 1..=1, |call| Ok(is_number(call.value(0)).into())),
+    function("is_int", 1..=1, |call| Ok(is_integer(call.value(0)).into())),
+    function("is_float", 1..=1, |call| {
+        Ok((is_number(call.value(0)) && !is_integer(call.value(0))).into())
+    }),
+    function("is_map", 1..=1, |call| Ok(matches!(call.value(0), Value::Map(_)).into())),
+    function("is_array", 1..=1, |call| Ok(matches!(call.value(0), Value::Array(_)).into())),
+    function("is_empty", 1..=1, is_empty),
+    function("bool", 1..=1, boolean),
+    function("int", 1..=1, |call| number::rounded(&numeric(call)?, f64::floor)),
+    function("float", 1..=2, float),
+    function("float2str", 2..=2, |call| decimals(call).map(Value::from)),
+    function("str", 1..=1, |call| Ok(Value::from(&*stringify(call.value(0))))),
+    function("str_utf8", 1..=1, |call| utf8(call).map(Value::from)),
+    function("str_utf16_le", 1..=1, |call| {
+        Ok(Vec::from_iter(utf8(call)?.encode_utf16().flat_map(u16::to_le_bytes)).into())
+    }),
+    function("map", 1..=1, |call| call.map(0).map(Value::Map)),
+    function("coalesce", 1..=MANY, |call| coalesce(call, Value::is_null)),
+    function("coalesce_ne", 1..=MANY, |call| {
+        coalesce(call, |value| value.is_null() || value.as_str() == Some(""))
+    }),
+];
+
+fn is_empty(call: &Call) -> Result<Value> {
+    if call.is(0, "") {
+        return Ok(true.into());
+    }
+    match call.opened(0)? {
+        Value::Array(items) => Ok(items.is_empty().into()),
+        Value::Map(map) => Ok(map.is_empty().into()),
+        _ => call.wrong(0, "an array or a map"),
+    }
+}
+
+fn boolean(call: &Call) -> Result<Value> {
+    match call.value(0) {
+        Value::Bool(flag) => Ok((*flag).into()),
+        Value::Int(bit @ (0 | 1)) => Ok((*bit == 1).into()),
+        _ if call.is(0, "true") || call.is(0, "false") => Ok(call.is(0, "true").into()),
+        _ => fail("only 0, 1, 'true' and 'false' convert to a boolean"),
+    }
+}
+
+fn numeric(call: &Call) -> Result<Value> {
+    match call.value(0) {
+        Value::Bool(flag) => Ok(Value::Int((*flag).into())),
+        Value::Text(text) => {
+            number::from_text(text).map_or_else(|| fail("the string is not a number"), Ok)
+        }
+        other => Ok(other.clone()),
+    }
+}
+
+fn finite(call: &Call) -> Result<f64> {
+    let float = number::approximate(&numeric(call)?).filter(|float| float.is_finite());
+    float.map_or_else(|| call.wrong(0, "a number in a float's range"), Ok)
+}
+
+fn float(call: &Call) -> Result<Value> {
+    Value::float(if call.has(1) {
+        decimals(call)?.parse().unwrap_or(f64::NAN)
+    } else {
+        finite(call)?
+    })
+}
+
+fn decimals(call: &Call) -> Result<String> {
+    match call.count(1)? {
+        decimals @ ..=DECIMALS_MAX => Ok(number::with_decimals(finite(call)?, decimals)),
+        _ => fail(format!("ask for at most {DECIMALS_MAX} decimals")),
+    }
+}
+
+fn utf8(call: &Call) -> Result<String> {
+    String::from_utf8(stringify(call.value(0)).into()).or_else(|_| call.wrong(0, "UTF-8"))
+}
+
+fn coalesce(call: &Call, is_absent: fn(&Value) -> bool) -> Result<Value> {
+    let values = match call.arguments {
+        [Value::Array(items)] => items,
+        all => all,
+    };
+    Ok(values.iter().find(|value| !is_absent(value)).or(values.last()).cloned().unwrap_or_default())
+}

@@ -1,0 +1,108 @@
+//! Reads, converts and compares numbers. An integer is exact, or the operation fails.
+
+use std::cmp::Ordering;
+
+use crate::error::{Result, fail};
+use crate::{EvalError, Value};
+
+/// Every `f64` can be written with this many significant digits.
+const FLOAT_DIGITS: usize = 17;
+
+/// A number in JSON's syntax.
+pub(crate) fn from_json(text: &str) -> Option<Value> {
+    let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let mantissa = unsigned.split(['e', 'E']).next()?;
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, "0"));
+    if !digits(whole) || !digits(fraction) || (whole.len() > 1 && whole.starts_with('0')) {
+        return None;
+    }
+    if whole.len() == unsigned.len() {
+        return Some(text.parse().map_or_else(|_| Value::Big(text.into()), Value::Int));
+    }
+    let float: f64 = text.parse().ok()?;
+    let significant = mantissa.trim_matches(['0', '.']).bytes().filter(u8::is_ascii_digit).count();
+    let fits = significant == 0 || (significant <= FLOAT_DIGITS && float.is_normal());
+    Some(if fits { Value::Float(float) } else { Value::Big(text.into()) })
+}
+
+/// A number as people write it: also with spaces around it, a plus sign or leading zeros.
+pub(crate) fn from_text(text: &str) -> Option<Value> {
+    let text = text.trim();
+    let sign = if text.starts_with('-') { "-" } else { "" };
+    let mut digits = text.strip_prefix(['+', '-']).unwrap_or(text);
+    while let [b'0', b'0'..=b'9', ..] = digits.as_bytes() {
+        digits = &digits[1..];
+    }
+    from_json(&format!("{sign}{digits}")).filter(|_| !digits.starts_with('-'))
+}
+
+pub(crate) fn is_number(value: &Value) -> bool {
+    matches!(value, Value::Int(_) | Value::Float(_) | Value::Big(_))
+}
+
+pub(crate) fn is_integer(value: &Value) -> bool {
+    match value {
+        Value::Big(digits) => !digits.contains(['.', 'e', 'E']),
+        other => matches!(other, Value::Int(_)),
+    }
+}
+
+pub(crate) fn overflow() -> EvalError {
+    EvalError::new("an integer needs more than 128 bits; round it with float()")
+}
+
+/// The value of an integer.
+pub(crate) fn exact(value: &Value) -> Result<i128> {
+    match value {
+        Value::Int(number) => Ok((*number).into()),
+        Value::Big(digits) if is_integer(value) => digits.parse().map_err(|_| overflow()),
+        other => fail(format!("expected an integer, found {}", other.kind())),
+    }
+}
+
+/// The float nearest to a number. It is infinite for one like `1e999`.
+pub(crate) fn approximate(value: &Value) -> Option<f64> {
+    match value {
+        Value::Int(number) => Some(*number as f64),
+        Value::Float(number) => Some(*number),
+        Value::Big(digits) => digits.parse().ok(),
+        _ => None,
+    }
+}
+
+/// The integer that `round` makes of a number.
+pub(crate) fn rounded(value: &Value, round: fn(f64) -> f64) -> Result<Value> {
+    // From 2^53 on, a float has lost digits before the point that `Big` still has.
+    let limit = 2f64.powi(if matches!(value, Value::Big(_)) { 53 } else { 127 });
+    match approximate(value) {
+        _ if is_integer(value) => Ok(value.clone()),
+        Some(float) if float.abs() < limit => Ok(Value::integer(round(float) as i128)),
+        Some(_) => fail("the number is too large to be rounded exactly"),
+        None => fail(format!("expected a number, found {}", value.kind())),
+    }
+}
+
+/// The order of two numbers, or `None` if one is no number.
+pub(crate) fn compare(left: &Value, right: &Value) -> Option<Ordering> {
+    if let (Value::Int(left), Value::Int(right)) = (left, right) {
+        return Some(left.cmp(right));
+    }
+    let rough = approximate(left)?.partial_cmp(&approximate(right)?)?;
+    if rough.is_ne() || !is_integer(left) || !is_integer(right) {
+        return Some(rough);
+    }
+    // Both round to one float, so they have one sign, and the digits decide.
+    let (left, right) = (left.to_json(), right.to_json());
+    let magnitude = (left.len(), &left).cmp(&(right.len(), &right));
+    Some(if left.starts_with('-') { magnitude.reverse() } else { magnitude })
+}
+
+/// A float with at most `decimals` digits after the point, without needless zeros.
+pub(crate) fn with_decimals(float: f64, decimals: usize) -> String {
+    let mut text = format!("{float:.decimals$}");
+    while decimals > 0 && text.ends_with('0') && !text.ends_with(".0") {
+        text.pop();
+    }
+    text
+}

@@ -1,0 +1,141 @@
+//! The operators between two values.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+use broker_policy::topic;
+
+use crate::error::{Result, fail};
+use crate::{Value, number};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Operator {
+    Or,
+    And,
+    Equal,
+    Unequal,
+    Less,
+    AtMost,
+    Greater,
+    AtLeast,
+    Matches,
+    In,
+    NotIn,
+    Add,
+    Subtract,
+    Multiply,
+    Divide,
+    Quotient,
+    Remainder,
+}
+
+impl Operator {
+    pub(crate) fn apply(self, left: &Value, right: &Value) -> Result<Value> {
+        let ordered = |test: fn(Ordering) -> bool| Ok(order(left, right)?.is_some_and(test).into());
+        match self {
+            Self::Or => Ok((left.is_true() || right.is_true()).into()),
+            Self::And => Ok((left.is_true() && right.is_true()).into()),
+            Self::Equal => Ok(equal(left, right).into()),
+            Self::Unequal => Ok((!equal(left, right)).into()),
+            Self::Less => ordered(Ordering::is_lt),
+            Self::AtMost => ordered(Ordering::is_le),
+            Self::Greater => ordered(Ordering::is_gt),
+            Self::AtLeast => ordered(Ordering::is_ge),
+            Self::Matches => {
+                let texts = left.as_str().zip(right.as_str());
+                Ok(texts.is_some_and(|(name, filter)| topic::matches(filter, name)).into())
+            }
+            Self::In | Self::NotIn => {
+                let Value::Array(items) = right else {
+                    return fail(format!("IN needs an array, not {}", right.kind()));
+                };
+                Ok((items.iter().any(|item| equal(left, item)) == (self == Self::In)).into())
+            }
+            Self::Add if left.as_bytes().or(right.as_bytes()).is_some() => {
+                Ok([stringify(left), stringify(right)].concat().into())
+            }
+            Self::Add => calculate(left, right, i128::checked_add, |a, b| a + b),
+            Self::Subtract => calculate(left, right, i128::checked_sub, |a, b| a - b),
+            Self::Multiply => calculate(left, right, i128::checked_mul, |a, b| a * b),
+            _ if number::approximate(right) == Some(0.0) => fail("division by zero"),
+            Self::Divide => on_floats(left, right, |a, b| a / b),
+            Self::Quotient => on_integers(left, right, i128::checked_div),
+            Self::Remainder => on_integers(left, right, i128::checked_rem),
+        }
+    }
+}
+
+type Checked = fn(i128, i128) -> Option<i128>;
+
+fn calculate(
+    left: &Value,
+    right: &Value,
+    exact: Checked,
+    float: fn(f64, f64) -> f64,
+) -> Result<Value> {
+    if number::is_integer(left) && number::is_integer(right) {
+        on_integers(left, right, exact)
+    } else {
+        on_floats(left, right, float)
+    }
+}
+
+fn on_integers(left: &Value, right: &Value, apply: Checked) -> Result<Value> {
+    apply(number::exact(left)?, number::exact(right)?)
+        .map(Value::integer)
+        .ok_or_else(number::overflow)
+}
+
+fn on_floats(left: &Value, right: &Value, apply: fn(f64, f64) -> f64) -> Result<Value> {
+    match number::approximate(left).zip(number::approximate(right)) {
+        Some((left, right)) => Value::float(apply(left, right)),
+        None => fail(format!("can't calculate with {} and {}", left.kind(), right.kind())),
+    }
+}
+
+/// What `str()` makes of a value.
+pub(crate) fn stringify(value: &Value) -> Cow<'_, [u8]> {
+    match value {
+        Value::Undefined => Cow::Borrowed(b"undefined"),
+        Value::Float(float) => number::with_decimals(*float, 10).into_bytes().into(),
+        other => other.to_bytes(),
+    }
+}
+
+/// The operator `=`. A string is converted if it meets a number, a boolean or `null`.
+pub(crate) fn equal(left: &Value, right: &Value) -> bool {
+    match (left, right) {
+        (Value::Array(a), Value::Array(b)) => {
+            a.len() == b.len() && a.iter().zip(b.iter()).all(|(a, b)| equal(a, b))
+        }
+        (Value::Map(a), Value::Map(b)) => {
+            a.len() == b.len() && a.iter().all(|(key, a)| b.get(key).is_some_and(|b| equal(a, b)))
+        }
+        (Value::Text(text), word @ (Value::Bool(_) | Value::Null))
+        | (word @ (Value::Bool(_) | Value::Null), Value::Text(text)) => **text == word.to_json(),
+        _ => compare(left, right).map_or_else(|| left == right, Ordering::is_eq),
+    }
+}
+
+fn compare(left: &Value, right: &Value) -> Option<Ordering> {
+    if let Some((left, right)) = left.as_bytes().zip(right.as_bytes()) {
+        return Some(left.cmp(right));
+    }
+    match (left, right) {
+        (Value::Bool(left), Value::Bool(right)) => Some(left.cmp(right)),
+        (Value::Text(text), _) => number::compare(&number::from_text(text)?, right),
+        (_, Value::Text(text)) => number::compare(left, &number::from_text(text)?),
+        _ => number::compare(left, right),
+    }
+}
+
+/// A missing value is neither less nor greater. Values that have no order are an error, because
+/// `false` would hide the message.
+fn order(left: &Value, right: &Value) -> Result<Option<Ordering>> {
+    match compare(left, right) {
+        None if !left.is_null() && !right.is_null() => {
+            fail(format!("can't compare {} with {}", left.kind(), right.kind()))
+        }
+        order => Ok(order),
+    }
+}

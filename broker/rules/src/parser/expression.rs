@@ -1,0 +1,292 @@
+//! Parses expressions by the binding power of their operators (Pratt's method).
+
+use broker_policy::topic;
+
+use super::lexer::Kind;
+use super::{Parsed, Parser};
+use crate::expression::{Access, Expression};
+use crate::functions::{Function, Prepared};
+use crate::input::{COMMON_FIELDS, MESSAGE_FIELDS};
+use crate::limits::DEPTH_MAX;
+use crate::operator::Operator;
+use crate::path::Step;
+use crate::{Path, Value, number};
+
+/// The most regular expressions and jq programs in a statement.
+const COMPILED_MAX: usize = 64;
+/// The most keys that a statement copies to read maps of nested aliases.
+const MEMBERS_MAX: usize = 16_384;
+
+const NOT_POWER: u8 = 3;
+const SIGN_POWER: u8 = 7;
+const OPERATORS: [(&str, Operator, u8); 18] = [
+    ("or", Operator::Or, 1),
+    ("and", Operator::And, 2),
+    ("=", Operator::Equal, 4),
+    ("!=", Operator::Unequal, 4),
+    ("<>", Operator::Unequal, 4),
+    ("<", Operator::Less, 4),
+    ("<=", Operator::AtMost, 4),
+    (">", Operator::Greater, 4),
+    (">=", Operator::AtLeast, 4),
+    ("=~", Operator::Matches, 4),
+    ("in", Operator::In, 4),
+    ("not", Operator::NotIn, 4),
+    ("+", Operator::Add, 5),
+    ("-", Operator::Subtract, 5),
+    ("*", Operator::Multiply, 6),
+    ("/", Operator::Divide, 6),
+    ("div", Operator::Quotient, 6),
+    ("mod", Operator::Remainder, 6),
+];
+
+impl Parser<'_> {
+    pub(super) fn expression(&mut self) -> Parsed<Expression> {
+        self.tighter_than(0)
+    }
+
+    fn tighter_than(&mut self, floor: u8) -> Parsed<Expression> {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX {
+            return self
+                .refuse(self.peek(0).at, format!("nest expressions at most {DEPTH_MAX} deep"));
+        }
+        let first = self.prefixed()?;
+        let mut rest = Vec::new();
+        while let Some(&(_, operator, power)) =
+            OPERATORS.iter().find(|(text, _, power)| *power > floor && self.peek(0).is(text))
+        {
+            self.take();
+            rest.push((operator, self.right_side(operator, power)?));
+        }
+        self.depth -= 1;
+        Ok(if rest.is_empty() { first } else { Expression::Chain(first.into(), rest) })
+    }
+
+    fn right_side(&mut self, operator: Operator, power: u8) -> Parsed<Expression> {
+        if operator == Operator::NotIn {
+            self.expect("IN")?;
+        }
+        if matches!(operator, Operator::In | Operator::NotIn) && self.eat("(") {
+            return self.list(")").map(|(_, items)| Expression::Array(items));
+        }
+        let at = self.peek(0).at;
+        let right = self.tighter_than(power)?;
+        if let (Operator::Matches, Expression::Constant(Value::Text(filter))) = (operator, &right) {
+            topic::validate_filter(filter).or_else(|error| self.refuse(at, error.to_string()))?;
+        }
+        Ok(right)
+    }
+
+    fn prefixed(&mut self) -> Parsed<Expression> {
+        if self.eat("NOT") {
+            return Ok(Expression::Not(self.tighter_than(NOT_POWER)?.into()));
+        }
+        if self.peek(0).is("-") || self.peek(0).is("+") {
+            let sign = self.take().text;
+            if self.peek(0).kind == Kind::Number {
+                return self.number(sign);
+            }
+            let factor = Expression::Constant(Value::Int(if sign == "-" { -1 } else { 1 }));
+            return Ok(Expression::Chain(
+                self.tighter_than(SIGN_POWER)?.into(),
+                vec![(Operator::Multiply, factor)],
+            ));
+        }
+        let base = self.primary()?;
+        let mut accesses = Vec::new();
+        while let Some(access) = self.access()? {
+            accesses.push(access);
+        }
+        Ok(if accesses.is_empty() { base } else { Expression::Access(base.into(), accesses) })
+    }
+
+    fn access(&mut self) -> Parsed<Option<Access>> {
+        if let Some(step) = self.step()? {
+            return Ok(Some(Access::Steps(vec![step])));
+        }
+        if !self.eat("[") {
+            return Ok(None);
+        }
+        let (first, last) = (self.expression()?, self.clause("..")?);
+        self.expect("]")?;
+        Ok(Some(match last {
+            Some(last) => Access::Slice([first, last]),
+            None => Access::Index(first),
+        }))
+    }
+
+    fn primary(&mut self) -> Parsed<Expression> {
+        let words = [
+            ("true", true.into()),
+            ("false", false.into()),
+            ("null", Value::Null),
+            ("undefined", Value::Undefined),
+        ];
+        if let Some((_, value)) = words.into_iter().find(|(word, _)| self.eat(word)) {
+            return Ok(Expression::Constant(value));
+        }
+        match self.peek(0).kind {
+            Kind::Number => self.number(""),
+            Kind::Quoted => Ok(Expression::Constant(self.take().content().into())),
+            _ if self.eat("(") => {
+                self.expression().and_then(|inner| self.expect(")").map(|()| inner))
+            }
+            _ if self.eat("[") => self.array(),
+            _ if self.eat("CASE") => self.case(),
+            _ if !self.at_name() => self.expected("a field, a value or a function"),
+            _ if self.peek(1).is("(") => self.call(),
+            _ => self.reference(),
+        }
+    }
+
+    fn number(&mut self, sign: &str) -> Parsed<Expression> {
+        let Some(value) = number::from_text(&format!("{sign}{}", self.peek(0).text)) else {
+            return self.expected("a decimal number");
+        };
+        self.take();
+        Ok(Expression::Constant(value))
+    }
+
+    /// Expressions between commas up to `close`, and where each starts.
+    fn list(&mut self, close: &str) -> Parsed<(Vec<usize>, Vec<Expression>)> {
+        let (mut offsets, mut items) = (Vec::new(), Vec::new());
+        while !self.eat(close) {
+            if !items.is_empty() && !self.eat(",") {
+                return self.expected(&format!("a comma or `{close}`"));
+            }
+            offsets.push(self.peek(0).at);
+            items.push(self.expression()?);
+        }
+        Ok((offsets, items))
+    }
+
+    fn array(&mut self) -> Parsed<Expression> {
+        if self.eat("]") {
+            return Ok(Expression::Array(Vec::new()));
+        }
+        let first = self.expression()?;
+        if let Some(last) = self.clause("..")? {
+            return self.expect("]").map(|()| Expression::Range([first, last].into()));
+        }
+        let mut items = vec![first];
+        while let Some(item) = self.clause(",")? {
+            items.push(item);
+        }
+        self.expect("]").map(|()| Expression::Array(items))
+    }
+
+    fn case(&mut self) -> Parsed<Expression> {
+        let subject = if self.peek(0).is("WHEN") { None } else { Some(self.expression()?.into()) };
+        let mut branches = Vec::new();
+        while let Some(when) = self.clause("WHEN")? {
+            self.expect("THEN")?;
+            branches.push([when, self.expression()?]);
+        }
+        if branches.is_empty() {
+            return self.expected("`WHEN`");
+        }
+        let otherwise =
+            self.clause("ELSE")?.unwrap_or(Expression::Constant(Value::Undefined)).into();
+        self.expect("END").map(|()| Expression::Case { subject, branches, otherwise })
+    }
+
+    fn call(&mut self) -> Parsed<Expression> {
+        let name = self.take();
+        let function =
+            Function::find(name.text).or_else(|message| self.refuse(name.at, message))?;
+        self.expect("(")?;
+        let (offsets, arguments) = self.list(")")?;
+        function.check_count(arguments.len()).or_else(|message| self.refuse(name.at, message))?;
+        let mut prepared = Prepared::Nothing;
+        for (index, (argument, at)) in arguments.iter().zip(offsets).enumerate() {
+            let constant =
+                if let Expression::Constant(value) = argument { Some(value) } else { None };
+            function
+                .prepare(index, constant, &mut prepared)
+                .or_else(|error| self.refuse(at, error.to_string()))?;
+        }
+        self.compiled += usize::from(!matches!(prepared, Prepared::Nothing));
+        if self.compiled > COMPILED_MAX {
+            return self.refuse(
+                name.at,
+                format!("use at most {COMPILED_MAX} regular expressions and jq programs"),
+            );
+        }
+        Ok(Expression::Call(function, arguments, prepared))
+    }
+
+    /// A path that starts at the latest alias that fits, or else at a field.
+    fn reference(&mut self) -> Parsed<Expression> {
+        let token = self.peek(0);
+        let Path(mut steps) = self.path()?;
+        let is_field = COMMON_FIELDS.contains(&token.text) || MESSAGE_FIELDS.contains(&token.text);
+        let members: Vec<_> = (self.aliases.iter().enumerate())
+            .filter_map(|(slot, alias)| {
+                Some((alias.0.strip_prefix(steps.as_slice())?.to_vec(), slot))
+            })
+            .collect();
+        let whole = self.aliases.iter().rposition(|alias| steps.starts_with(&alias.0));
+        let (base, used, slot) = match (whole, members.last()) {
+            (Some(slot), _) => (Expression::Alias(slot), self.aliases[slot].0.len(), Some(slot)),
+            (None, Some(&(_, slot))) if !is_field => {
+                self.members += members.iter().map(|(steps, _)| steps.len()).sum::<usize>();
+                if self.members > MEMBERS_MAX {
+                    return self.refuse(
+                        token.at,
+                        "nested aliases are read too often; give the map one alias",
+                    );
+                }
+                (Expression::Aliases(members), steps.len(), Some(slot))
+            }
+            _ => {
+                self.fields.push(token);
+                (Expression::Field(token.text.into()), 1, None)
+            }
+        };
+        self.alias_read = self.alias_read.max(slot);
+        steps.drain(..used);
+        Ok(if steps.is_empty() {
+            base
+        } else {
+            Expression::Access(base.into(), vec![Access::Steps(steps)])
+        })
+    }
+
+    /// A name, and the keys and plain indexes after it.
+    pub(super) fn path(&mut self) -> Parsed<Path> {
+        let at = self.peek(0).at;
+        let mut steps = vec![self.key()?];
+        while let Some(step) = self.step()? {
+            steps.push(step);
+        }
+        if steps.len() > DEPTH_MAX {
+            return self.refuse(at, format!("a path has at most {DEPTH_MAX} levels"));
+        }
+        Ok(Path(steps))
+    }
+
+    fn key(&mut self) -> Parsed<Step> {
+        match self.peek(0).kind {
+            Kind::Word | Kind::Quoted => Ok(Step::Key(self.take().content().into())),
+            _ => self.expected("a name"),
+        }
+    }
+
+    fn step(&mut self) -> Parsed<Option<Step>> {
+        if self.eat(".") {
+            return self.key().map(Some);
+        }
+        let in_brackets = self.peek(0).is("[") && self.peek(2).is("]");
+        match self.peek(1).text.parse().ok().filter(|_| in_brackets) {
+            Some(0) => {
+                self.refuse(self.peek(1).at, "the first element of an array has the index 1")
+            }
+            Some(index) => {
+                self.next += 3;
+                Ok(Some(Step::Index(index)))
+            }
+            None => Ok(None),
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! Parses a statement, resolves its names, and checks what is known without a message.
+
+mod expression;
+mod lexer;
+
+use broker_policy::topic;
+
+use crate::error::{brief, nearest};
+use crate::expression::Expression;
+use crate::limits::SOURCE_BYTES_MAX;
+use crate::path::Step;
+use crate::query::{Column, Each, Statement};
+use crate::{Event, Path, SyntaxError};
+use lexer::{Kind, Token};
+
+type Parsed<T> = Result<T, SyntaxError>;
+
+/// The most sources after `FROM`.
+const SOURCES_MAX: usize = 256;
+/// The most entries in a list of columns.
+const COLUMNS_MAX: usize = 512;
+
+const KEYWORDS: [&str; 18] = [
+    "select", "foreach", "do", "incase", "from", "where", "as", "case", "when", "then", "else",
+    "end", "and", "or", "not", "in", "div", "mod",
+];
+
+pub(crate) fn parse(source: &str) -> Parsed<Statement> {
+    let mut parser = Parser { source, ..Parser::default() };
+    if source.len() > SOURCE_BYTES_MAX {
+        return parser
+            .refuse(0, format!("the SQL is longer than {SOURCE_BYTES_MAX} bytes; shorten it"));
+    }
+    parser.tokens = lexer::tokens(source)?;
+    let statement = parser.statement()?;
+    parser.check_fields(&statement)?;
+    Ok(statement)
+}
+
+#[derive(Default)]
+struct Parser<'a> {
+    source: &'a str,
+    tokens: Vec<Token<'a>>,
+    next: usize,
+    depth: usize,
+    /// The aliases in scope. Their values have the same positions when the statement runs.
+    aliases: Vec<Path>,
+    /// The last of them that an expression has read.
+    alias_read: Option<usize>,
+    /// Names that must be fields. They are checked once the sources are known.
+    fields: Vec<Token<'a>>,
+    /// How many regular expressions and jq programs are compiled.
+    compiled: usize,
+    /// How many keys of nested aliases are copied.
+    members: usize,
+}
+
+impl<'a> Parser<'a> {
+    fn peek(&self, ahead: usize) -> Token<'a> {
+        let end = || Token { kind: Kind::End, text: "", at: self.end_of(self.tokens.len()) };
+        self.tokens.get(self.next + ahead).copied().unwrap_or_else(end)
+    }
+
+    /// Where the first `count` tokens end.
+    fn end_of(&self, count: usize) -> usize {
+        self.tokens.iter().take(count).next_back().map_or(0, |last| last.at + last.text.len())
+    }
+
+    fn take(&mut self) -> Token<'a> {
+        let token = self.peek(0);
+        self.next += 1;
+        token
+    }
+
+    fn eat(&mut self, text: &str) -> bool {
+        let found = self.peek(0).is(text);
+        self.next += usize::from(found);
+        found
+    }
+
+    fn expect(&mut self, text: &str) -> Parsed<()> {
+        if self.eat(text) { Ok(()) } else { self.expected(&format!("`{text}`")) }
+    }
+
+    fn expected<T>(&self, what: &str) -> Parsed<T> {
+        let token = self.peek(0);
+        let found = match token.kind {
+            Kind::End => "the end".into(),
+            _ if token.is("like") => "LIKE; use regex_match(), or `=~` for topics".into(),
+            _ if token.is("is") => "IS; use is_null() or is_not_null()".into(),
+            _ => format!("`{}`", brief(token.text)),
+        };
+        self.refuse(token.at, format!("expected {what}, found {found}"))
+    }
+
+    fn refuse<T>(&self, at: usize, message: impl Into<String>) -> Parsed<T> {
+        Err(SyntaxError::at(self.source, at, message))
+    }
+
+    fn at_name(&self) -> bool {
+        let token = self.peek(0);
+        token.kind == Kind::Word && !KEYWORDS.iter().any(|keyword| token.is(keyword))
+    }
+
+    fn statement(&mut self) -> Parsed<Statement> {
+        let is_each = self.eat("FOREACH");
+        if !is_each && !self.eat("SELECT") {
+            return self.expected("`SELECT` or `FOREACH`");
+        }
+        let mut statement = Statement { columns: self.columns()?, ..Statement::default() };
+        if is_each {
+            statement.each = Some(self.each(statement.columns.pop())?);
+        }
+        if !self.eat("FROM") {
+            return self.expected("a comma, `AS` or `FROM`");
+        }
+        self.source(&mut statement)?;
+        while self.eat(",") {
+            self.source(&mut statement)?;
+        }
+        self.alias_read = None;
+        statement.condition = self.clause("WHERE")?;
+        let mut aliased = (1..)
+            .zip(&statement.columns)
+            .filter(|(_, column)| matches!(column, Column::One { aliased: true, .. }));
+        statement.needed =
+            self.alias_read.and_then(|slot| aliased.nth(slot)).map_or(0, |(count, _)| count);
+        self.eat(";");
+        if self.peek(0).kind == Kind::End {
+            Ok(statement)
+        } else {
+            self.expected("the end of the statement")
+        }
+    }
+
+    /// The expression after a keyword, if that comes next.
+    fn clause(&mut self, keyword: &str) -> Parsed<Option<Expression>> {
+        self.eat(keyword).then(|| self.expression()).transpose()
+    }
+
+    fn each(&mut self, last: Option<Column>) -> Parsed<Each> {
+        let Some(Column::One { value: array, name, aliased }) = last else {
+            return self.refuse(
+                self.end_of(self.next) - 1,
+                "FOREACH needs an array, such as `payload.readings`",
+            );
+        };
+        let item = if aliased { name } else { Path::named("item") };
+        if !aliased {
+            self.aliases.push(item.clone());
+        }
+        let with_item = self.aliases.len();
+        let columns = if self.eat("DO") { self.columns()? } else { Vec::new() };
+        self.aliases.truncate(with_item);
+        let condition = self.clause("INCASE")?;
+        self.aliases.pop();
+        Ok(Each { array, item, columns, condition })
+    }
+
+    fn columns(&mut self) -> Parsed<Vec<Column>> {
+        let mut columns = vec![self.column()?];
+        while self.eat(",") {
+            if columns.len() == COLUMNS_MAX {
+                return self
+                    .refuse(self.peek(0).at, format!("select at most {COLUMNS_MAX} columns"));
+            }
+            columns.push(self.column()?);
+        }
+        Ok(columns)
+    }
+
+    fn column(&mut self) -> Parsed<Column> {
+        if self.eat("*") {
+            return Ok(Column::All);
+        }
+        let (start, at) = (self.next, self.peek(0).at);
+        let path = if self.at_name() { Some(self.path()?) } else { None };
+        let path_end = std::mem::replace(&mut self.next, start);
+        let value = self.expression()?;
+        let is_writable = |path: &Path| path.0.iter().all(Step::is_writable);
+        if !self.eat("AS") {
+            let path = path.filter(|path| path_end == self.next && is_writable(path));
+            let name =
+                path.unwrap_or_else(|| Path::named(&self.source[at..self.end_of(self.next)]));
+            return Ok(Column::One { value, name, aliased: false });
+        }
+        let first = self.peek(0);
+        if first.is("FROM") {
+            return self.expected("a name");
+        }
+        let name = self.path()?;
+        if !is_writable(&name) {
+            return self.refuse(first.at, "an index in an alias must be a small positive number");
+        }
+        self.aliases.push(name.clone());
+        Ok(Column::One { value, name, aliased: true })
+    }
+
+    fn source(&mut self, statement: &mut Statement) -> Parsed<()> {
+        if self.peek(0).kind != Kind::Quoted {
+            return self.expected("a topic filter in quotes, such as \"devices/#\"");
+        }
+        let token = self.take();
+        add_source(statement, token.content()).or_else(|message| self.refuse(token.at, message))
+    }
+
+    fn check_fields(&self, statement: &Statement) -> Parsed<()> {
+        let unknown =
+            self.fields.iter().find(|token| !statement.fields().any(|field| field == token.text));
+        let Some(token) = unknown else { return Ok(()) };
+        let name = brief(token.text);
+        let known = statement.fields().chain(self.aliases.iter().filter_map(Path::root));
+        let hint = match nearest(name, known) {
+            _ if statement.each.as_ref().is_some_and(|each| each.item.root() == Some(name)) => {
+                "only DO and INCASE see the element".into()
+            }
+            Some(near) if near == name => "define the alias before you use it".into(),
+            Some(near) => format!("did you mean `{near}`?"),
+            None => format!(
+                "write `payload.{name}` for a member of the payload, or '{name}' for a string"
+            ),
+        };
+        self.refuse(token.at, format!("the rule's sources have no field `{name}`; {hint}"))
+    }
+}
+
+fn add_source(statement: &mut Statement, filter: String) -> Result<(), String> {
+    topic::validate_filter(&filter).map_err(|error| error.to_string())?;
+    match filter.split('/').next() {
+        Some("$events") => {
+            let wanted =
+                |event: &Event| event.topics().iter().any(|name| topic::matches(&filter, name));
+            if !Event::ALL.iter().any(wanted) {
+                return Err(format!(
+                    "there is no such event; use one of: {}",
+                    Event::ALL.map(Event::topic).join(", ")
+                ));
+            }
+            let all = Event::ALL.into_iter();
+            statement.events =
+                all.filter(|event| wanted(event) || statement.events.contains(event)).collect();
+        }
+        Some("$bridges" | "$sources") => {
+            return Err("name the local topics that the bridge publishes to".into());
+        }
+        Some(prefix @ ("$share" | "$queue" | "$exclusive" | "$delayed")) => {
+            return Err(format!("a rule reads plain topic filters; remove the prefix `{prefix}`"));
+        }
+        _ if statement.filters.contains(&filter) => {}
+        _ if statement.filters.len() == SOURCES_MAX => {
+            return Err(format!("a rule has at most {SOURCES_MAX} topic filters; use wildcards"));
+        }
+        _ => statement.filters.push(filter),
+    }
+    Ok(())
+}

@@ -1,0 +1,234 @@
+//! A checked statement, and how it turns a message into rows.
+
+use std::sync::Arc;
+
+use broker_policy::topic;
+
+use crate::error::{Result, brief, fail};
+use crate::expression::{Expression, Scope};
+use crate::input::{COMMON_FIELDS, Input, MESSAGE_FIELDS};
+use crate::limits::ROWS_MAX;
+use crate::row::Unselected;
+use crate::{
+    Context, EvalError, Event, Map, Message, Path, Row, SyntaxError, Template, Value, parser,
+};
+
+/// A `SELECT` or `FOREACH` statement. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Query(Arc<Statement>);
+
+#[derive(Debug, Default)]
+pub(crate) struct Statement {
+    /// The list after `SELECT`, or the list after `FOREACH` without its last entry.
+    pub(crate) columns: Vec<Column>,
+    pub(crate) each: Option<Each>,
+    pub(crate) filters: Vec<String>,
+    pub(crate) events: Vec<Event>,
+    pub(crate) condition: Option<Expression>,
+    /// How many columns come before the condition, because it reads their aliases.
+    pub(crate) needed: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Each {
+    pub(crate) array: Expression,
+    pub(crate) item: Path,
+    /// The list after `DO`. It is empty without that clause.
+    pub(crate) columns: Vec<Column>,
+    pub(crate) condition: Option<Expression>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Column {
+    All,
+    One { value: Expression, name: Path, aliased: bool },
+}
+
+impl Column {
+    pub(crate) fn name(&self) -> Option<&Path> {
+        match self {
+            Self::All => None,
+            Self::One { name, .. } => Some(name),
+        }
+    }
+}
+
+impl Statement {
+    /// The fields of all its sources.
+    pub(crate) fn fields<'a>(&self) -> impl Iterator<Item = &'a str> {
+        let of_messages = MESSAGE_FIELDS.into_iter().filter(|_| !self.filters.is_empty());
+        let of_events = self.events.iter().flat_map(|event| event.fields());
+        COMMON_FIELDS
+            .into_iter()
+            .chain(of_messages)
+            .chain(of_events)
+            .map(|name| -> &'a str { name })
+    }
+}
+
+impl Query {
+    /// Parses a statement, and checks its sources, fields and functions.
+    ///
+    /// # Errors
+    /// The first mistake.
+    pub fn parse(sql: &str) -> Result<Self, SyntaxError> {
+        parser::parse(sql).map(|statement| Self(Arc::new(statement)))
+    }
+
+    /// The topic filters after `FROM`, each once, without the events.
+    pub fn filters(&self) -> &[String] {
+        &self.0.filters
+    }
+
+    /// The events after `FROM`, each once.
+    pub fn events(&self) -> &[Event] {
+        &self.0.events
+    }
+
+    /// Whether `FROM` covers the topic of a message or an event.
+    pub fn reads(&self, topic: &str) -> bool {
+        match Event::from_topic(topic) {
+            Some(event) => self.events().contains(&event),
+            None => self.filters().iter().any(|filter| topic::matches(filter, topic)),
+        }
+    }
+
+    /// The rows for a message: none if `WHERE` rejects it. The caller has matched its topic.
+    ///
+    /// # Errors
+    /// The message doesn't fit the statement, or exceeds a limit. Trying again doesn't help.
+    pub fn run(&self, message: &Message, context: &Context) -> Result<Vec<Row>, EvalError> {
+        let statement = &*self.0;
+        let mut scope = Scope { input: Input::new(message, context)?, aliases: Vec::new() };
+        let mut fields = Value::Undefined;
+        let (before, after) = statement.columns.split_at(statement.needed);
+        select(&mut scope, before, &mut fields)?;
+        if !holds(&scope, "WHERE", statement.condition.as_ref())? {
+            return Ok(Vec::new());
+        }
+        select(&mut scope, after, &mut fields)?;
+        match &statement.each {
+            None => Ok(vec![Row::new(message.id, fields, &scope.input, None)]),
+            Some(each) => each.run(&mut scope, message.id, &fields),
+        }
+    }
+
+    /// Checks that a template names only `id` and what the statement selects.
+    ///
+    /// # Errors
+    /// The first other placeholder, with its place in the template.
+    pub fn check(&self, template: &Template) -> Result<(), SyntaxError> {
+        let Some(names) = self.names() else { return Ok(()) };
+        let overlaps = |path: &Path, name: &Path| path.0.iter().zip(&name.0).all(|(a, b)| a == b);
+        template.check(|path| {
+            (!names.iter().any(|name| overlaps(path, name))).then(|| {
+                let known: Vec<_> =
+                    names.iter().take(32).map(|name| brief(&name.to_string()).to_owned()).collect();
+                format!(
+                    "the rule doesn't select `{}`; add it to the SQL, or use one of: {}",
+                    brief(&path.to_string()),
+                    known.join(", ")
+                )
+            })
+        })
+    }
+
+    /// The names in a row, unless they depend on the message.
+    fn names(&self) -> Option<Vec<Path>> {
+        let statement = &*self.0;
+        let columns = statement.each.as_ref().map_or(&statement.columns, |each| &each.columns);
+        let mut names: Vec<_> = columns.iter().filter_map(Column::name).cloned().collect();
+        if names.len() == columns.len() {
+            names.push(Path::named("id"));
+        } else {
+            names.extend(statement.fields().map(Path::named));
+            if let Some(each) = &statement.each {
+                names.extend(
+                    statement.columns.iter().filter_map(Column::name).chain([&each.item]).cloned(),
+                );
+            }
+        }
+        (!columns.is_empty()).then_some(names)
+    }
+}
+
+impl Each {
+    fn items(&self, scope: &Scope) -> Result<Arc<Vec<Value>>> {
+        let array = scope.evaluate(&self.array)?;
+        match scope.input.walker().open(&array)? {
+            Value::Array(items) if items.len() <= ROWS_MAX => Ok(items),
+            Value::Array(_) => fail(format!("the array has more than {ROWS_MAX} elements")),
+            Value::Undefined | Value::Null => Ok(Arc::default()),
+            other => fail(format!("expected an array, found {}", other.kind())),
+        }
+    }
+
+    /// `named` holds the entries of `FOREACH` before the array.
+    fn run(&self, scope: &mut Scope, id: i64, named: &Value) -> Result<Vec<Row>> {
+        let items = self.items(scope).or_else(|error| fail(format!("FOREACH: {error}")))?;
+        let outer = self.columns.is_empty().then(|| Arc::new(merged(scope.input.all(), named)));
+        let selects_all = self.columns.iter().any(|column| matches!(column, Column::All));
+        let aliases = scope.aliases.len();
+        let mut rows = Vec::new();
+        for item in items.iter() {
+            scope.aliases.truncate(aliases);
+            scope.aliases.push(item.clone());
+            if !holds(scope, "INCASE", self.condition.as_ref())? {
+                continue;
+            }
+            let mut fields =
+                if selects_all { scope.input.budget.pay(named.clone())? } else { Value::Undefined };
+            if selects_all || outer.is_some() {
+                scope.input.walker().put(
+                    &mut fields,
+                    &self.item.0,
+                    scope.input.budget.pay(item.clone())?,
+                )?;
+            }
+            select(scope, &self.columns, &mut fields)?;
+            let unselected = outer.clone().map(|outer| Unselected {
+                item: fields.clone(),
+                outer,
+                rows: items.len(),
+            });
+            if unselected.is_some() && matches!(item, Value::Map(_)) {
+                fields = item.clone();
+            }
+            rows.push(Row::new(id, fields, &scope.input, unselected));
+        }
+        Ok(rows)
+    }
+}
+
+fn merged(mut map: Map, over: &Value) -> Map {
+    if let Value::Map(over) = over {
+        map.extend(over.iter().map(|(key, value)| (key.clone(), value.clone())));
+    }
+    map
+}
+
+fn holds(scope: &Scope, clause: &str, condition: Option<&Expression>) -> Result<bool> {
+    let Some(condition) = condition else { return Ok(true) };
+    scope
+        .evaluate(condition)
+        .map(|value| value.is_true())
+        .or_else(|error| fail(format!("{clause}: {error}")))
+}
+
+/// Adds columns to `fields`, and their aliases to the scope.
+fn select(scope: &mut Scope, columns: &[Column], fields: &mut Value) -> Result<()> {
+    for column in columns {
+        let Column::One { value, name, aliased } = column else {
+            *fields = scope.input.budget.pay(merged(scope.input.all(), fields).into())?;
+            continue;
+        };
+        let value = scope.evaluate(value).and_then(|value| scope.input.budget.pay(value));
+        let value =
+            value.or_else(|error| fail(format!("`{}`: {error}", brief(&name.to_string()))))?;
+        if *aliased {
+            scope.aliases.push(value.clone());
+        }
+        scope.input.walker().put(fields, &name.0, value)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,265 @@
+//! Text with `${placeholders}` that a row fills.
+
+use crate::error::{Result, brief, fail};
+use crate::limits::{DEPTH_MAX, SOURCE_BYTES_MAX, WORK_BYTES_MAX};
+use crate::path::Step;
+use crate::{EvalError, Path, Row, SyntaxError, Value, json};
+
+/// A piece of a template.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// Text that the rule's author wrote. It is never empty.
+    Text(String),
+    /// A placeholder.
+    Field(Path),
+}
+
+/// A parsed template.
+#[derive(Clone, Debug)]
+pub struct Template {
+    source: String,
+    parts: Vec<Part>,
+    /// Where each placeholder starts in the source.
+    offsets: Vec<usize>,
+    /// Where each placeholder stands, if the template is JSON.
+    places: Option<Vec<Place>>,
+}
+
+/// The place of a placeholder in JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Place {
+    Value,
+    /// Alone in a string that is no key.
+    WholeString,
+    InString,
+    /// After a backslash, which would cancel the escape of the value's first character.
+    InEscape,
+}
+
+impl Template {
+    /// Parses text with placeholders such as `${a.b[1]}`. `${.}` is the whole row, `${$}` a dollar sign.
+    ///
+    /// # Errors
+    /// The text is too long, or a placeholder is malformed.
+    pub fn parse(text: &str) -> Result<Self, SyntaxError> {
+        let error = |at, message: &str| SyntaxError::at(text, at, message);
+        if text.len() > SOURCE_BYTES_MAX {
+            return Err(error(
+                0,
+                &format!("the template is longer than {SOURCE_BYTES_MAX} bytes; shorten it"),
+            ));
+        }
+        let (mut parts, mut offsets, mut rest) = (Vec::new(), Vec::new(), text);
+        while let Some((before, open)) = rest.split_once("${") {
+            let at = text.len() - open.len() - 2;
+            let (name, after) =
+                open.split_once('}').ok_or_else(|| error(at, "close this placeholder with `}`"))?;
+            push_text(&mut parts, before);
+            if name == "$" {
+                push_text(&mut parts, name);
+            } else {
+                let hint =
+                    "a placeholder holds a name, as in `${payload.a[1]}`; calculate in the SQL";
+                parts.push(Part::Field(path(name.trim()).ok_or_else(|| error(at, hint))?));
+                offsets.push(at);
+            }
+            rest = after;
+        }
+        push_text(&mut parts, rest);
+        let places = looks_like_json(&parts).then(|| places(&parts));
+        if let Some((_, &at)) =
+            places.iter().flatten().zip(&offsets).find(|(place, _)| **place == Place::InEscape)
+        {
+            return Err(error(at, "remove or double the backslash before this placeholder"));
+        }
+        Ok(Self { source: text.into(), parts, offsets, places })
+    }
+
+    /// Its pieces, in order.
+    pub fn parts(&self) -> &[Part] {
+        &self.parts
+    }
+
+    /// Its text, if it has no placeholder.
+    pub fn constant(&self) -> Option<&str> {
+        match self.parts() {
+            [] => Some(""),
+            [Part::Text(text)] => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Its placeholder, if it has nothing else.
+    pub fn single(&self) -> Option<&Path> {
+        match self.parts() {
+            [Part::Field(path)] => Some(path),
+            _ => None,
+        }
+    }
+
+    /// Whether it is JSON with placeholders, or `${.}`.
+    pub fn is_json(&self) -> bool {
+        self.places.is_some() || self.single().is_some_and(|path| path.0.is_empty())
+    }
+
+    /// Fills a payload or a body. In JSON, values are escaped, and missing ones become `null`.
+    ///
+    /// # Errors
+    /// A value is missing where `null` can't stand, or the result is too long.
+    pub fn render(&self, row: &Row) -> Result<Vec<u8>, EvalError> {
+        let Some(places) = &self.places else {
+            return self.render_with(row, |_, value, out| {
+                out.extend_from_slice(value);
+                Ok(())
+            });
+        };
+        let mut out = String::with_capacity(self.source.len() * 2);
+        let (mut places, mut skip) = (places.iter(), 0);
+        for part in &self.parts {
+            match part {
+                Part::Text(text) => out.push_str(&text[std::mem::take(&mut skip)..]),
+                Part::Field(path) => match (places.next(), row.get(path)?) {
+                    (Some(Place::Value), value) => {
+                        json::write(row.payload_json(&value).unwrap_or(&value), &mut out)
+                    }
+                    (Some(Place::WholeString), Value::Undefined | Value::Null) => {
+                        // `null` replaces both quotes too.
+                        out.pop();
+                        out.push_str("null");
+                        skip = 1;
+                    }
+                    (_, value) => json::write_in_string(&present(path, value)?, &mut out),
+                },
+            }
+            check_rendered(out.len())?;
+        }
+        Ok(out.into_bytes())
+    }
+
+    /// Fills the template. `write` gets each value as text, and checks or escapes it for its place.
+    ///
+    /// # Errors
+    /// A value is missing, `write` refuses one, or the result is too long.
+    pub fn render_with(
+        &self,
+        row: &Row,
+        mut write: impl FnMut(&Path, &[u8], &mut Vec<u8>) -> Result<(), EvalError>,
+    ) -> Result<Vec<u8>, EvalError> {
+        let mut out = Vec::with_capacity(self.source.len() * 2);
+        for part in &self.parts {
+            match part {
+                Part::Text(text) => out.extend_from_slice(text.as_bytes()),
+                Part::Field(path) => {
+                    write(path, &present(path, row.get(path)?)?.to_bytes(), &mut out)?
+                }
+            }
+            check_rendered(out.len())?;
+        }
+        Ok(out)
+    }
+
+    /// Fails at the first placeholder that `objection` has a message for.
+    pub(crate) fn check(
+        &self,
+        objection: impl Fn(&Path) -> Option<String>,
+    ) -> Result<(), SyntaxError> {
+        let paths = self.parts.iter().filter_map(|part| match part {
+            Part::Field(path) => Some(path),
+            Part::Text(_) => None,
+        });
+        let mut placed = paths.zip(&self.offsets);
+        placed
+            .find_map(|(path, &at)| Some(SyntaxError::at(&self.source, at, objection(path)?)))
+            .map_or(Ok(()), Err)
+    }
+}
+
+fn present(path: &Path, value: Value) -> Result<Value> {
+    if value == Value::Undefined {
+        return fail(format!(
+            "`${{{}}}` is missing in this message; give it a default with coalesce()",
+            brief(&path.to_string())
+        ));
+    }
+    Ok(value)
+}
+
+fn check_rendered(bytes: usize) -> Result<()> {
+    if bytes > WORK_BYTES_MAX {
+        return fail(format!("the filled template is longer than {} MiB", WORK_BYTES_MAX >> 20));
+    }
+    Ok(())
+}
+
+fn push_text(parts: &mut Vec<Part>, text: &str) {
+    match parts.last_mut() {
+        Some(Part::Text(last)) => last.push_str(text),
+        _ if text.is_empty() => {}
+        _ => parts.push(Part::Text(text.into())),
+    }
+}
+
+/// The path between the braces. A key may hold a hyphen here, as `User-Property` does.
+fn path(text: &str) -> Option<Path> {
+    if text == "." {
+        return Some(Path(Vec::new()));
+    }
+    let (mut steps, mut rest) = (Vec::new(), text.strip_prefix('.').unwrap_or(text));
+    loop {
+        let key;
+        (key, rest) = match rest.chars().next()? {
+            quote @ ('\'' | '"') => rest[1..].split_once(quote)?,
+            _ => rest.split_at(
+                rest.find(|c: char| !c.is_alphanumeric() && !"_-@$:".contains(c))
+                    .unwrap_or(rest.len()),
+            ),
+        };
+        steps.push(Step::Key(Some(key).filter(|key| !key.is_empty())?.into()));
+        while let Some(open) = rest.strip_prefix('[') {
+            let index;
+            (index, rest) = open.split_once(']')?;
+            steps.push(Step::Index(index.parse().ok().filter(|&index| index != 0)?));
+        }
+        if rest.is_empty() {
+            return (steps.len() <= DEPTH_MAX).then_some(Path(steps));
+        }
+        rest = rest.strip_prefix('.')?;
+    }
+}
+
+/// The start of an object is enough, so that a stray comma or a second line keeps the escaping.
+fn looks_like_json(parts: &[Part]) -> bool {
+    let pieces = parts.iter().map(|part| if let Part::Text(text) = part { text } else { "null" });
+    let sample: String =
+        pieces.flat_map(str::chars).filter(|&c| !c.is_whitespace() && c != '\u{feff}').collect();
+    let object = sample.trim_start_matches('[');
+    object.starts_with("{\"")
+        || object.starts_with("{null:")
+        || (sample.starts_with(['{', '[', '"']) && Value::from_json(sample.as_bytes()).is_ok())
+}
+
+fn places(parts: &[Part]) -> Vec<Place> {
+    let (mut places, mut place) = (Vec::new(), Place::Value);
+    for (index, part) in parts.iter().enumerate() {
+        if let Part::Text(text) = part {
+            place = text.chars().fold(place, |place, c| match (place, c) {
+                (Place::Value, '"') => Place::WholeString,
+                (Place::InEscape, _) => Place::InString,
+                (Place::Value, _) | (_, '"') => Place::Value,
+                (_, '\\') => Place::InEscape,
+                _ => Place::InString,
+            });
+            continue;
+        }
+        let ends_value = |text: &str| {
+            text.strip_prefix('"').is_some_and(|rest| !rest.trim_start().starts_with(':'))
+        };
+        if place == Place::WholeString
+            && !matches!(parts.get(index + 1), Some(Part::Text(next)) if ends_value(next))
+        {
+            place = Place::InString;
+        }
+        places.push(place);
+    }
+    places
+}

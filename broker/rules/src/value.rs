@@ -1,0 +1,161 @@
+//! The values that rules compute with.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+
+use crate::error::{Result, fail};
+use crate::{EvalError, json};
+
+/// The members of a JSON object, in their order.
+pub type Map = indexmap::IndexMap<Arc<str>, Value>;
+
+/// A value of JSON, binary data, or nothing. Clones share their contents.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum Value {
+    /// A field that isn't there.
+    #[default]
+    Undefined,
+    /// JSON's `null`.
+    Null,
+    /// `true` or `false`.
+    Bool(bool),
+    /// An integer.
+    Int(i64),
+    /// A finite floating-point number.
+    Float(f64),
+    /// A JSON number that neither `Int` nor `Float` can hold, with all its digits.
+    Big(Arc<str>),
+    /// A string, or binary data that is valid UTF-8.
+    Text(Arc<str>),
+    /// Binary data that is not valid UTF-8.
+    Bytes(Arc<[u8]>),
+    /// An array.
+    Array(Arc<Vec<Value>>),
+    /// An object.
+    Map(Arc<Map>),
+}
+
+impl Value {
+    /// Reads JSON, which may start with a byte order mark.
+    ///
+    /// # Errors
+    /// It is not JSON, is nested too deeply, or has too many values.
+    pub fn from_json(json: &[u8]) -> Result<Self, EvalError> {
+        json::read(json)
+    }
+
+    /// Writes JSON. `Undefined` becomes `null`, and `Bytes` a string in base64.
+    pub fn to_json(&self) -> String {
+        let mut out = String::new();
+        json::write(self, &mut out);
+        out
+    }
+
+    /// Strings and binary data as they are, and everything else as JSON.
+    pub fn to_bytes(&self) -> Cow<'_, [u8]> {
+        self.as_bytes().map_or_else(|| self.to_json().into_bytes().into(), Cow::Borrowed)
+    }
+
+    /// The string, if it is one.
+    pub fn as_str(&self) -> Option<&str> {
+        match self {
+            Self::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Whether it is `Undefined` or `Null`.
+    pub fn is_null(&self) -> bool {
+        matches!(self, Self::Undefined | Self::Null)
+    }
+
+    /// Its type, as an error message names it.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Undefined => "a missing value",
+            Self::Null => "null",
+            Self::Bool(_) => "a boolean",
+            Self::Int(_) => "an integer",
+            Self::Float(_) => "a float",
+            Self::Big(_) => "a number beyond 64 bits",
+            Self::Text(_) => "a string",
+            Self::Bytes(_) => "binary data",
+            Self::Array(_) => "an array",
+            Self::Map(_) => "a map",
+        }
+    }
+
+    pub(crate) fn as_bytes(&self) -> Option<&[u8]> {
+        match self {
+            Self::Text(text) => Some(text.as_bytes()),
+            Self::Bytes(bytes) => Some(bytes),
+            _ => None,
+        }
+    }
+
+    /// The length of the text that it holds itself.
+    pub(crate) fn text_bytes(&self) -> usize {
+        match self {
+            Self::Big(digits) => digits.len(),
+            other => other.as_bytes().map_or(0, <[u8]>::len),
+        }
+    }
+
+    pub(crate) fn is_true(&self) -> bool {
+        matches!(self, Self::Bool(true))
+    }
+
+    pub(crate) fn integer(number: i128) -> Self {
+        i64::try_from(number).map_or_else(|_| Self::Big(number.to_string().into()), Self::Int)
+    }
+
+    pub(crate) fn float(number: f64) -> Result<Self> {
+        if number.is_finite() {
+            Ok(Self::Float(number))
+        } else {
+            fail("the result is not a finite number")
+        }
+    }
+
+    /// A map of those `members` that are there.
+    pub(crate) fn object<'a>(members: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
+        let present = members.into_iter().filter(|(_, value)| *value != Self::Undefined);
+        present.map(|(key, value)| (key.into(), value)).collect::<Map>().into()
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&String::from_utf8_lossy(&self.to_bytes()))
+    }
+}
+
+macro_rules! conversions {
+    ($($from:ty => $variant:ident),*) => {$(
+        impl From<$from> for Value {
+            fn from(value: $from) -> Self {
+                Self::$variant(value.into())
+            }
+        }
+    )*};
+}
+conversions!(&str => Text, String => Text, i64 => Int, bool => Bool, Vec<Value> => Array, Map => Map);
+
+impl From<&[u8]> for Value {
+    fn from(bytes: &[u8]) -> Self {
+        str::from_utf8(bytes).map_or_else(|_| Self::Bytes(bytes.into()), Self::from)
+    }
+}
+
+impl From<Vec<u8>> for Value {
+    fn from(bytes: Vec<u8>) -> Self {
+        bytes.as_slice().into()
+    }
+}
+
+impl FromIterator<Value> for Value {
+    fn from_iter<I: IntoIterator<Item = Value>>(items: I) -> Self {
+        Vec::from_iter(items).into()
+    }
+}
