@@ -1,0 +1,33 @@
+//! The three kinds of records.
+//!
+//! A record is valid without a look at its SQL. So a broker can still read a rule that it can't
+//! compile, report the reason, and keep the queue.
+
+use broker_config::{BridgeSpec, RuleSpec, SinkSpec};
+use broker_records::Kind;
+use serde::{Deserialize, Serialize};
+
+macro_rules! record {
+    ($record:ident, $spec:ty, $kind:literal) => {
+        #[doc = concat!("A record of the kind `", $kind, "`.")]
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(transparent)]
+        pub struct $record(pub $spec);
+
+        impl Kind for $record {
+            const KIND: &'static str = $kind;
+
+            fn name(&self) -> &str {
+                &self.0.name
+            }
+
+            fn validate(&self) -> Result<(), String> {
+                self.0.validate().map_err(|error| format!("{}: {}", error.key, error.advice))
+            }
+        }
+    };
+}
+
+record!(RuleRecord, RuleSpec, "rule");
+record!(SinkRecord, SinkSpec, "sink");
+record!(BridgeRecord, BridgeSpec, "bridge");
