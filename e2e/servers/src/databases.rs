@@ -12,7 +12,7 @@ use crate::{DATABASE, PASSWORD, USER};
 /// PostgreSQL refuses to run as root.
 const NOBODY: u32 = 65_534;
 
-/// PostgreSQL with an empty [`DATABASE`] that [`USER`] may read. Its socket is in its folder.
+/// PostgreSQL with an empty [`DATABASE`] that [`USER`] may use. Its socket is in its folder.
 pub struct Postgres {
     /// The process.
     pub server: Server,
@@ -41,9 +41,11 @@ impl Postgres {
             serve.uid(NOBODY).gid(NOBODY);
         }
         run(&mut init, "");
-        let this = Self { server: site.serve(serve, "ready to accept", Signal::INT), psql };
+        let mut this = Self { server: site.serve(serve, "ready to accept", Signal::INT), psql };
+        // SIGKILL would leave the processes of the connections running.
+        this.server.crash = Signal::QUIT;
         let setup = format!(
-            "CREATE USER {USER} PASSWORD '{PASSWORD}' IN ROLE pg_read_all_data;
+            "CREATE USER {USER} PASSWORD '{PASSWORD}' IN ROLE pg_read_all_data, pg_write_all_data;
              CREATE DATABASE {DATABASE}; CREATE EXTENSION pg_stat_statements;"
         );
         this.sql_in("postgres", &setup);
@@ -75,7 +77,7 @@ impl Postgres {
     }
 }
 
-/// MariaDB with an empty [`DATABASE`] that [`USER`] may read. Its socket is `socket` in its folder.
+/// MariaDB with an empty [`DATABASE`] that [`USER`] may use. Its socket is `socket` in its folder.
 pub struct MariaDb {
     /// The process.
     pub server: Server,
@@ -95,7 +97,7 @@ impl MariaDb {
         run(&mut site.command(install, &arguments), "");
         let setup = format!(
             "CREATE DATABASE IF NOT EXISTS {DATABASE} CHARACTER SET utf8mb4;
-             GRANT SELECT ON {DATABASE}.* TO {USER} IDENTIFIED BY '{PASSWORD}';\n"
+             GRANT SELECT, INSERT, UPDATE, DELETE ON {DATABASE}.* TO {USER} IDENTIFIED BY '{PASSWORD}';\n"
         );
         site.write("setup.sql", &setup);
         let arguments = format!(

@@ -3,7 +3,9 @@
 //! Every function blocks, and panics if its server fails.
 
 mod databases;
+mod kafka;
 mod oidc;
+mod proxy;
 mod server;
 mod slapd;
 mod web;
@@ -14,12 +16,14 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use ring::{hmac, pbkdf2};
 
 pub use databases::{MariaDb, Postgres, Redis};
+pub use kafka::Kafka;
 pub use oidc::Oidc;
+pub use proxy::Proxy;
 pub use server::Server;
 pub use slapd::Slapd;
 pub use web::{Request, Web};
 
-/// The broker's user at the SQL servers.
+/// The broker's user at the SQL servers and at Kafka.
 pub const USER: &str = "broker";
 /// The broker's password at every server.
 pub const PASSWORD: &str = "broker-secret";

@@ -22,6 +22,7 @@ pub struct Server {
     command: Command,
     ready: &'static str,
     stop: Signal,
+    pub(crate) crash: Signal,
     child: Option<Child>,
 }
 
@@ -74,7 +75,8 @@ impl Site {
 
     /// Starts `command`, and waits until it prints `ready` and listens.
     pub(crate) fn serve(self, command: Command, ready: &'static str, stop: Signal) -> Server {
-        let mut server = Server { site: self, command, ready, stop, child: None };
+        let mut server =
+            Server { site: self, command, ready, stop, crash: Signal::KILL, child: None };
         server.restart();
         server
     }
@@ -103,10 +105,19 @@ impl Server {
 
     /// Stops the process, and keeps its data.
     pub fn stop(&mut self) {
+        self.end(self.stop);
+    }
+
+    /// Ends the process as a crash does, and keeps its data.
+    pub fn kill(&mut self) {
+        self.end(self.crash);
+    }
+
+    fn end(&mut self, signal: Signal) {
         if let Some(mut child) = self.child.take()
             && matches!(child.try_wait(), Ok(None))
         {
-            let _ = kill_process(Pid::from_child(&child), self.stop);
+            let _ = kill_process(Pid::from_child(&child), signal);
             let _ = child.wait();
         }
     }
@@ -138,7 +149,7 @@ impl Drop for Server {
 }
 
 /// A port below those of outgoing connections and of the tests' brokers, so a restart finds it free.
-fn free_port() -> u16 {
+pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let start = std::process::id().wrapping_mul(101);
     loop {

@@ -11,6 +11,8 @@ type Handler = dyn Fn(&Request) -> (u16, String) + Send + Sync;
 /// A request to a [`Web`].
 #[derive(Debug, Clone)]
 pub struct Request {
+    /// The method, such as `POST`.
+    pub method: String,
     /// The path with its query.
     pub path: String,
     /// The headers, with names in lower case.
@@ -62,14 +64,16 @@ impl Drop for Web {
 
 fn respond(stream: &mut BufReader<TcpStream>, handler: &Weak<Handler>) -> Option<()> {
     let mut lines = stream.lines().map_while(Result::ok);
-    let path = lines.next()?.split(' ').nth(1)?.to_owned();
+    let first = lines.next()?;
+    let mut words = first.split(' ').map(str::to_owned);
+    let (method, path) = (words.next()?, words.next()?);
     let headers: BTreeMap<String, String> = lines
         .map_while(|line| line.split_once(':').map(|(n, v)| (n.to_lowercase(), v.trim().into())))
         .collect();
     let length = headers.get("content-length").map_or(Some(0), |length| length.parse().ok())?;
     let mut body = String::new();
     stream.take(length).read_to_string(&mut body).ok()?;
-    let (status, body) = handler.upgrade()?(&Request { path, headers, body });
+    let (status, body) = handler.upgrade()?(&Request { method, path, headers, body });
     let response =
         format!("HTTP/1.1 {status} Test\r\ncontent-length: {}\r\n\r\n{body}", body.len());
     stream.get_mut().write_all(response.as_bytes()).ok()
