@@ -1,1 +1,141 @@
 //! Drivers that write batches to the targets of rules.
+//!
+//! A [`Sink`] tells what became of each item. Queues, back-off and dead letters belong to its
+//! caller. A new kind of target implements `Driver`.
+//!
+//! Within a driver, `Failure::Source` stands for [`Fault::Unavailable`] and `Failure::User` for
+//! [`Fault::Setup`]. Both hold up the queue, so the content of a message must not cause them.
+
+// A build without some drivers leaves parts of the shared code unused.
+#![cfg_attr(
+    not(all(
+        feature = "postgresql",
+        feature = "mysql",
+        feature = "redis",
+        feature = "kafka",
+        feature = "webhook"
+    )),
+    allow(unused)
+)]
+
+/// The given kind of request in each item. Any other kind ends the function with a failure.
+macro_rules! requests {
+    ($items:expr, $kind:ident) => {
+        $items
+            .iter()
+            .map(|item| match item.request {
+                broker_integration::Request::$kind(request) => Ok(request),
+                _ => Err(Failure::User("the action does not fit the type of the sink".into())),
+            })
+            .collect::<Result<Vec<_>>>()?
+    };
+}
+
+mod batch;
+#[cfg(feature = "kafka")]
+mod kafka;
+mod outcome;
+#[cfg(feature = "redis")]
+mod redis;
+mod sql;
+#[cfg(feature = "webhook")]
+mod webhook;
+
+use std::time::Duration;
+
+use broker_config::{SinkKind, SinkSpec, SinkTarget};
+use broker_sources::remote::{Failure, Pool, Protocol};
+use futures::future::BoxFuture;
+
+pub use outcome::{Fault, Item, Outcome};
+
+type Result<T, E = Failure> = std::result::Result<T, E>;
+
+/// One kind of target. [`Sink`] describes the methods.
+trait Driver: Send + Sync {
+    fn probe<'a>(&'a self, statements: &'a [&str]) -> BoxFuture<'a, Result<()>>;
+
+    fn write<'a>(
+        &'a self,
+        items: &'a [Item<'_>],
+        ordered: bool,
+    ) -> BoxFuture<'a, Result<Vec<Outcome>>>;
+}
+
+/// The connections to one target. They live on the Tokio runtime that opens them.
+pub struct Sink(Box<dyn Driver>);
+
+impl Sink {
+    /// Opens no connection and no file. Fails if the build lacks the driver, or the URL is malformed.
+    pub fn new(spec: &SinkSpec) -> Result<Self, Fault> {
+        Ok(Self(match spec.target() {
+            #[cfg(feature = "postgresql")]
+            Some(SinkTarget::Postgresql(config)) => {
+                let server =
+                    sql::postgresql::Server { config: config.clone(), timeout: timeout(spec) };
+                Box::new(sql::Sql(Link::new(server, spec)))
+            }
+            #[cfg(feature = "mysql")]
+            Some(SinkTarget::Mysql(config)) => {
+                let server = sql::mysql::Server { config: config.clone(), timeout: timeout(spec) };
+                Box::new(sql::Sql(Link::new(server, spec)))
+            }
+            #[cfg(feature = "redis")]
+            Some(SinkTarget::Redis(config)) => Box::new(redis::Redis::new(config, spec)),
+            #[cfg(feature = "kafka")]
+            Some(SinkTarget::Kafka(config)) => Box::new(kafka::Kafka::new(config, timeout(spec))),
+            #[cfg(feature = "webhook")]
+            Some(SinkTarget::Http(config)) => Box::new(webhook::Webhook::new(config, spec)?),
+            _ => return Err(no_driver(spec.kind())),
+        }))
+    }
+
+    /// Checks that the target answers. An SQL server also checks the tables, columns and rights of
+    /// `statements`, without running them.
+    pub async fn probe(&self, statements: &[&str]) -> Result<(), Fault> {
+        Ok(self.0.probe(statements).await?)
+    }
+
+    /// Writes the items of one action, and returns their outcomes in the same order.
+    ///
+    /// Each request has the sink's time-out. With `ordered`, the caller writes one batch at a time,
+    /// and repeats the items with [`Outcome::Retry`] before any later one.
+    pub async fn write(&self, items: &[Item<'_>], ordered: bool) -> Vec<Outcome> {
+        if items.is_empty() {
+            return Vec::new();
+        }
+        self.0
+            .write(items, ordered)
+            .await
+            .unwrap_or_else(|failure| vec![failure.into(); items.len()])
+    }
+}
+
+fn no_driver(kind: Option<SinkKind>) -> Fault {
+    let feature = match kind {
+        None => return Fault::Setup("give the sink exactly one target".into()),
+        Some(SinkKind::Http) => "webhook",
+        Some(kind) => kind.name(),
+    };
+    Fault::Setup(format!("build the broker with the Cargo feature {feature}").into())
+}
+
+fn timeout(spec: &SinkSpec) -> Duration {
+    Duration::from_millis(spec.timeout_milliseconds.into())
+}
+
+/// A pool with the limits of a sink.
+struct Link<P: Protocol> {
+    pool: Pool<P>,
+    timeout: Duration,
+}
+
+impl<P: Protocol> Link<P> {
+    fn new(protocol: P, spec: &SinkSpec) -> Self {
+        Self { pool: Pool::new(protocol, Some(spec.connections_max)), timeout: timeout(spec) }
+    }
+
+    async fn send(&self, request: P::Request) -> Result<P::Reply> {
+        self.pool.send_within(self.timeout, &request).await
+    }
+}

@@ -1,0 +1,71 @@
+//! What a sink is given, and what becomes of it. Pure.
+
+use std::sync::Arc;
+
+use broker_integration::Request;
+use broker_sources::remote::Failure;
+
+/// One rendered action for one row of a rule.
+#[derive(Clone, Copy)]
+pub struct Item<'a> {
+    /// The message's number in the cluster.
+    pub id: u64,
+    /// Which of the message's rows this is, from 0. Only `FOREACH` gives several.
+    pub row: u32,
+    /// What to write.
+    pub request: &'a Request,
+}
+
+impl Item<'_> {
+    /// A receiver recognises a repetition by this text.
+    pub(crate) fn key(&self) -> String {
+        match self.row {
+            0 => self.id.to_string(),
+            row => format!("{}-{row}", self.id),
+        }
+    }
+}
+
+/// What became of one item.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The target has confirmed it.
+    Delivered,
+    /// The target refuses this item for good, for the given reason.
+    Refused(String),
+    /// It must be written again. The target may already have it.
+    Retry(Fault),
+}
+
+impl Outcome {
+    /// A refusal. The reason becomes one line of limited length.
+    pub(crate) fn refused(reason: impl Into<String>) -> Self {
+        Self::Refused(Failure::User(reason.into()).text())
+    }
+}
+
+impl From<Failure> for Outcome {
+    fn from(failure: Failure) -> Self {
+        Self::Retry(failure.into())
+    }
+}
+
+/// Why a target takes nothing at present. The text is one line without secrets.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Fault {
+    /// The connection or the login fails, or the target is overloaded.
+    #[error("{0}")]
+    Unavailable(Arc<str>),
+    /// The target answers, but lacks a table, column, topic or right.
+    #[error("{0}")]
+    Setup(Arc<str>),
+}
+
+impl From<Failure> for Fault {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Source(_) => Self::Unavailable(failure.text().into()),
+            Failure::User(_) => Self::Setup(failure.text().into()),
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The sinks `postgresql` and `mysql`. A batch is one transaction.
+
+mod insert;
+#[cfg(feature = "mysql")]
+pub(crate) mod mysql;
+#[cfg(feature = "postgresql")]
+mod parameter;
+#[cfg(feature = "postgresql")]
+pub(crate) mod postgresql;
+
+use std::sync::Arc;
+
+use broker_config::SqlSink;
+use broker_rules::Value;
+use broker_sources::remote::{Failure, Login, Protocol};
+use futures::future::BoxFuture;
+
+use crate::{Driver, Item, Link, Outcome, Result, batch};
+
+/// Most parameters of one statement. The protocols count them in 16 bits.
+const PARAMETERS_MAX: usize = 32_000;
+
+/// A statement with its rows. Without rows, the server only checks the statement.
+pub(crate) struct Job {
+    statement: Arc<str>,
+    rows: usize,
+    /// The parameters of all rows, one row after the other.
+    values: Vec<Value>,
+}
+
+impl Job {
+    /// The number of parameters in a row.
+    fn width(&self) -> usize {
+        self.values.len().checked_div(self.rows).unwrap_or(0)
+    }
+
+    fn each_row(&self) -> impl Iterator<Item = &[Value]> {
+        let width = self.width();
+        (0..self.rows).map(move |row| &self.values[row * width..][..width])
+    }
+
+    /// The same work as a few statements with many rows each, if that has the same effect.
+    fn merged(&self) -> Option<Vec<(String, &[Value])>> {
+        let width = self.width();
+        let rows_max = PARAMETERS_MAX.checked_div(width).filter(|max| *max > 1 && self.rows > 1)?;
+        let insert = insert::Insert::parse(&self.statement)?;
+        let parts = self.values.chunks(rows_max * width);
+        Some(parts.map(|values| (insert.repeat(values.len() / width, width), values)).collect())
+    }
+}
+
+pub(crate) struct Sql<P: Protocol>(pub(crate) Link<P>);
+
+impl<P: Protocol<Request = Job, Reply = Outcome>> Driver for Sql<P> {
+    fn probe<'a>(&'a self, statements: &'a [&str]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let statements = if statements.is_empty() { &["SELECT 1"] } else { statements };
+            for &statement in statements {
+                // A refusal is about the missing values, and says nothing about real ones.
+                self.0
+                    .send(Job { statement: statement.into(), rows: 0, values: Vec::new() })
+                    .await?;
+            }
+            Ok(())
+        })
+    }
+
+    fn write<'a>(&'a self, items: &'a [Item<'_>], _: bool) -> BoxFuture<'a, Result<Vec<Outcome>>> {
+        Box::pin(async move {
+            let requests = requests!(items, Sql);
+            let runs = batch::runs(&requests, |a, b| a.statement == b.statement);
+            let written = batch::write(runs, |run| {
+                let rows = &requests[run];
+                let values = rows.iter().flat_map(|row| &row.parameters).cloned().collect();
+                self.0.send(Job { statement: rows[0].statement.clone(), rows: rows.len(), values })
+            });
+            Ok(written.await)
+        })
+    }
+}
+
+fn login(config: &SqlSink) -> Login<'_> {
+    let SqlSink { address, username, password, tls, .. } = config;
+    Login { address, username: username.as_ref(), password: password.as_ref(), tls }
+}

@@ -1,0 +1,126 @@
+//! A rule's value as a parameter of the type that PostgreSQL expects. Pure.
+//!
+//! Values travel as text. The server's own parser thus accepts or refuses them, for every type.
+
+use std::error::Error;
+use std::fmt::{self, Write as _};
+
+use broker_rules::Value;
+use bytes::{BufMut as _, BytesMut};
+use jiff::Timestamp;
+use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
+
+#[derive(Debug)]
+pub(super) struct Parameter<'a>(pub(super) &'a Value);
+
+impl ToSql for Parameter<'_> {
+    fn to_sql(
+        &self,
+        ty: &Type,
+        out: &mut BytesMut,
+    ) -> Result<IsNull, Box<dyn Error + Send + Sync>> {
+        if self.0.is_null() {
+            return Ok(IsNull::Yes);
+        }
+        match self.encode_format(ty) {
+            Format::Binary => out.put_slice(&self.0.to_bytes()),
+            Format::Text => write_text(self.0, ty, out)?,
+        }
+        Ok(IsNull::No)
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    fn encode_format(&self, ty: &Type) -> Format {
+        if *base(ty) == Type::BYTEA { Format::Binary } else { Format::Text }
+    }
+
+    to_sql_checked!();
+}
+
+/// The types of a row's parameters, with `bigint` where a value exceeds `integer`.
+///
+/// The server takes the parameter of `$1 / 1000` for an `integer`, which no time in milliseconds fits.
+pub(super) fn widened(types: &[Type], values: &[Value]) -> Vec<Type> {
+    let mut types = types.to_vec();
+    for (value, index) in values.iter().zip((0..types.len()).cycle()) {
+        if types[index] == Type::INT4
+            && matches!(value, Value::Int(n) if i32::try_from(*n).is_err())
+        {
+            types[index] = Type::INT8;
+        }
+    }
+    types
+}
+
+fn base(ty: &Type) -> &Type {
+    match ty.kind() {
+        Kind::Domain(inner) => base(inner),
+        _ => ty,
+    }
+}
+
+fn write_text(value: &Value, ty: &Type, out: &mut BytesMut) -> fmt::Result {
+    let ty = base(ty);
+    match (value, ty, ty.kind()) {
+        (_, &Type::TIMESTAMPTZ | &Type::TIMESTAMP | &Type::DATE, _)
+            if let Some(time) = time(value) =>
+        {
+            write!(out, "{time}")
+        }
+        // The array's text form needs the hexadecimal one.
+        (_, &Type::BYTEA, _) => {
+            out.put_slice(b"\\x");
+            value.to_bytes().iter().try_for_each(|byte| write!(out, "{byte:02x}"))
+        }
+        (Value::Int(number), ..) => write!(out, "{number}"),
+        // This writes 21.0 as 21. The server refuses a fraction.
+        (Value::Float(number), &Type::INT2 | &Type::INT4 | &Type::INT8, _) => {
+            write!(out, "{number}")
+        }
+        (Value::Array(elements), _, Kind::Array(ty)) => write_array(elements, ty, out),
+        _ => {
+            out.put_slice(&value.to_bytes());
+            Ok(())
+        }
+    }
+}
+
+/// A number counts milliseconds since 1970.
+fn time(value: &Value) -> Option<Timestamp> {
+    match *value {
+        Value::Int(milliseconds) => Timestamp::from_millisecond(milliseconds).ok(),
+        Value::Float(milliseconds) => {
+            Timestamp::from_microsecond((milliseconds * 1e3).round() as i64).ok()
+        }
+        _ => None,
+    }
+}
+
+fn write_array(elements: &[Value], ty: &Type, out: &mut BytesMut) -> fmt::Result {
+    out.put_u8(b'{');
+    for (index, element) in elements.iter().enumerate() {
+        if index > 0 {
+            out.put_u8(b',');
+        }
+        match element {
+            Value::Undefined | Value::Null => out.put_slice(b"NULL"),
+            Value::Array(inner) => write_array(inner, ty, out)?,
+            _ => {
+                let mut text = BytesMut::new();
+                write_text(element, ty, &mut text)?;
+                out.put_u8(b'"');
+                for byte in text {
+                    if matches!(byte, b'"' | b'\\') {
+                        out.put_u8(b'\\');
+                    }
+                    out.put_u8(byte);
+                }
+                out.put_u8(b'"');
+            }
+        }
+    }
+    out.write_char('}')
+}

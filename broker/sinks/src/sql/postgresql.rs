@@ -1,0 +1,170 @@
+//! Transactions in PostgreSQL.
+//!
+//! A prepared statement lives within one transaction. It thus leaves no state in a pooler, and has
+//! the present types after an `ALTER TABLE`.
+
+use std::time::Duration;
+
+use broker_config::SqlSink;
+use broker_rules::Value;
+use broker_sources::remote::{Failure, PostgresConnection, Protocol};
+use futures::TryStreamExt as _;
+use futures::future::join;
+use futures::stream::FuturesOrdered;
+use tokio_postgres::error::DbError;
+use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{Client, Error, Statement};
+
+use super::parameter::{Parameter, widened};
+use super::{Job, login};
+use crate::{Outcome, Result};
+
+/// How the SQLSTATEs start that pass by themselves or need an administrator: connections, a standby,
+/// deadlocks, a full disk, locks, shutdown and damaged files.
+const UNAVAILABLE: [&str; 10] = ["08", "25", "28", "40", "53", "55", "57", "58", "XX001", "XX002"];
+/// How the SQLSTATEs start that blame the statement, the schema or the rights.
+const SETUP: [&str; 5] = ["2200H", "26", "3D", "3F", "42"];
+/// The statements that `EXPLAIN` takes.
+const EXPLAINABLE: [&str; 6] = ["INSERT", "UPDATE", "DELETE", "MERGE", "SELECT", "WITH"];
+
+pub(crate) struct Server {
+    pub(crate) config: SqlSink,
+    pub(crate) timeout: Duration,
+}
+
+impl Protocol for Server {
+    type Connection = PostgresConnection;
+    type Request = Job;
+    type Reply = Outcome;
+
+    fn address(&self) -> &str {
+        &self.config.address
+    }
+
+    async fn connect(&self) -> Result<PostgresConnection> {
+        PostgresConnection::open(login(&self.config), &self.config.database, self.timeout).await
+    }
+
+    async fn exchange(&self, connection: &mut PostgresConnection, job: &Job) -> Result<Outcome> {
+        connection.is_busy = true;
+        let outcome = self.transact(&connection.client, job).await;
+        connection.is_busy = false;
+        outcome
+    }
+}
+
+impl Server {
+    async fn transact(&self, client: &Client, job: &Job) -> Result<Outcome> {
+        // The locks of a broker that has vanished would hold up the one that repeats its batch.
+        let begin = format!(
+            "BEGIN; SET LOCAL idle_in_transaction_session_timeout = {}",
+            self.timeout.as_millis()
+        );
+        let (begun, prepared) =
+            join(client.batch_execute(&begin), client.prepare(&job.statement)).await;
+        begun?;
+        let statement = match prepared {
+            Ok(statement) => statement,
+            Err(error) => return Err(Failure::User(reason(objection(&error)?))),
+        };
+        let outcome = run(client, statement, job).await?;
+        if outcome != Outcome::Delivered {
+            client.batch_execute("ROLLBACK").await?;
+            return Ok(outcome);
+        }
+        // Deferred constraints are checked here.
+        judge(client.batch_execute("COMMIT").await)
+    }
+}
+
+async fn run(client: &Client, mut statement: Statement, job: &Job) -> Result<Outcome> {
+    if job.rows == 0 {
+        return judge(explain(client, &job.statement, statement.params()).await);
+    }
+    let types = widened(statement.params(), &job.values);
+    if types != statement.params() {
+        statement = match client.prepare_typed(&job.statement, &types).await {
+            Ok(statement) => statement,
+            Err(error) => {
+                let reason = reason(objection(&error)?);
+                return Ok(Outcome::refused(format!(
+                    "a value is out of range for type integer: {reason}"
+                )));
+            }
+        };
+    }
+    judge(write(client, &statement, job).await)
+}
+
+/// Rights and the target of `ON CONFLICT` are only checked when the server makes a plan.
+async fn explain(client: &Client, text: &str, types: &[Type]) -> Result<(), Error> {
+    let verb = text.split_whitespace().next().unwrap_or_default();
+    if EXPLAINABLE.iter().any(|known| known.eq_ignore_ascii_case(verb)) {
+        execute(client, &format!("EXPLAIN {text}"), types, &vec![Value::Null; types.len()]).await?;
+    }
+    Ok(())
+}
+
+async fn write(client: &Client, statement: &Statement, job: &Job) -> Result<(), Error> {
+    if let Some(merged) = job.merged() {
+        for (text, values) in merged {
+            execute(client, &text, statement.params(), values).await?;
+        }
+        return Ok(());
+    }
+    // The rows leave in order, without a wait for replies.
+    let mut replies = FuturesOrdered::new();
+    for row in job.each_row() {
+        replies.push_back(
+            client.execute_raw(statement, row.iter().map(Parameter).collect::<Vec<_>>()),
+        );
+    }
+    while replies.try_next().await?.is_some() {}
+    Ok(())
+}
+
+/// Runs an unnamed statement. `types` are those of one row.
+async fn execute(
+    client: &Client,
+    text: &str,
+    types: &[Type],
+    values: &[Value],
+) -> Result<u64, Error> {
+    let parameters: Vec<_> = values.iter().map(Parameter).collect();
+    let typed: Vec<_> = parameters
+        .iter()
+        .map(|p| p as &(dyn ToSql + Sync))
+        .zip(types.iter().cloned().cycle())
+        .collect();
+    client.execute_typed(text, &typed).await
+}
+
+fn judge(result: Result<(), Error>) -> Result<Outcome> {
+    let Err(error) = result else { return Ok(Outcome::Delivered) };
+    let error = objection(&error)?;
+    // Row-level security and the parsers of some types blame one row with a code of the set-up.
+    let is_about_a_value = error.routine() == Some("ExecWithCheckOptions")
+        || error.where_().is_some_and(|place| place.contains("portal parameter $"));
+    if is_among(error, &SETUP) && !is_about_a_value {
+        return Err(Failure::User(reason(error)));
+    }
+    Ok(Outcome::refused(reason(error)))
+}
+
+/// The error of a server that works. Any other error is a failure.
+fn objection(error: &Error) -> Result<&DbError> {
+    match error.as_db_error() {
+        Some(error) if is_among(error, &UNAVAILABLE) => Err(Failure::Source(reason(error))),
+        Some(error) => Ok(error),
+        None => Err(error.into()),
+    }
+}
+
+fn is_among(error: &DbError, starts: &[&str]) -> bool {
+    starts.iter().any(|start| error.code().code().starts_with(start))
+}
+
+/// Leaves out the error's detail, which shows whole rows.
+fn reason(error: &DbError) -> String {
+    format!("{} (SQLSTATE {})", error.message(), error.code().code())
+}

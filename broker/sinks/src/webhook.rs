@@ -1,0 +1,212 @@
+//! The sink `http`. Redirects are not followed, so credentials go nowhere else.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use broker_config::{HttpSink, SinkSpec};
+use broker_integration::HttpRequest;
+use broker_rules::Value;
+use broker_sources::remote::{Endpoint, Failure, Protocol, optional_secret, secret};
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, Uri};
+use http_body_util::{BodyExt as _, Limited};
+
+use crate::{Driver, Item, Link, Outcome, Result, batch};
+
+/// A longer response costs the connection, but still counts.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
+
+pub(crate) struct Webhook {
+    config: HttpSink,
+    link: Link<Service>,
+    connections_max: usize,
+}
+
+struct Service(Endpoint);
+
+impl Webhook {
+    pub(crate) fn new(config: &HttpSink, spec: &SinkSpec) -> Result<Self> {
+        let link = Link::new(Service(Endpoint::new(&config.url, &config.tls)?), spec);
+        Ok(Self {
+            config: config.clone(),
+            link,
+            connections_max: spec.connections_max.max(1).into(),
+        })
+    }
+
+    /// The sink's own headers, with the present content of their files.
+    async fn headers(&self) -> Result<HeaderMap> {
+        let HttpSink { username, password, bearer_token, .. } = &self.config;
+        let mut headers = HeaderMap::new();
+        if let Some(username) = optional_secret(username.as_ref()).await? {
+            let password = optional_secret(password.as_ref()).await?.unwrap_or_default();
+            let login = BASE64_STANDARD.encode(format!("{}:{}", *username, *password));
+            headers.insert(AUTHORIZATION, format!("Basic {login}").parse()?);
+        }
+        if let Some(token) = optional_secret(bearer_token.as_ref()).await? {
+            let value = format!("Bearer {}", *token).parse();
+            headers
+                .insert(AUTHORIZATION, value.map_err(|e| Failure::from(e).at("the bearer token"))?);
+        }
+        for (name, value) in &self.config.headers {
+            let value = secret(value).await?.parse().map_err(|e| Failure::from(e).at(name))?;
+            headers.insert(name.parse::<HeaderName>()?, value);
+        }
+        Ok(headers)
+    }
+
+    /// Sends one request after the other.
+    async fn send_all(
+        &self,
+        items: &[Item<'_>],
+        calls: &[&HttpRequest],
+        headers: &HeaderMap,
+    ) -> Vec<Outcome> {
+        let runs = batch::runs(calls, |a, b| {
+            self.config.json_array
+                && (a.method, &a.path, &a.headers) == (b.method, &b.path, &b.headers)
+        });
+        let written = batch::write(runs, |run| async move {
+            let (items, calls) = (&items[run.clone()], &calls[run]);
+            match self.request(items, calls, headers) {
+                Ok(request) => judge(self.link.send(Some(request)).await?, calls[0].is_path_fixed),
+                Err(failure) => Ok(Outcome::Refused(failure.text())),
+            }
+        });
+        written.await
+    }
+
+    /// One request for calls that differ in their bodies only.
+    fn request(
+        &self,
+        items: &[Item<'_>],
+        calls: &[&HttpRequest],
+        common: &HeaderMap,
+    ) -> Result<Request<Bytes>> {
+        let first = calls[0];
+        let (body, content_type) = if self.config.json_array {
+            (json_array(calls)?, "application/json")
+        } else {
+            (first.body.clone(), first.content_type)
+        };
+        let mut headers = HeaderMap::new();
+        headers.insert("idempotency-key", idempotency_key(items).parse()?);
+        if !body.is_empty() {
+            headers.insert(CONTENT_TYPE, content_type.parse()?);
+        }
+        headers.extend(common.clone());
+        for (name, value) in &first.headers {
+            let value = HeaderValue::from_bytes(value).map_err(|e| Failure::from(e).at(name))?;
+            headers.insert(name.parse::<HeaderName>()?, value);
+        }
+        let target = join(self.link.pool.protocol().0.target(), &first.path);
+        let mut request =
+            Request::builder().method(first.method.as_str()).uri(target).body(body.into())?;
+        *request.headers_mut() = headers;
+        Ok(request)
+    }
+}
+
+impl Driver for Webhook {
+    fn probe<'a>(&'a self, _: &'a [&str]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            self.headers().await?;
+            self.link.send(None).await.map(drop)
+        })
+    }
+
+    fn write<'a>(
+        &'a self,
+        items: &'a [Item<'_>],
+        ordered: bool,
+    ) -> BoxFuture<'a, Result<Vec<Outcome>>> {
+        Box::pin(async move {
+            let calls = requests!(items, Http);
+            let headers = self.headers().await?;
+            let connections =
+                if ordered || self.config.json_array { 1 } else { self.connections_max };
+            let share = items.len().div_ceil(connections);
+            let mut shares = Vec::new();
+            for (items, calls) in items.chunks(share).zip(calls.chunks(share)) {
+                shares.push(self.send_all(items, calls, &headers));
+            }
+            Ok(join_all(shares).await.concat())
+        })
+    }
+}
+
+impl Protocol for Service {
+    type Connection = <Endpoint as Protocol>::Connection;
+    /// `None` only checks the connection, because any request might have an effect.
+    type Request = Option<Request<Bytes>>;
+    type Reply = StatusCode;
+
+    fn address(&self) -> &str {
+        self.0.address()
+    }
+
+    async fn connect(&self) -> Result<Self::Connection> {
+        self.0.connect().await
+    }
+
+    async fn exchange(
+        &self,
+        connection: &mut Self::Connection,
+        request: &Self::Request,
+    ) -> Result<StatusCode> {
+        let Some(request) = request else {
+            connection.0.ready().await?;
+            return Ok(StatusCode::OK);
+        };
+        let (head, body) = self.0.send(connection, request.clone()).await?.into_parts();
+        // The body is no part of a reason, because a service may repeat credentials there.
+        let _ = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
+        Ok(head.status)
+    }
+}
+
+fn judge(status: StatusCode, is_path_fixed: bool) -> Result<Outcome> {
+    let text = || format!("the service answered {status}");
+    match status.as_u16() {
+        200..300 => Ok(Outcome::Delivered),
+        401 | 407 | 408 | 421 | 423 | 425 | 429 | 500.. => Err(Failure::Source(text())),
+        300..=399 | 402..=405 | 410 | 415 if is_path_fixed => Err(Failure::User(text())),
+        _ => Ok(Outcome::refused(text())),
+    }
+}
+
+/// Appends an action's path and query to those of the sink's URL.
+fn join(base: &Uri, suffix: &str) -> String {
+    let (path, query) = suffix.split_once('?').map_or((suffix, None), |(p, q)| (p, Some(q)));
+    let start = if path.is_empty() { base.path() } else { base.path().trim_end_matches('/') };
+    let mut target = format!("{start}{path}");
+    for (mark, query) in ["?", "&"].into_iter().zip(base.query().into_iter().chain(query)) {
+        target.extend([mark, query]);
+    }
+    target
+}
+
+fn json_array(calls: &[&HttpRequest]) -> Result<Vec<u8>> {
+    let mut array = Vec::new();
+    for call in calls {
+        // A body such as `1,2` would become two elements.
+        Value::from_json(&call.body)
+            .map_err(|_| Failure::User("the body is not JSON, so it can't join an array".into()))?;
+        array.push(if array.is_empty() { b'[' } else { b',' });
+        array.extend(call.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&call.body));
+    }
+    array.push(b']');
+    Ok(array)
+}
+
+/// Two requests have the same key only if they carry the same items.
+fn idempotency_key(items: &[Item<'_>]) -> String {
+    if let [item] = items {
+        return item.key();
+    }
+    let mut hasher = DefaultHasher::new();
+    items.iter().for_each(|item| (item.id, item.row).hash(&mut hasher));
+    format!("{}+{:016x}", items[0].key(), hasher.finish())
+}

@@ -1,0 +1,141 @@
+//! The sink `http`.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex};
+use std::thread::{self, ThreadId};
+
+use broker_config::{HttpMethod, HttpSink, Secret, SinkSpec};
+use broker_integration::{HttpRequest, Request};
+use broker_sinks::{Item, Sink};
+use test_servers::{Proxy, Web};
+
+use crate::support::*;
+
+/// Each request, and the thread of its connection.
+type Seen = Arc<Mutex<Vec<(test_servers::Request, ThreadId)>>>;
+
+/// The service takes a body that is a number for its status, and refuses one with `bad`.
+fn start(config: HttpSink) -> (Web, Seen, Sink) {
+    let seen = Seen::default();
+    let shared = seen.clone();
+    let web = Web::start(move |request| {
+        shared.lock().unwrap().push((request.clone(), thread::current().id()));
+        match request.body.as_str() {
+            "long" => (200, "x".repeat(1 << 20)),
+            body if body.contains("bad") => (422, String::new()),
+            body => (body.parse().unwrap_or(200), String::new()),
+        }
+    });
+    let sink = open(HttpSink { url: web.url("/in/?key=1"), ..config });
+    (web, seen, sink)
+}
+
+fn open(config: HttpSink) -> Sink {
+    Sink::new(&SinkSpec { http: Some(config), ..patient() }).unwrap()
+}
+
+fn call(body: &str) -> HttpRequest {
+    HttpRequest {
+        method: HttpMethod::Post,
+        path: String::new(),
+        is_path_fixed: true,
+        headers: Vec::new(),
+        body: body.into(),
+        content_type: "text/plain",
+    }
+}
+
+fn post(body: &str) -> Request {
+    Request::Http(call(body))
+}
+
+fn bodies(seen: &Seen) -> Vec<String> {
+    seen.lock().unwrap().drain(..).map(|(request, _)| request.body).collect()
+}
+
+#[tokio::test]
+async fn the_status_decides_and_nothing_overtakes_a_request_that_waits() {
+    let (_web, seen, sink) = start(HttpSink::default());
+    expect(
+        &sink,
+        &["long", "400", "204", "503", "200"].map(post),
+        &[OK, "Refused…400", OK, "Unavailable…503"],
+    )
+    .await;
+    assert_eq!(bodies(&seen), ["long", "400", "204", "503"]);
+    for (status, outcome) in [
+        ("401", "Unavailable"),
+        ("408", "Unavailable"),
+        ("429", "Unavailable"),
+        ("302", "Setup"),
+        ("404", "Setup"),
+        ("413", "Refused"),
+    ] {
+        expect(&sink, &[post(status)], &[outcome]).await;
+    }
+    let chosen = HttpRequest { is_path_fixed: false, ..call("404") };
+    let broken = HttpRequest { headers: vec![("site".into(), "a\r\nb: c".into())], ..call("") };
+    expect(&sink, &[chosen, broken].map(Request::Http), &["Refused…404", "Refused…site"]).await;
+}
+
+#[tokio::test]
+async fn a_request_has_the_joined_url_its_key_and_the_present_token() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let bearer_token = Some(Secret::File { file: file.path().into() });
+    let (_web, seen, sink) = start(HttpSink { bearer_token, ..HttpSink::default() });
+    let request = &Request::Http(HttpRequest {
+        method: HttpMethod::Put,
+        path: "/a%2Fb?c=2".into(),
+        ..call("x")
+    });
+    for (token, row, key) in [("old", 0, "7"), ("new", 2, "7-2")] {
+        std::fs::write(&file, token).unwrap();
+        assert_outcomes(&sink.write(&[Item { id: 7, row, request }], false).await, &[OK]);
+        let (got, _) = seen.lock().unwrap().remove(0);
+        assert_eq!([got.method, got.path], ["PUT", "/in/a%2Fb?key=1&c=2"]);
+        let headers = ["authorization", "idempotency-key", "content-type"]
+            .map(|name| got.headers[name].as_str());
+        assert_eq!(headers, [&format!("Bearer {token}"), key, "text/plain"]);
+    }
+}
+
+#[tokio::test]
+async fn a_batch_shares_the_allowed_connections() {
+    let (username, password) = (Some("a".into()), Some("b".into()));
+    let (_web, seen, sink) = start(HttpSink { username, password, ..HttpSink::default() });
+    let batch = vec![post("x"); 50];
+    let (first, second) = tokio::join!(write(&sink, &batch, false), write(&sink, &batch, false));
+    assert_outcomes(&[first, second].concat(), &[OK]);
+    let seen = seen.lock().unwrap();
+    let connections: HashSet<_> = seen.iter().map(|(_, thread)| thread).collect();
+    assert_eq!((seen.len(), connections.len()), (100, 4));
+    assert_eq!(seen[0].0.headers["authorization"], "Basic YTpi");
+}
+
+#[tokio::test]
+async fn an_array_is_halved_until_its_bad_elements_stand_alone() {
+    let (_web, seen, sink) = start(HttpSink { json_array: true, ..HttpSink::default() });
+    expect(
+        &sink,
+        &["1", "\"bad\"", "2,3", "4"].map(post),
+        &[OK, "Refused…422", "Refused…not JSON", OK],
+    )
+    .await;
+    let keys: HashSet<_> =
+        seen.lock().unwrap().iter().map(|(r, _)| r.headers["idempotency-key"].clone()).collect();
+    assert_eq!(bodies(&seen), [r#"[1,"bad"]"#, "[1]", r#"["bad"]"#, "[4]"]);
+    assert_eq!(keys.len(), 4);
+}
+
+#[tokio::test]
+async fn a_probe_sends_no_request_and_a_cut_link_makes_requests_wait() {
+    let (web, seen, _) = start(HttpSink::default());
+    let link = Proxy::start(&format!("127.0.0.1:{}", web.port()));
+    let sink = open(HttpSink { url: format!("http://{}", link.address()), ..HttpSink::default() });
+    sink.probe(&[]).await.unwrap();
+    link.cut();
+    expect(&sink, &[post("lost")], &["Unavailable"]).await;
+    link.heal();
+    expect(&sink, &[post("kept")], &[OK]).await;
+    assert_eq!(bodies(&seen), ["kept"]);
+}
