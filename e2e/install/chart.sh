@@ -4,7 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/expect.sh"
 chart=$1 operator=$2 namespace=chart-test
-crds=(mqtt{clusters,users,acls,backups}.mqtt.dunlin.io)
+crds=(mqtt{clusters,users,acls,backups,sinks,rules,bridges}.mqtt.dunlin.io)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 

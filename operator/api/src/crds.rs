@@ -4,12 +4,20 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::CustomResourceExt;
 use serde_json::Value;
 
-use crate::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
+use crate::{MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser};
 
 /// All CustomResourceDefinitions, in the order in which they are installed.
 #[must_use]
 pub fn crds() -> Vec<CustomResourceDefinition> {
-    vec![crd::<MqttCluster>(), crd::<MqttUser>(), crd::<MqttAcl>(), crd::<MqttBackup>()]
+    vec![
+        crd::<MqttCluster>(),
+        crd::<MqttUser>(),
+        crd::<MqttAcl>(),
+        crd::<MqttBackup>(),
+        crd::<MqttSink>(),
+        crd::<MqttRule>(),
+        crd::<MqttBridge>(),
+    ]
 }
 
 /// The CustomResourceDefinition of one kind.
@@ -38,6 +46,9 @@ fn tidy(schema: &mut Value) {
         Value::Object(fields) => {
             if fields.get("nullable").is_some_and(Value::is_boolean) {
                 fields.remove("nullable");
+                if let Some(Value::Array(allowed)) = fields.get_mut("enum") {
+                    allowed.retain(|value| !value.is_null());
+                }
             }
             if fields.get("format").and_then(Value::as_str).is_some_and(|f| f.starts_with("uint")) {
                 fields.remove("format");

@@ -321,7 +321,7 @@ pub(crate) fn labels(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Annotations: at most 32.
+/// Annotations, headers or user properties: at most 32.
 pub(crate) fn annotations(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
@@ -351,4 +351,45 @@ pub(crate) fn open_object(_: &mut SchemaGenerator) -> Schema {
         "maxProperties": 64,
         "x-kubernetes-preserve-unknown-fields": true,
     })
+}
+
+/// Several hosts with or without ports, separated by commas.
+pub(crate) fn addresses(_: &mut SchemaGenerator) -> Schema {
+    let rule = r"self.matches('^(([-A-Za-z0-9._]+|\\[[0-9A-Fa-f:.]+\\])(:[0-9]{1,5})?(, *|$))+$')";
+    string(1, 4096, &[(rule, "must be host:port, or several with commas, as in a:9092,b:9092")])
+}
+
+/// The URL of an MQTT broker.
+pub(crate) fn broker_url(_: &mut SchemaGenerator) -> Schema {
+    let rule = "self.matches('^(mqtt|ws)s?://[^/?@ ]+(/[!-~]*)?$')";
+    let message = "must be an mqtt, mqtts, ws or wss URL without credentials, as in \
+                   mqtts://broker.example:8883";
+    string(1, 1024, &[(rule, message)])
+}
+
+/// A list of such URLs.
+pub(crate) fn broker_urls(generator: &mut SchemaGenerator) -> Schema {
+    list(broker_url(generator), 15)
+}
+
+/// A duration of up to a minute, in milliseconds or seconds.
+pub(crate) fn short_duration(_: &mut SchemaGenerator) -> Schema {
+    let rule = "self.matches('^[0-9]{1,5}m?s$') && duration(self) <= duration('60s')";
+    string(1, 32, &[(rule, "must be a duration from 0ms to 60s, as in 20ms or 1s")])
+}
+
+/// A command and its arguments.
+pub(crate) fn arguments(_: &mut SchemaGenerator) -> Schema {
+    list(string(0, 65_536, &[]), 256)
+}
+
+/// A topic to publish to.
+pub(crate) fn topic_name(_: &mut SchemaGenerator) -> Schema {
+    let no_wildcards = ("!self.matches('[+#]')", "a topic to publish to must not contain + or #");
+    string(1, TOPIC_LENGTH_MAX, &[NO_CONTROL_CHARACTERS, no_wildcards])
+}
+
+/// The topic filter of a bridge, which may be empty.
+pub(crate) fn filter_after_prefix(_: &mut SchemaGenerator) -> Schema {
+    string(0, TOPIC_LENGTH_MAX, &[WHOLE_LEVELS])
 }

@@ -13,7 +13,7 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client, Config, ResourceExt};
 use operator_api::admit::Admission;
-use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -34,6 +34,15 @@ fn admit(manifest: &Value, old: Option<&Value>) -> Result<Value, String> {
         }
         Some("MqttUser") => {
             Admission::of::<MqttUser>().admit::<MqttUser>(manifest, old).map(to_value)
+        }
+        Some("MqttSink") => {
+            Admission::of::<MqttSink>().admit::<MqttSink>(manifest, old).map(to_value)
+        }
+        Some("MqttRule") => {
+            Admission::of::<MqttRule>().admit::<MqttRule>(manifest, old).map(to_value)
+        }
+        Some("MqttBridge") => {
+            Admission::of::<MqttBridge>().admit::<MqttBridge>(manifest, old).map(to_value)
         }
         Some("MqttBackup") => {
             Admission::of::<MqttBackup>().admit::<MqttBackup>(manifest, old).map(to_value)

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use broker_config::{Config, ParseError};
 use broker_policy::{Action, Policy};
 use operator_api::admit::Admission;
-use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser};
 use operator_core::cluster::{ClusterFacts, validate};
 use operator_core::policy::{PolicyInput, UserCredential, UserInput, compile};
 use serde::Deserialize as _;
@@ -55,6 +55,15 @@ fn refusal(manifest: &Value) -> Option<String> {
         }
         Some("MqttAcl") => {
             Admission::of::<MqttAcl>().admit::<MqttAcl>(manifest, None).map(|_| None)
+        }
+        Some("MqttSink") => {
+            Admission::of::<MqttSink>().admit::<MqttSink>(manifest, None).map(|_| None)
+        }
+        Some("MqttRule") => {
+            Admission::of::<MqttRule>().admit::<MqttRule>(manifest, None).map(|_| None)
+        }
+        Some("MqttBridge") => {
+            Admission::of::<MqttBridge>().admit::<MqttBridge>(manifest, None).map(|_| None)
         }
         Some("MqttBackup") => {
             Admission::of::<MqttBackup>().admit::<MqttBackup>(manifest, None).map(|_| None)

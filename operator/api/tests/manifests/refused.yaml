@@ -196,3 +196,25 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, groups: ["a\nb"]}]}}
 - says: "anonymous clients can't be administrators"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, policy: {dynamicSecurityAdministrators: [{anonymous: true}]}}}
+- says: "exactly one of postgresql"
+  manifest: {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, connectionsMax: 1}}
+- says: "exactly one of postgresql"
+  manifest: {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, redis: {address: r}, kafka: {address: k}}}
+- says: "from 0ms to 60s"
+  manifest: {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, redis: {address: r}, batch: {linger: 61s}}}
+- says: "several with commas"
+  manifest: {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, kafka: {address: "PLAINTEXT://k:9092"}}}
+- says: "exactly one of sink, republish and bridge"
+  manifest: {kind: MqttRule, metadata: {name: a}, spec: {clusterRef: {name: fleet}, sql: x, actions: [{sink: {name: a}, republish: {topic: a}}]}}
+- says: "either qos or qosFrom"
+  manifest: {kind: MqttRule, metadata: {name: a}, spec: {clusterRef: {name: fleet}, sql: x, actions: [{bridge: {name: b, topic: a, qos: 1, qosFrom: q}}]}}
+- says: "must not contain + or #"
+  manifest: {kind: MqttRule, metadata: {name: a}, spec: {clusterRef: {name: fleet}, sql: x, actions: [{sink: {name: a}}], deadLetterTopic: "a/#"}}
+- says: "URL without credentials"
+  manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtt://u:p@b"}}}
+- says: "set clientID"
+  manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtts://b", profile: AzureIotHub}}}
+- says: "needs the will for itself"
+  manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtt://b"}, notifications: Both, will: {topic: a}}}
+- says: "must be a whole level"
+  manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtt://b"}, topics: [{filter: "a/#/b"}]}}

@@ -1,0 +1,173 @@
+//! The kinds that take messages elsewhere: sinks, rules and bridges. Pure.
+
+#![expect(clippy::duplicated_attributes, reason = "several printed columns have the same type")]
+
+pub mod bridge;
+pub mod rule;
+pub mod sink;
+
+use std::sync::Arc;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::{MqttBridge, MqttRule, MqttSink, schema};
+
+/// An object of one of the three kinds.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Integration {
+    /// An MqttSink.
+    Sink(Arc<MqttSink>),
+    /// An MqttBridge.
+    Bridge(Arc<MqttBridge>),
+    /// An MqttRule.
+    Rule(Arc<MqttRule>),
+}
+
+impl Integration {
+    /// Its kind, as in a manifest.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Sink(_) => "MqttSink",
+            Self::Bridge(_) => "MqttBridge",
+            Self::Rule(_) => "MqttRule",
+        }
+    }
+
+    /// Its metadata.
+    #[must_use]
+    pub fn metadata(&self) -> &ObjectMeta {
+        match self {
+            Self::Sink(object) => &object.metadata,
+            Self::Bridge(object) => &object.metadata,
+            Self::Rule(object) => &object.metadata,
+        }
+    }
+
+    /// Its metadata, for a change.
+    #[must_use]
+    pub fn metadata_mut(&mut self) -> &mut ObjectMeta {
+        match self {
+            Self::Sink(object) => &mut Arc::make_mut(object).metadata,
+            Self::Bridge(object) => &mut Arc::make_mut(object).metadata,
+            Self::Rule(object) => &mut Arc::make_mut(object).metadata,
+        }
+    }
+
+    /// Its name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.metadata().name.as_deref().unwrap_or_default()
+    }
+
+    /// The name of its cluster.
+    #[must_use]
+    pub fn cluster(&self) -> &str {
+        match self {
+            Self::Sink(object) => &object.spec.cluster_ref.name,
+            Self::Bridge(object) => &object.spec.cluster_ref.name,
+            Self::Rule(object) => &object.spec.cluster_ref.name,
+        }
+    }
+
+    /// Its status.
+    #[must_use]
+    pub fn status(&self) -> Option<&IntegrationStatus> {
+        match self {
+            Self::Sink(object) => object.status.as_ref(),
+            Self::Bridge(object) => object.status.as_ref(),
+            Self::Rule(object) => object.status.as_ref(),
+        }
+    }
+
+    /// Its status, for a change.
+    #[must_use]
+    pub fn status_mut(&mut self) -> &mut Option<IntegrationStatus> {
+        match self {
+            Self::Sink(object) => &mut Arc::make_mut(object).status,
+            Self::Bridge(object) => &mut Arc::make_mut(object).status,
+            Self::Rule(object) => &mut Arc::make_mut(object).status,
+        }
+    }
+
+    /// The whole object.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
+        match self {
+            Self::Sink(object) => json!(**object),
+            Self::Bridge(object) => json!(**object),
+            Self::Rule(object) => json!(**object),
+        }
+    }
+}
+
+/// The limits of a queue in the whole cluster.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct Queue {
+    /// The most bytes, at least 1Ki; default: 1Gi.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::bytes")]
+    pub bytes_max: Option<String>,
+    /// The most messages; default: 1000000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 100_000_000))]
+    pub messages_max: Option<u64>,
+    /// Which message a full queue drops.
+    #[serde(default)]
+    pub when_full: WhenFull,
+}
+
+/// Which message a full queue drops.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WhenFull {
+    /// The one that has waited longest.
+    #[default]
+    DropOldest,
+    /// The one that arrives.
+    DropNewest,
+}
+
+/// The state of a sink, a rule or a bridge. A broker's share of `matched`, `delivered` and `failed`
+/// starts at 0 when it restarts.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct IntegrationStatus {
+    /// The generation of the spec that this status describes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// The policy revision with which this generation first became Ready, short.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<String>,
+    /// Messages for which a rule's SQL gave a row.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub matched: Option<u64>,
+    /// Messages that the targets took. A sink counts rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delivered: Option<u64>,
+    /// Messages that were refused for good. A sink counts rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed: Option<u64>,
+    /// Messages that the full queue dropped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped: Option<u64>,
+    /// Messages in the queue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<u64>,
+    /// When the oldest of them arrived.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_waiting: Option<Time>,
+    /// Dead letters that can be sent again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dead_letters: Option<u64>,
+    /// The latest error, with its time. It stays after a recovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_error: Option<String>,
+    /// Ready, Compiled, Running and Connected. Rules and bridges also have QueueHasRoom.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    pub conditions: Vec<Condition>,
+}

@@ -1,0 +1,211 @@
+//! `MqttSink`: the connection to one system that rules write to. Pure.
+
+use kube::CustomResource;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::IntegrationStatus;
+use crate::cluster::authentication::HttpHeader;
+use crate::reference::{ClusterRef, SecretKeyRef, SecretName};
+use crate::remote::RemoteTls;
+use crate::schema;
+
+/// The connection to one system.
+#[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[kube(
+    group = "mqtt.dunlin.io",
+    version = "v1alpha1",
+    kind = "MqttSink",
+    plural = "mqttsinks",
+    singular = "mqttsink",
+    shortname = "mqs",
+    category = "mqtt",
+    category = "dunlin",
+    namespaced,
+    status = "IntegrationStatus",
+    derive = "PartialEq",
+    doc = "A database, Kafka or a web service that MqttRules write to.",
+    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = r#".status.conditions[?(@.type=="Ready")].status"#
+    ),
+    printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#
+    ),
+    printcolumn(name = "Delivered", type_ = "integer", json_path = ".status.delivered"),
+    printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
+    printcolumn(name = "Error", type_ = "string", priority = 1, json_path = ".status.lastError"),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
+)]
+#[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "(has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + (has(self.redis) ? 1 : 0) + (has(self.kafka) ? 1 : 0) + (has(self.http) ? 1 : 0) == 1",
+     "message": "a sink takes exactly one of postgresql, mysql, redis, kafka and http"},
+]))]
+#[serde(rename_all = "camelCase")]
+pub struct MqttSinkSpec {
+    /// The cluster whose rules use it.
+    #[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "self == oldSelf",
+     "message": "clusterRef can't change: delete this object and create it for the other cluster"},
+]))]
+    pub cluster_ref: ClusterRef,
+    /// PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub postgresql: Option<SqlSink>,
+    /// MySQL or MariaDB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mysql: Option<SqlSink>,
+    /// Redis.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redis: Option<RedisSink>,
+    /// Kafka.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka: Option<KafkaSink>,
+    /// A web service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http: Option<HttpSink>,
+    /// A batch is written when it reaches one of these limits.
+    #[serde(default)]
+    pub batch: Batch,
+    /// The most connections of each broker; default: 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 256))]
+    pub connections_max: Option<u16>,
+    /// How long the system may take to connect or answer; default: 15s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::duration_within::<1, 600>")]
+    pub timeout: Option<String>,
+}
+
+/// The limits of a batch.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct Batch {
+    /// The most messages; default: 500.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 10_000))]
+    pub messages_max: Option<u32>,
+    /// The most bytes, from 1Ki to 64Mi; default: 4Mi.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::bytes")]
+    pub bytes_max: Option<String>,
+    /// How long the first message waits for more; default: 20ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::short_duration")]
+    pub linger: Option<String>,
+}
+
+/// An SQL database.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct SqlSink {
+    /// `host` or `host:port`.
+    #[schemars(schema_with = "schema::address")]
+    pub address: String,
+    /// The name of the database.
+    #[schemars(schema_with = "schema::text::<128>")]
+    pub database: String,
+    /// A Secret with `username`, and with `password` or `tls.crt` and `tls.key`.
+    pub credentials_secret_ref: SecretName,
+    /// TLS towards the server. It is on by default.
+    #[serde(default)]
+    pub tls: RemoteTls,
+}
+
+/// A Redis server.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct RedisSink {
+    /// `host` or `host:port`.
+    #[schemars(schema_with = "schema::address")]
+    pub address: String,
+    /// The number of the database.
+    #[serde(default)]
+    #[schemars(range(min = 0, max = 65_535))]
+    pub database: u16,
+    /// A Secret with `password` and optionally `username`, or with `tls.crt` and `tls.key`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credentials_secret_ref: Option<SecretName>,
+    /// TLS towards the server. It is on by default.
+    #[serde(default)]
+    pub tls: RemoteTls,
+}
+
+/// A Kafka cluster.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct KafkaSink {
+    /// The bootstrap servers: `host` or `host:port`, separated by commas.
+    #[schemars(schema_with = "schema::addresses")]
+    pub address: String,
+    /// A Secret with `username` and `password` for SASL, or with `tls.crt` and `tls.key`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credentials_secret_ref: Option<SecretName>,
+    /// The SASL mechanism.
+    #[serde(default)]
+    pub mechanism: SaslMechanism,
+    /// How batches are compressed.
+    #[serde(default)]
+    pub compression: Compression,
+    /// The largest produce request, from 1Ki to 64Mi; default: what Kafka accepts by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::bytes")]
+    pub request_bytes_max: Option<String>,
+    /// TLS towards the server. It is on by default.
+    #[serde(default)]
+    pub tls: RemoteTls,
+}
+
+/// How batches for Kafka are compressed.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Compression {
+    /// Not at all.
+    #[default]
+    None,
+    /// With gzip.
+    Gzip,
+    /// With Snappy.
+    Snappy,
+}
+
+/// How a Kafka user logs in.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SaslMechanism {
+    /// PLAIN.
+    #[default]
+    Plain,
+    /// SCRAM-SHA-256.
+    ScramSha256,
+    /// SCRAM-SHA-512.
+    ScramSha512,
+}
+
+/// A web service.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct HttpSink {
+    /// The URL. An action's path follows it. `http://` needs `tls.mode: Disable`.
+    #[schemars(schema_with = "schema::url")]
+    pub url: String,
+    /// A Secret with `username` and `password` for Basic authentication, or with `tls.crt` and
+    /// `tls.key`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credentials_secret_ref: Option<SecretName>,
+    /// A token for `Authorization: Bearer`; default key: `token`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bearer_token_secret_ref: Option<SecretKeyRef>,
+    /// More headers of each request.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 0, max = 16))]
+    pub headers: Vec<HttpHeader>,
+    /// Whether one request carries many bodies, as a JSON array.
+    #[serde(default)]
+    pub json_array: bool,
+    /// TLS towards the server. It is on by default.
+    #[serde(default)]
+    pub tls: RemoteTls,
+}
