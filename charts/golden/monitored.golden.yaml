@@ -128,7 +128,7 @@ rules:
     resources: [mqttclusters/viewer]
     verbs: [use]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
     verbs: [get, list]
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims, events]
@@ -154,7 +154,7 @@ rules:
     resources: [mqttclusters/operator]
     verbs: [use]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
     verbs: [get, list]
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims, events]
@@ -183,7 +183,7 @@ rules:
     resources: [mqttclusters/administrator]
     verbs: [use]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
     verbs: [get, list]
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims, events]
@@ -208,7 +208,7 @@ metadata:
     helm.sh/chart: "mqtt-operator-0.1.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttacls, mqttbackups]
+    resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
     verbs: [list, watch]
   - apiGroups: [mqtt.dunlin.io] # patch: their finalizer
     resources: [mqttusers]
@@ -217,7 +217,7 @@ rules:
     resources: [mqttclusters/status]
     verbs: [patch, update]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttusers/status, mqttacls/status, mqttbackups/status]
+    resources: [mqttusers/status, mqttacls/status, mqttbackups/status, mqttsinks/status, mqttrules/status, mqttbridges/status]
     verbs: [patch]
   - apiGroups: [mqtt.dunlin.io] # blockOwnerDeletion, where OwnerReferencesPermissionEnforcement is on
     resources: [mqttclusters/finalizers, mqttusers/finalizers]
@@ -228,9 +228,9 @@ rules:
   - apiGroups: [""]
     resources: [serviceaccounts]
     verbs: [get, list, watch, create, patch]
-  - apiGroups: [""]
+  - apiGroups: [""] # patch: an annotation that makes the kubelet refresh credentials at once
     resources: [pods]
-    verbs: [list, watch, delete]
+    verbs: [list, watch, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [list, watch, patch]
@@ -276,7 +276,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
     verbs: [get, list, watch]
 ---
 # Source: mqtt-operator/templates/rbac.yaml
@@ -294,7 +294,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
     verbs: [create, update, patch, delete, deletecollection]
 ---
 # Source: mqtt-operator/templates/admin-api.yaml

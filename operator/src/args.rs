@@ -40,7 +40,7 @@ On Kubernetes the chart in charts/mqtt-operator runs `mqtt-operator run`; the ma
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run on Kubernetes: watch MqttCluster, MqttUser, MqttAcl and MqttBackup, and keep them true.
+    /// Run on Kubernetes: watch MqttClusters and the resources that name them, and keep them true.
     Run(RunArgs),
     /// Run the same manifests on this machine, without Kubernetes.
     #[command(subcommand, after_help = LOCAL_HELP)]
@@ -61,7 +61,7 @@ pub enum Command {
 }
 
 const LOCAL_HELP: &str = "\
-`local up` reads MqttCluster, MqttUser, MqttAcl, MqttBackup and Secret from the *.yaml, *.yml and *.json of a folder, starts the brokers as \
+`local up` reads MqttCluster, MqttUser, MqttAcl, MqttBackup, MqttSink, MqttRule, MqttBridge and Secret from the *.yaml, *.yml and *.json of a folder, starts the brokers as \
 child processes on loopback, and keeps watching the folder: save a file, and the change is enforced. Everything it makes (keys, \
 passwords, data, logs, the objects' status) is below the state folder, by default ./.dunlin; start again and it goes on from there.";
 

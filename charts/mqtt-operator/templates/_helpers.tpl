@@ -52,7 +52,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 {{/* What the operator may do in the namespaces it watches: nothing that a reconcile does not use. */}}
 {{- define "mqtt-operator.rules" -}}
 - apiGroups: [mqtt.dunlin.io]
-  resources: [mqttclusters, mqttacls, mqttbackups]
+  resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
   verbs: [list, watch]
 - apiGroups: [mqtt.dunlin.io] # patch: their finalizer
   resources: [mqttusers]
@@ -61,7 +61,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
   resources: [mqttclusters/status]
   verbs: [patch, update]
 - apiGroups: [mqtt.dunlin.io]
-  resources: [mqttusers/status, mqttacls/status, mqttbackups/status]
+  resources: [mqttusers/status, mqttacls/status, mqttbackups/status, mqttsinks/status, mqttrules/status, mqttbridges/status]
   verbs: [patch]
 - apiGroups: [mqtt.dunlin.io] # blockOwnerDeletion, where OwnerReferencesPermissionEnforcement is on
   resources: [mqttclusters/finalizers, mqttusers/finalizers]
@@ -72,9 +72,9 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 - apiGroups: [""]
   resources: [serviceaccounts]
   verbs: [get, list, watch, create, patch]
-- apiGroups: [""]
+- apiGroups: [""] # patch: an annotation that makes the kubelet refresh credentials at once
   resources: [pods]
-  verbs: [list, watch, delete]
+  verbs: [list, watch, patch, delete]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [list, watch, patch]

@@ -11,6 +11,7 @@ pub mod capacity;
 pub mod cluster;
 pub mod condition;
 pub mod diagnosis;
+pub mod integration;
 pub mod live;
 pub mod membership;
 pub mod monitoring;

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use operator_api::{Condition, MqttAclStatus, MqttUserStatus};
+use operator_api::{Condition, IntegrationStatus, MqttAclStatus, MqttUserStatus};
+
+use crate::integration::QUEUE_HAS_ROOM;
 
 /// Events about single objects that a cluster's users and rules may cause at once.
 const BURST: f64 = 50.0;
@@ -11,7 +13,8 @@ const BURST: f64 = 50.0;
 const PER_SECOND: f64 = 0.2;
 
 /// Reasons why something is not ready that pass by themselves, so that nobody must act.
-const PASSING: [&str; 6] = [
+const PASSING: [&str; 7] = [
+    "Connecting",
     "Propagating",
     "NoBrokerServes",
     "NoBrokerTakesPolicy",
@@ -53,7 +56,18 @@ impl<'a> From<&'a MqttAclStatus> for Said<'a> {
     }
 }
 
+impl<'a> From<&'a IntegrationStatus> for Said<'a> {
+    fn from(status: &'a IntegrationStatus) -> Self {
+        let revision = status.revision.as_deref();
+        Self { conditions: &status.conditions, generation: status.observed_generation, revision }
+    }
+}
+
 impl<'a> Said<'a> {
+    fn crowded_queue(&self) -> Option<&'a Condition> {
+        self.conditions.iter().find(|one| one.type_ == QUEUE_HAS_ROOM && one.status == "False")
+    }
+
     fn ready(&self) -> Option<&'a Condition> {
         self.conditions.iter().find(|condition| condition.type_ == "Ready")
     }
@@ -63,6 +77,12 @@ impl<'a> Said<'a> {
 /// is enforced for the first time. What is only on its way is not.
 #[must_use]
 pub fn news(before: Said<'_>, after: Said<'_>) -> Option<News> {
+    if let Some(queue) = after.crowded_queue()
+        && before.crowded_queue().is_none_or(|was| was.reason != queue.reason)
+    {
+        let (reason, note) = (queue.reason.clone(), queue.message.clone());
+        return Some(News { is_problem: true, reason, note });
+    }
     let ready = after.ready()?;
     let was = before.ready();
     if ready.status == "True" {

@@ -10,7 +10,7 @@ use broker_admin_api::{
     TransferRequest, path,
 };
 use broker_policy::records::Ownership;
-use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, RecordKey};
+use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use http_body_util::Full;
@@ -222,6 +222,14 @@ impl BrokerAdmin for HttpsAdmin {
         keys: &'a [RecordKey],
     ) -> Answer<'a, Vec<Ownership>> {
         Box::pin(async move { self.post(broker, path::POLICY_OWNERS, &keys).await })
+    }
+
+    fn policy_records<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        keys: &'a [RecordKey],
+    ) -> Answer<'a, Vec<Record>> {
+        Box::pin(async move { self.post(broker, path::POLICY_RECORDS, &keys).await })
     }
 
     fn change_policy<'a>(

@@ -18,7 +18,7 @@ use broker_admin_api::{
     TransferRequest,
 };
 use broker_policy::records::Ownership;
-use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, RecordKey};
+use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
 use futures::future::BoxFuture;
 
 pub use dial::{Dial, Tcp, Wire};
@@ -63,6 +63,12 @@ pub trait BrokerAdmin: Send + Sync {
         broker: &'a BrokerEndpoint,
         keys: &'a [RecordKey],
     ) -> Answer<'a, Vec<Ownership>>;
+    /// The sinks, rules and bridges among the keys.
+    fn policy_records<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        keys: &'a [RecordKey],
+    ) -> Answer<'a, Vec<Record>>;
     /// Commits a change of the policy.
     fn change_policy<'a>(
         &'a self,

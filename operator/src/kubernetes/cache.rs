@@ -16,6 +16,8 @@ use super::error::{CRDS_MISSING, is_crd_missing, watch_told};
 
 /// The annotation that kubectl writes, as large as the object itself.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+/// The kinds without whose CRDs the operator still runs.
+const OPTIONAL: [&str; 4] = ["MqttBackup", "MqttSink", "MqttRule", "MqttBridge"];
 /// How many objects a list asks for at a time.
 const PAGE: u32 = 500;
 /// How long a watch lasts before the next one goes on from there, in seconds. One that went silent is given up 5 s later.
@@ -106,8 +108,8 @@ impl Watches {
                         writer.apply_watcher_event(&kept(&event, &mut keep));
                         notify(&event, &on_event);
                     }
-                    Err(error) if is_crd_missing::<K>(&error) && kind == "MqttBackup" => {
-                        tracing::info!(kind, "backups are off until the CRDs are upgraded");
+                    Err(error) if is_crd_missing::<K>(&error) && OPTIONAL.contains(&&*kind) => {
+                        tracing::info!(kind, "this kind is off until the CRDs are upgraded");
                     }
                     Err(error) if is_crd_missing::<K>(&error) => {
                         tracing::warn!(kind, "{CRDS_MISSING}");

@@ -12,6 +12,7 @@ mod entry;
 mod error;
 mod events;
 mod fleet;
+mod integrations;
 pub mod lease;
 mod monitoring;
 mod rights;

@@ -22,6 +22,7 @@ use super::cluster;
 use super::connect::Clients;
 use super::dirty::DirtySet;
 use super::ending;
+use super::integrations::Integrations;
 use super::lease::{Election, LEASE_DURATION, Lost};
 use super::monitoring;
 use super::rights::{self, Rights};
@@ -230,9 +231,11 @@ fn wake_all(scope: &Scope) {
 
 fn count_objects(metrics: &Metrics, caches: &Caches) {
     let (clusters, users) = (caches.clusters.clone(), caches.users.clone());
-    let acls = caches.acls.clone();
+    let (acls, integrations) = (caches.acls.clone(), caches.integrations.clone());
     metrics.count_objects(move || {
-        vec![("MqttCluster", clusters.len()), ("MqttUser", users.len()), ("MqttAcl", acls.len())]
+        let counts =
+            [("MqttCluster", clusters.len()), ("MqttUser", users.len()), ("MqttAcl", acls.len())];
+        [counts, integrations.counts()].concat()
     });
 }
 
@@ -285,6 +288,7 @@ fn caches(watches: &mut Watches, clusters: &DirtySet, rights: &Arc<Rights>) -> C
         users: watch_users(watches, rights),
         acls: watch_acls(watches, rights),
         backups: Backups::watch(watches, own),
+        integrations: Integrations::watch(watches, rights),
         own_secrets: {
             let (clusters, rights) = (clusters.clone(), Arc::clone(rights));
             Secrets::watch(watches, &label, move |change| {

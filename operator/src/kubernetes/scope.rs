@@ -95,6 +95,8 @@ pub(crate) struct Caches {
     pub acls: Store<MqttAcl>,
     /// MqttBackups and their Jobs.
     pub backups: super::backup::Backups,
+    /// MqttSinks, MqttRules and MqttBridges.
+    pub integrations: super::integrations::Integrations,
     /// Secrets that the operator made.
     pub own_secrets: Secrets,
     /// Secrets that people made for the operator to see.

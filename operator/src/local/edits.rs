@@ -55,7 +55,9 @@ pub(super) fn statuses_of(objects: &Objects) -> BTreeMap<Identity, Statuses> {
             ManifestObject::Acl(object) => {
                 statuses.acls.extend(object.status.clone().map(|status| (name, status)));
             }
-            ManifestObject::Backup(_) | ManifestObject::Secret(_) => {}
+            ManifestObject::Backup(_)
+            | ManifestObject::Integration(_)
+            | ManifestObject::Secret(_) => {}
         }
     }
     all
@@ -69,6 +71,7 @@ pub(super) fn without_statuses(mut objects: Objects) -> Objects {
             ManifestObject::User(object) => Arc::make_mut(object).status = None,
             ManifestObject::Acl(object) => Arc::make_mut(object).status = None,
             ManifestObject::Backup(object) => Arc::make_mut(object).status = None,
+            ManifestObject::Integration(object) => *object.status_mut() = None,
             ManifestObject::Secret(_) => {}
         }
     }

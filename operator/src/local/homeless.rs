@@ -1,9 +1,10 @@
-//! Statuses of users, rules and backups whose cluster does not exist. IO: writes them.
+//! Statuses of objects whose cluster does not exist. IO: writes them.
 
 use jiff::Timestamp;
 use operator_api::{MqttAcl, MqttBackup, MqttUser};
 use operator_core::acl_status::{self, AclStatusInput};
 use operator_core::backup::{Reason, status as backup_status};
+use operator_core::integration;
 use operator_core::policy::{AclFacts, Enforcement, Problem};
 use operator_core::user::status::{self as user_status, UserStatusInput};
 
@@ -58,6 +59,11 @@ pub(super) fn write(
                 backup_status::finish(&mut status, backup, Err(gone), now);
             }
             store.write(identity, &MqttBackup { status: Some(status), ..MqttBackup::clone(backup) })
+        }
+        ManifestObject::Integration(object) => {
+            let before = store.integration_status(identity);
+            let status = integration::refused(object, before.as_ref(), problem, now);
+            store.write_integration(identity, object.clone(), status)
         }
         _ => Ok(false),
     };

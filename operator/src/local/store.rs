@@ -7,6 +7,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use operator_api::{Integration, IntegrationStatus};
 use operator_core::policy::SOURCE_ANNOTATION;
 use operator_core::user::SecretData;
 use serde::Serialize;
@@ -71,6 +72,23 @@ impl Store {
     /// Reads one object as it was written last; `None` when it is not there or can't be read.
     pub(crate) fn read<T: serde::de::DeserializeOwned>(&self, identity: &Identity) -> Option<T> {
         serde_json::from_slice(&std::fs::read(self.path(identity)).ok()?).ok()
+    }
+
+    /// The stored status of a sink, a rule or a bridge.
+    pub(crate) fn integration_status(&self, identity: &Identity) -> Option<IntegrationStatus> {
+        let mut object: serde_json::Value = self.read(identity)?;
+        serde_json::from_value(object.get_mut("status")?.take()).ok()
+    }
+
+    /// As [`Store::write`], for a sink, a rule or a bridge.
+    pub(crate) fn write_integration(
+        &self,
+        identity: &Identity,
+        mut object: Integration,
+        status: IntegrationStatus,
+    ) -> Result<bool, StateError> {
+        *object.status_mut() = Some(status);
+        self.write(identity, &object.to_json())
     }
 
     /// Removes an object; one that is not there is no error.
@@ -184,9 +202,19 @@ fn parse(kind: Kind, text: &[u8]) -> Option<ManifestObject> {
         Kind::User => serde_json::from_slice(text).ok().map(Arc::new).map(ManifestObject::User),
         Kind::Acl => serde_json::from_slice(text).ok().map(Arc::new).map(ManifestObject::Acl),
         Kind::Backup => serde_json::from_slice(text).ok().map(Arc::new).map(ManifestObject::Backup),
+        Kind::Sink => integration(text, Integration::Sink),
+        Kind::Bridge => integration(text, Integration::Bridge),
+        Kind::Rule => integration(text, Integration::Rule),
         // Secrets of manifests are not kept: they are read again with the folder.
         Kind::Secret => None,
     }
+}
+
+fn integration<K: serde::de::DeserializeOwned>(
+    text: &[u8],
+    wrap: fn(Arc<K>) -> Integration,
+) -> Option<ManifestObject> {
+    Some(ManifestObject::Integration(wrap(Arc::new(serde_json::from_slice(text).ok()?))))
 }
 
 fn insert(objects: &mut Objects, kind: Kind, object: ManifestObject) {

@@ -282,6 +282,7 @@ impl Up {
             users: Vec::new(),
             acls: Vec::new(),
             backups: Vec::new(),
+            integrations: Vec::new(),
             secrets: BTreeMap::new(),
             edits,
             noticed,
@@ -295,6 +296,9 @@ impl Up {
                 ManifestObject::User(user) if is_ours => desired.users.push(user.clone()),
                 ManifestObject::Acl(acl) if is_ours => desired.acls.push(acl.clone()),
                 ManifestObject::Backup(backup) => desired.backups.push(backup.clone()),
+                ManifestObject::Integration(object) if is_ours => {
+                    desired.integrations.push(object.clone())
+                }
                 ManifestObject::Secret(secret) => {
                     desired.secrets.insert(identity.name.clone(), secret.clone());
                 }

@@ -8,6 +8,7 @@ use broker_policy::{
     BucketKeys, DiffError, PolicyChange, PolicyDigests, Record, RecordKey, RecordSet, Revision,
 };
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use operator_core::integration::is_integration;
 use operator_core::policy::Provenances;
 use operator_core::rights::{Driver, FailureKind, PushFailure, Survey};
 
@@ -18,6 +19,8 @@ use crate::random;
 
 /// Records in one change: some hundred kilobytes.
 pub(super) const RECORDS_PER_CHANGE: usize = 500;
+/// Records that are read in one request. Each has up to 1 MiB, and twice that in JSON.
+const RECORDS_PER_READ: usize = 7;
 /// Buckets that are read at the same time.
 const BUCKETS_AT_ONCE: usize = 16;
 /// How often the comparison starts anew when the policy moves meanwhile.
@@ -65,6 +68,9 @@ pub enum SyncError {
     /// Others own some of the records. The policy can be pushed without them.
     #[error("another writer keeps taking names of the policy")]
     Owned(Vec<Ownership>),
+    /// The push would remove these integrations and their queues. The driver must see them first.
+    #[error("the integrations on the brokers kept changing while they were compared")]
+    Unseen(Vec<Record>),
 }
 
 impl SyncError {
@@ -74,7 +80,7 @@ impl SyncError {
         match self {
             Self::NoBroker { .. } => "NoBrokerTakesPolicy",
             Self::Refused { .. } => "PolicyRefused",
-            Self::Contended | Self::Owned(_) => "PolicyContended",
+            Self::Contended | Self::Owned(_) | Self::Unseen(_) => "PolicyContended",
         }
     }
 
@@ -86,7 +92,9 @@ impl SyncError {
             Self::NoBroker { .. } => {
                 format!("{self} now; the cluster's condition PolicyInSync says why")
             }
-            Self::Refused { .. } | Self::Contended | Self::Owned(_) => self.chain(),
+            Self::Refused { .. } | Self::Contended | Self::Owned(_) | Self::Unseen(_) => {
+                self.chain()
+            }
         }
     }
 
@@ -107,7 +115,9 @@ impl From<&SyncError> for PushFailure {
         let kind = match error {
             SyncError::NoBroker { .. } => FailureKind::NoBroker,
             SyncError::Refused { .. } => FailureKind::Refused,
-            SyncError::Contended | SyncError::Owned(_) => FailureKind::Contended,
+            SyncError::Contended | SyncError::Owned(_) | SyncError::Unseen(_) => {
+                FailureKind::Contended
+            }
         };
         Self { kind, reason: error.reason(), summary: error.summary(), detail: error.chain() }
     }
@@ -120,6 +130,8 @@ pub struct PolicySync {
     known: Option<RecordSet>,
     /// The records that differed when the brokers were asked.
     differing: Option<HashSet<RecordKey>>,
+    /// The integrations that the driver has seen during this push.
+    recalled: HashSet<RecordKey>,
     pub(super) owners: Owners,
 }
 
@@ -131,6 +143,8 @@ enum Attempt {
     NextBroker(Box<AdminError>),
     /// None will.
     Refused(Box<AdminError>),
+    /// It would remove these integrations.
+    Unseen(Vec<Record>),
     /// Others own these records.
     Owned(Vec<Ownership>),
 }
@@ -149,11 +163,16 @@ impl PolicySync {
         let endpoint = |name: &str| brokers.iter().find(|broker| broker.name == name).cloned();
         let order: Vec<_> = survey.leader_first().into_iter().filter_map(endpoint).collect();
         let (mut applied, mut attempts) = (survey.applied(), 1..ATTEMPTS);
+        self.recalled.clear();
         let result = loop {
             let (records, provenances) = (driver.due(now())?, driver.provenances());
             match self.push(admin, &order, records, provenances.as_ref(), applied.take()).await {
                 Err(SyncError::Owned(owned)) if attempts.next().is_some() => {
                     driver.learn_owners(&[], &owned)
+                }
+                Err(SyncError::Unseen(running)) if attempts.next().is_some() => {
+                    self.recalled.extend(running.iter().map(Record::key));
+                    driver.recall(running);
                 }
                 result => break result,
             }
@@ -205,6 +224,7 @@ impl PolicySync {
                         break;
                     }
                     Err(Attempt::Refused(source)) => return Err(SyncError::Refused { source }),
+                    Err(Attempt::Unseen(running)) => return Err(SyncError::Unseen(running)),
                     Err(Attempt::Owned(owned)) => return Err(SyncError::Owned(owned)),
                 }
             }
@@ -222,6 +242,23 @@ impl PolicySync {
         self.differing.as_ref()
     }
 
+    /// Reads the integrations that the changes would remove, unless the driver has seen them.
+    async fn check_removals(
+        &self,
+        admin: &dyn BrokerAdmin,
+        broker: &BrokerEndpoint,
+        changes: &[PolicyChange],
+    ) -> Result<(), Attempt> {
+        let mut unseen: Vec<_> =
+            changes.iter().flat_map(|change| change.removals.clone()).collect();
+        unseen.retain(|key| is_integration(key) && !self.recalled.contains(key));
+        let mut running = Vec::new();
+        for keys in unseen.chunks(RECORDS_PER_READ) {
+            running.extend(admin.policy_records(broker, keys).await.map_err(classified)?);
+        }
+        if unseen.is_empty() { Ok(()) } else { Err(Attempt::Unseen(running)) }
+    }
+
     async fn push_to(
         &mut self,
         admin: &dyn BrokerAdmin,
@@ -234,6 +271,7 @@ impl PolicySync {
             Some(known) => changes_from(desired, known)?,
             None => {
                 let changes = changes_by_asking(admin, broker, desired).await?;
+                self.check_removals(admin, broker, &changes).await?;
                 let differing = self.differing.get_or_insert_default();
                 differing.extend(changes.iter().flat_map(keys_of));
                 changes

@@ -185,7 +185,7 @@ async fn clusters_share_one_set_of_dashboards_which_outlives_its_owner() {
     world.delete(&world.cluster_path());
     world.until("the second owns them", |_| has(DASHBOARDS)).await;
     let second = object(&world, &elsewhere(DASHBOARDS))["data"].as_object().cloned().unwrap();
-    assert!(first.len() == 3 && first.values().eq(second.values()), "links keep working");
+    assert!(first.len() == 4 && first.values().eq(second.values()), "links keep working");
     assert!(first.keys().all(|file| !second.contains_key(file)));
     running.stop().await;
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-const GROUP: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces/iot";
+pub(crate) const GROUP: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces/iot";
 /// Where the claims of the brokers' volumes are.
 pub(crate) const CLAIMS: &str = "/api/v1/namespaces/iot/persistentvolumeclaims";
 const DEADLINE: Duration = Duration::from_secs(60);

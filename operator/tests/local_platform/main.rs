@@ -7,6 +7,7 @@ mod support;
 mod broken_programs;
 mod capacity;
 mod inspection;
+mod integrations;
 mod lifecycle;
 mod manifests;
 mod migration;

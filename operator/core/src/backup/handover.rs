@@ -17,7 +17,7 @@ use crate::cluster::ValidatedCluster;
 /// The number of missing users that a message names.
 const NAMED_MAX: usize = 5;
 /// The time in which an MqttUser can still claim its archived credentials and sessions.
-const CLAIM_WITHIN: SignedDuration = SignedDuration::from_hours(24);
+pub(crate) const CLAIM_WITHIN: SignedDuration = SignedDuration::from_hours(24);
 
 /// The identities of a checked archive. Users leave it as their MqttUsers claim them. A receipt
 /// remains: the origin, without secrets.

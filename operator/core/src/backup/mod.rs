@@ -16,6 +16,7 @@ pub mod status;
 mod backup_test;
 
 pub use failure::{Failure, Reason};
+pub(crate) use handover::CLAIM_WITHIN;
 pub use handover::Handover;
 pub use identities::Identities;
 pub use series::{At, Series};

@@ -1,5 +1,6 @@
 //! `[[authentication]]` and `[control]` of the brokers' configuration, from the spec. Pure.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use broker_config::{self as config, Secret};
@@ -11,7 +12,7 @@ use super::secret_files::{Content, SecretFiles};
 use super::{Problem, ProblemReason, ValidatedCluster};
 use crate::policy::check_outside_group;
 
-const CERTIFICATE: Content = Content::Pem("CERTIFICATE");
+pub(crate) const CERTIFICATE: Content = Content::Pem("CERTIFICATE");
 
 /// Finds sources that no client can reach, and groups that no MqttAcl can name.
 pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
@@ -87,11 +88,11 @@ fn groups(spec: &api::IdentitySource) -> impl Iterator<Item = &String> {
 }
 
 /// A malformed duration becomes a number that the broker's own checks refuse.
-fn seconds(text: &str) -> u32 {
+pub(crate) fn seconds(text: &str) -> u32 {
     measure::duration(text).and_then(|time| time.as_secs().try_into().ok()).unwrap_or(u32::MAX)
 }
 
-fn from_file(file: PathBuf) -> Secret {
+pub(crate) fn from_file(file: PathBuf) -> Secret {
     Secret::File { file }
 }
 
@@ -105,7 +106,7 @@ fn credentials(
         .map(|(key, content)| Some(from_file(files.entry(&secret?.name, key, content))))
 }
 
-fn tls(spec: &RemoteTls, files: &mut SecretFiles) -> config::RemoteTls {
+pub(crate) fn tls(spec: &RemoteTls, files: &mut SecretFiles) -> config::RemoteTls {
     let own = spec.certificate_secret_ref.as_ref();
     config::RemoteTls {
         mode: match spec.mode {
@@ -142,15 +143,22 @@ fn jwt(spec: &api::JwtSource, files: &mut SecretFiles) -> config::JwtSource {
     }
 }
 
-fn http(spec: &api::HttpSource, files: &mut SecretFiles) -> config::HttpSource {
-    let token = spec.bearer_token_secret_ref.as_ref();
-    let headers = spec.headers.iter().map(|header| {
+pub(crate) fn headers(
+    spec: &[api::HttpHeader],
+    files: &mut SecretFiles,
+) -> BTreeMap<String, Secret> {
+    let headers = spec.iter().map(|header| {
         let value = match &header.secret_ref {
             Some(at) => from_file(files.key(at, "value", Content::Text)),
             None => Secret::Text(header.value.clone().unwrap_or_default()),
         };
         (header.name.clone(), value)
     });
+    headers.collect()
+}
+
+fn http(spec: &api::HttpSource, files: &mut SecretFiles) -> config::HttpSource {
+    let token = spec.bearer_token_secret_ref.as_ref();
     config::HttpSource {
         url: spec.url.clone(),
         superuser_url: spec.superuser_url.clone(),
@@ -164,7 +172,7 @@ fn http(spec: &api::HttpSource, files: &mut SecretFiles) -> config::HttpSource {
             api::HttpResponse::Json => config::HttpResponse::Json,
             api::HttpResponse::Text => config::HttpResponse::Text,
         },
-        headers: headers.collect(),
+        headers: headers(&spec.headers, files),
         bearer_token: token.map(|at| from_file(files.key(at, "token", Content::Text))),
         tls: tls(&spec.tls, files),
     }

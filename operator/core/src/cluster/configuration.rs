@@ -121,6 +121,9 @@ fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
         data_dir: placement.data_dir.clone(),
         workers: 0,
         pid_file: None,
+        rules: Vec::new(),
+        sinks: Vec::new(),
+        bridges: Vec::new(),
         user: None,
         durability: durability(cluster.durability),
         partition_policy: match cluster.partition_policy {

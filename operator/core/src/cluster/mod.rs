@@ -4,7 +4,7 @@
 //! `validate` nobody reads the raw spec.
 
 pub mod accepted;
-mod authentication;
+pub(crate) mod authentication;
 pub mod build;
 pub mod configuration;
 mod findings;
@@ -14,7 +14,7 @@ pub mod names;
 mod overlay;
 mod problem;
 pub mod refused;
-mod secret_files;
+pub(crate) mod secret_files;
 pub mod status;
 pub mod validate;
 pub mod volumes;

@@ -117,6 +117,12 @@ impl ClusterNames {
         format!("{}-secret-copies", self.name)
     }
 
+    /// The Secret with the copies that sinks and bridges read.
+    #[must_use]
+    pub fn integration_secret(&self) -> String {
+        format!("{}-integration-copies", self.name)
+    }
+
     /// The claim of a broker's volume.
     #[must_use]
     pub fn volume_claim(&self, ordinal: u16) -> String {

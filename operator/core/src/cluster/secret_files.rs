@@ -16,7 +16,7 @@ use crate::user::SecretData;
 
 /// The content that an entry must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Content {
+pub(crate) enum Content {
     /// Anything but nothing.
     Text,
     /// A PEM block whose label ends like this.
@@ -30,6 +30,8 @@ pub(super) enum Content {
 struct Entry {
     /// The part of the spec that names it.
     field: String,
+    /// The start of the copy's name.
+    prefix: &'static str,
     secret: String,
     key: String,
     content: Content,
@@ -42,7 +44,8 @@ impl Entry {
         let digest = Sha256::digest(format!("{}/{}", self.secret, self.key));
         let digest: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
         let name = format!("{:.100}.{:.100}.{digest}", self.secret, self.key);
-        format!("secret.{}", name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-"))
+        let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
+        format!("{}{name}", self.prefix)
     }
 
     fn read(&self, data: Option<&SecretData>) -> Result<Vec<u8>, Problem> {
@@ -74,6 +77,8 @@ impl Entry {
 #[derive(Debug, Default)]
 pub struct SecretFiles {
     folder: PathBuf,
+    /// The start of the copies' names, if it is not the usual one.
+    prefix: Option<&'static str>,
     /// The part of the spec that is being read.
     pub(super) field: String,
     entries: Vec<Entry>,
@@ -83,6 +88,20 @@ impl SecretFiles {
     /// No entries yet; brokers find the copies in `folder`.
     pub(super) fn within(folder: &Path) -> Self {
         Self { folder: folder.to_owned(), ..Self::default() }
+    }
+
+    /// As [`Self::within`], for the entries of one `field` whose copies start with `prefix`.
+    pub(crate) fn named(folder: &Path, prefix: &'static str, field: &str) -> Self {
+        Self { prefix: Some(prefix), field: field.to_owned(), ..Self::within(folder) }
+    }
+
+    /// The copies of all entries, or the first problem.
+    pub(crate) fn read(
+        &self,
+        secret: impl Fn(&str) -> Option<SecretData>,
+    ) -> Result<SecretData, Problem> {
+        let read = |entry: &Entry| Ok((entry.file(), entry.read(secret(&entry.secret).as_ref())?));
+        self.entries.iter().map(read).collect()
     }
 
     /// The entries that the brokers of a cluster read.
@@ -101,16 +120,16 @@ impl SecretFiles {
     }
 
     /// Notes an entry, and returns the path of its copy.
-    pub(super) fn entry(&mut self, secret: &str, key: &str, content: Content) -> PathBuf {
+    pub(crate) fn entry(&mut self, secret: &str, key: &str, content: Content) -> PathBuf {
         let (field, secret, key) = (self.field.clone(), secret.to_owned(), key.to_owned());
-        let entry = Entry { field, secret, key, content };
+        let entry = Entry { field, prefix: self.prefix.unwrap_or("secret."), secret, key, content };
         let path = self.folder.join(entry.file());
         self.entries.push(entry);
         path
     }
 
     /// As [`Self::entry`], for a reference whose default key is `key`.
-    pub(super) fn key(&mut self, at: &SecretKeyRef, key: &str, content: Content) -> PathBuf {
+    pub(crate) fn key(&mut self, at: &SecretKeyRef, key: &str, content: Content) -> PathBuf {
         self.entry(&at.name, at.key.as_deref().unwrap_or(key), content)
     }
 

@@ -80,6 +80,7 @@ fn broker(ordinal: u64) -> Observed {
             uptime_seconds: 1,
             usage: None,
             failing_sources: Default::default(),
+            integrations: Vec::new(),
         }),
     }
 }

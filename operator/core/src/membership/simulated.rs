@@ -285,6 +285,7 @@ impl SimulatedCluster {
             uptime_seconds: 0,
             usage: None,
             failing_sources: Default::default(),
+            integrations: Vec::new(),
         }
     }
 

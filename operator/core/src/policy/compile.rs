@@ -84,7 +84,13 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
             .map(|(name, roles)| Record::Group(Group { name, roles, ..Group::default() })),
     );
     let (records, left_out) = checked(&before.records, records);
-    let mut compiled = CompiledPolicy { records, problems, users: users.facts, acls: acl_facts };
+    let mut compiled = CompiledPolicy {
+        records,
+        problems,
+        users: users.facts,
+        acls: acl_facts,
+        integrations: BTreeMap::new(),
+    };
     for (key, what) in left_out {
         tell_left_out(&mut compiled, &key, &what);
     }

@@ -25,6 +25,10 @@ impl CompiledPolicy {
             }
         }
         for (key, owner) in foreign {
+            if let Some(facts) = rest.integrations.get_mut(key) {
+                facts.problem = Some(taken("metadata.name", key, *owner));
+                continue;
+            }
             let (field, roles) = match key.kind() {
                 RecordKind::Client => continue,
                 RecordKind::Group => {

@@ -51,7 +51,7 @@ mod test_support;
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-use broker_policy::{PasswordHash, RecordSet, Revision, ScramCredential};
+use broker_policy::{PasswordHash, RecordKey, RecordSet, Revision, ScramCredential};
 use operator_api::cluster::PolicySettings;
 use operator_api::{MqttAcl, MqttUser};
 
@@ -135,6 +135,8 @@ pub struct CompiledPolicy {
     pub users: BTreeMap<String, UserFacts>,
     /// By object name: the rules of this cluster.
     pub acls: BTreeMap<String, AclFacts>,
+    /// By the record's key: the sinks, MqttRules and bridges of this cluster.
+    pub integrations: BTreeMap<RecordKey, crate::integration::Facts>,
 }
 
 impl CompiledPolicy {

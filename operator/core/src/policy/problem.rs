@@ -12,7 +12,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    pub(super) fn new(reason: ProblemReason, message: impl Into<String>) -> Self {
+    pub(crate) fn new(reason: ProblemReason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
     }
 
@@ -57,6 +57,20 @@ pub enum ProblemReason {
     InvalidRule,
     /// A topic can't be one.
     InvalidTopic,
+    /// The query of an MqttRule is wrong.
+    InvalidSql,
+    /// Another field of a sink, a rule or a bridge is wrong.
+    InvalidSpec,
+    /// An action names a sink or a bridge that is not in force.
+    TargetMissing,
+    /// A Secret of a sink or a bridge is not there.
+    SecretMissing,
+    /// Such a Secret lacks an entry.
+    SecretIncomplete,
+    /// The cluster has too many integrations, or their Secrets are too large.
+    LimitReached,
+    /// The brokers can't run integrations yet.
+    BrokersTooOld,
 }
 
 impl ProblemReason {
@@ -74,6 +88,13 @@ impl ProblemReason {
             Self::InvalidSubject => "InvalidSubject",
             Self::InvalidRule => "InvalidRule",
             Self::InvalidTopic => "InvalidTopic",
+            Self::InvalidSql => "InvalidSql",
+            Self::InvalidSpec => "InvalidSpec",
+            Self::TargetMissing => "TargetMissing",
+            Self::SecretMissing => "SecretMissing",
+            Self::SecretIncomplete => "SecretIncomplete",
+            Self::LimitReached => "LimitReached",
+            Self::BrokersTooOld => "BrokersTooOld",
         }
     }
 }

@@ -75,6 +75,13 @@ impl EnforcedRecords {
             .get_or_insert_with(|| Known { records: self.wanted.clone(), differing: keys.clone() });
     }
 
+    /// Whether all that is wanted is known to be enforced.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.known.as_ref().is_some_and(|known| {
+            known.differing.is_empty() && known.records.revision() == self.wanted.revision()
+        })
+    }
+
     /// What is wanted but not known to be enforced; `None`: nothing is known to be enforced.
     ///
     /// Cost: where two sets share buckets nothing; otherwise one look at each record that changed.

@@ -53,7 +53,11 @@ impl<'a> Provenances<'a> {
             (RecordKind::Group, _) if key.name() == ANONYMOUS_GROUP => self.of_cluster(),
             (RecordKind::Group, Some(role)) => self.of_role(&role.name),
             (RecordKind::Group, None) => (format!("spec.groups of MqttUsers in {namespace}"), None),
-            (RecordKind::Settings | RecordKind::Other, _) => self.of_cluster(),
+            (RecordKind::Settings, _) => self.of_cluster(),
+            (RecordKind::Other, _) => {
+                let facts = self.compiled.integrations.get(key)?;
+                (format!("{} {namespace}/{}", facts.kind, key.name()), Some(&facts.editor))
+            }
         };
         let before = before.filter(|before| before.get(key).is_some());
         let earlier = before.map_or(roles, |before| assignments(before, key));

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use broker_policy::records::{Owner, Ownership};
-use broker_policy::{RecordKey, RecordSet, Revision};
+use broker_policy::{Record, RecordKey, RecordSet, Revision};
 use jiff::Timestamp;
 use operator_api::MqttAcl;
 
 use super::{Coverage, FailureKind, PushFailure, Report, RetrySchedule, Survey};
 use crate::cluster::ValidatedCluster;
+use crate::integration::{self, Copies, Reports, Wanted};
 use crate::policy::{
     CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, Home, PolicyInput,
     Progress, Provenances, UserInput,
@@ -46,6 +47,8 @@ pub struct Obstacle {
 pub struct Driver {
     schedule: RetrySchedule,
     compiler: Compiler,
+    integrations: integration::Compiler,
+    reports: Reports,
     home: Home,
     /// The wanted policy, without the records that others own.
     compiled: Option<CompiledPolicy>,
@@ -75,6 +78,8 @@ impl Driver {
         Self {
             schedule,
             compiler: Compiler::default(),
+            integrations: integration::Compiler::default(),
+            reports: Reports::default(),
             home: Home::default(),
             compiled: None,
             foreign: BTreeMap::new(),
@@ -122,7 +127,38 @@ impl Driver {
         self.want(compiled);
     }
 
-    fn want(&mut self, whole: CompiledPolicy) {
+    /// Compiles the sinks, MqttRules and bridges if they have changed. Until the first call, those
+    /// on the brokers stay as they are.
+    pub fn integrate(&mut self, wanted: Wanted) {
+        if self.integrations.want(wanted) {
+            self.want_again();
+        }
+    }
+
+    /// Takes the brokers' integrations that a push would remove. The wanted revision changes if
+    /// one of them must stay.
+    pub fn recall(&mut self, running: Vec<Record>) {
+        self.integrations.recall(running);
+        // This is part of a push, so the back-off must go on.
+        let failures = self.failures_in_a_row;
+        self.want_again();
+        self.failures_in_a_row = failures;
+    }
+
+    /// The copies of Secrets that the brokers need for sinks and bridges.
+    #[must_use]
+    pub fn copies(&self) -> Copies {
+        self.integrations.copies(self.enforced.is_settled())
+    }
+
+    fn want_again(&mut self) {
+        if let Some(whole) = self.whole.take().or_else(|| self.compiled.take()) {
+            self.want(whole);
+        }
+    }
+
+    fn want(&mut self, mut whole: CompiledPolicy) {
+        self.integrations.add_to(&mut whole);
         self.foreign.retain(|key, _| whole.records.get(key).is_some());
         let compiled;
         (compiled, self.whole) = match self.foreign.is_empty() {
@@ -148,10 +184,8 @@ impl Driver {
             self.foreign.remove(key);
         }
         self.foreign.extend(owned.iter().map(|owned| (owned.key.clone(), owned.owner)));
-        if self.foreign != before
-            && let Some(whole) = self.whole.take().or_else(|| self.compiled.take())
-        {
-            self.want(whole);
+        if self.foreign != before {
+            self.want_again();
         }
     }
 
@@ -177,6 +211,9 @@ impl Driver {
     /// Notes the cluster's feature level, which never falls. Returns `true` once, when the brokers turn out to support dated
     /// certificates: compile again before the next push.
     pub fn learn_level(&mut self, survey: &Survey) -> bool {
+        if self.integrations.learn_level(survey) {
+            self.want_again();
+        }
         let mut levels = survey.answers.values().map(|status| status.cluster_feature_level);
         let is_news = !self.knows_dates && levels.any(|level| level >= DATED_CERTIFICATES_LEVEL);
         self.knows_dates |= is_news;
@@ -185,6 +222,7 @@ impl Driver {
 
     /// Notes the revisions that the brokers enforce.
     pub fn observe(&mut self, survey: &Survey, now: Instant) -> Standing {
+        self.reports = Reports::of(survey);
         let Some(compiled) = &self.compiled else { return Standing::Unknown };
         if self.coverage.insert(survey.coverage(compiled.revision())).is_complete() {
             self.enforced.note(&compiled.records, true);
@@ -326,6 +364,6 @@ impl Driver {
         let Obstacle { reason, message } = self.obstacle();
         let revision = compiled.revision().short();
         let progress = Progress { pending: self.enforced.pending(), revision, reason, message };
-        Some(Report { compiled, progress, now, skips_waiting: false })
+        Some(Report { compiled, reports: &self.reports, progress, now, skips_waiting: false })
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The [`Driver`] holds the state and decides. A platform stores objects, credentials and statuses, and repeats these steps:
 //!
-//! 1. [`Driver::compile`], if an object or a credential has changed.
+//! 1. [`Driver::compile`], if an object or a credential has changed, and [`Driver::integrate`].
 //! 2. [`Driver::observe`], with a [`Survey`] of the brokers.
 //! 3. [`Driver::due`] gives the records to send; [`Driver::pushed`] or [`Driver::push_failed`] takes the result.
 //! 4. [`Driver::report`] gives the statuses to write.

@@ -2,9 +2,12 @@
 
 use jiff::Timestamp;
 use operator_api::user::CertificateReport;
-use operator_api::{MqttAcl, MqttAclStatus, MqttUser, MqttUserStatus};
+use operator_api::{
+    Integration, IntegrationStatus, MqttAcl, MqttAclStatus, MqttUser, MqttUserStatus,
+};
 
 use crate::acl_status::{self, AclStatusInput};
+use crate::integration::Reports;
 use crate::policy::{CompiledPolicy, Problem, Progress};
 use crate::user::status::{self as user_status, UserStatusInput};
 
@@ -12,6 +15,7 @@ use crate::user::status::{self as user_status, UserStatusInput};
 #[derive(Debug)]
 pub struct Report<'a> {
     pub(super) compiled: &'a CompiledPolicy,
+    pub(super) reports: &'a Reports,
     pub(super) progress: Progress,
     pub(super) now: Timestamp,
     pub(super) skips_waiting: bool,
@@ -53,6 +57,19 @@ impl Report<'_> {
             return None;
         }
         acl_status::changed(&input)
+    }
+
+    /// The status of a sink, an MqttRule or a bridge; `None` if it is too early to tell.
+    #[must_use]
+    pub fn integration(
+        &self,
+        object: &Integration,
+        before: Option<&IntegrationStatus>,
+    ) -> Option<IntegrationStatus> {
+        if self.skips_waiting {
+            return None;
+        }
+        self.reports.status(object, before, self.compiled, &self.progress, self.now)
     }
 
     /// Whether every serving broker has dropped a user that the policy no longer holds.

@@ -1,14 +1,23 @@
 //! Copies the entries that brokers read from users' Secrets into a Secret of the cluster. IO.
 
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttCluster;
+use operator_core::cluster::names::REPLICAS_MAX;
 use operator_core::cluster::{SecretFiles, ValidatedCluster};
+use operator_core::user::SecretData;
+use serde_json::json;
 
 use super::super::apply::{delete, ensure_controlled_by};
 use super::super::error::Error;
 use super::super::scope::{ClusterKey, Scope};
 use super::certificates::{existing, store};
 use super::dereference::given_secret;
+
+/// The annotation of a pod with the version of the integrations' copies.
+const COPIES_ANNOTATION: &str = "mqtt.dunlin.io/integration-copies";
 
 /// Brings the copies up to date. A cluster that needs none has no such Secret.
 pub(super) async fn ensure(
@@ -17,14 +26,58 @@ pub(super) async fn ensure(
     object: &MqttCluster,
     cluster: &ValidatedCluster,
 ) -> Result<(), Error> {
-    let (files, name) = (SecretFiles::of(cluster), cluster.names.copies_secret());
+    let files = SecretFiles::of(cluster);
+    let copy = |before| files.copy(object, before, |name| given_secret(scope, key, name));
+    update(scope, key, cluster, cluster.names.copies_secret(), files.is_empty(), copy).await
+}
+
+/// The same for the copies of sinks and bridges.
+pub(super) async fn ensure_for_integrations(
+    scope: &Scope,
+    key: &ClusterKey,
+    cluster: &ValidatedCluster,
+) -> Result<(), Error> {
+    let (copies, name) = (scope.rights.copies(key), cluster.names.integration_secret());
+    let at = ObjectRef::new(&name).within(&key.namespace);
+    update(scope, key, cluster, name, copies.is_empty(), |before| copies.update(before)).await?;
+    if let Some(version) = scope.caches.own_secrets.version(&at) {
+        refresh_pods(scope, cluster, &version).await;
+    }
+    Ok(())
+}
+
+/// The kubelet refreshes a pod's volumes about once a minute, and whenever the pod changes.
+async fn refresh_pods(scope: &Scope, cluster: &ValidatedCluster, version: &String) {
+    let api = scope.api::<Pod>(&cluster.namespace);
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {COPIES_ANNOTATION: version}}}));
+    for ordinal in 0..REPLICAS_MAX {
+        let name = cluster.names.broker(ordinal);
+        let pod = scope.caches.pods.get(&ObjectRef::new(&name).within(&cluster.namespace));
+        if pod.is_none_or(|pod| pod.annotations().get(COPIES_ANNOTATION) == Some(version)) {
+            continue;
+        }
+        match api.patch(&name, &PatchParams::default(), &patch).await {
+            Ok(_) => scope.metrics.writes.with_label_values(&["Pod"]).inc(),
+            Err(error) => tracing::warn!(name, %error, "a pod gets changed credentials late"),
+        }
+    }
+}
+
+async fn update(
+    scope: &Scope,
+    key: &ClusterKey,
+    cluster: &ValidatedCluster,
+    name: String,
+    needs_none: bool,
+    copy: impl FnOnce(SecretData) -> SecretData,
+) -> Result<(), Error> {
     let cached = scope.caches.own_secrets.get(&ObjectRef::new(&name).within(&key.namespace));
     let cached = cached.filter(|secret| ensure_controlled_by(&**secret, &cluster.uid).is_ok());
-    if files.is_empty() && cached.is_none() {
+    if needs_none && cached.is_none() {
         return Ok(());
     }
     let before = existing(scope, key, cluster, &name).await?.unwrap_or_default();
-    let copies = files.copy(object, before, |name| given_secret(scope, key, name));
+    let copies = copy(before);
     match cached {
         _ if !copies.is_empty() => store(scope, key, cluster, name, "Opaque", &copies).await,
         Some(secret) => delete(scope, &*secret).await,

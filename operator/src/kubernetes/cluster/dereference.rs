@@ -28,7 +28,7 @@ pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) ->
 }
 
 /// The entries of a Secret that a user made and labelled for the operator.
-pub(super) fn given_secret(scope: &Scope, key: &ClusterKey, name: &str) -> Option<SecretData> {
+pub(crate) fn given_secret(scope: &Scope, key: &ClusterKey, name: &str) -> Option<SecretData> {
     let secret = scope.caches.given_secrets.get(&ObjectRef::new(name).within(&key.namespace))?;
     Some(data_of(&secret))
 }

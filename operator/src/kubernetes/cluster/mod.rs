@@ -38,6 +38,7 @@ mod volumes;
 use act::Acted;
 use brokers::Prepared;
 pub(crate) use certificates::data_of;
+pub(super) use dereference::given_secret;
 use in_force::InForce;
 use plan::Plan;
 
@@ -205,6 +206,7 @@ async fn apply_objects(
         existing_volume_size: dereference::volume_size(scope, cluster),
     };
     let mut outcome = apply::apply(scope, cluster, build::build(cluster, &facts)).await;
+    outcome.problems.extend(copies::ensure_for_integrations(scope, key, cluster).await.err());
     volumes::bring_up_to_date(scope, key, cluster, authority, brokers, &mut outcome).await;
     outcome
 }

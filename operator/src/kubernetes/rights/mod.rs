@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::PolicyState;
+use operator_core::integration::Copies;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{Id, JoinSet};
 
@@ -38,6 +39,7 @@ pub(crate) struct Rights {
     clusters: DirtySet,
     known: Mutex<BTreeSet<ClusterKey>>,
     policies: Mutex<HashMap<ClusterKey, PolicyState>>,
+    copies: Mutex<HashMap<ClusterKey, Copies>>,
     prepared: Mutex<HashMap<ClusterKey, Arc<ValidatedCluster>>>,
 }
 
@@ -91,12 +93,27 @@ impl Rights {
         }
     }
 
+    /// The copies of Secrets that a cluster's sinks and bridges need.
+    pub(super) fn copies(&self, key: &ClusterKey) -> Copies {
+        let copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
+        copies.get(key).cloned().unwrap_or_default()
+    }
+
+    /// Asks the cluster's controller to store them, so that no policy waits for that write.
+    fn set_copies(&self, key: &ClusterKey, wanted: Copies) {
+        let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
+        if copies.insert(key.clone(), wanted.clone()).unwrap_or_default() != wanted {
+            self.clusters.mark(key.clone());
+        }
+    }
+
     /// The cluster's own status should be looked at again.
     fn tell_cluster(&self, key: &ClusterKey) {
         self.clusters.mark(key.clone());
     }
 
     fn forget(&self, key: &ClusterKey) {
+        self.copies.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
         self.known.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
         self.policies.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
         self.prepared.lock().unwrap_or_else(PoisonError::into_inner).remove(key);

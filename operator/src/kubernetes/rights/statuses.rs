@@ -6,12 +6,17 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use jiff::Timestamp;
 use kube::{Resource, ResourceExt as _};
-use operator_api::{MqttAcl, MqttAclStatus, MqttCluster, MqttUser, MqttUserStatus};
+use operator_api::{
+    Integration, IntegrationStatus, MqttAcl, MqttAclStatus, MqttBridge, MqttCluster, MqttRule,
+    MqttSink, MqttUser, MqttUserStatus,
+};
 use operator_core::acl_status::{self, AclStatusInput};
+use operator_core::integration;
 use operator_core::news::{Said, news};
 use operator_core::policy::{AclFacts, Enforcement, Problem};
 use operator_core::rights::Report;
 use operator_core::user::status::{self as user_status, UserStatusInput};
+use tokio::time::Instant;
 
 use super::super::apply::{Applicable, write_status};
 use super::super::scope::Scope;
@@ -28,6 +33,14 @@ const BATCH: usize = 500;
 pub(crate) struct Objects {
     pub(crate) users: Vec<Arc<MqttUser>>,
     pub(super) acls: Vec<Arc<MqttAcl>>,
+    /// `None` while they can't be listed.
+    pub(super) integrations: Option<Vec<Integration>>,
+}
+
+impl Objects {
+    pub(super) fn integrations(&self) -> &[Integration] {
+        self.integrations.as_deref().unwrap_or_default()
+    }
 }
 
 /// Writes statuses and says what changed.
@@ -35,6 +48,11 @@ pub(crate) struct Objects {
 pub(super) struct Statuses {
     users: Written<MqttUserStatus>,
     acls: Written<MqttAclStatus>,
+    sinks: Written<IntegrationStatus>,
+    bridges: Written<IntegrationStatus>,
+    rules: Written<IntegrationStatus>,
+    /// When the counters of integrations may be written again.
+    details_at: Option<Instant>,
     events: Events,
 }
 
@@ -78,6 +96,30 @@ impl<S> Written<S> {
     }
 }
 
+/// Gives an integration's status from its status until now; `None` if that stays.
+type NextStatus<'a> =
+    &'a dyn Fn(&Integration, Option<&IntegrationStatus>) -> Option<IntegrationStatus>;
+
+impl Written<IntegrationStatus> {
+    /// The changes of the integrations that `pick` selects.
+    fn changes<K: Resource>(
+        &mut self,
+        objects: &Objects,
+        pick: fn(&Integration) -> Option<&Arc<K>>,
+        next: NextStatus<'_>,
+    ) -> Vec<Change<K, IntegrationStatus>> {
+        let all = objects.integrations().iter();
+        self.retain(&all.clone().filter_map(pick).cloned().collect::<Vec<_>>());
+        let changes = all.filter_map(|integration| {
+            let object = pick(integration)?;
+            let before = self.before(&**object, integration.status());
+            let after = next(integration, before).filter(|after| Some(after) != before)?;
+            Some(Change::new(object, before, after))
+        });
+        changes.collect()
+    }
+}
+
 impl Statuses {
     /// The next batch of statuses that differ.
     pub(super) fn changes(
@@ -90,7 +132,15 @@ impl Statuses {
             let known = credentials.of(user)?;
             report.user(user, before, known.problem.as_ref(), known.certificate.as_ref())
         };
-        self.compare(objects, user, |acl, before| report.acl(acl, before))
+        let now = Instant::now();
+        let is_due = self.details_at.is_none_or(|at| now >= at);
+        if is_due {
+            self.details_at = Some(now + integration::details_every(objects.integrations().len()));
+        }
+        self.compare(objects, user, |acl, before| report.acl(acl, before), &|object, before| {
+            let after = report.integration(object, before)?;
+            (is_due || integration::is_urgent(before, &after)).then_some(after)
+        })
     }
 
     /// What says of all users and rules that nothing can be done with them, and why.
@@ -119,7 +169,9 @@ impl Statuses {
                 now,
             })
         };
-        self.compare(objects, user, acl)
+        self.compare(objects, user, acl, &|object, before| {
+            Some(integration::refused(object, before, problem, now))
+        })
     }
 
     fn compare(
@@ -127,6 +179,7 @@ impl Statuses {
         objects: &Objects,
         user: impl Fn(&MqttUser, Option<&MqttUserStatus>) -> Option<MqttUserStatus>,
         acl: impl Fn(&MqttAcl, Option<&MqttAclStatus>) -> Option<MqttAclStatus>,
+        integration: NextStatus<'_>,
     ) -> Changes {
         self.users.retain(&objects.users);
         self.acls.retain(&objects.acls);
@@ -140,7 +193,25 @@ impl Statuses {
             let before = self.acls.before(&**object, object.status.as_ref());
             Some(Change::new(object, before, acl(object, before)?))
         });
-        Changes { acls: acls.collect(), users: first(users) }
+        Changes {
+            acls: acls.collect(),
+            users: first(users),
+            sinks: self.sinks.changes(
+                objects,
+                |one| if let Integration::Sink(one) = one { Some(one) } else { None },
+                integration,
+            ),
+            bridges: self.bridges.changes(
+                objects,
+                |one| if let Integration::Bridge(one) = one { Some(one) } else { None },
+                integration,
+            ),
+            rules: self.rules.changes(
+                objects,
+                |one| if let Integration::Rule(one) = one { Some(one) } else { None },
+                integration,
+            ),
+        }
     }
 
     /// Writes statuses, and says what changed. Returns how many were written.
@@ -150,11 +221,17 @@ impl Statuses {
         cluster: Option<&MqttCluster>,
         changes: Changes,
     ) -> usize {
-        let (acls, mut said) = write_all(scope, changes.acls, &mut self.acls).await;
-        let (users, news) = write_all(scope, changes.users, &mut self.users).await;
-        said.extend(news);
+        let written = [
+            write_all(scope, changes.acls, &mut self.acls).await,
+            write_all(scope, changes.sinks, &mut self.sinks).await,
+            write_all(scope, changes.bridges, &mut self.bridges).await,
+            write_all(scope, changes.rules, &mut self.rules).await,
+            write_all(scope, changes.users, &mut self.users).await,
+        ];
+        let count = written.iter().map(|(count, _)| count).sum();
+        let said = written.into_iter().flat_map(|(_, news)| news).collect();
         self.events.say(scope, cluster, said).await;
-        acls + users
+        count
     }
 }
 
@@ -163,6 +240,9 @@ impl Statuses {
 pub(super) struct Changes {
     users: Vec<Change<MqttUser, MqttUserStatus>>,
     acls: Vec<Change<MqttAcl, MqttAclStatus>>,
+    sinks: Vec<Change<MqttSink, IntegrationStatus>>,
+    bridges: Vec<Change<MqttBridge, IntegrationStatus>>,
+    rules: Vec<Change<MqttRule, IntegrationStatus>>,
 }
 
 impl Changes {
@@ -171,7 +251,11 @@ impl Changes {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.users.len() + self.acls.len()
+        self.users.len()
+            + self.acls.len()
+            + self.sinks.len()
+            + self.bridges.len()
+            + self.rules.len()
     }
 }
 

@@ -1,12 +1,15 @@
 //! The worker of one cluster's users and rules. IO.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttCluster;
+use operator_core::cluster::configuration::Placement;
 use operator_core::cluster::status::PolicyState;
+use operator_core::integration::Wanted;
 use operator_core::policy::{
     Problem, ProblemReason, SourceChange, Sources, UserCredential, UserInput,
 };
@@ -15,6 +18,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 use super::super::cluster::brokers::Prepared;
+use super::super::cluster::given_secret;
 use super::super::scope::{ClusterKey, Scope};
 use super::Permits;
 use super::beside::Beside;
@@ -39,6 +43,8 @@ const RETRY: Duration = Duration::from_secs(1);
 const UNPREPARED_RETRY: Duration = Duration::from_secs(30);
 /// How often the brokers are asked whether they still enforce the policy.
 const CHECK_EVERY: Duration = Duration::from_secs(15);
+/// How often they are asked while the cluster has integrations, whose targets come and go.
+const INTEGRATIONS_EVERY: Duration = Duration::from_secs(3);
 /// The delays between failed pushes. Any change is tried at once.
 const PUSH_RETRIES: RetrySchedule = RetrySchedule {
     first: Duration::from_millis(500),
@@ -84,7 +90,10 @@ enum Outcome {
 /// Whether there is anything that names a cluster.
 pub(super) fn has_work(scope: &Scope, key: &ClusterKey) -> bool {
     let objects = objects(scope, key);
-    !objects.users.is_empty() || !objects.acls.is_empty() || cluster_of(scope, key).is_some()
+    !objects.users.is_empty()
+        || !objects.acls.is_empty()
+        || !objects.integrations().is_empty()
+        || cluster_of(scope, key).is_some()
 }
 
 fn cluster_of(scope: &Scope, key: &ClusterKey) -> Option<Arc<MqttCluster>> {
@@ -106,7 +115,7 @@ pub(crate) fn objects(scope: &Scope, key: &ClusterKey) -> Objects {
         acl.spec.cluster_ref.name == key.name && is_here(&acl.metadata.namespace)
     });
     acls.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
-    Objects { users, acls }
+    Objects { users, acls, integrations: scope.caches.integrations.of(key) }
 }
 
 impl Worker {
@@ -179,6 +188,7 @@ impl Worker {
         };
         let is_news = self.issuing.ended().is_some_and(|made| self.credentials.note(made));
         let is_handed_over = self.restored.look(&self.scope, &cluster, &prepared);
+        self.integrate(&cluster, &prepared, &objects);
         self.compile(&prepared, &objects, is_news || is_handed_over).await;
         self.issue(&prepared, &objects);
         self.restored.judge(&objects, &self.credentials);
@@ -195,8 +205,10 @@ impl Worker {
         self.report(&cluster, &objects, reached);
         self.effort = looked + started.elapsed();
         Outcome::Again(match reached {
-            Reached::Enforced if !self.restored.is_unsettled() => CHECK_EVERY,
-            Reached::Enforced | Reached::OnItsWay | Reached::Interrupted => RETRY,
+            Reached::Enforced if self.restored.is_unsettled() => RETRY,
+            Reached::Enforced if objects.integrations().is_empty() => CHECK_EVERY,
+            Reached::Enforced => INTEGRATIONS_EVERY,
+            Reached::OnItsWay | Reached::Interrupted => RETRY,
             Reached::NotPushed => self.driver.retry_in(now()),
         })
     }
@@ -315,6 +327,16 @@ impl Worker {
         self.driver.compile(&prepared.cluster, users, acls().collect());
     }
 
+    /// Compiles the sinks, MqttRules and bridges, once they are known.
+    fn integrate(&mut self, object: &MqttCluster, prepared: &Prepared, objects: &Objects) {
+        let Some(integrations) = &objects.integrations else { return };
+        let find = |name: &str| given_secret(&self.scope, &self.key, name);
+        let folder = Path::new(Placement::KUBERNETES_FOLDER);
+        let mut wanted = Wanted::of(&prepared.cluster, integrations, folder, &find);
+        wanted.await_restored(&prepared.cluster, object, Timestamp::now());
+        self.driver.integrate(wanted);
+    }
+
     /// Tells what the cluster's own status says of the policy.
     fn tell_cluster(&self, objects: &Objects) {
         let Some(compiled) = self.driver.compiled() else { return };
@@ -326,6 +348,7 @@ impl Worker {
             problem: self.driver.failure().map(|failure| failure.detail.clone()).or(own),
         };
         self.scope.rights.set_policy_state(&self.key, state);
+        self.scope.rights.set_copies(&self.key, self.driver.copies());
     }
 
     /// Begins to say what is in force, and to let go whom no broker knows any more.

@@ -15,14 +15,20 @@ impl ClusterTask {
 
     /// Brings the copies up to date. A cluster that needs none has no such Secret.
     pub(super) fn copy_secrets(&self, cluster: &ValidatedCluster) {
-        let (store, name) = (&self.platform.store, cluster.names.copies_secret());
         let mut object = MqttCluster::clone(&self.desired.cluster);
         object.status.clone_from(&self.statuses.cluster);
-        let before = store.secret(&self.namespace, &name).unwrap_or_default();
-        let copies = SecretFiles::of(cluster).copy(&object, before, |name| self.given_secret(name));
+        self.update_copies(&cluster.names.copies_secret(), |before| {
+            SecretFiles::of(cluster).copy(&object, before, |name| self.given_secret(name))
+        });
+    }
+
+    /// Replaces the entries of a Secret with copies.
+    pub(super) fn update_copies(&self, name: &str, copy: impl FnOnce(SecretData) -> SecretData) {
+        let store = &self.platform.store;
+        let copies = copy(store.secret(&self.namespace, name).unwrap_or_default());
         if copies.is_empty() {
-            store.remove_secret(&self.namespace, &name);
-        } else if let Err(error) = store.write_secret(&self.namespace, &name, &copies) {
+            store.remove_secret(&self.namespace, name);
+        } else if let Err(error) = store.write_secret(&self.namespace, name, &copies) {
             self.say(&format!("Secrets were not copied for the brokers: {}", chain(&error)));
         }
     }

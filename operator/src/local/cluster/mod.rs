@@ -12,6 +12,7 @@ mod crashes;
 mod credentials;
 pub(crate) mod desired;
 mod founding;
+mod integrations;
 mod pass;
 pub(crate) mod record;
 mod report;
@@ -29,6 +30,7 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
 use operator_core::cluster::{Problem, ValidatedCluster};
+use operator_core::integration::Copies;
 use tokio::sync::{mpsc, watch};
 
 use self::brokers::{Brokers, Program};
@@ -120,6 +122,8 @@ pub(crate) struct ClusterTask {
     brokers: Brokers,
     exits: mpsc::Receiver<Exited>,
     rights: Rights,
+    /// The copies for sinks and bridges that were written last.
+    integration_copies: Option<Copies>,
     backups: backups::Backups,
     founding: founding::Founding,
     statuses: Statuses,
@@ -162,6 +166,7 @@ impl ClusterTask {
             brokers: Brokers::new(exit),
             exits,
             rights: Rights::new(),
+            integration_copies: None,
             backups: backups::Backups::new(),
             founding: founding::Founding::default(),
             statuses,
@@ -219,6 +224,7 @@ impl ClusterTask {
             self.edits_noticed = newest.noticed;
         }
         self.statuses.forget_deleted(&edits);
+        self.forget_integrations(&edits);
         // Also those of users that were deleted before anything was made for them here. What was deleted before this task
         // began went with its cluster, and is kept.
         for edit in edits.iter().filter(|edit| (edit.kind, edit.verb) == ("MqttUser", "deleted")) {

@@ -46,6 +46,7 @@ impl ClusterTask {
             return UNDER_WAY;
         }
         self.prepare(&cluster);
+        self.copy_integration_secrets(&cluster);
         self.brokers.start(&program(&self.platform, &self.namespace));
         let Some(admin) = self.admin.clone() else { return AT_REST };
         let pushed = self.rights.push(&cluster, &self.desired, &*admin, &self.brokers).await;
@@ -181,6 +182,7 @@ impl ClusterTask {
         }
         let is_new = self.certificates_at.replace(Instant::now()).is_none();
         self.copy_secrets(cluster);
+        self.integrate(cluster);
         self.ensure_certificates(cluster);
         let Some(made) = &self.certificates else { return };
         let uris = (

@@ -57,6 +57,7 @@ impl ClusterTask {
         let store = self.platform.store.clone();
         let now = now();
         self.rights.write_statuses(&store, &self.desired, is_enforced, &mut self.statuses, now);
+        self.report_integrations();
         let endpoints = self.endpoints(cluster);
         let policy = self.rights.state();
         let before = self.statuses.cluster.clone().unwrap_or_default();
@@ -191,6 +192,7 @@ impl ClusterTask {
         let is_halted = matches!(found.rollout.step, NextStep::Halt { .. });
         let (of_cluster, of_rights): (Vec<Edit>, Vec<Edit>) = std::mem::take(&mut self.edits)
             .into_iter()
+            .filter(|edit| !self.is_refused_integration(edit))
             .partition(|edit| edit.kind == "MqttCluster");
         if is_rolling {
             self.edits = of_cluster;

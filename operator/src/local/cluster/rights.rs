@@ -10,6 +10,7 @@ use kube::ResourceExt as _;
 use operator_api::{MqttAcl, MqttUser};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::PolicyState;
+use operator_core::integration::Wanted;
 use operator_core::policy::{UserCredential, UserInput};
 use operator_core::rights::{Driver, Obstacle, Report, RetrySchedule, Standing};
 
@@ -83,6 +84,11 @@ impl Rights {
         let acls = desired.acls.iter().map(|acl| &**acl);
         self.driver.compile(cluster, users.collect(), acls.collect());
         self.note_policy();
+    }
+
+    /// Compiles the sinks, MqttRules and bridges.
+    pub(super) fn integrate(&mut self, wanted: Wanted) {
+        self.driver.integrate(wanted);
     }
 
     /// Notes that the driver wants another policy.

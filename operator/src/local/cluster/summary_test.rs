@@ -57,6 +57,7 @@ impl Scene {
         });
         let desired = Desired {
             backups: Vec::new(),
+            integrations: Vec::new(),
             cluster: Arc::new(cluster),
             users,
             acls,

@@ -5,7 +5,9 @@ use std::process::ExitCode;
 use anyhow::{Context as _, bail, ensure};
 use base64::Engine as _;
 use jiff::Timestamp;
-use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser, crd};
+use operator_api::{
+    MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser, crd,
+};
 use serde_json::{Value, json};
 
 use super::super::console::write_out;
@@ -59,7 +61,7 @@ fn is_asked_for(args: &GetArgs, found: &Found) -> bool {
 /// The kinds that a word such as `mqu,mqa` means.
 fn kinds(text: Option<&str>) -> anyhow::Result<Vec<Kind>> {
     let Some(text) = text else {
-        return Ok(vec![Kind::Cluster, Kind::User, Kind::Acl, Kind::Backup]);
+        return Ok(Kind::ALL.into_iter().filter(|kind| *kind != Kind::Secret).collect());
     };
     text.split(',')
         .map(|word| {
@@ -70,9 +72,13 @@ fn kinds(text: Option<&str>) -> anyhow::Result<Vec<Kind>> {
                 "mqu" | "mqttuser" | "mqttusers" => Kind::User,
                 "mqa" | "mqttacl" | "mqttacls" => Kind::Acl,
                 "mqk" | "mqttbackup" | "mqttbackups" => Kind::Backup,
+                "mqs" | "mqttsink" | "mqttsinks" => Kind::Sink,
+                "mqb" | "mqttbridge" | "mqttbridges" => Kind::Bridge,
+                "mqr" | "mqttrule" | "mqttrules" => Kind::Rule,
                 "secret" | "secrets" => Kind::Secret,
                 _ => bail!(
-                    "there is no kind {word:?} here: mqttclusters (mqc), mqttusers (mqu), mqttacls (mqa), mqttbackups (mqk) and secrets are"
+                    "there is no kind {word:?} here: mqttclusters (mqc), mqttusers (mqu), mqttacls (mqa), mqttbackups (mqk), \
+                     mqttsinks (mqs), mqttrules (mqr), mqttbridges (mqb) and secrets are"
                 ),
             })
         })
@@ -160,6 +166,9 @@ fn table_of(args: &GetArgs, kind: Kind, found: &[&Found], with_kind: bool) -> St
         Kind::User => table::columns(&crd::<MqttUser>(), is_wide),
         Kind::Acl => table::columns(&crd::<MqttAcl>(), is_wide),
         Kind::Backup => table::columns(&crd::<MqttBackup>(), is_wide),
+        Kind::Sink => table::columns(&crd::<MqttSink>(), is_wide),
+        Kind::Bridge => table::columns(&crd::<MqttBridge>(), is_wide),
+        Kind::Rule => table::columns(&crd::<MqttRule>(), is_wide),
         Kind::Secret => Vec::new(),
     };
     let mut heads = vec!["NAME".to_owned()];

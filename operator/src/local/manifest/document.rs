@@ -6,13 +6,18 @@ use std::sync::Arc;
 use base64::Engine as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::admit::{Admission, Refusal};
-use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
+use operator_api::{
+    Integration, MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser,
+};
 use operator_core::policy::SOURCE_ANNOTATION;
 use operator_core::user::SecretData;
 use serde_json::Value;
 
 use super::object::{Identity, Kind, ManifestObject};
 use super::{ignored, located};
+
+const OUR_KINDS: &str =
+    "MqttCluster, MqttUser, MqttAcl, MqttBackup, MqttSink, MqttRule, MqttBridge";
 
 /// The strict reading of YAML that manifests get: duplicate keys are errors.
 pub(super) fn options() -> serde_saphyr::Options {
@@ -37,6 +42,9 @@ pub(crate) struct Admissions {
     user: Admission,
     acl: Admission,
     backup: Admission,
+    sink: Admission,
+    bridge: Admission,
+    rule: Admission,
 }
 
 impl Admissions {
@@ -46,6 +54,9 @@ impl Admissions {
             user: Admission::of::<MqttUser>(),
             acl: Admission::of::<MqttAcl>(),
             backup: Admission::of::<MqttBackup>(),
+            sink: Admission::of::<MqttSink>(),
+            bridge: Admission::of::<MqttBridge>(),
+            rule: Admission::of::<MqttRule>(),
         }
     }
 
@@ -68,37 +79,7 @@ impl Admissions {
             return refused;
         }
         let old = before(&identity).as_ref().and_then(json_of);
-        let outcome = match identity.kind {
-            Kind::Cluster => {
-                self.cluster.admit(&value, old.as_ref()).map(|mut object: MqttCluster| {
-                    prepare(&mut object.metadata, &identity, source);
-                    object.status = None;
-                    ManifestObject::Cluster(Arc::new(object))
-                })
-            }
-            Kind::User => self.user.admit(&value, old.as_ref()).map(|mut object: MqttUser| {
-                prepare(&mut object.metadata, &identity, source);
-                object.status = None;
-                ManifestObject::User(Arc::new(object))
-            }),
-            Kind::Acl => self.acl.admit(&value, old.as_ref()).map(|mut object: MqttAcl| {
-                prepare(&mut object.metadata, &identity, source);
-                object.status = None;
-                ManifestObject::Acl(Arc::new(object))
-            }),
-            Kind::Backup => {
-                self.backup.admit(&value, old.as_ref()).map(|mut object: MqttBackup| {
-                    prepare(&mut object.metadata, &identity, source);
-                    object.status = None;
-                    ManifestObject::Backup(Arc::new(object))
-                })
-            }
-            Kind::Secret => secret(&value).map(|(mut metadata, data)| {
-                prepare(&mut metadata, &identity, source);
-                ManifestObject::Secret(Arc::new((metadata, data)))
-            }),
-        };
-        match outcome {
+        match self.admit(&identity, &value, old.as_ref(), source) {
             Ok(object) => {
                 let notes = notes(&identity, &value, text);
                 Outcome::Accepted { identity, object, notes }
@@ -107,6 +88,56 @@ impl Admissions {
                 let problems = refusals.iter().map(|refusal| placed(text, refusal)).collect();
                 Outcome::Refused { identity: Some(identity), problems }
             }
+        }
+    }
+
+    fn admit(
+        &self,
+        identity: &Identity,
+        value: &Value,
+        old: Option<&Value>,
+        source: &str,
+    ) -> Result<ManifestObject, Vec<Refusal>> {
+        let integration = |mut object: Integration| {
+            prepare(object.metadata_mut(), identity, source);
+            *object.status_mut() = None;
+            ManifestObject::Integration(object)
+        };
+        match identity.kind {
+            Kind::Cluster => self.cluster.admit(value, old).map(|mut object: MqttCluster| {
+                prepare(&mut object.metadata, identity, source);
+                object.status = None;
+                ManifestObject::Cluster(Arc::new(object))
+            }),
+            Kind::User => self.user.admit(value, old).map(|mut object: MqttUser| {
+                prepare(&mut object.metadata, identity, source);
+                object.status = None;
+                ManifestObject::User(Arc::new(object))
+            }),
+            Kind::Acl => self.acl.admit(value, old).map(|mut object: MqttAcl| {
+                prepare(&mut object.metadata, identity, source);
+                object.status = None;
+                ManifestObject::Acl(Arc::new(object))
+            }),
+            Kind::Backup => self.backup.admit(value, old).map(|mut object: MqttBackup| {
+                prepare(&mut object.metadata, identity, source);
+                object.status = None;
+                ManifestObject::Backup(Arc::new(object))
+            }),
+            Kind::Sink => {
+                self.sink.admit(value, old).map(|one| integration(Integration::Sink(Arc::new(one))))
+            }
+            Kind::Bridge => self
+                .bridge
+                .admit(value, old)
+                .map(|one| integration(Integration::Bridge(Arc::new(one)))),
+            Kind::Rule => {
+                self.rule.admit(value, old).map(|one| integration(Integration::Rule(Arc::new(one))))
+            }
+            Kind::Secret => secret(value).map(|(mut metadata, data)| {
+                prepare(&mut metadata, identity, source);
+                ManifestObject::Secret(Arc::new((metadata, data)))
+            }),
         }
     }
 }
@@ -132,9 +163,8 @@ fn identity(value: &Value) -> Result<Identity, Refuse> {
         })
     };
     let Some(kind) = value["kind"].as_str() else {
-        let message =
-            "kind is missing: set it to MqttCluster, MqttUser, MqttAcl, MqttBackup or Secret";
-        return Err(refuse("", message.to_owned()));
+        let message = format!("kind is missing: set it to {OUR_KINDS} or Secret");
+        return Err(refuse("", message));
     };
     if kind == "List" {
         // One that is right was taken apart before. What was in force stays.
@@ -155,15 +185,10 @@ fn identity(value: &Value) -> Result<Identity, Refuse> {
             }
             // A slip, and no object of somebody else's: what was in force stays.
             None if is_ours(value) => {
-                let message = format!(
-                    "kind {kind} is not known: write MqttCluster, MqttUser, MqttAcl or MqttBackup"
-                );
+                let message = format!("kind {kind} is not known: write one of {OUR_KINDS}");
                 return Err(refuse("kind", message));
             }
-            None => format!(
-                "kind {kind} has no meaning here: MqttCluster, MqttUser, MqttAcl, MqttBackup and \
-                 Secret have"
-            ),
+            None => format!("kind {kind} has no meaning here: {OUR_KINDS} and Secret have"),
         };
         return Err(Box::new(move |_: &str| Outcome::Skipped { message }));
     };
@@ -251,6 +276,7 @@ fn json_of(object: &ManifestObject) -> Option<Value> {
         ManifestObject::User(object) => serde_json::to_value(&**object).ok(),
         ManifestObject::Acl(object) => serde_json::to_value(&**object).ok(),
         ManifestObject::Backup(object) => serde_json::to_value(&**object).ok(),
+        ManifestObject::Integration(object) => Some(object.to_json()),
         ManifestObject::Secret(_) => None,
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
+use operator_api::{Integration, MqttAcl, MqttBackup, MqttCluster, MqttUser};
 use operator_core::user::SecretData;
 
 /// The kinds that there are here, in the order in which they are listed.
@@ -14,12 +14,31 @@ pub(crate) enum Kind {
     User,
     Acl,
     Backup,
+    Sink,
+    Bridge,
+    Rule,
     Secret,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Cluster, Self::User, Self::Acl, Self::Backup, Self::Secret];
+    pub(crate) const ALL: [Self; 8] = [
+        Self::Cluster,
+        Self::User,
+        Self::Acl,
+        Self::Backup,
+        Self::Sink,
+        Self::Bridge,
+        Self::Rule,
+        Self::Secret,
+    ];
+
+    pub(crate) fn of(object: &Integration) -> Self {
+        match object {
+            Integration::Sink(_) => Self::Sink,
+            Integration::Bridge(_) => Self::Bridge,
+            Integration::Rule(_) => Self::Rule,
+        }
+    }
 
     /// As a manifest's `kind`.
     pub(crate) fn as_str(self) -> &'static str {
@@ -28,6 +47,9 @@ impl Kind {
             Self::User => "MqttUser",
             Self::Acl => "MqttAcl",
             Self::Backup => "MqttBackup",
+            Self::Sink => "MqttSink",
+            Self::Bridge => "MqttBridge",
+            Self::Rule => "MqttRule",
             Self::Secret => "Secret",
         }
     }
@@ -39,6 +61,9 @@ impl Kind {
             Self::User => "mqttusers",
             Self::Acl => "mqttacls",
             Self::Backup => "mqttbackups",
+            Self::Sink => "mqttsinks",
+            Self::Bridge => "mqttbridges",
+            Self::Rule => "mqttrules",
             Self::Secret => "secrets",
         }
     }
@@ -78,6 +103,7 @@ pub(crate) enum ManifestObject {
     User(Arc<MqttUser>),
     Acl(Arc<MqttAcl>),
     Backup(Arc<MqttBackup>),
+    Integration(Integration),
     Secret(Arc<(ObjectMeta, SecretData)>),
 }
 
@@ -94,6 +120,7 @@ impl ManifestObject {
             Self::User(_) => Kind::User,
             Self::Acl(_) => Kind::Acl,
             Self::Backup(_) => Kind::Backup,
+            Self::Integration(object) => Kind::of(object),
             Self::Secret(_) => Kind::Secret,
         }
     }
@@ -104,6 +131,7 @@ impl ManifestObject {
             Self::User(object) => &object.metadata,
             Self::Acl(object) => &object.metadata,
             Self::Backup(object) => &object.metadata,
+            Self::Integration(object) => object.metadata(),
             Self::Secret(object) => &object.0,
         }
     }
@@ -114,6 +142,7 @@ impl ManifestObject {
             Self::User(object) => &mut Arc::make_mut(object).metadata,
             Self::Acl(object) => &mut Arc::make_mut(object).metadata,
             Self::Backup(object) => &mut Arc::make_mut(object).metadata,
+            Self::Integration(object) => object.metadata_mut(),
             Self::Secret(object) => &mut Arc::make_mut(object).0,
         }
     }
@@ -124,6 +153,9 @@ impl ManifestObject {
             (Self::User(a), Self::User(b)) => a.spec == b.spec,
             (Self::Acl(a), Self::Acl(b)) => a.spec == b.spec,
             (Self::Backup(a), Self::Backup(b)) => a.spec == b.spec,
+            (Self::Integration(a), Self::Integration(b)) => {
+                a.to_json()["spec"] == b.to_json()["spec"]
+            }
             (Self::Secret(a), Self::Secret(b)) => a.1 == b.1,
             _ => false,
         }
@@ -172,6 +204,9 @@ impl ManifestObject {
             (Self::User(a), Self::User(b)) => Arc::ptr_eq(a, b),
             (Self::Acl(a), Self::Acl(b)) => Arc::ptr_eq(a, b),
             (Self::Backup(a), Self::Backup(b)) => Arc::ptr_eq(a, b),
+            (Self::Integration(a), Self::Integration(b)) => {
+                std::ptr::eq(a.metadata(), b.metadata())
+            }
             (Self::Secret(a), Self::Secret(b)) => Arc::ptr_eq(a, b),
             _ => false,
         }
@@ -184,6 +219,7 @@ impl ManifestObject {
             Self::User(object) => Some(&object.spec.cluster_ref.name),
             Self::Acl(object) => Some(&object.spec.cluster_ref.name),
             Self::Backup(object) => Some(&object.spec.cluster_ref.name),
+            Self::Integration(object) => Some(object.cluster()),
             Self::Secret(_) => None,
         }
     }

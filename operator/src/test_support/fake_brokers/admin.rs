@@ -6,7 +6,7 @@ use broker_admin_api::{
     TransferAccepted, TransferRequest,
 };
 use broker_policy::records::{Owner, Ownership};
-use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, RecordKey};
+use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
 use operator_core::policy::OWNED_RECORDS_LEVEL;
 
 use super::FakeBrokers;
@@ -42,6 +42,17 @@ impl BrokerAdmin for FakeBrokers {
             Ok(owned
                 .map(|key| Ownership { key, owner: Owner::Dynsec, origin: String::new() })
                 .collect())
+        })
+    }
+
+    fn policy_records<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        keys: &'a [RecordKey],
+    ) -> Answer<'a, Vec<Record>> {
+        self.answer(broker, |state| {
+            let found = keys.iter().filter_map(|key| state.policy.get(key));
+            Ok(found.map(|record| Record::clone(record)).collect())
         })
     }
 

@@ -6,7 +6,10 @@ mod state;
 
 use std::sync::{Mutex, MutexGuard};
 
-use broker_admin_api::{DrainStatus, ErrorBody, Member, MembershipChanged, NodeId, Reason};
+use broker_admin_api::{
+    DrainStatus, ErrorBody, IntegrationState, IntegrationStatus, Member, MembershipChanged, NodeId,
+    Reason,
+};
 use broker_policy::records::Provenance;
 use broker_policy::{RecordKey, RecordSet};
 
@@ -49,6 +52,11 @@ impl FakeBrokers {
                 changes: Vec::new(),
                 is_policy_refused: false,
                 feature_level: 1,
+                integration: IntegrationStatus {
+                    state: IntegrationState::Running,
+                    connected: Some(true),
+                    ..IntegrationStatus::default()
+                },
             }),
         }
     }
@@ -90,6 +98,11 @@ impl FakeBrokers {
     /// Says what the cluster has agreed to write: 1 at first.
     pub fn set_feature_level(&self, level: u32) {
         self.lock().feature_level = level;
+    }
+
+    /// Changes what each broker reports of each integration. At first they run and are connected.
+    pub fn report_integrations(&self, change: impl FnOnce(&mut IntegrationStatus)) {
+        change(&mut self.lock().integration);
     }
 
     /// Lets a broker crash or come back.

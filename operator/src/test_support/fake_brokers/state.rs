@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use broker_admin_api::{
-    BrokerState, BrokerStatus, CertificateStatus, DrainStatus, Member, MembershipChanged, NodeId,
-    PeerLink, PolicyCounts, PolicyStatus, RaftStatus, Role,
+    BrokerState, BrokerStatus, CertificateStatus, DrainStatus, IntegrationStatus, Member,
+    MembershipChanged, NodeId, PeerLink, PolicyCounts, PolicyStatus, RaftStatus, Role,
 };
-use broker_policy::records::Provenance;
-use broker_policy::{RecordKey, RecordSet};
+use broker_policy::records::{Digest, Provenance};
+use broker_policy::{Record, RecordKey, RecordSet};
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -23,6 +23,8 @@ pub(super) struct State {
     pub(super) changes: Vec<String>,
     pub(super) is_policy_refused: bool,
     pub(super) feature_level: u32,
+    /// What each broker reports of each integration.
+    pub(super) integration: IntegrationStatus,
 }
 
 #[derive(Debug)]
@@ -135,6 +137,17 @@ impl State {
             uptime_seconds: 1,
             usage: None,
             failing_sources: Default::default(),
+            integrations: broker.enforced.records().filter_map(|one| self.running(one)).collect(),
+        })
+    }
+
+    fn running(&self, record: &Record) -> Option<IntegrationStatus> {
+        let Record::Other(other) = record else { return None };
+        Some(IntegrationStatus {
+            kind: serde_json::from_value(other.kind.clone().into()).ok()?,
+            name: other.name.clone(),
+            version: Digest::of(other.body.as_bytes()).to_string(),
+            ..self.integration.clone()
         })
     }
 

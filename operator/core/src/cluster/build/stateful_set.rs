@@ -168,9 +168,10 @@ fn settings(cluster: &ValidatedCluster) -> Volume {
         let folder = format!("tls/peer/{ordinal}");
         from_secret(names.peer_secret(ordinal), &folder, true, &["tls.crt", "tls.key", "ca.crt"])
     }));
-    if !SecretFiles::of(cluster).is_empty() {
-        let copies =
-            SecretProjection { name: names.copies_secret(), items: None, optional: Some(true) };
+    let of_sources = (!SecretFiles::of(cluster).is_empty()).then(|| names.copies_secret());
+    // The Secret of integrations is always named, so that the first sink restarts no broker.
+    for name in of_sources.into_iter().chain([names.integration_secret()]) {
+        let copies = SecretProjection { name, items: None, optional: Some(true) };
         sources.push(VolumeProjection { secret: Some(copies), ..VolumeProjection::default() });
     }
     Volume {

@@ -1,0 +1,25 @@
+//! Takes MqttSinks, MqttRules and MqttBridges to records, and gives their statuses. Pure.
+//!
+//! [`Wanted`] reads the objects and their Secrets. The [rights driver](crate::rights) compiles them,
+//! and sends them with the users' records.
+//!
+//! Removing a record deletes its queue. So a broken object keeps its last valid record, and only
+//! the deletion of the object removes it. A restarted operator reads such records from the brokers.
+
+mod compile;
+mod copies;
+mod credentials;
+mod spec;
+mod status;
+mod wanted;
+
+pub(crate) use compile::Compiler;
+pub use compile::Facts;
+pub use copies::Copies;
+pub use spec::{rule_spec, sink_spec};
+pub(crate) use status::{QUEUE_HAS_ROOM, Reports};
+pub use status::{details_every, is_urgent, refused};
+pub use wanted::{Wanted, is_integration};
+
+/// The feature level from which brokers run integrations.
+pub const INTEGRATIONS_LEVEL: u32 = 5;

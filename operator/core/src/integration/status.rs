@@ -1,0 +1,213 @@
+//! The status of a sink, a rule or a bridge, from the brokers' reports. Pure.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use broker_admin_api::{IntegrationState, IntegrationStatus as Reported, QueueStatus};
+use broker_policy::Record;
+use broker_policy::records::Digest;
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use operator_api::{Condition, Integration, IntegrationStatus};
+
+use super::wanted::key_of;
+use crate::condition::{Finding, Verdict, is_true, set_conditions};
+use crate::policy::{CompiledPolicy, Problem, Progress};
+use crate::rights::{Survey, is_serving};
+
+/// The condition that turns False before a queue is full.
+pub(crate) const QUEUE_HAS_ROOM: &str = "QueueHasRoom";
+/// The percentage of a limit at which it does.
+const FILLING_FROM: u64 = 80;
+/// It turns True again below this percentage, so that it doesn't flap.
+const FILLING_UNTIL: u64 = 70;
+/// A limit in bytes is seldom reached exactly.
+const FULL_FROM: u64 = 99;
+
+/// The time between two writes of counters and messages, for a cluster with so many integrations.
+#[must_use]
+pub fn details_every(objects: usize) -> Duration {
+    Duration::from_secs((objects as u64 / 2).max(10))
+}
+
+/// Whether a status differs in more than counters and the brokers' words. Those change all the time.
+#[must_use]
+pub fn is_urgent(before: Option<&IntegrationStatus>, after: &IntegrationStatus) -> bool {
+    fn gist(one: &Condition) -> (&str, &str, Option<i64>, Option<&str>) {
+        let message = (one.type_ == "Compiled").then_some(one.message.as_str());
+        (&one.status, &one.reason, one.observed_generation, message)
+    }
+    before.is_none_or(|was| was.conditions.iter().map(gist).ne(after.conditions.iter().map(gist)))
+}
+
+/// The status of an object whose cluster is missing or unusable.
+#[must_use]
+pub fn refused(
+    object: &Integration,
+    before: Option<&IntegrationStatus>,
+    problem: &Problem,
+    now: Timestamp,
+) -> IntegrationStatus {
+    let mut conditions = before.map(|before| before.conditions.clone()).unwrap_or_default();
+    conditions.retain(|condition| condition.type_ == "Ready");
+    let observed_generation = object.metadata().generation;
+    let ready = Finding::new("Ready", false, problem.reason.as_str(), &problem.message);
+    set_conditions(&mut conditions, &[ready], observed_generation, now);
+    IntegrationStatus { observed_generation, conditions, ..IntegrationStatus::default() }
+}
+
+/// What the serving brokers reported at the last survey.
+#[derive(Debug, Default)]
+pub(crate) struct Reports {
+    /// By the record's key, then by the broker's name.
+    by_key: HashMap<String, BTreeMap<String, Reported>>,
+    serving: usize,
+    silent: usize,
+}
+
+impl Reports {
+    pub(crate) fn of(survey: &Survey) -> Self {
+        let mut reports = Self { silent: survey.silent.len(), ..Self::default() };
+        for (broker, status) in survey.answers.iter().filter(|(_, status)| is_serving(status)) {
+            reports.serving += 1;
+            for one in &status.integrations {
+                let key = format!("{}/{}", one.kind.as_str(), one.name);
+                reports.by_key.entry(key).or_default().insert(broker.clone(), one.clone());
+            }
+        }
+        reports
+    }
+
+    /// An object's status; `None` if it was not compiled yet.
+    pub(crate) fn status(
+        &self,
+        object: &Integration,
+        before: Option<&IntegrationStatus>,
+        policy: &CompiledPolicy,
+        progress: &Progress,
+        now: Timestamp,
+    ) -> Option<IntegrationStatus> {
+        let (key, generation) = (key_of(object), object.metadata().generation);
+        let problem = policy.integrations.get(&key)?.problem.as_ref();
+        let all: Vec<_> = self.by_key.get(key.as_str()).into_iter().flatten().collect();
+        let version = policy.records.get(&key).and_then(|record| match &**record {
+            Record::Other(other) => Some(Digest::of(other.body.as_bytes()).to_string()),
+            _ => None,
+        });
+        let mut current = all.clone();
+        current.retain(|(_, one)| Some(&one.version) == version.as_ref());
+
+        let mut status = before.cloned().unwrap_or_default();
+        // A broker that stops answering takes nothing back.
+        let was_running = is_true(&status.conditions, "Running", generation);
+        let expected = self.serving + if was_running { 0 } else { self.silent };
+        let running = match problem {
+            Some(_) if version.is_none() => {
+                Finding::new("Running", false, "NotCompiled", "no broker runs it")
+            }
+            _ => running(&current, expected, problem.is_some(), progress),
+        };
+        let mut findings = vec![compiled(problem, version.is_some()), running, connected(&current)];
+        let ready = match findings.iter().find(|finding| finding.verdict != Verdict::True) {
+            Some(cause) => Finding::new("Ready", false, &cause.reason, &cause.message),
+            None => Finding::new("Ready", true, "Running", "it is in force and connected"),
+        };
+        if std::mem::replace(&mut status.observed_generation, generation) != generation {
+            status.revision = None;
+        }
+        if ready.verdict == Verdict::True {
+            status.revision.get_or_insert_with(|| progress.revision.clone());
+        }
+        findings.insert(0, ready);
+        // Without a report the old counters stay.
+        if let Some(whole) = Reported::merge(all.iter().map(|(_, one)| *one)).first() {
+            findings.extend(whole.queue.map(|queue| room(&queue, &status)));
+            count(&mut status, object, whole);
+        }
+        set_conditions(&mut status.conditions, &findings, generation, now);
+        Some(status)
+    }
+}
+
+/// Reports about one integration, each with its broker's name.
+type ByBroker<'a> = [(&'a String, &'a Reported)];
+
+fn compiled(problem: Option<&Problem>, has_record: bool) -> Finding {
+    let Some(Problem { reason, message }) = problem else {
+        return Finding::new("Compiled", true, "Compiled", "the spec is valid");
+    };
+    let kept = if has_record { ". The last valid version stays in force" } else { "" };
+    Finding::new("Compiled", false, reason.as_str(), format!("{message}{kept}"))
+}
+
+fn running(
+    current: &ByBroker<'_>,
+    expected: usize,
+    is_earlier: bool,
+    progress: &Progress,
+) -> Finding {
+    use IntegrationState::{Failed, Running, Standby};
+    if let Some(message) = complaint(current, |one| one.state == Failed) {
+        return Finding::new("Running", false, "FailedOnBroker", message);
+    }
+    let in_force = current.iter().filter(|(_, one)| matches!(one.state, Running | Standby));
+    if in_force.count() < expected.max(1) {
+        Finding::new("Running", false, progress.reason, &progress.message)
+    } else if is_earlier {
+        Finding::new("Running", true, "EarlierVersion", "the last valid version is in force")
+    } else {
+        Finding::new("Running", true, "Running", "it is in force on every serving broker")
+    }
+}
+
+fn connected(current: &ByBroker<'_>) -> Finding {
+    if let Some(message) = complaint(current, |one| one.connected == Some(false)) {
+        return Finding::new("Connected", false, "TargetDown", message);
+    }
+    if current.iter().any(|(_, one)| one.connected == Some(true)) {
+        return Finding::new("Connected", true, "Connected", "no target reports a problem");
+    }
+    Finding::new("Connected", Verdict::Unknown, "Connecting", "no broker has connected yet")
+}
+
+/// The problem of the first broker that `has_problem`.
+fn complaint(reports: &ByBroker<'_>, has_problem: fn(&Reported) -> bool) -> Option<String> {
+    let (broker, one) = reports.iter().find(|(_, one)| has_problem(one))?;
+    Some(format!("{broker}: {}", one.problem.as_deref().unwrap_or("see its log")))
+}
+
+fn room(queue: &QueueStatus, before: &IntegrationStatus) -> Finding {
+    let percent = |used: u64, max: u64| used.saturating_mul(100).checked_div(max).unwrap_or(0);
+    let (percent, limit) = (percent(queue.messages, queue.messages_max), "messagesMax")
+        .max((percent(queue.bytes, queue.bytes_max), "bytesMax"));
+    let was =
+        before.conditions.iter().find(|one| one.type_ == QUEUE_HAS_ROOM && one.status == "False");
+    if percent < if was.is_some() { FILLING_UNTIL } else { FILLING_FROM } {
+        let message = format!("the queue is less than {FILLING_FROM}% full");
+        return Finding::new(QUEUE_HAS_ROOM, true, "HasRoom", message);
+    }
+    let advice = format!("repair the target, or raise spec.queue.{limit}");
+    let drops = before.dropped.is_some_and(|dropped| queue.dropped > dropped);
+    if percent >= FULL_FROM || drops || was.is_some_and(|was| was.reason == "QueueFull") {
+        let message = format!("the queue has reached its limit, where it drops messages: {advice}");
+        return Finding::new(QUEUE_HAS_ROOM, false, "QueueFull", message);
+    }
+    let message = format!("the queue is {percent}% full: {advice}");
+    Finding::new(QUEUE_HAS_ROOM, false, "QueueFilling", message)
+}
+
+/// Writes the counters of the `whole` cluster.
+fn count(status: &mut IntegrationStatus, object: &Integration, whole: &Reported) {
+    let Reported { counts, queue, dead_letters, last_error, .. } = whole;
+    let time = |second| Timestamp::from_second(second).unwrap_or_default();
+    status.matched = matches!(object, Integration::Rule(_)).then_some(counts.matched);
+    status.delivered = Some(counts.delivered);
+    status.failed = Some(counts.failed);
+    status.waiting = queue.map(|queue| queue.messages);
+    status.dropped = queue.map(|queue| queue.dropped);
+    status.oldest_waiting = queue.and_then(|queue| queue.oldest_at).map(time).map(Time);
+    status.dead_letters = dead_letters.map(|letters| letters.messages);
+    if let Some(last) = last_error {
+        status.last_error = Some(format!("{}: {}", time(last.at), last.message));
+    }
+}

@@ -1,0 +1,75 @@
+//! The sinks, MqttRules and bridges of a cluster on this machine: Secrets and statuses. IO.
+
+use operator_core::cluster::ValidatedCluster;
+use operator_core::integration::Wanted;
+use operator_core::news::{Said, news};
+
+use super::super::manifest::{Identity, Kind};
+use super::{ClusterTask, Edit, now};
+
+impl ClusterTask {
+    /// Compiles them if they or their Secrets have changed.
+    pub(super) fn integrate(&mut self, cluster: &ValidatedCluster) {
+        let name = cluster.names.integration_secret();
+        let folder = self.platform.store.secret_dir(&self.namespace, &name);
+        let find = |name: &str| self.given_secret(name);
+        let mut wanted = Wanted::of(cluster, &self.desired.integrations, &folder, &find);
+        wanted.await_restored(cluster, &self.desired.cluster, now());
+        self.rights.integrate(wanted);
+        // A failed write is tried again now.
+        self.integration_copies = None;
+    }
+
+    /// Brings the copies of their Secrets up to date.
+    pub(super) fn copy_integration_secrets(&mut self, cluster: &ValidatedCluster) {
+        let copies = self.rights.driver().copies();
+        if self.integration_copies.as_ref() != Some(&copies) {
+            self.update_copies(&cluster.names.integration_secret(), |before| copies.update(before));
+            self.integration_copies = Some(copies);
+        }
+    }
+
+    /// Writes their statuses, and prints the problems that come and go.
+    pub(super) fn report_integrations(&self) {
+        if self.desired.integrations.is_empty() {
+            return;
+        }
+        let Some(report) = self.rights.driver().report(now()) else { return };
+        let store = &self.platform.store;
+        for object in &self.desired.integrations {
+            let (namespace, name) = (self.namespace.clone(), object.name().to_owned());
+            let identity = Identity { kind: Kind::of(object), namespace, name };
+            let before = store.integration_status(&identity);
+            let Some(after) = report.integration(object, before.as_ref()) else { continue };
+            let news = news(before.as_ref().map(Said::from).unwrap_or_default(), (&after).into());
+            match (store.write_integration(&identity, object.clone(), after), news) {
+                (Err(error), _) => tracing::error!(%error, %identity, "a status was not written"),
+                (Ok(true), Some(news)) if news.is_problem => {
+                    self.say(&format!("{identity}: {}: {}", news.reason, news.note))
+                }
+                (Ok(true), Some(_)) => self.say(&format!("{identity} is Ready")),
+                (Ok(_), _) => {}
+            }
+        }
+    }
+
+    /// Removes the files of deleted objects. A pass may have written them after their deletion.
+    pub(super) fn forget_integrations(&self, edits: &[Edit]) {
+        for kind in [Kind::Sink, Kind::Bridge, Kind::Rule] {
+            for edit in
+                edits.iter().filter(|edit| (edit.kind, edit.verb) == (kind.as_str(), "deleted"))
+            {
+                let (namespace, name) = (self.namespace.clone(), edit.name.clone());
+                self.platform.store.remove(&Identity { kind, namespace, name });
+            }
+        }
+    }
+
+    /// Whether an edit is that of an integration that did not compile.
+    pub(super) fn is_refused_integration(&self, edit: &Edit) -> bool {
+        let mut all = self.rights.driver().compiled().into_iter().flat_map(|all| &all.integrations);
+        all.any(|(key, facts)| {
+            facts.kind == edit.kind && key.name() == edit.name && facts.problem.is_some()
+        })
+    }
+}
