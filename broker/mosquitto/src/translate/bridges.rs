@@ -91,6 +91,18 @@ fn obstacle(own: &Settings) -> Option<(&Position, &'static str)> {
     if let Some(ocsp) = own.get("bridge_require_ocsp").filter(|ocsp| ocsp.text == "true") {
         return Some((&ocsp.at, "OCSP is not supported; remove bridge_require_ocsp"));
     }
+    if let Some(password) = first(own, &["remote_password", "password"])
+        && first(own, &["remote_username", "username"]).is_none()
+        && own.text("bridge_protocol_version") != Some("mqttv50")
+    {
+        return Some((&password.at, "a password needs a user in MQTT 3; add remote_username"));
+    }
+    if let (Some(half), None) | (None, Some(half)) =
+        (own.get("bridge_certfile"), own.get("bridge_keyfile"))
+        && has_tls(own)
+    {
+        return Some((&half.at, "give both bridge_certfile and bridge_keyfile"));
+    }
     let texts = TEXTS.iter().filter_map(|name| own.get(name));
     let topics = own.all("topic").iter().filter(|line| {
         topic(&line.text)

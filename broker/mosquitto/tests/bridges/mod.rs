@@ -63,7 +63,9 @@ fn a_difference_is_a_warning_and_an_unsafe_bridge_is_left_out() {
     for (line, bridges, part) in [
         ("bridge_psk hunter2", 0, "not started: pre-shared keys"),
         ("bridge_require_ocsp true", 0, "not started: OCSP"),
-        ("remote_password hunter2\u{fffd}", 0, "not started"),
+        ("remote_password hunter2\u{fffd}\nusername u", 0, "not started"),
+        ("remote_password hunter2", 0, "add remote_username"),
+        ("bridge_certfile c\nbridge_cafile a", 0, "give both"),
         ("start_type lazy", 1, "always connects"),
         ("cleansession true", 1, "outgoing messages wait"),
         ("bridge_certfile c", 1, "has no TLS"),
