@@ -181,3 +181,19 @@ fn devices_move_from_mosquitto_into_a_cluster_and_back() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn sources_of_identity_and_bridges_reach_the_imported_files() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let conf = "listener 1883\nplugin go-auth.so\nauth_opt_backends redis\n\
+                connection up\naddress far.example\ntopic # both 1\n";
+    fs::write(folder.path().join("mosquitto.conf"), conf)?;
+    for arguments in [["import", "mosquitto.conf"], ["export", "imported"]] {
+        let mut command = Command::new(binaries().join("mqtt-operator"));
+        let output = command.args(arguments).current_dir(&folder).output()?;
+        ensure!(output.status.success(), "{output:?}");
+    }
+    let report = fs::read_to_string(folder.path().join("exported/report.md"))?;
+    ensure!(report.contains("`redis`") && report.contains("MqttBridge up"), "{report}");
+    Ok(())
+}

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_policy::PasswordHash;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use operator_api::integration::Integration;
 use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
 use operator_core::policy::{
@@ -28,6 +29,8 @@ pub struct Manifests {
     pub users: Vec<MqttUser>,
     /// Rules; those of other clusters are passed over.
     pub acls: Vec<MqttAcl>,
+    /// Sinks, rules and bridges; those of other clusters are passed over.
+    pub integrations: Vec<Integration>,
     /// Secrets by name.
     pub secrets: BTreeMap<String, SecretData>,
 }

@@ -59,6 +59,12 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
         let text = "Mosquitto asks none of these sources of identity, so their users can't log in";
         out.report.about(Gap, text, &source.name);
     }
+    for object in
+        manifests.integrations.iter().filter(|object| object.cluster() == manifests.name())
+    {
+        let text = "These objects and their queues are not exported. Write a connection section for each bridge";
+        out.report.about(Gap, text, format!("{} {}", object.kind(), object.name()));
+    }
     let policy = Policy::from(compiled.records);
     let plain = (!options.dynamic_security).then(|| acl_file::write(manifests, &policy));
     let is_dynamic = !matches!(plain, Some(Ok(_)));

@@ -128,8 +128,7 @@ fn report_lines(survey: &Survey, report: &mut Report) {
     }
     for warning in &survey.translation.warnings {
         // These are about a broker that stands alone, or reported above.
-        let others =
-            ["persistence:", "plugin:", "listener:", "log_", "memory_limit", "connection "];
+        let others = ["persistence:", "plugin:", "listener:", "log_", "memory_limit"];
         if !others.iter().any(|start| warning.message.starts_with(start)) {
             report.add(Gap, warning.to_string());
         }
@@ -147,12 +146,9 @@ fn difference(line: &Line) -> Option<(Difference, &'static str)> {
         ("crlfile", _) => {
             (Wider, "A cluster reads no revocation list. Suspend the users of revoked certificates")
         }
-        ("connection", _) => (
-            Gap,
-            "Bridges are not supported. Let the other broker, or a Mosquitto beside the cluster, connect as a user",
-        ),
         ("enable_proxy_protocol" | "auto_id_prefix" | "listener_auto_id_prefix", _)
-        | ("disable_client_cert_date_checks", "true" | "1") => {
+        | ("bridge_bind_address" | "bridge_receive_maximum" | "restart_timeout", _)
+        | ("bridge_attempt_unsubscribe" | "disable_client_cert_date_checks", "true" | "1") => {
             (Gap, "A cluster has no field for these")
         }
         ("use_subject_as_username", "true" | "1") => (

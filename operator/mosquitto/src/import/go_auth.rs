@@ -135,9 +135,7 @@ impl Converter<'_> {
     }
 
     fn address<'a>(&mut self, address: &'a str) -> &'a str {
-        let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
-        let host = rest.split(['/', '?']).next().unwrap_or_default();
-        if ["localhost", "127.", "[::1]"].iter().any(|local| host.starts_with(local)) {
+        if let Some(host) = local_host(address) {
             let text = "These servers were on Mosquitto's machine. Write addresses that pods can reach into spec.authentication";
             self.report.about(Gap, text, host);
         }
@@ -180,8 +178,15 @@ impl Converter<'_> {
     }
 }
 
+/// The host and port of an address on Mosquitto's own machine.
+pub(super) fn local_host(address: &str) -> Option<&str> {
+    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let host = rest.split(['/', '?']).next().unwrap_or_default();
+    ["localhost", "127.", "[::1]"].iter().any(|local| host.starts_with(local)).then_some(host)
+}
+
 /// The resource's enums have the variants of the broker's.
-fn variant(value: impl std::fmt::Debug) -> String {
+pub(super) fn variant(value: impl std::fmt::Debug) -> String {
     format!("{value:?}")
 }
 

@@ -1,6 +1,7 @@
 //! Mosquitto's files -> manifests, a backup and a report.
 
 mod acls;
+mod bridges;
 mod cluster;
 mod configuration;
 mod go_auth;
@@ -80,8 +81,13 @@ pub fn import(
     let sources = go_auth::convert(&rights.sources, options.name, files, &mut report)?;
     let cluster =
         cluster::build(&survey, &listeners, &sources.entries, &policy, options, &mut report)?;
-    let mut manifests =
-        Manifests { cluster, users: Vec::new(), acls: Vec::new(), secrets: sources.secrets };
+    let mut manifests = Manifests {
+        cluster,
+        users: Vec::new(),
+        acls: Vec::new(),
+        integrations: Vec::new(),
+        secrets: sources.secrets,
+    };
     tls::add(&mut manifests, &survey, &kept, files, options, &mut report)?;
     users::add(&mut manifests, &policy, rights.has_certificates, &mut report);
     acls::add(&mut manifests, &policy, &mut report)?;
@@ -89,6 +95,7 @@ pub fn import(
     report
         .carried
         .push(format!("listeners: {}, users: {users}, MqttAcls: {acls}", listeners.len()));
+    bridges::add(&mut manifests, &survey, files, &mut report);
     manifests.validated()?;
     let compiled = manifests.compile();
     if let Some((name, facts)) = compiled.acls.iter().find(|(_, facts)| !facts.problems.is_empty())

@@ -21,6 +21,7 @@ fn known_passwords_are_hashed_and_lost_restrictions_are_named() {
             user("certified", json!({"authentication": {"x509": {}}})),
         ],
         acls: Vec::new(),
+        integrations: Vec::new(),
         secrets: [("bound-mqtt".into(), [("password".into(), b"hunter2".to_vec())].into())].into(),
     };
     let out = export(&manifests, &ExportOptions::default()).unwrap();

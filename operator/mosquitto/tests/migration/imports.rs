@@ -127,7 +127,7 @@ fn the_report_names_the_default_listener_if_no_other_is_left() {
 }
 
 #[test]
-fn limits_are_carried_over_and_bridges_and_unknown_lines_are_gaps() {
+fn limits_are_carried_over_and_unknown_lines_are_gaps() {
     let conf = "max_queued_messages 77\npersistent_client_expiration 2d\nmax_packet_size 99999999\nnovelty hunter2\n\
         connection cloud\naddress example.org\nremote_password hunter2\ntopic # out\n";
     let there = imported(&[("conf", conf)]);
@@ -135,7 +135,7 @@ fn limits_are_carried_over_and_bridges_and_unknown_lines_are_gaps() {
     assert_eq!((spec.sessions.queued_messages_max, &*spec.sessions.expiry_max), (77, "172800s"));
     assert_eq!(spec.founded_from, FoundedFrom::New);
     assert!(policy(&there.manifests).authorizer(None, "c").allows(Publish, "a"));
-    assert_says(&there.report, Gap, &["conf:5: connection cloud", "conf:4: novelty", "7 MiB"]);
+    assert_says(&there.report, Gap, &["conf:4: novelty", "7 MiB"]);
     assert_says(&there.report, Wider, &["127.0.0.1"]);
     assert!(!there.report.render(99).contains("hunter2"));
 }

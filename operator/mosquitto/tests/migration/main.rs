@@ -1,6 +1,7 @@
 //! Imports and exports of files in memory.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
+mod bridges;
 mod decisions;
 mod exports;
 mod go_auth;

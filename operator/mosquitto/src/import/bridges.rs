@@ -1,0 +1,184 @@
+//! `connection` sections -> MqttBridges and their Secrets.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use broker_config::{BridgeRemote, BridgeSpec, Notifications, Secret};
+use broker_mosquitto::Survey;
+use operator_api::MqttBridge;
+use operator_api::admit::Admission;
+use operator_api::integration::Integration;
+use operator_core::user::SecretData;
+use serde_json::{Value, json};
+
+use super::Files;
+use super::go_auth::{local_host, variant};
+use super::names::object_name;
+use crate::Difference::{Gap, Note};
+use crate::{Error, Manifests, Report};
+
+/// The public authorities of Linux distributions. Brokers have their own copy.
+const SYSTEM_TRUST: [&str; 4] = [
+    "/etc/ssl/certs",
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/ssl/cert.pem",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+];
+
+pub(super) fn add(
+    manifests: &mut Manifests,
+    survey: &Survey,
+    files: &mut dyn Files,
+    report: &mut Report,
+) {
+    for bridge in &survey.translation.config.bridges {
+        match add_one(manifests, bridge, files) {
+            Ok(()) => describe(bridge, report),
+            Err(why) => {
+                report.about(Gap, "These bridges are left out", format!("{}: {why}", bridge.name))
+            }
+        }
+    }
+    if !manifests.integrations.is_empty() {
+        report.carried.push(format!("bridges: {}", manifests.integrations.len()));
+        report.add(Note, "A bridge connects as soon as it is applied, and takes the messages that the far side holds for \
+            its client id. Leave bridges.yaml out while Mosquitto still runs");
+    }
+}
+
+fn add_one(
+    manifests: &mut Manifests,
+    bridge: &BridgeSpec,
+    files: &mut dyn Files,
+) -> Result<(), String> {
+    let secret = credentials(&bridge.remote, files)?;
+    let secret_name = object_name(&format!("{}-{}-bridge", manifests.name(), bridge.name));
+    let spec = spec(bridge, manifests.name(), (!secret.is_empty()).then_some(&secret_name));
+    let spec = serde_json::from_value(spec).map_err(|error| error.to_string())?;
+    let mut object = MqttBridge::new(&object_name(&bridge.name), spec);
+    object.metadata.namespace.clone_from(&manifests.cluster.metadata.namespace);
+    Admission::of::<MqttBridge>()
+        .admit::<MqttBridge>(&json!(object), None)
+        .map_err(|refusals| Error::refused("MqttBridge", &bridge.name, &refusals).to_string())?;
+    manifests.integrations.push(Integration::Bridge(Arc::new(object)));
+    if !secret.is_empty() {
+        manifests.secrets.insert(secret_name, secret);
+    }
+    Ok(())
+}
+
+fn spec(bridge: &BridgeSpec, cluster: &str, secret: Option<&String>) -> Value {
+    let remote = &bridge.remote;
+    let topics = bridge.topics.iter().map(|topic| {
+        let [local, remote] = [&topic.local_prefix, &topic.remote_prefix]
+            .map(|prefix| (!prefix.is_empty()).then_some(prefix));
+        json!({
+            "direction": variant(topic.direction),
+            "filter": topic.filter,
+            "qos": topic.qos,
+            "localPrefix": local,
+            "remotePrefix": remote,
+        })
+    });
+    json!({
+        "clusterRef": {"name": cluster},
+        "remote": {
+            "address": remote.addresses.first(),
+            "fallbackAddresses": remote.addresses.get(1..),
+            "roundRobin": remote.round_robin,
+            "protocol": variant(remote.protocol()),
+            "clientID": remote.client_id,
+            "credentialsSecretRef": secret.map(|name| json!({"name": name})),
+            "tls": {"mode": variant(remote.tls.mode)},
+            "alpn": remote.alpn,
+            "keepAlive": format!("{}s", remote.keep_alive_seconds),
+            "cleanStart": remote.clean_start,
+            "sessionExpiry": remote.session_expiry_seconds.filter(|s| *s < u32::MAX).map(|s| format!("{s}s")),
+            "tryPrivate": remote.try_private,
+            "outgoingRetain": remote.outgoing_retain,
+            "packetBytesMax": remote.packet_bytes_max.map(|bytes| bytes.to_string()),
+            "inflightMax": remote.inflight_max,
+        },
+        "topics": topics.collect::<Vec<_>>(),
+        "notifications": match bridge.notifications {
+            Notifications::Off => "None".to_owned(),
+            other => variant(other),
+        },
+        "notificationTopic": bridge.notification_topic,
+        "queue": {
+            "bytesMax": bridge.queue.bytes_max.to_string(),
+            "messagesMax": bridge.queue.messages_max,
+            "whenFull": variant(bridge.queue.when_full),
+        },
+    })
+}
+
+fn is_system(path: &Path) -> bool {
+    SYSTEM_TRUST.iter().any(|system| path == Path::new(system))
+}
+
+fn read(path: &Path, files: &mut dyn Files) -> Result<String, String> {
+    files.read(&path.to_string_lossy()).map_err(|why| format!("{}: {why}", path.display()))
+}
+
+fn credentials(remote: &BridgeRemote, files: &mut dyn Files) -> Result<SecretData, String> {
+    let mut secret = SecretData::new();
+    for (key, value) in [("username", &remote.username), ("password", &remote.password)] {
+        if let Some(Secret::Text(text)) = value {
+            secret.insert(key.to_owned(), text.as_str().into());
+        }
+    }
+    for (key, path) in
+        [("tls.crt", &remote.tls.certificate_file), ("tls.key", &remote.tls.key_file)]
+    {
+        if let Some(path) = path {
+            secret.insert(key.to_owned(), read(path, files)?.into());
+        }
+    }
+    // A folder holds each certificate twice: under its name and under its hash.
+    let mut anchors = BTreeSet::new();
+    if let Some(folder) = remote.ca_dir.as_deref().filter(|path| !is_system(path)) {
+        let names = files.list(&folder.to_string_lossy()).unwrap_or_default();
+        let texts = names.iter().filter_map(|name| read(&folder.join(name), files).ok());
+        anchors.extend(
+            texts.filter(|pem| pem.contains("BEGIN CERTIFICATE") && !pem.contains("PRIVATE KEY")),
+        );
+        if anchors.is_empty() && remote.tls.ca_file.is_none() {
+            return Err(format!("{}: no certificate can be read there", folder.display()));
+        }
+    }
+    if let Some(path) = remote.tls.ca_file.as_deref().filter(|path| !is_system(path)) {
+        let pem = read(path, files)?;
+        // Without an anchor, the bridge would trust the public authorities.
+        if !pem.contains("BEGIN CERTIFICATE") {
+            return Err(format!("{}: it holds no certificate in PEM", path.display()));
+        }
+        anchors.insert(pem);
+    }
+    if !anchors.is_empty() {
+        secret.insert("ca.crt".to_owned(), Vec::from_iter(anchors).join("\n").into());
+    }
+    Ok(secret)
+}
+
+fn describe(bridge: &BridgeSpec, report: &mut Report) {
+    let BridgeSpec { name, remote, .. } = bridge;
+    if remote.client_id.is_none() {
+        let text = "These bridges get a new client id. To keep their sessions and notification topics, \
+                    set remote.clientID to Mosquitto's HOSTNAME.NAME";
+        report.about(Gap, text, name);
+    }
+    if remote.addresses.iter().any(|address| local_host(address).is_some()) {
+        report.about(
+            Gap,
+            "These bridges led to Mosquitto's own machine. Write an address that pods can reach",
+            name,
+        );
+    }
+    if remote.ca_dir.iter().chain(&remote.tls.ca_file).any(|path| is_system(path)) {
+        let text = "The system's authorities of these bridges are not copied. A bridge trusts ca.crt of its Secret, \
+                    or else the public authorities";
+        report.about(Note, text, name);
+    }
+}
