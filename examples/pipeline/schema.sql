@@ -1,0 +1,7 @@
+CREATE TABLE hot (
+  id          bigint PRIMARY KEY,
+  device      text NOT NULL,
+  temperature double precision NOT NULL,
+  at          timestamptz NOT NULL
+);
+GRANT INSERT ON hot TO mqtt;
