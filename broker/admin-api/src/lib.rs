@@ -19,6 +19,7 @@ mod clients;
 mod cluster;
 mod drain;
 mod error;
+mod integration;
 mod node_id;
 mod person;
 mod policy;
@@ -43,6 +44,10 @@ pub use cluster::{
 };
 pub use drain::{DrainRequest, DrainStatus};
 pub use error::{ErrorBody, LeaderHint, Reason};
+pub use integration::{
+    DeadLetter, DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationCounts,
+    IntegrationError, IntegrationKind, IntegrationState, IntegrationStatus, QueueStatus,
+};
 pub use node_id::{NodeId, NodeIdError};
 pub use person::{
     Forgotten, MessagePlace, Person, PersonCursor, PersonMessage, PersonMessages, PersonRecord,

@@ -18,6 +18,8 @@ pub const POLICY_BUCKETS: &str = "/v1/policy/buckets";
 pub const POLICY_CHANGES: &str = "/v1/policy/changes";
 /// `POST` a list of record keys: owner and origin of those that others than the operator own.
 pub const POLICY_OWNERS: &str = "/v1/policy/owners";
+/// `POST` a list of record keys: the records of those that name a rule, a sink or a bridge.
+pub const POLICY_RECORDS: &str = "/v1/policy/records";
 /// `POST` [`crate::BootstrapRequest`]: [`crate::MembershipChanged`]. On the one broker that founds
 /// the cluster.
 pub const BOOTSTRAP: &str = "/v1/cluster/bootstrap";
@@ -70,3 +72,11 @@ pub const PERSON_DESCRIBE: &str = "/v1/person/describe";
 pub const PERSON_EXPORT: &str = "/v1/person/export";
 /// `POST` [`crate::PersonRequest`]: [`crate::Forgotten`]. On every broker.
 pub const PERSON_FORGET: &str = "/v1/person/forget";
+/// `GET`: a list of [`crate::IntegrationStatus`], as in [`STATUS`].
+pub const INTEGRATIONS: &str = "/v1/integrations";
+/// `POST` [`crate::DeadLetterRequest`]: [`crate::DeadLetterList`]. On any broker.
+pub const DEAD_LETTERS_LIST: &str = "/v1/dead-letters/list";
+/// `POST` [`crate::DeadLetterRequest`]: [`crate::DeadLettersTaken`]. On any broker.
+pub const DEAD_LETTERS_REPLAY: &str = "/v1/dead-letters/replay";
+/// `POST` [`crate::DeadLetterRequest`]: [`crate::DeadLettersTaken`]. On any broker.
+pub const DEAD_LETTERS_DISCARD: &str = "/v1/dead-letters/discard";

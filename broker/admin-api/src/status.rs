@@ -58,6 +58,9 @@ pub struct BrokerStatus {
     /// The sources of identity whose latest question has failed, each with the cause.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failing_sources: BTreeMap<String, String>,
+    /// Rules, sinks and bridges, ordered by kind and name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub integrations: Vec<crate::IntegrationStatus>,
 }
 
 /// Clients' attempts to connect since the process started.

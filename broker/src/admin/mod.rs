@@ -15,6 +15,7 @@ mod cluster;
 mod console;
 mod drain;
 mod guard;
+mod integration;
 mod membership;
 mod permits;
 mod person;
@@ -22,6 +23,7 @@ mod policy;
 mod refusal;
 mod routes;
 mod serve;
+mod socket;
 mod status;
 mod token;
 mod usage;
@@ -40,6 +42,7 @@ use crate::cluster::Links;
 use crate::cluster::meta::MetaGroup;
 use crate::hub::{Drain, Hub};
 use crate::identity::Identity;
+use crate::integration::Integrations;
 use crate::login::Logins;
 use crate::metrics::{Metrics, MetricsParts};
 use crate::records::Records;
@@ -50,6 +53,7 @@ use crate::totals::Totals;
 use serve::{serve, serve_open};
 
 pub use serve::ADMIN_CONNECTIONS_MAX;
+pub(crate) use socket::serve_socket;
 
 /// What the admin API is started with.
 pub struct AdminParts {
@@ -83,6 +87,8 @@ pub struct AdminParts {
     pub gate: Gate,
     /// Sources of identity.
     pub logins: Arc<Logins>,
+    /// Rules, sinks and bridges.
+    pub integrations: Integrations,
 }
 
 /// Binds the admin listener and serves in a task of `tasks`; gives the address.
@@ -134,6 +140,7 @@ fn context(parts: AdminParts) -> AdminContext {
         memory: parts.memory,
         tls: Arc::clone(&parts.tls),
         logins: Arc::clone(&parts.logins),
+        integrations: parts.integrations.clone(),
         version: parts.version,
     });
     AdminContext {
@@ -146,6 +153,7 @@ fn context(parts: AdminParts) -> AdminContext {
         }),
         records: Records::new(parts.meta.clone()),
         logins: parts.logins,
+        integrations: parts.integrations,
         metrics_need_viewer: parts.config.cluster.as_ref().is_some_and(|of| of.metrics_need_viewer),
         meta: parts.meta,
         links: parts.links,
@@ -207,5 +215,6 @@ pub struct AdminContext {
     metrics_need_viewer: bool,
     records: Records,
     logins: Arc<Logins>,
+    integrations: Integrations,
     gauges: Arc<usage::Gauges>,
 }

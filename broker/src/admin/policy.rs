@@ -1,15 +1,18 @@
 //! The routes by which the operator compares and changes its records.
 
+use std::collections::BTreeSet;
+
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use broker_admin_api::{PolicyChangeApplied, Reason};
-use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests};
+use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record};
 use broker_records::{Owner, Ownership, RecordKey};
 
 use super::AdminContext;
 use super::caller::Caller;
 use super::refusal::Refusal;
 use super::routes::{Answer, Body};
+use crate::integration::records_in;
 use crate::records::SyncError;
 
 pub(super) async fn digests(State(context): State<AdminContext>) -> Json<PolicyDigests> {
@@ -60,4 +63,16 @@ pub(super) async fn owners(
     let policy = context.records.current();
     let foreign = keys.iter().filter_map(|key| policy.records().check(Owner::Operator, key).err());
     Ok(Json(foreign.collect()))
+}
+
+/// Only integrations can be read back. Other records hold hashes.
+pub(super) async fn records(
+    State(context): State<AdminContext>,
+    body: Body<BTreeSet<RecordKey>>,
+) -> Answer<Vec<Record>> {
+    let Json(keys) = body?;
+    // The operator would delete a record that a lagging copy lacks.
+    let policy = context.records.fresh().await?;
+    let asked = records_in(&policy).filter(|(_, record)| keys.contains(&record.key()));
+    Ok(Json(asked.map(|(_, record)| Record::Other(record.clone())).collect()))
 }

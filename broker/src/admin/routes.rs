@@ -15,8 +15,8 @@ use broker_admin_api::{BrokerStatus, Reason, path};
 use super::guard::{self, Guard};
 use super::refusal::Refusal;
 use super::{
-    AdminContext, access, audit, backup, binding, clients, cluster, drain, membership, person,
-    policy, status, token,
+    AdminContext, access, audit, backup, binding, clients, cluster, drain, integration, membership,
+    person, policy, status, token,
 };
 
 /// Longest body of a policy change: JSON is longer than the log's own form of it.
@@ -71,6 +71,7 @@ fn closed(context: &AdminContext) -> Router<AdminContext> {
         (Administrator, bucket.as_str(), get(policy::bucket)),
         (Administrator, path::POLICY_CHANGES, post(policy::change).layer(long)),
         (Administrator, path::POLICY_OWNERS, post(policy::owners).layer(long)),
+        (Administrator, path::POLICY_RECORDS, post(policy::records).layer(long)),
         (Administrator, path::TOKENS, get(token::list).post(token::create)),
         (Administrator, path::TOKENS_REVOKE, post(token::revoke)),
         (Administrator, path::BINDINGS, get(binding::list).post(binding::set)),
@@ -85,7 +86,7 @@ fn closed(context: &AdminContext) -> Router<AdminContext> {
         (Administrator, path::PERSON_EXPORT, post(person::export)),
         (Administrator, path::PERSON_FORGET, post(person::forget)),
     ];
-    guarded(context, routes)
+    guarded(context, routes).merge(guarded(context, integration::routes()))
 }
 
 fn guarded<const N: usize>(context: &AdminContext, routes: [Route<'_>; N]) -> Router<AdminContext> {
@@ -105,13 +106,15 @@ pub(super) fn routes(context: AdminContext) -> Router {
         true => probes().merge(guarded(&context, [(Viewer, path::METRICS, get(metrics))])),
         false => open(),
     };
-    health
-        .merge(closed(&context))
+    with_refusals(health.merge(closed(&context))).merge(untimed).with_state(context)
+}
+
+/// Refuses other paths, other methods and requests that take too long.
+pub(super) fn with_refusals<S: Clone + Send + Sync + 'static>(router: Router<S>) -> Router<S> {
+    router
         .fallback(async || Refusal::new(Reason::NotFound, "no such path in the admin API"))
         .method_not_allowed_fallback(wrong_method)
         .layer(from_fn(in_time))
-        .merge(untimed)
-        .with_state(context)
 }
 
 async fn wrong_method() -> Refusal {

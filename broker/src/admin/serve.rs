@@ -39,10 +39,10 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// The same without a certificate: a probe asks at once.
-const OPEN_HEAD_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const OPEN_HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pause after the system had no file descriptor left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Who has which permits.
 struct Limits {
@@ -152,7 +152,7 @@ async fn displaced(limits: &Limits, peer: &Peer) {
     place.lost().await;
 }
 
-async fn requests(
+pub(super) async fn requests(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     router: axum::Router,
     head_timeout: Duration,

@@ -47,6 +47,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         uptime_seconds: context.facts.started.elapsed().as_secs(),
         usage: Some(super::usage::read(context)),
         failing_sources: context.logins.failing(),
+        integrations: context.integrations.status(),
     }
 }
 

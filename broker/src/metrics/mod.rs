@@ -7,6 +7,7 @@
 mod cluster;
 mod hub;
 mod identity;
+mod integration;
 mod limits;
 mod page;
 mod queues;
@@ -18,6 +19,7 @@ use std::sync::{Arc, Mutex};
 use crate::cluster::Links;
 use crate::cluster::meta::MetaGroup;
 use crate::hub::Hub;
+use crate::integration::Integrations;
 use crate::login::Logins;
 use crate::threads::{Admission, ListenerCounters, MemoryCounters, WorkerHandle};
 use crate::tls::TlsStore;
@@ -46,6 +48,8 @@ pub struct MetricsParts {
     pub tls: Arc<TlsStore>,
     /// Sources of identity.
     pub logins: Arc<Logins>,
+    /// Rules, sinks and bridges.
+    pub integrations: Integrations,
     /// Version of the binary.
     pub version: &'static str,
 }
@@ -85,6 +89,7 @@ impl Metrics {
         self.hub(&mut page)?;
         self.certificates(&mut page)?;
         self.identity(&mut page)?;
+        self.integrations(&mut page)?;
         Ok(page)
     }
 

@@ -60,20 +60,32 @@ impl Page {
         label: &str,
         values: &[(&str, u64)],
     ) -> Written {
+        let values = values.iter().map(|&(value, number)| ([value], number));
+        self.labelled(kind, name, help, [label], values)
+    }
+
+    /// One number for each combination of values of several labels.
+    pub(super) fn labelled<'a, const N: usize>(
+        &mut self,
+        kind: Kind,
+        name: &str,
+        help: &str,
+        labels: [&str; N],
+        values: impl Iterator<Item = ([&'a str; N], u64)>,
+    ) -> Written {
         let options = Opts::new(format!("{PREFIX}{name}"), help);
         match kind {
             Kind::Counter => {
-                let family = IntCounterVec::new(options, &[label])?;
+                let family = IntCounterVec::new(options, &labels)?;
                 for (value, number) in values {
-                    family.get_metric_with(&HashMap::from([(label, *value)]))?.inc_by(*number);
+                    family.get_metric_with_label_values(&value)?.inc_by(number);
                 }
                 self.add(family)
             }
             Kind::Gauge => {
-                let family = IntGaugeVec::new(options, &[label])?;
+                let family = IntGaugeVec::new(options, &labels)?;
                 for (value, number) in values {
-                    let number = signed(*number);
-                    family.get_metric_with(&HashMap::from([(label, *value)]))?.set(number);
+                    family.get_metric_with_label_values(&value)?.set(signed(number));
                 }
                 self.add(family)
             }

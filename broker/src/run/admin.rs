@@ -63,6 +63,7 @@ pub(super) fn parts(
         totals: broker.cluster.totals.clone(),
         workers: broker.workers.handles(),
         logins: broker.workers.logins(),
+        integrations: broker.integrations.clone(),
         listeners,
         admission: Arc::clone(&watch.admission),
         memory: Arc::clone(&watch.counters),

@@ -63,6 +63,14 @@ pub enum LoadError {
         /// What is wrong.
         source: ParseError,
     },
+    /// A rule, a sink or a bridge is wrong.
+    #[error("{}: {reason}", path.display())]
+    Integration {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        reason: String,
+    },
     /// A `mosquitto.conf` can't be used.
     #[error(transparent)]
     Mosquitto(#[from] Faults),
@@ -101,6 +109,7 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
         .map_err(|source| LoadError::Read { path: path.to_owned(), source })?;
     let config = Config::parse_with(&text, |name| std::env::var(name).ok())
         .map_err(|source| LoadError::Parse { path: path.to_owned(), source })?;
+    super::integrations::check(&config, path)?;
     Ok(LoadedConfig {
         config,
         digest: Digest::of(text.as_bytes()).to_string(),

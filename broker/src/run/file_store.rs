@@ -15,6 +15,7 @@ use super::AloneError;
 use super::policy_files::PolicyFiles;
 use crate::cluster::meta::MetaGroup;
 use crate::control::{Document, Store, unconfirmed};
+use crate::integration::Integrations;
 use crate::records::Records;
 use crate::telemetry::Chain;
 
@@ -22,6 +23,7 @@ use crate::telemetry::Chain;
 #[derive(Clone)]
 pub(super) struct FileStore {
     records: Records,
+    integrations: Integrations,
     state: Arc<Mutex<InForce>>,
 }
 
@@ -32,9 +34,9 @@ struct InForce {
 }
 
 impl FileStore {
-    pub(super) fn new(files: PolicyFiles, meta: &MetaGroup) -> Self {
+    pub(super) fn new(files: PolicyFiles, meta: &MetaGroup, integrations: Integrations) -> Self {
         let state = Arc::new(Mutex::new(InForce { files, documents: BTreeMap::new() }));
-        Self { records: Records::new(meta.clone()), state }
+        Self { records: Records::new(meta.clone()), integrations, state }
     }
 
     /// Puts the records into force that the files had at the start.
@@ -77,7 +79,9 @@ impl FileStore {
     async fn enforce(&self, files: &PolicyFiles, wanted: &RecordSet) -> Result<(), AloneError> {
         let replaced = self.records.replace(&files.actor(), wanted).await;
         let reason = |error| AloneError::Refused { reason: Chain(&error).to_string() };
-        self.enforced(replaced.map_err(reason)?.serial).await
+        let serial = replaced.map_err(reason)?.serial;
+        self.integrations.follow_file(files.integrations.clone()).await;
+        self.enforced(serial).await
     }
 
     async fn enforced(&self, serial: u64) -> Result<(), AloneError> {

@@ -119,7 +119,8 @@ fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> u64 {
         engine.queued_bytes + engine.in_flight_bytes + engine.delayed_bytes + engine.buffered_bytes
     };
     let durable = kept.sessions.totals();
-    let queued = kept.spill.memory_bytes(durable.messages, durable.bytes);
+    let (messages, bytes) = kept.sessions.feeds().totals();
+    let queued = kept.spill.memory_bytes(durable.messages + messages, durable.bytes + bytes);
     let replicated = kept.retained.totals().bytes + queued + durable.delayed_bytes;
     workers.iter().map(of_worker).sum::<u64>() + replicated
 }

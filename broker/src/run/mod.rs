@@ -16,6 +16,7 @@ mod daemon;
 mod earlier_data;
 mod error;
 mod file_store;
+mod integrations;
 mod limits;
 mod listeners;
 mod memory;
@@ -43,6 +44,7 @@ use tokio::task::JoinSet;
 
 use crate::args::RunArgs;
 use crate::identity::Identity;
+use crate::integration::Integrations;
 use crate::listener::{self, BoundListener};
 use crate::shutdown::{Request, Signals};
 use crate::storage::count_set_aside;
@@ -159,6 +161,7 @@ struct Broker {
     tls: Arc<TlsStore>,
     cluster: Cluster,
     workers: Workers,
+    integrations: Integrations,
     /// Where the policy comes from, if not from an operator.
     policy: Option<FileStore>,
     /// Whether anything outlives the process.
@@ -255,12 +258,14 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let sys_tree = sys::place(&config, &mut shared);
     let commands = control::place(&config, &mut shared);
     let workers = Workers::start(shared, handles, inboxes)?;
+    let mut tasks = JoinSet::new();
+    let integrations = integrations::start(&mut tasks, &config, &cluster.meta, clock, &gate);
     let (policy, records) = policy.unzip();
-    let policy = policy.map(|files| FileStore::new(files, &cluster.meta));
+    let policy = policy.map(|files| FileStore::new(files, &cluster.meta, integrations.clone()));
     let keeps = config.durability != Durability::Memory;
     let admission = Arc::clone(&watch.admission);
     let mut broker =
-        Broker { tls, cluster, workers, policy, keeps, admission, tasks: JoinSet::new() };
+        Broker { tls, cluster, workers, integrations, policy, keeps, admission, tasks };
     let parts = admin::parts(&broker, &config, facts, counters, gate.clone(), &watch);
     watch.counters.set_damaged_set_aside(count_set_aside(&config.data_dir));
     let admin = admin::start(&mut broker, &config, parts).await?;

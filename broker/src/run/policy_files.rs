@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use broker_config::{Authentication, Config, Listener, PolicyPaths};
+use broker_config::{Authentication, Config, Integrations, Listener, PolicyPaths};
 use broker_mosquitto::{
     Fault, Faults, Named, PolicyTexts, ReadPolicy, Warning, adapt_document, policy_records,
 };
@@ -13,6 +13,7 @@ use broker_policy::{Edit, Policy, Record, RecordKey, RecordKind, RecordSet, Sett
 use broker_records::{Actor, Owner, Via};
 
 use crate::control::{check_writable, create_document};
+use crate::integration::records_of;
 use crate::text_file::read_text;
 
 /// Where the policy comes from.
@@ -20,6 +21,8 @@ use crate::text_file::read_text;
 pub(super) struct PolicyFiles {
     /// What holds for listeners without a policy of their own, then each of the others.
     parts: Vec<Part>,
+    /// The configuration's rules, sinks and bridges. Their records have the same owner.
+    pub(super) integrations: Integrations,
 }
 
 /// The files that decide over the clients of some listeners.
@@ -59,7 +62,8 @@ impl PolicyFiles {
         let realms: BTreeMap<_, _> =
             own.map(|own| (Arc::clone(&own.realm), own.paths.clone())).collect();
         let own = realms.into_iter().map(|(realm, paths)| part(Some(realm), paths));
-        Some(Self { parts: std::iter::once(part(None, base)).chain(own).collect() })
+        let parts = std::iter::once(part(None, base)).chain(own).collect();
+        Some(Self { parts, integrations: config.integrations.clone() })
     }
 
     /// Reads the files; what of them is left out is logged.
@@ -86,7 +90,10 @@ impl PolicyFiles {
     /// The files, as the audit names them.
     pub(super) fn actor(&self) -> Actor {
         let files: BTreeSet<_> = self.parts.iter().flat_map(Part::files).collect();
-        let names: Vec<_> = files.iter().map(|path| path.to_string_lossy()).collect();
+        let mut names: Vec<_> = files.iter().map(|path| path.to_string_lossy()).collect();
+        if names.is_empty() || self.integrations != Integrations::default() {
+            names.push("the configuration".into());
+        }
         Actor::new(Via::File, names.join(", "))
     }
 
@@ -111,10 +118,12 @@ impl PolicyFiles {
         faults.extend(self.name_clash(&records));
         Faults(faults).into_result()?;
         add_realms(&mut records, realms);
-        RecordSet::from_records(records).map_err(|error| {
+        let invalid = |error: &dyn std::error::Error| {
             let path = self.parts[0].place().to_string_lossy().into_owned();
             Faults(vec![Fault::Unreadable { at: None, path, reason: error.to_string() }])
-        })
+        };
+        records.extend(records_of(&self.integrations).map_err(|error| invalid(&error))?);
+        RecordSet::from_records(records).map_err(|error| invalid(&error))
     }
 
     /// A role or group that has the name of a realm's.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker_config::{Config, Listener, PolicyPaths};
+use broker_config::{Config, Integrations, Listener, PolicyPaths};
 
 use super::policy_files::PolicyFiles;
 use super::{Broker, load_for};
@@ -22,7 +22,7 @@ impl<'a> Reload<'a> {
         Self { args, config: config.clone() }
     }
 
-    /// Reads certificates and, where the broker stands alone, who may connect and what they may do. Opens the
+    /// Reads certificates and, where the broker stands alone, its users, rights and integrations. Opens the
     /// log file anew.
     pub(super) async fn all(&self, broker: &Broker) {
         telemetry::reopen();
@@ -69,6 +69,7 @@ fn has_same_listeners(old: &Config, new: &Config) -> bool {
 fn rest_of(config: &Config) -> Config {
     let mut rest = config.clone();
     rest.policy = None;
+    rest.integrations = Integrations::default();
     // Who has given up the superuser's rights finds another one.
     rest.user = None;
     // Where nothing is kept it is another folder each time.

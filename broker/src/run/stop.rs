@@ -13,11 +13,11 @@ pub const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Stops accepting, tells the clients, hands leadership over, and closes what is open.
 pub(super) async fn stop(broker: Broker) {
     tracing::info!("stopping");
-    let Broker { cluster, workers, mut tasks, .. } = broker;
+    let Broker { cluster, workers, integrations, mut tasks, .. } = broker;
     // Acceptors and the admin API end where they wait; the ports are free with that.
     tasks.shutdown().await;
     let all = async {
-        let threads = workers.stop().await;
+        let (threads, ()) = tokio::join!(workers.stop(), integrations.stop());
         // While clients take their leave the cluster stays: what they sent last is still forwarded.
         if joined(threads, worker::STOP_TIMEOUT * 2).await.is_err() {
             tracing::warn!("workers did not end in time");

@@ -60,6 +60,7 @@ pub(super) fn shared(
         policy,
         retained: meta.retained(),
         sessions: (config.durability != Durability::Memory).then(|| meta.sessions()),
+        feeds: meta.sessions(),
         control: None,
         hub,
         workers: Arc::clone(workers),

@@ -53,6 +53,10 @@ impl Alone {
         self.child = Some(child);
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.as_ref().unwrap().id()
+    }
+
     pub(crate) fn kill(&mut self) {
         let child = self.child.as_mut().unwrap();
         child.kill().unwrap();

@@ -6,6 +6,7 @@
 pub(crate) mod alone;
 pub(crate) mod broker;
 pub(crate) mod client;
+pub(crate) mod disk;
 pub(crate) mod durable;
 pub(crate) mod hub;
 pub(crate) mod load;

@@ -1,0 +1,95 @@
+//! The thread of a bridge. `broker-bridge` does the work while this broker has the turn.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_bridge::{Bridge, Report, Status};
+use broker_config::BridgeSpec;
+use broker_core::feed::{FeedError, Queued};
+
+use super::health::{Health, Problem};
+use super::letter::{Cause, Letters};
+use super::thread::{Context, Work};
+use crate::cluster::feeds::Member;
+
+/// How often the bridge's report is copied to the status.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct BridgeWork(pub(super) Arc<BridgeSpec>);
+
+impl Work for BridgeWork {
+    async fn run(&mut self, context: &Context) -> Result<(), String> {
+        let serve = async |member: &Member| self.serve(context, member).await;
+        context.as_member(true, serve).await.map_err(|error| error.to_string())
+    }
+}
+
+impl BridgeWork {
+    async fn serve(&self, context: &Context, member: &Member) -> Result<(), FeedError> {
+        let Context { site, health, .. } = context;
+        let letters = Letters { key: health.key.clone(), topic: self.0.dead_letter_topic() };
+        let bridge = Bridge {
+            spec: &self.0,
+            host: &site.cluster_name.clone().unwrap_or_else(host_name),
+            feed: &health.key.feed(),
+            site: site.feeds.site(),
+            status: &Status::default(),
+            now: &|| site.meta.now(),
+            dead_letter: &|queued: &Queued, action: &str, reason: &str| {
+                let cause = Cause::new(reason, None, Some(action.to_owned()));
+                health.error(cause.reason(), "a message became a dead letter");
+                letters.write(queued, &cause)
+            },
+        };
+        let (status, problem) = (bridge.status, health.problem());
+        let mut reporter = Reporter { status, health, problem, last: Report::default() };
+        let mut run = std::pin::pin!(broker_bridge::run(bridge, member, context.stopped()));
+        loop {
+            match tokio::time::timeout(REPORT_INTERVAL, &mut run).await {
+                Ok(result) => return result,
+                Err(_) => reporter.copy(),
+            }
+        }
+    }
+}
+
+fn host_name() -> String {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
+    name.as_deref().unwrap_or("localhost").trim().to_owned()
+}
+
+/// Copies a bridge's reports to its health, for the last time when it is dropped.
+struct Reporter<'a> {
+    status: &'a Status,
+    health: &'a Health,
+    problem: Problem<'a>,
+    last: Report,
+}
+
+impl Reporter<'_> {
+    fn copy(&mut self) {
+        let (report, last) = (self.status.report(), &self.last);
+        self.health.count(|counts| {
+            counts.received += report.received - last.received;
+            counts.delivered += report.sent - last.sent;
+            counts.skipped += report.skipped - last.skipped;
+            counts.failed += report.dead_letters - last.dead_letters;
+            counts.retries += report.retries - last.retries;
+        });
+        match &report.error {
+            _ if report.error == last.error => {}
+            Some(error) => self.problem.set(error),
+            None => self.problem.clear(),
+        }
+        if report.connected {
+            self.health.probed();
+        }
+        self.last = report;
+    }
+}
+
+impl Drop for Reporter<'_> {
+    fn drop(&mut self) {
+        self.copy();
+    }
+}

@@ -1,0 +1,110 @@
+//! Lists, replays and discards dead letters.
+
+use std::time::{Duration, Instant};
+
+use broker_admin_api::{DeadLetterList, DeadLetterRequest, DeadLettersTaken};
+use broker_core::feed::{Accepted, FeedError, Queued};
+
+use super::plan::Key;
+use super::{Integrations, letter};
+
+/// The length of a list whose request gives no limit.
+const LIST_DEFAULT: u64 = 100;
+/// Letters in a list, and in one step of a replay.
+const PAGE_MAX: u64 = 1_000;
+/// A request begins no further step after this time.
+const STEPS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why a request for dead letters failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DeadLetterError {
+    #[error("no {kind} {name:?} has dead letters: name a rule or a bridge that is in force")]
+    Unknown { kind: &'static str, name: String },
+    #[error(transparent)]
+    Feed(#[from] FeedError),
+}
+
+/// What becomes of dead letters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Disposal {
+    Replay,
+    Discard,
+}
+
+impl Integrations {
+    pub(crate) async fn dead_letters(
+        &self,
+        request: &DeadLetterRequest,
+    ) -> Result<DeadLetterList, DeadLetterError> {
+        let (key, total) = self.find(request)?;
+        let limit = request.limit.unwrap_or(LIST_DEFAULT).min(PAGE_MAX);
+        let (mut letters, mut after, started) = (Vec::new(), 0, Instant::now());
+        while (letters.len() as u64) < limit && started.elapsed() < STEPS_TIMEOUT {
+            let page = self.page(&key, after, limit - letters.len() as u64).await?;
+            let Some(last) = page.last() else { break };
+            after = last.number;
+            letters.extend(page.iter().map(letter::describe));
+        }
+        Ok(DeadLetterList { total, letters })
+    }
+
+    /// Takes at most the letters that exist now, so one that fails again is not replayed twice.
+    pub(crate) async fn dispose(
+        &self,
+        request: &DeadLetterRequest,
+        disposal: Disposal,
+    ) -> Result<DeadLettersTaken, DeadLetterError> {
+        let (key, total) = self.find(request)?;
+        let mut remaining = request.limit.unwrap_or(total).min(total);
+        let (mut taken, mut after, started) = (0, 0, Instant::now());
+        while remaining > 0 && started.elapsed() < STEPS_TIMEOUT {
+            let page = self.page(&key, after, remaining).await?;
+            let Some(last) = page.last() else {
+                return Ok(DeadLettersTaken { taken, remaining: 0 });
+            };
+            after = last.number;
+            let numbers = match disposal {
+                Disposal::Replay => self.replay(&key, &page).await?,
+                Disposal::Discard => page.iter().map(|kept| kept.number).collect(),
+            };
+            self.site.feeds.remove(&key.dead_feed(), &numbers).await?;
+            taken += numbers.len() as u64;
+            remaining -= numbers.len() as u64;
+            if numbers.len() < page.len() {
+                break;
+            }
+        }
+        Ok(DeadLettersTaken { taken, remaining })
+    }
+
+    /// Queues the letters that fit, so that no waiting message is pushed out. Gives their numbers.
+    async fn replay(&self, key: &Key, page: &[Queued]) -> Result<Vec<u64>, FeedError> {
+        let mut queue = self.queue(&self.site.feeds.specs(), &key.feed()).ok_or(FeedError::Lost)?;
+        let fitting = page.iter().map(|kept| letter::replay(key, kept)).take_while(|letter| {
+            queue.messages += 1;
+            // The stored form of a stamp is shorter than its JSON.
+            queue.bytes +=
+                (letter.message.bytes() + broker_records::json_bytes(&letter.stamp)) as u64;
+            queue.messages == 1
+                || queue.messages <= queue.messages_max && queue.bytes <= queue.bytes_max
+        });
+        let fitting: Vec<_> = fitting.collect();
+        let answers = self.site.feeds.publish(&fitting).await?;
+        let queued = page.iter().zip(answers).filter(|(_, answer)| *answer == Accepted::Yes);
+        Ok(queued.map(|(kept, _)| kept.number).collect())
+    }
+
+    fn find(&self, request: &DeadLetterRequest) -> Result<(Key, u64), DeadLetterError> {
+        let key = Key::new(request.kind, &request.name);
+        match self.site.feeds.lag(&key.dead_feed()) {
+            Some(lag) => Ok((key, lag.messages)),
+            None => Err(DeadLetterError::Unknown { kind: key.kind.as_str(), name: key.name }),
+        }
+    }
+
+    async fn page(&self, key: &Key, after: u64, count: u64) -> Result<Vec<Queued>, FeedError> {
+        let (feeds, feed) = (self.site.feeds.clone(), key.dead_feed());
+        let read = move || feeds.peek(&feed, after, count.min(PAGE_MAX) as usize);
+        tokio::task::spawn_blocking(read).await.map_err(|_| FeedError::Unreadable)?
+    }
+}

@@ -1,0 +1,125 @@
+//! What an integration's thread tells the status, the metrics and the log.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::{Arc, Mutex};
+
+use broker_admin_api::{IntegrationCounts, IntegrationError, IntegrationState, IntegrationStatus};
+
+use super::plan::Key;
+use crate::sync::lock;
+
+/// The log repeats an integration's errors at most this often.
+const LOG_INTERVAL_SECONDS: i64 = 10;
+
+/// The health of one version of an integration.
+pub(super) struct Health {
+    pub(super) key: Key,
+    history: Arc<Mutex<History>>,
+    present: Mutex<Present>,
+}
+
+/// The part that outlives an edit.
+#[derive(Default)]
+struct History {
+    counts: IntegrationCounts,
+    last_error: Option<IntegrationError>,
+    logged_at: i64,
+}
+
+#[derive(Default)]
+struct Present {
+    state: IntegrationState,
+    failure: Option<String>,
+    /// Whether the targets have been asked since the state began.
+    is_probed: bool,
+    /// One for each [`Problem`] that is set, oldest first.
+    problems: BTreeMap<u64, String>,
+}
+
+impl Health {
+    /// Continues the counters of the `previous` version.
+    pub(super) fn new(key: Key, previous: Option<&Self>) -> Self {
+        let history = previous.map(|previous| Arc::clone(&previous.history)).unwrap_or_default();
+        Self { key, history, present: Mutex::default() }
+    }
+
+    pub(super) fn enter(&self, state: IntegrationState) {
+        let mut present = lock(&self.present);
+        (present.state, present.failure, present.is_probed) = (state, None, false);
+    }
+
+    pub(super) fn fail(&self, reason: String) {
+        self.error(&reason, "an integration can't run");
+        let mut present = lock(&self.present);
+        (present.state, present.failure) = (IntegrationState::Failed, Some(reason));
+    }
+
+    pub(super) fn probed(&self) {
+        lock(&self.present).is_probed = true;
+    }
+
+    pub(super) fn count(&self, change: impl FnOnce(&mut IntegrationCounts)) {
+        change(&mut lock(&self.history).counts);
+    }
+
+    /// Notes the last error. `effect` is the message of its log line.
+    pub(super) fn error(&self, error: &str, effect: &str) {
+        let at = jiff::Timestamp::now().as_second();
+        let mut history = lock(&self.history);
+        history.last_error = Some(IntegrationError { message: error.to_owned(), at });
+        if (at - history.logged_at).abs() >= LOG_INTERVAL_SECONDS {
+            history.logged_at = at;
+            tracing::warn!(integration = self.key.feed(), error, "{effect}");
+        }
+    }
+
+    /// A place for the problem of one activity. The success of another one doesn't clear it.
+    pub(super) const fn problem(&self) -> Problem<'_> {
+        Problem { health: self, number: None }
+    }
+
+    /// The status without version and queues.
+    pub(super) fn status(&self) -> IntegrationStatus {
+        let (present, history) = (lock(&self.present), lock(&self.history));
+        let problem = present.failure.as_ref().or(present.problems.values().next()).cloned();
+        IntegrationStatus {
+            kind: self.key.kind,
+            name: self.key.name.clone(),
+            state: present.state,
+            connected: (present.is_probed || problem.is_some()).then_some(problem.is_none()),
+            problem,
+            last_error: history.last_error.clone(),
+            counts: history.counts,
+            ..IntegrationStatus::default()
+        }
+    }
+}
+
+/// A reason why messages wait. The status shows it until it is cleared or dropped.
+pub(super) struct Problem<'a> {
+    health: &'a Health,
+    number: Option<u64>,
+}
+
+impl Problem<'_> {
+    pub(super) fn set(&mut self, reason: impl Display) {
+        let reason = reason.to_string();
+        self.health.error(&reason, "a target takes no messages, so they wait");
+        let problems = &mut lock(&self.health.present).problems;
+        let next = problems.last_key_value().map_or(0, |(last, _)| last + 1);
+        problems.insert(*self.number.get_or_insert(next), reason);
+    }
+
+    pub(super) fn clear(&mut self) {
+        if let Some(number) = self.number.take() {
+            lock(&self.health.present).problems.remove(&number);
+        }
+    }
+}
+
+impl Drop for Problem<'_> {
+    fn drop(&mut self) {
+        self.clear();
+    }
+}

@@ -1,0 +1,123 @@
+//! Runs rules, sinks and bridges, each on a thread of its own.
+//!
+//! Layer: above the records and the feeds, below the admin API. Every broker joins the feed of every
+//! rule and bridge, and the replicated state shares out the messages.
+
+mod bridge;
+mod dead_letters;
+mod health;
+mod letter;
+mod plan;
+mod rule;
+mod sink;
+mod supervisor;
+mod thread;
+mod warnings;
+
+use std::sync::Arc;
+
+use broker_admin_api::{IntegrationStatus, QueueStatus};
+use broker_core::feed::FeedSpec;
+use broker_core::types::{Millis, NodeId};
+use futures::future::join_all;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::cluster::feeds::Feeds;
+use crate::cluster::meta::MetaGroup;
+use health::Health;
+use supervisor::Supervisor;
+use thread::Thread;
+
+pub(crate) use dead_letters::{DeadLetterError, Disposal};
+pub(crate) use plan::{records_in, records_of};
+
+/// The tables of a file whose records are committed. The sender is dropped once they are applied.
+type FileChange = (broker_config::Integrations, oneshot::Sender<()>);
+
+/// The cluster in which integrations run.
+pub(crate) struct Site {
+    pub(crate) meta: MetaGroup,
+    pub(crate) feeds: Feeds,
+    /// `None` for a stand-alone broker.
+    pub(crate) cluster_name: Option<String>,
+}
+
+impl Site {
+    /// The name of a broker, or its identity if it has left.
+    fn name_of(&self, node: NodeId) -> String {
+        self.meta.status().member(node).map_or_else(|| node.to_string(), |it| it.name.clone())
+    }
+}
+
+/// An integration, as the supervisor shows it to others.
+struct Entry {
+    version: String,
+    health: Arc<Health>,
+    thread: Thread,
+}
+
+/// The integrations of this broker. Cheap to clone.
+#[derive(Clone)]
+pub struct Integrations {
+    site: Arc<Site>,
+    entries: watch::Sender<Arc<[Entry]>>,
+    changes: mpsc::Sender<FileChange>,
+}
+
+impl Integrations {
+    /// Nothing runs until the supervisor does.
+    pub(crate) fn new(site: Site) -> (Self, Supervisor) {
+        let (changes, receiver) = mpsc::channel(1);
+        let this = Self { site: Arc::new(site), entries: watch::Sender::default(), changes };
+        (this.clone(), Supervisor::new(this, receiver))
+    }
+
+    /// Puts the tables of a stand-alone broker into force. Commit their records first.
+    pub(crate) async fn follow_file(&self, file: broker_config::Integrations) {
+        let (done, applied) = oneshot::channel();
+        // The end of the supervisor ends the process.
+        let _ = self.changes.send((file, done)).await;
+        let _ = applied.await;
+    }
+
+    /// Waits until there is an integration.
+    pub(crate) async fn any(&self) {
+        let _ = self.entries.subscribe().wait_for(|entries| !entries.is_empty()).await;
+    }
+
+    /// Lets the threads finish their batches, for a few seconds. End the supervisor first.
+    pub(crate) async fn stop(&self) {
+        let entries = self.entries.send_replace(Arc::default());
+        entries.iter().for_each(|entry| entry.thread.stop());
+        join_all(entries.iter().map(|entry| entry.thread.ended())).await;
+    }
+
+    /// The status of each one, ordered by kind and name.
+    pub(crate) fn status(&self) -> Vec<IntegrationStatus> {
+        let (entries, declared) = (Arc::clone(&self.entries.borrow()), self.site.feeds.specs());
+        let status = |Entry { version, health, .. }: &Entry| IntegrationStatus {
+            version: version.clone(),
+            queue: self.queue(&declared, &health.key.feed()),
+            dead_letters: self.queue(&declared, &health.key.dead_feed()),
+            ..health.status()
+        };
+        entries.iter().map(status).collect()
+    }
+
+    fn queue(&self, declared: &[FeedSpec], feed: &str) -> Option<QueueStatus> {
+        let spec = &declared[declared.binary_search_by_key(&feed, |spec| &spec.name).ok()?];
+        let lag = self.site.feeds.lag(feed)?;
+        Some(QueueStatus {
+            messages: lag.messages,
+            bytes: lag.bytes,
+            messages_max: spec.messages_max,
+            bytes_max: spec.bytes_max,
+            oldest_at: lag.oldest.map(seconds),
+            dropped: lag.dropped,
+        })
+    }
+}
+
+const fn seconds(time: Millis) -> i64 {
+    (time.0 / 1_000).cast_signed()
+}

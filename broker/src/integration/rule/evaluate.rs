@@ -1,0 +1,173 @@
+//! Runs a rule's SQL on a message, and renders its actions into a batch. Pure.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use broker_admin_api::IntegrationKind;
+use broker_core::codec::UserProperties;
+use broker_core::codec::packet::{Publish, PublishProperties};
+use broker_core::feed::{Publication, Queued, Stamp};
+use broker_core::router::Message;
+use broker_core::types::{Millis, QoS};
+use broker_integration::{Action, PublishTemplate, Rule};
+use broker_rules::{Context, Properties, Row};
+
+use super::batch::{Batch, Origin, Outputs};
+use super::replay::Replay;
+use crate::integration::letter::{Letters, loop_guard};
+use crate::integration::plan::Key;
+
+/// A message that has passed this many rules and bridges is not published again.
+const HOPS_MAX: u8 = 8;
+/// The rendered rows of one message, over all actions. Further rows become a dead letter.
+const RENDERED_BYTES_MAX: usize = 64 << 20;
+/// The memory of a rendered row beside its content.
+const ROW_OVERHEAD_BYTES: usize = 128;
+
+/// A compiled rule.
+pub(super) struct Evaluator {
+    pub(super) rule: Rule,
+    pub(super) letters: Letters,
+    /// For the random functions of SQL.
+    pub(super) seed: u128,
+}
+
+impl Evaluator {
+    /// Adds a message to the batch. `node` is the name of the broker that received it.
+    pub(super) fn add(&self, batch: &mut Batch, queued: Queued, node: &str, now_ns: i64) {
+        let origin = Origin { message: batch.messages.len(), id: queued.stamp.id, row: 0 };
+        let least = batch.bytes + queued.message.bytes();
+        let evaluate = AssertUnwindSafe(|| {
+            let rows = self.rows(&queued, node, now_ns)?;
+            self.render(batch, origin, &queued, &rows).map(|()| rows.len())
+        });
+        // After a restart of the thread, the same message would panic again and block the queue.
+        let panicked = |_| Err("the rule panicked: see the broker's log".to_owned());
+        let rows = catch_unwind(evaluate).unwrap_or_else(panicked).unwrap_or_else(|reason| {
+            batch.refuse(origin, None, reason);
+            0
+        });
+        batch.bytes = batch.bytes.max(least);
+        batch.messages.push((queued, rows));
+    }
+
+    fn rows(&self, queued: &Queued, node: &str, now_ns: i64) -> Result<Vec<Row>, String> {
+        let Queued { stamp, message, .. } = queued;
+        if self.letters.is_own(stamp) {
+            return Ok(Vec::new());
+        }
+        let Publish { topic, payload, properties, .. } =
+            message.publish().ok_or("the queued message is damaged")?;
+        let user: Vec<_> = properties.user_properties.iter().collect();
+        let lifetime = message.expires_at().0.saturating_sub(stamp.received_at.0).div_ceil(1_000);
+        let message = broker_rules::Message {
+            id: stamp.id.cast_signed(),
+            topic,
+            payload,
+            qos: message.qos() as u8,
+            retain: message.retain(),
+            client_id: &stamp.client_id,
+            username: stamp.username.as_deref(),
+            peer: stamp.address,
+            received_ms: stamp.received_at.0.cast_signed(),
+            node,
+            properties: Properties {
+                user: &user,
+                content_type: properties.content_type,
+                response_topic: properties.response_topic,
+                correlation_data: properties.correlation_data,
+                // The lifetime of a message that never expires doesn't fit.
+                message_expiry: u32::try_from(lifetime).ok(),
+                payload_format: properties.payload_is_utf8.map(u8::from),
+            },
+        };
+        let context = Context { rule: &self.letters.key.name, now_ns, seed: self.seed };
+        self.rule.query.run(&message, &context).map_err(|error| error.to_string())
+    }
+
+    fn render(
+        &self,
+        batch: &mut Batch,
+        first: Origin,
+        queued: &Queued,
+        rows: &[Row],
+    ) -> Result<(), String> {
+        let (actions, replay) = (&self.rule.actions, Replay::of(&queued.stamp));
+        let only = replay.as_ref().map(|replay| replay.action_in(actions)).transpose()?;
+        let bytes_max = batch.bytes + RENDERED_BYTES_MAX;
+        for at in (0..actions.len()).filter(|at| only.is_none_or(|only| only == *at)) {
+            for (index, row) in (0..).zip(rows) {
+                if replay.as_ref().is_some_and(|replay| !replay.repeats(index, rows.len())) {
+                    continue;
+                }
+                let (origin, outputs) =
+                    (Origin { row: index, ..first }, batch.outputs.entry(at).or_default());
+                let rendered = match batch.bytes < bytes_max {
+                    true => self.render_row(&actions[at], row, origin, queued, outputs),
+                    false => Err(format!(
+                        "the rows of one message exceed {} MiB: select less",
+                        RENDERED_BYTES_MAX >> 20
+                    )),
+                };
+                match rendered {
+                    Ok(bytes) => batch.bytes += bytes + ROW_OVERHEAD_BYTES,
+                    Err(reason) => batch.refuse(origin, Some(at), reason),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the row to `outputs`, and gives its size.
+    fn render_row(
+        &self,
+        action: &Action,
+        row: &Row,
+        origin: Origin,
+        queued: &Queued,
+        outputs: &mut Outputs,
+    ) -> Result<usize, String> {
+        let cause = &queued.stamp;
+        let (template, feed) = match action {
+            Action::Sink { template, .. } => {
+                let request = template.render(row, &cause.client_id).map_err(|e| e.to_string())?;
+                let bytes = request.bytes();
+                outputs.requests.push((origin, Arc::new(request)));
+                return Ok(bytes);
+            }
+            Action::Republish(template) => (template, None),
+            Action::Bridge { name, template } => {
+                (template, Some(Key::new(IntegrationKind::Bridge, name).feed()))
+            }
+        };
+        if cause.hops >= HOPS_MAX {
+            return Err(format!(
+                "the message has made {HOPS_MAX} hops, so the rules form a loop: publish to a topic \
+                 that FROM doesn't match"
+            ));
+        }
+        let note = feed.as_ref().map(|_| broker_bridge::DIRECT.to_owned());
+        let stamp = Stamp { note, ..self.letters.key.stamp_after(cause) };
+        let message = message_of(template, row, &queued.message)?;
+        let bytes = message.bytes();
+        outputs.publications.push((origin, Publication { feed, stamp, message }));
+        Ok(bytes)
+    }
+}
+
+fn message_of(template: &PublishTemplate, row: &Row, cause: &Message) -> Result<Message, String> {
+    let rendered = template.render(row).map_err(|error| error.to_string())?;
+    let pairs = rendered.user_properties.iter().map(|(name, value)| (&**name, value.as_str()));
+    let pairs: Vec<_> = pairs.chain(cause.publish().as_ref().and_then(loop_guard)).collect();
+    let user_properties = UserProperties::from_pairs(&pairs);
+    let publish = Publish {
+        dup: false,
+        qos: QoS::from_u8(rendered.qos).ok_or("the QoS must be 0, 1 or 2")?,
+        retain: rendered.retain,
+        topic: &rendered.topic,
+        packet_id: None,
+        properties: PublishProperties { user_properties, ..PublishProperties::default() },
+        payload: &rendered.payload,
+    };
+    Message::new(&publish, Millis::NEVER).map_err(|error| error.to_string())
+}

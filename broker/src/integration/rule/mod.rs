@@ -1,0 +1,190 @@
+//! The thread of a rule: it reads its feed, evaluates, delivers in batches, and acknowledges.
+
+mod batch;
+mod deliver;
+mod evaluate;
+mod replay;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_config::BatchSpec;
+use broker_core::feed::{FeedError, FeedMember as _, Queued};
+use broker_core::types::NodeId;
+use broker_integration::Action;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::letter::Letters;
+use super::plan::RuleDefinition;
+use super::sink::{PROBE_INTERVAL, SinkHandle};
+use super::thread::{Backoff, Context, Work};
+use crate::cluster::feeds::Member;
+use crate::cluster::{Environment as _, Process};
+use batch::Batch;
+use evaluate::Evaluator;
+
+/// The batches that an unordered rule has under way.
+const BATCHES_MAX: usize = 4;
+
+/// A rule and the sinks of its definition.
+#[derive(Clone)]
+pub(super) struct RuleWork {
+    pub(super) definition: Arc<RuleDefinition>,
+    pub(super) sinks: BTreeMap<String, SinkHandle>,
+}
+
+impl Work for RuleWork {
+    async fn run(&mut self, context: &Context) -> Result<(), String> {
+        let (work, spec, mut seed) = (&*self, &self.definition.spec, [0; 16]);
+        Process::fill_random(&mut seed).map_err(|error| error.to_string())?;
+        let evaluator = Evaluator {
+            rule: self.definition.compile()?,
+            letters: Letters { key: context.health.key.clone(), topic: spec.dead_letter_topic() },
+            seed: u128::from_le_bytes(seed),
+        };
+        let limits = Limits::of(&self.definition);
+        let serve = async |member: &Member| {
+            let running = Running { work, context, member, evaluator, limits };
+            tokio::select! {
+                result = running.serve() => result,
+                never = running.probe() => match never {},
+            }
+        };
+        context.as_member(spec.ordered, serve).await.map_err(|error| error.to_string())
+    }
+}
+
+/// The lowest limits among a rule's sinks. A rule without sinks doesn't linger.
+#[derive(Clone, Copy)]
+struct Limits {
+    messages_max: usize,
+    bytes_max: usize,
+    linger: Duration,
+    batches_max: usize,
+}
+
+impl Limits {
+    fn of(rule: &RuleDefinition) -> Self {
+        let default = BatchSpec { linger_milliseconds: 0, ..BatchSpec::default() };
+        let lowest = |limit: fn(BatchSpec) -> u32| {
+            rule.sinks.iter().map(|sink| limit(sink.batch)).min().unwrap_or(limit(default))
+        };
+        Self {
+            messages_max: lowest(|batch| batch.messages_max) as usize,
+            bytes_max: lowest(|batch| batch.bytes_max) as usize,
+            linger: Duration::from_millis(lowest(|batch| batch.linger_milliseconds).into()),
+            batches_max: if rule.spec.ordered { 1 } else { BATCHES_MAX },
+        }
+    }
+}
+
+/// The next batch, while it grows.
+#[derive(Default)]
+struct Intake {
+    batch: Batch,
+    /// When the batch has lingered long enough; `None` while it is empty.
+    due: Option<Instant>,
+    /// Messages that were read, but not evaluated.
+    unread: VecDeque<Queued>,
+    /// The names of the brokers that messages came from.
+    nodes: BTreeMap<NodeId, String>,
+}
+
+/// A rule that is a member of its feed.
+struct Running<'a> {
+    work: &'a RuleWork,
+    context: &'a Context,
+    member: &'a Member,
+    evaluator: Evaluator,
+    limits: Limits,
+}
+
+impl Running<'_> {
+    /// Fills the next batch while the targets work on the ones before it.
+    async fn serve(&self) -> Result<(), FeedError> {
+        let (mut intake, mut under_way) = (Intake::default(), FuturesUnordered::new());
+        let mut stopped = std::pin::pin!(self.context.stopped());
+        loop {
+            let has_room = under_way.len() < self.limits.batches_max;
+            tokio::select! {
+                biased;
+                () = &mut stopped => break,
+                Some(()) = under_way.next() => {}
+                batch = self.fill(&mut intake, has_room) => under_way.push(self.deliver(batch?)),
+            }
+            // A long queue whose messages give no rows would never let the timers run.
+            tokio::task::coop::consume_budget().await;
+        }
+        under_way.count().await;
+        Ok(())
+    }
+
+    /// Gives the batch when it is full or due, but only if it `may_leave`. Cancel-safe.
+    async fn fill(&self, intake: &mut Intake, may_leave: bool) -> Result<Batch, FeedError> {
+        let Limits { messages_max, bytes_max, linger, .. } = self.limits;
+        let Intake { batch, due, unread, nodes } = intake;
+        while batch.messages.len() < messages_max && batch.bytes < bytes_max {
+            if let Some(queued) = unread.pop_front() {
+                let node = nodes.entry(queued.stamp.node);
+                let node = node.or_insert_with_key(|node| self.context.site.name_of(*node));
+                let now_ns = i64::try_from(jiff::Timestamp::now().as_nanosecond());
+                self.evaluator.add(batch, queued, node, now_ns.unwrap_or(i64::MAX));
+                due.get_or_insert_with(|| Instant::now() + linger);
+                continue;
+            }
+            let read = self.member.read(messages_max - batch.messages.len(), bytes_max);
+            let read = match due.filter(|_| may_leave) {
+                Some(_) if linger.is_zero() => break,
+                Some(due) => timeout_at(due, read).await,
+                None => Ok(read.await),
+            };
+            let Ok(read) = read else { break };
+            *unread = read?.into();
+        }
+        if !may_leave {
+            std::future::pending::<()>().await;
+        }
+        *due = None;
+        Ok(std::mem::take(batch))
+    }
+
+    /// Checks the sinks and statements, so that the status names a fault before a message meets it.
+    async fn probe(&self) -> Infallible {
+        let (mut problem, mut backoff) = (self.context.health.problem(), Backoff::default());
+        loop {
+            let pause = if let Some(fault) = self.first_fault().await {
+                problem.set(fault);
+                backoff.pause()
+            } else {
+                problem.clear();
+                backoff = Backoff::default();
+                PROBE_INTERVAL
+            };
+            self.context.health.probed();
+            sleep(pause).await;
+        }
+    }
+
+    async fn first_fault(&self) -> Option<String> {
+        for action in &self.evaluator.rule.actions {
+            if let (Action::Sink { template, .. }, Some(sink)) = (action, self.sink_of(action))
+                && let Err(fault) = sink.probe(template.statement()).await
+            {
+                return Some(format!("{action}: {fault}"));
+            }
+        }
+        None
+    }
+
+    fn sink_of(&self, action: &Action) -> Option<&SinkHandle> {
+        match action {
+            // The rule compiles only if its definition has the sink.
+            Action::Sink { name, .. } => Some(&self.work.sinks[name]),
+            _ => None,
+        }
+    }
+}

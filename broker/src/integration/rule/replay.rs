@@ -1,0 +1,44 @@
+//! The part of a rule that a replayed dead letter repeats. Pure.
+
+use broker_core::feed::Stamp;
+use broker_integration::Action;
+use serde::{Deserialize, Serialize};
+
+/// The failed action and its failed rows. Its JSON is the note of the replayed message.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Replay {
+    /// The action's index, among `actions` in all.
+    pub(super) action: usize,
+    pub(super) actions: usize,
+    /// Such as `sink telemetry`.
+    pub(super) target: String,
+    /// The indices of the failed rows, ascending, among `rows` in all. Empty if all failed.
+    pub(super) failed: Vec<u32>,
+    pub(super) rows: usize,
+}
+
+impl Replay {
+    pub(super) fn of(stamp: &Stamp) -> Option<Self> {
+        serde_json::from_str(stamp.note.as_ref()?).ok()
+    }
+
+    /// Finds the action in a rule that may have been edited: by its target, or else by its place.
+    pub(super) fn action_in(&self, actions: &[Action]) -> Result<usize, String> {
+        let same = (0..actions.len()).filter(|at| actions[*at].to_string() == self.target);
+        match same.collect::<Vec<_>>()[..] {
+            [only] => Ok(only),
+            [] if actions.len() == self.actions => Ok(self.action),
+            ref several if several.contains(&self.action) => Ok(self.action),
+            _ => Err(format!(
+                "the rule no longer has action {} ({}): add it again, or discard the message",
+                self.action + 1,
+                self.target
+            )),
+        }
+    }
+
+    /// Whether to repeat a row. All are repeated if the SQL now gives another number of them.
+    pub(super) fn repeats(&self, row: u32, rows: usize) -> bool {
+        self.failed.is_empty() || rows != self.rows || self.failed.binary_search(&row).is_ok()
+    }
+}

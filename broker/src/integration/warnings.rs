@@ -1,0 +1,48 @@
+//! Warns in the log of queues that fill up or drop messages.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use broker_admin_api::QueueStatus;
+
+use super::Integrations;
+
+/// The pause between two warnings of one queue's drops.
+const INTERVAL: Duration = Duration::from_secs(30);
+
+/// What the log has said of each feed.
+#[derive(Default)]
+pub(super) struct Warnings(BTreeMap<String, Told>);
+
+#[derive(Default)]
+struct Told {
+    is_filling: bool,
+    dropped: u64,
+    dropped_at: Option<Instant>,
+}
+
+impl Warnings {
+    pub(super) fn log(&mut self, integrations: &Integrations) {
+        let (declared, mut before) = (integrations.site.feeds.specs(), std::mem::take(&mut self.0));
+        for queue in declared.iter().map(|feed| &feed.name) {
+            let QueueStatus { messages, bytes, messages_max, bytes_max, dropped, .. } =
+                integrations.queue(&declared, queue).unwrap_or_default();
+            let mut told = before.remove(queue).unwrap_or(Told { dropped, ..Told::default() });
+            let percent =
+                (messages * 100 / messages_max.max(1)).max(bytes * 100 / bytes_max.max(1));
+            if percent >= 80 && !told.is_filling {
+                tracing::warn!(queue, percent, "a queue is nearly full");
+            }
+            told.is_filling = percent >= if told.is_filling { 50 } else { 80 };
+            if dropped > told.dropped && told.dropped_at.is_none_or(|at| at.elapsed() >= INTERVAL) {
+                tracing::warn!(
+                    queue,
+                    dropped = dropped - told.dropped,
+                    "a full queue has dropped messages"
+                );
+                (told.dropped, told.dropped_at) = (dropped, Some(Instant::now()));
+            }
+            self.0.insert(queue.clone(), told);
+        }
+    }
+}

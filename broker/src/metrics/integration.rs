@@ -1,0 +1,54 @@
+//! The numbers of rules, sinks and bridges.
+
+use broker_admin_api::{IntegrationState, IntegrationStatus};
+
+use super::Metrics;
+use super::page::Kind::{Counter, Gauge};
+use super::page::{Page, Written};
+
+impl Metrics {
+    pub(super) fn integrations(&self, page: &mut Page) -> Written {
+        let all = self.parts.integrations.status();
+        let mut family =
+            |kind, name: &str, help: &str, value: fn(&IntegrationStatus) -> Option<u64>| {
+                let values =
+                    all.iter().filter_map(|s| Some(([s.kind.as_str(), &s.name], value(s)?)));
+                page.labelled(kind, name, help, ["kind", "name"], values)
+            };
+        let help = "0 while it has failed or a target takes no messages.";
+        family(Gauge, "integration_up", help, |s| Some(s.problem.is_none().into()))?;
+        family(Gauge, "integration_running", "1 while it runs on this broker.", |s| {
+            Some((s.state == IntegrationState::Running).into())
+        })?;
+        let help = "Messages that a rule read, or a bridge got from the far side.";
+        family(Counter, "integration_received_total", help, |s| Some(s.counts.received))?;
+        let help = "Messages for which a rule's SQL gave a row.";
+        family(Counter, "integration_matched_total", help, |s| Some(s.counts.matched))?;
+        let help = "Messages or rows that the targets took.";
+        family(Counter, "integration_delivered_total", help, |s| Some(s.counts.delivered))?;
+        let help = "Dead letters, or rows that a sink refused.";
+        family(Counter, "integration_failed_total", help, |s| Some(s.counts.failed))?;
+        let help = "Messages that a bridge left out, such as echoes and expired ones.";
+        family(Counter, "integration_skipped_total", help, |s| Some(s.counts.skipped))?;
+        let help = "Failed attempts that were repeated.";
+        family(Counter, "integration_retries_total", help, |s| Some(s.counts.retries))?;
+        let help = "The queue, in the whole cluster.";
+        family(Gauge, "integration_queue_messages", help, |s| Some(s.queue?.messages))?;
+        family(Gauge, "integration_queue_bytes", help, |s| Some(s.queue?.bytes))?;
+        let help = "The queue's limit.";
+        family(Gauge, "integration_queue_messages_max", help, |s| Some(s.queue?.messages_max))?;
+        family(Gauge, "integration_queue_bytes_max", help, |s| Some(s.queue?.bytes_max))?;
+        family(Gauge, "integration_queue_oldest_age_seconds", "The longest wait.", |s| {
+            let age = s.queue?.oldest_at.map_or(0, |at| jiff::Timestamp::now().as_second() - at);
+            Some(age.max(0).cast_unsigned())
+        })?;
+        let help = "Messages that the full queue dropped, in the whole cluster.";
+        family(Counter, "integration_dropped_total", help, |s| Some(s.queue?.dropped))?;
+        let help = "Kept dead letters, in the whole cluster.";
+        family(Gauge, "integration_dead_letters", help, |s| Some(s.dead_letters?.messages))?;
+        let help = "Dead letters that their full queue dropped, in the whole cluster.";
+        family(Counter, "integration_dead_letters_dropped_total", help, |s| {
+            Some(s.dead_letters?.dropped)
+        })
+    }
+}

@@ -1,0 +1,43 @@
+//! Checks and starts rules, sinks and bridges.
+
+use std::path::Path;
+
+use broker_config::Config;
+use tokio::task::JoinSet;
+
+use super::LoadError;
+use crate::cluster::feeds::Feeds;
+use crate::cluster::meta::MetaGroup;
+use crate::integration::{Integrations, Site};
+use crate::threads::{Clock, Gate};
+
+/// Checks a file's SQL and templates, and that this build has the drivers. It connects to nothing.
+pub(super) fn check(config: &Config, path: &Path) -> Result<(), LoadError> {
+    let invalid = |reason| LoadError::Integration { path: path.to_owned(), reason };
+    broker_integration::check(&config.integrations).map_err(|error| invalid(error.to_string()))?;
+    for spec in &config.integrations.sinks {
+        let sink = broker_sinks::Sink::new(spec);
+        sink.map_err(|fault| invalid(format!("sink {:?}: {fault}", spec.name)))?;
+    }
+    Ok(())
+}
+
+/// Starts the supervisor as one of `tasks`. It starts no thread until there is an integration.
+pub(super) fn start(
+    tasks: &mut JoinSet<()>,
+    config: &Config,
+    meta: &MetaGroup,
+    clock: Clock,
+    gate: &Gate,
+) -> Integrations {
+    let (integrations, supervisor) = Integrations::new(Site {
+        meta: meta.clone(),
+        feeds: Feeds::new(meta.clone(), clock),
+        cluster_name: config.cluster.as_ref().map(|cluster| cluster.name.clone()),
+    });
+    tasks.spawn(supervisor.run(config.cluster.is_some().then(|| gate.clone())));
+    if config.cluster.is_none() {
+        tasks.spawn(crate::admin::serve_socket(config.data_dir.clone(), integrations.clone()));
+    }
+    integrations
+}

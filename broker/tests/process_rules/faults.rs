@@ -1,0 +1,166 @@
+//! Three brokers under load and faults. A checker counts the rows in PostgreSQL.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use broker_admin_api::IntegrationState::{Failed, Running, Standby};
+use broker_admin_api::{IntegrationStatus, path};
+use broker_config::{ActionSpec, RuleSpec, SinkAction, SinkSpec, SqlSink};
+use broker_integration::{RuleRecord, SinkRecord};
+use broker_policy::{Policy, Record};
+use test_servers::{DATABASE, PASSWORD, Postgres, Proxy, USER};
+
+use crate::support::broker::Broker;
+use crate::support::durable::{Publisher, Role};
+use crate::support::eventually;
+use crate::support::node::policy;
+
+/// Each rule has a table of its name.
+const RULES: [&str; 2] = ["spread", "ordered"];
+/// One for each broker.
+const PUBLISHERS: [&str; 3] = ["a", "b", "c"];
+/// Messages of each publisher in each step.
+const STEP_MESSAGES: u64 = 150;
+
+fn rule(name: &str) -> Record {
+    let statement = format!(
+        "INSERT INTO {name} VALUES (${{id}}, ${{topic}}, ${{payload}}) ON CONFLICT DO NOTHING"
+    );
+    let action =
+        SinkAction { name: "db".into(), statement: Some(statement), ..SinkAction::default() };
+    let spec = RuleSpec {
+        name: name.into(),
+        sql: r#"SELECT topic, payload FROM "+""#.into(),
+        ordered: name == "ordered",
+        actions: vec![ActionSpec::Sink(action)],
+        ..RuleSpec::default()
+    };
+    Record::of(&RuleRecord(spec)).unwrap()
+}
+
+fn sink(postgres: &Postgres, address: String) -> Record {
+    let (username, password) = (Some(USER.into()), Some(PASSWORD.into()));
+    let sql = SqlSink {
+        address,
+        database: DATABASE.into(),
+        username,
+        password,
+        tls: postgres.server.tls(),
+    };
+    let mut spec = SinkSpec { name: "db".into(), postgresql: Some(sql), ..SinkSpec::default() };
+    spec.batch.messages_max = 50;
+    Record::of(&SinkRecord(spec)).unwrap()
+}
+
+fn add(broker: &Broker, before: &Policy, records: Vec<Record>) -> Policy {
+    let after = before.apply(&before.change(records, Vec::new()).unwrap()).unwrap();
+    broker.change_policy(before, &after);
+    after
+}
+
+fn until(
+    broker: &Broker,
+    name: &str,
+    is_met: impl Fn(&IntegrationStatus) -> bool,
+) -> IntegrationStatus {
+    let find = || broker.status().integrations.into_iter().find(|it| it.name == name && is_met(it));
+    eventually(&format!("the status of {name} meets the condition"), find)
+}
+
+/// Publishers with QoS 2, so that every duplicate would be the rule's.
+struct Load {
+    publishers: Vec<Publisher>,
+    last: Arc<AtomicU64>,
+    stop: Arc<AtomicBool>,
+}
+
+impl Load {
+    fn start(brokers: &[Broker]) -> Self {
+        let (last, stop) = (Arc::default(), Arc::default());
+        let mut addresses: Vec<_> = brokers.iter().map(|it| it.process.listener("plain")).collect();
+        let publishers = PUBLISHERS.map(|client_id| {
+            addresses.rotate_left(1);
+            let places = Arc::new(Mutex::new(addresses.clone()));
+            let role = Role { client_id, username: Some("pump"), places, stop: Arc::clone(&stop) };
+            Publisher::start_with(role, client_id, 2, Arc::clone(&last))
+        });
+        Self { publishers: publishers.into(), last, stop }
+    }
+
+    /// Publishes one step, and causes the fault in its middle.
+    fn during(&self, fault: impl FnOnce()) {
+        let first = self.last.fetch_add(STEP_MESSAGES, Ordering::Relaxed);
+        let acknowledged =
+            || self.publishers.iter().map(|it| it.acknowledged.load(Ordering::Relaxed));
+        eventually("the step begins", || {
+            acknowledged().max().filter(|n| *n > first + STEP_MESSAGES / 3)
+        });
+        fault();
+        eventually("the step ends", || {
+            acknowledged().min().filter(|n| *n == first + STEP_MESSAGES)
+        });
+    }
+
+    /// Every message is in both tables once, and in the ordered one in its publisher's order.
+    fn check(&self, broker: &Broker, postgres: &Postgres) {
+        let last = self.last.load(Ordering::Relaxed);
+        let expected = PUBLISHERS
+            .iter()
+            .flat_map(|topic| (1..=last).map(move |n| format!("{topic}|\\x{n:016x}")));
+        let expected: Vec<_> = expected.collect();
+        for (name, order) in RULES.into_iter().zip(["n", "arrival"]) {
+            let rows = eventually(&format!("{name} has {} rows", expected.len()), || {
+                until(broker, name, |status| status.queue.is_some_and(|queue| queue.messages == 0));
+                let rows =
+                    postgres.sql(&format!("SELECT topic, n FROM {name} ORDER BY topic, {order}"));
+                (rows.lines().count() >= expected.len()).then_some(rows)
+            });
+            assert_eq!(rows, expected.join("\n"), "{name}");
+        }
+    }
+}
+
+#[test]
+fn every_message_arrives_once_while_the_target_the_link_and_a_broker_fail() {
+    let Some(mut postgres) = Postgres::start() else { return };
+    for name in RULES {
+        postgres.sql(&format!(
+            "CREATE TABLE {name} (id bigint PRIMARY KEY, topic text, n bytea, arrival serial)"
+        ));
+    }
+    let (proxy, mut brokers) = (Proxy::start(&postgres.server.address()), Broker::cluster(3));
+    eventually("the level is raised", || {
+        brokers.iter().all(|it| it.status().cluster_feature_level >= 5).then_some(())
+    });
+    // The rules come before their sink, and collect messages without it.
+    let with_rules = add(&brokers[0], &policy(&["pump"]), RULES.map(rule).into());
+    for broker in &brokers {
+        until(broker, "spread", |status| status.state == Failed && status.queue.is_some());
+    }
+    let (_, read) =
+        brokers[1].call("POST", path::POLICY_RECORDS, r#"["rule/spread", "client/pump"]"#);
+    assert_eq!(serde_json::from_str::<Vec<Record>>(&read).unwrap(), [rule("spread")]);
+    let load = Load::start(&brokers);
+    load.during(|| drop(add(&brokers[0], &with_rules, vec![sink(&postgres, proxy.address())])));
+    load.check(&brokers[0], &postgres);
+
+    load.during(|| postgres.server.kill());
+    postgres.server.restart();
+    load.check(&brokers[0], &postgres);
+
+    load.during(|| proxy.cut());
+    // Every member now holds a batch that it can't deliver.
+    load.during(|| ());
+    let states =
+        [0, 1, 2].map(|at| until(&brokers[at], "ordered", |status| status.state <= Running).state);
+    assert_eq!(states.iter().filter(|state| **state == Standby).count(), 2);
+    let first = states.iter().position(|state| *state == Running).unwrap();
+    load.during(|| brokers[first].process.signal("KILL"));
+    proxy.heal();
+    load.check(&brokers[(first + 1) % 3], &postgres);
+
+    load.during(|| brokers[first].restart());
+    until(&brokers[first], "spread", |status| status.state == Running);
+    load.check(&brokers[first], &postgres);
+    load.stop.store(true, Ordering::Relaxed);
+}

@@ -1,0 +1,144 @@
+//! A stand-alone broker with rules, and its socket.
+
+use std::io::{Read as _, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::process::Command;
+
+use broker_admin_api::{DeadLetter, DeadLetterList, DeadLettersTaken, IntegrationStatus, path};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use crate::support::alone::Alone;
+use crate::support::client::Client;
+use crate::support::eventually;
+
+pub(crate) struct Single {
+    pub(crate) alone: Alone,
+    /// The configuration after the tables of the test.
+    rest: String,
+}
+
+impl Single {
+    pub(crate) fn new(tables: &str) -> Self {
+        let alone = Alone::new("# tables");
+        let rest = std::fs::read_to_string(alone.folder.path().join("broker.toml")).unwrap();
+        let this = Self { alone, rest };
+        this.write(tables);
+        this
+    }
+
+    pub(crate) fn started(tables: &str) -> Self {
+        let mut this = Self::new(tables);
+        this.start();
+        this
+    }
+
+    pub(crate) fn start(&mut self) {
+        self.alone.start();
+        self.client("first");
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.alone.folder.path().join(name)
+    }
+
+    fn write(&self, tables: &str) {
+        std::fs::write(self.path("broker.toml"), self.rest.replace("# tables", tables)).unwrap();
+    }
+
+    pub(crate) fn signal(&self, name: &str) {
+        let status = Command::new("kill").args([name, &self.alone.pid().to_string()]).status();
+        assert!(status.unwrap().success());
+    }
+
+    /// Replaces the tables, sends HUP, and waits for a new log line with this text.
+    pub(crate) fn reload(&self, tables: &str, logged: &str) {
+        self.write(tables);
+        self.alone.lines.lock().unwrap().clear();
+        self.signal("-HUP");
+        self.logs(logged);
+    }
+
+    pub(crate) fn edit(&self, tables: &str) {
+        self.reload(tables, "policy files are in force");
+    }
+
+    pub(crate) fn logs(&self, text: &str) {
+        let lines = &self.alone.lines;
+        eventually(text, || {
+            lines.lock().unwrap().iter().any(|line| line.contains(text)).then_some(())
+        });
+    }
+
+    pub(crate) fn client(&self, client_id: &str) -> Client {
+        let mut client =
+            eventually("the broker listens", || Client::try_plain(self.alone.address).ok());
+        assert_eq!(client.connect(client_id, None, b""), 0);
+        client
+    }
+
+    pub(crate) fn subscriber(&self, filter: &str) -> Client {
+        let mut client = self.client("subscriber");
+        client.subscribe(filter, 0);
+        client
+    }
+
+    /// Publishes with QoS 1, as `pump`.
+    pub(crate) fn publish(&self, topic: &str, payloads: &[&str]) {
+        let mut client = self.client("pump");
+        for payload in payloads {
+            assert_eq!(client.publish_acknowledged(topic, payload.as_bytes()), 0);
+        }
+    }
+
+    pub(crate) fn call<T: DeserializeOwned>(&self, method: &str, path: &str, body: &str) -> T {
+        let connect = || UnixStream::connect(self.path("data/admin.sock")).ok();
+        let (mut socket, mut answer) = (eventually("the socket is open", connect), String::new());
+        let headers = format!("content-type: application/json\r\ncontent-length: {}", body.len());
+        socket
+            .write_all(format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes())
+            .unwrap();
+        socket.read_to_string(&mut answer).unwrap();
+        serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).expect(&answer)
+    }
+
+    /// Waits until the status of the integration meets a condition.
+    pub(crate) fn until(
+        &self,
+        name: &str,
+        is_met: impl Fn(&IntegrationStatus) -> bool,
+    ) -> IntegrationStatus {
+        let mut last = None;
+        eventually("the status meets the condition", || {
+            let all: Vec<IntegrationStatus> = self.call("GET", path::INTEGRATIONS, "");
+            let status = all.into_iter().find(|status| status.name == name);
+            if status != last {
+                eprintln!("{status:?}");
+                last.clone_from(&status);
+            }
+            status.filter(&is_met)
+        })
+    }
+
+    pub(crate) fn until_problem(&self, name: &str, text: &str) -> IntegrationStatus {
+        self.until(name, |status| status.problem.as_ref().is_some_and(|it| it.contains(text)))
+    }
+
+    pub(crate) fn drained(&self, name: &str) -> IntegrationStatus {
+        self.until(name, |status| status.queue.is_some_and(|queue| queue.messages == 0))
+    }
+
+    /// The rule's dead letters, once its queue is empty.
+    pub(crate) fn dead_letters(&self, name: &str) -> Vec<DeadLetter> {
+        self.drained(name);
+        let request = json!({"name": name}).to_string();
+        self.call::<DeadLetterList>("POST", path::DEAD_LETTERS_LIST, &request).letters
+    }
+
+    /// Replays or discards. Gives the numbers of taken and remaining letters.
+    pub(crate) fn take(&self, path: &str, name: &str) -> (u64, u64) {
+        let answer: DeadLettersTaken = self.call("POST", path, &json!({"name": name}).to_string());
+        (answer.taken, answer.remaining)
+    }
+}

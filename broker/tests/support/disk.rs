@@ -1,0 +1,52 @@
+//! A disk that a test can fill.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::optional::left_out;
+
+/// A file system of 64 MiB, for as long as it is there.
+pub(crate) struct SmallDisk(pub(crate) PathBuf);
+
+impl SmallDisk {
+    pub(crate) fn mount(path: &Path) -> Option<Self> {
+        fs::create_dir_all(path).unwrap();
+        let mounted = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"])
+            .arg(path)
+            .output();
+        match mounted {
+            Ok(output) if output.status.success() => Some(Self(path.to_owned())),
+            Ok(output) => {
+                let why = String::from_utf8_lossy(&output.stderr).into_owned();
+                left_out(&format!("no file system can be mounted here: {why}"));
+                None
+            }
+            Err(error) => {
+                left_out(&format!("there is no mount: {error}"));
+                None
+            }
+        }
+    }
+
+    /// Fills the disk up to its last byte.
+    pub(crate) fn fill(&self) {
+        let mut file = File::create(self.0.join("others")).unwrap();
+        let block = vec![1; 64 << 10];
+        while file.write_all(&block).is_ok() {}
+        while file.write_all(&[1]).is_ok() {}
+    }
+
+    pub(crate) fn empty(&self) {
+        fs::remove_file(self.0.join("others")).unwrap();
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        // The broker may have files open still: lazily.
+        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
+    }
+}
