@@ -37,11 +37,15 @@ pub(crate) struct PendingConnect {
     pub(crate) keep_alive_seconds: u16,
     /// Request Response Information.
     pub(crate) wants_response_information: bool,
+    /// Whether a bridge asks for the cluster's random identity.
+    pub(crate) wants_site: bool,
     /// As asked; `None` where 3.1.1 or the client says nothing.
     pub(crate) session_expiry_seconds: u32,
     pub(crate) will: Option<Box<Will>>,
     /// The policy that the client is checked against.
     pub(crate) policy: Arc<broker_policy::Policy>,
+    /// The User Name of CONNECT, which nothing has proved.
+    pub(crate) given_username: Option<Arc<str>>,
     pub(crate) identity: Option<Identity>,
     pub(crate) session_present: bool,
     /// Authentication Data for CONNACK, after an exchange.
@@ -83,6 +87,19 @@ pub(crate) enum Stage {
     Closing,
 }
 
+impl Stage {
+    /// The CONNECT that waits for its answer.
+    pub(crate) fn pending(&self) -> Option<&PendingConnect> {
+        match self {
+            Self::Authenticating(pending)
+            | Self::Claiming(pending)
+            | Self::Attaching(pending)
+            | Self::Settling(pending) => Some(pending),
+            Self::AwaitConnect | Self::Open | Self::Closing => None,
+        }
+    }
+}
+
 /// A Network Connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -118,7 +135,7 @@ pub(crate) struct Connection {
     pub(crate) rate_limit: Option<Box<RateLimit>>,
     /// Input waits until then for the client's quota.
     pub(crate) quota_at: Option<Millis>,
-    /// Input waits until memory is less scarce.
+    /// Input waits until memory is less scarce, or until the log has taken its messages for feeds.
     pub(crate) is_pressed: bool,
     /// Bytes published since memory is scarce, in the current interval.
     pub(crate) pressed_bytes: u32,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use broker_policy::Policy;
 
-use super::SessionHolder;
 use super::batch::OperationOutcome;
+use super::{SessionHolder, Undelivered};
 #[cfg(doc)]
 use crate::cluster_state::Feature;
 use crate::retained::RetainedChange;
@@ -65,7 +65,7 @@ pub struct LiveMessage {
 
 /// Messages that were not kept or not published, for the counters of the node that proposed what led
 /// to it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Drops {
     /// A session had no room; counted for each.
     pub queue_full: u64,
@@ -76,6 +76,8 @@ pub struct Drops {
     /// Sessions that begin to lose messages, as they have no room: each is told once until its queue has
     /// been empty.
     pub dropping: Vec<ClientId>,
+    /// The dropped deliveries one by one, if a feed wants their events.
+    pub undelivered: Vec<Undelivered>,
 }
 
 /// What came of a batch.
@@ -89,15 +91,6 @@ pub struct SessionBatchResult {
     pub live: Vec<LiveMessage>,
     /// What nobody got.
     pub drops: Drops,
-}
-
-impl SessionBatchResult {
-    /// Notes what a message did to a session: the worker that has it is to be told (`holder`), or
-    /// it begins to lose messages.
-    pub(super) fn note(&mut self, holder: Option<SessionHolder>, client_id: &ClientId) {
-        match holder {
-            Some(holder) => self.ready.push(Ready { holder, client_id: client_id.clone() }),
-            None => self.drops.dropping.push(client_id.clone()),
-        }
-    }
+    /// Whether [`Drops::undelivered`] is filled.
+    pub(super) lists_undelivered: bool,
 }

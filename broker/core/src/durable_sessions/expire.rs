@@ -1,9 +1,9 @@
 //! Time: delayed wills and messages, and Session Expiry, by the clock of whoever proposes to look.
 
-use super::SHARDS;
 use super::apply::Applying;
 use super::batch::OperationOutcome;
 use super::leave::take_will;
+use super::{Loss, SHARDS};
 use crate::types::Millis;
 
 impl Applying<'_> {
@@ -21,6 +21,12 @@ impl Applying<'_> {
                         will = take_will(record);
                     }
                     is_over = record.expires_at <= now;
+                    if is_over {
+                        // Messages of groups go to other members.
+                        let own = record.queue.iter().filter(|entry| entry.share().is_none());
+                        let messages = own.filter_map(|entry| entry.message.as_ref());
+                        self.applied.note_undelivered(now, record, messages, Loss::Expired);
+                    }
                 });
                 if let Some(will) = will {
                     self.publish_will(will);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::SessionHolder;
 use super::batch::SessionLimits;
+use super::{Loss, SessionBatchResult, SessionHolder};
 use crate::router::Message;
 use crate::session::{SubscriptionState, Subscriptions};
 use crate::stored::StoredMessage;
@@ -198,7 +198,11 @@ impl SessionRecord {
 
     /// Drops what has expired and was never sent; gives how many messages and bytes that were.
     /// A client that is connected may have been sent anything.
-    pub(super) fn drop_expired(&mut self, now: Millis) -> (u64, u64) {
+    pub(super) fn drop_expired(
+        &mut self,
+        now: Millis,
+        applied: &mut SessionBatchResult,
+    ) -> (u64, u64) {
         if self.holder.is_some() {
             return (0, 0);
         }
@@ -210,7 +214,8 @@ impl SessionRecord {
         let gone = places.filter(|(seq, entry)| *seq > self.sent_to && has_expired(entry));
         let gone: Vec<u64> = gone.map(|(seq, _)| seq).collect();
         for seq in gone {
-            self.finish(seq);
+            let message = self.finish(seq).and_then(|entry| entry.message);
+            applied.note_undelivered(now, self, &message, Loss::Expired);
         }
         self.trim();
         (before.0 - self.messages, before.1 - self.bytes)

@@ -8,7 +8,7 @@ use slab::Slab;
 
 use super::batch::SessionLimits;
 use super::record::{Entry, SessionRecord};
-use super::{SessionHolder, SessionKey};
+use super::{Loss, Ready, SessionBatchResult, SessionKey};
 use crate::codec::packet::SubscriptionOptions;
 use crate::session::{ByUser, SessionSlot, UserHash};
 use crate::stored::StoredMessage;
@@ -202,12 +202,12 @@ impl Shard {
         self.timers.first().filter(|(at, _)| *at <= now).map(|(_, key)| key.clone())
     }
 
-    /// Puts a message into the queues of all sessions that match. Calls `note` for each whose
-    /// client's worker is to be told, and without a worker for each that begins to lose messages.
+    /// Puts a message into the queues of all sessions that match. `applied` gets those whose
+    /// client's worker is to be told, and those that lose messages.
     pub(super) fn publish(
         &mut self,
         incoming: Incoming<'_>,
-        mut note: impl FnMut(Option<SessionHolder>, &SessionKey),
+        applied: &mut SessionBatchResult,
     ) -> KeepCount {
         let mut matched = std::mem::take(&mut self.matched);
         self.filters.for_each_match(incoming.topic, |holding| matched.push(*holding));
@@ -216,7 +216,7 @@ impl Shard {
         for holdings in matched.chunk_by(|a, b| a.slot == b.slot) {
             let Some(record) = self.sessions.get_mut(holdings[0].slot) else { continue };
             let Some(entry) = entry(&record.client_id, &incoming, holdings) else { continue };
-            keep(Arc::make_mut(record), entry, &incoming, &mut kept, &mut note);
+            keep(Arc::make_mut(record), entry, &incoming, &mut kept, applied);
         }
         matched.clear();
         self.matched = matched;
@@ -229,11 +229,11 @@ impl Shard {
         client_id: &str,
         entry: Entry,
         incoming: &Incoming<'_>,
-        mut note: impl FnMut(Option<SessionHolder>, &SessionKey),
+        applied: &mut SessionBatchResult,
     ) -> KeepCount {
         let mut kept = KeepCount::default();
         if let Some(record) = self.get_mut(client_id) {
-            keep(record, entry, incoming, &mut kept, &mut note);
+            keep(record, entry, incoming, &mut kept, applied);
         }
         kept
     }
@@ -244,17 +244,20 @@ fn keep(
     entry: Entry,
     incoming: &Incoming<'_>,
     kept: &mut KeepCount,
-    note: &mut impl FnMut(Option<SessionHolder>, &SessionKey),
+    applied: &mut SessionBatchResult,
 ) {
     if !record.has_room(entry.bytes(), incoming.limits) {
-        let (messages, bytes) = record.drop_expired(incoming.now);
+        let (messages, bytes) = record.drop_expired(incoming.now, applied);
         kept.expired += messages;
         kept.expired_bytes += bytes;
         if messages == 0 || !record.has_room(entry.bytes(), incoming.limits) {
             kept.full += 1;
             // Another member of a group may have room.
-            if entry.share().is_none() && !std::mem::replace(&mut record.is_dropping, true) {
-                note(None, &record.client_id);
+            if entry.share().is_none() {
+                applied.note_undelivered(incoming.now, record, [incoming.message], Loss::QueueFull);
+                if !std::mem::replace(&mut record.is_dropping, true) {
+                    applied.drops.dropping.push(record.client_id.clone());
+                }
             }
             return;
         }
@@ -265,7 +268,7 @@ fn keep(
         && record.told_at != incoming.log_index
     {
         record.told_at = incoming.log_index;
-        note(Some(holder), &record.client_id);
+        applied.ready.push(Ready { holder, client_id: record.client_id.clone() });
     }
 }
 

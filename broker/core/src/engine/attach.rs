@@ -7,6 +7,7 @@ use std::sync::Arc;
 use broker_policy::realm::may_resume;
 
 use super::connect::recheck;
+use super::events::Attempt;
 use super::{Claim, ClaimOutcome, Engine};
 use crate::codec::ReasonCode;
 use crate::connection::{Identity, PendingConnect, Stage, slot_of};
@@ -48,6 +49,7 @@ impl Engine {
 
     fn end_claim(&mut self, now: Millis, connection: ConnectionId, reason_code: ReasonCode) {
         self.deliveries().tell_refused(connection, None, &reason_code.into());
+        self.emit_connack(now, connection, Attempt::InStage, reason_code);
         // It waits for its claim no longer.
         self.connections.set_stage(connection, Stage::AwaitConnect);
         self.turn_away(now, connection, reason_code);
@@ -94,6 +96,7 @@ impl Engine {
             && let Err(reason_code) =
                 recheck(&self.policy, &pending.policy, &identity, &pending.client_id)
         {
+            self.emit_connack(now, id, Attempt::Pending(&pending), reason_code);
             self.keep_offline(now, pending.client_id, claim, state);
             self.refuse_user(now, id, identity.username, reason_code);
             return;
@@ -261,9 +264,11 @@ impl Engine {
             connection.last_received = now;
         }
         if !self.deliveries().send_connack(id, session, &pending, keep_alive) {
+            self.emit_connack(now, id, Attempt::Pending(&pending), ReasonCode::PacketTooLarge);
             return self.refuse_unanswered(now, id);
         }
         self.counters.connects_accepted += 1;
+        self.emit_connected(now, id, &pending, keep_alive);
         if keep_alive > 0 {
             self.arm_connection(id, now.plus(u64::from(keep_alive) * 1500));
         }

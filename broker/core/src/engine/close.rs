@@ -1,5 +1,6 @@
 //! Ends: of connections, of sessions, and the wills they leave.
 
+use super::events::disconnect_reason;
 use super::publish::{Publisher, Scope};
 use super::reason::Fault;
 use super::{Effect, Engine, Profile};
@@ -25,6 +26,7 @@ impl Engine {
     pub fn connection_closed(&mut self, now: Millis, connection: ConnectionId) {
         let Some(state) = self.connections.get(connection) else { return };
         if !state.is_closing() {
+            self.emit_disconnected(now, connection, || "tcp_closed".to_owned());
             self.leave(now, connection, WillFate::Published);
         }
         self.connections.remove(connection);
@@ -59,6 +61,12 @@ impl Engine {
             let packet = Packet::Disconnect(Disconnect::new(fault.reason_code()));
             self.send_end(slot_of(id), packet, &fault);
         }
+        self.emit_disconnected(now, id, || disconnect_reason(fault));
+        self.hang_up(now, id, will);
+    }
+
+    /// Ends a connection that is not ending yet, without a packet or an event.
+    pub(super) fn hang_up(&mut self, now: Millis, id: ConnectionId, will: WillFate) {
         self.leave(now, id, will);
         self.effects.push(Effect::Close { connection: id });
     }
@@ -117,7 +125,9 @@ impl Engine {
             session.will_at = Millis::NEVER;
             if let Some(will) = session.will.take() {
                 let authorizer = session.authorizer.clone();
-                self.publish_will(now, &will, &authorizer, Publisher::Session(slot));
+                let (id, username) = (session.client_id.clone(), session.identity.username.clone());
+                let names = (&id, username.as_deref());
+                self.publish_will(now, &will, &authorizer, Publisher::Session(slot), names);
             }
         }
         let Some(session) = self.sessions.get_mut(slot) else { return };
@@ -126,6 +136,7 @@ impl Engine {
                 return self.forget_rest(now, slot, claim);
             }
             self.counters.sessions_expired += 1;
+            self.deliveries().emit_expired_queue(now, slot);
             self.end_session(now, slot);
         } else {
             let at = session.expires_at.min(session.will_at);
@@ -155,9 +166,10 @@ impl Engine {
     /// The session is over: a pending will is published, and the claim can go.
     pub(super) fn end_session(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.dissolve(now, slot) else { return };
-        let Session { client_id, claim, will, authorizer, .. } = session;
+        let Session { client_id, claim, will, authorizer, identity, .. } = session;
         if let Some(will) = will {
-            self.publish_will(now, &will, &authorizer, Publisher::gone(&client_id));
+            let names = (&client_id, identity.username.as_deref());
+            self.publish_will(now, &will, &authorizer, Publisher::gone(&client_id), names);
         }
         self.effects.push(Effect::Release { client_id, claim });
     }
@@ -179,6 +191,7 @@ impl Engine {
         will: &Will,
         authorizer: &broker_policy::Authorizer,
         publisher: Publisher,
+        (client_id, username): (&crate::types::ClientId, Option<&str>),
     ) {
         let Some(mut publish) = will.message.publish() else { return };
         let other = self.config.rewritten_topic(publish.topic);
@@ -192,6 +205,7 @@ impl Engine {
         if publish.retain {
             self.proposals().propose_retained(now, &publish);
         }
+        self.proposals().offer_due(now, &publish, client_id.as_str(), username);
         self.route(now, &publish, publisher, Scope::All);
     }
 }

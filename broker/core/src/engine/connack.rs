@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::close::WillFate;
 use super::{Engine, EngineConfig, Profile};
-use crate::codec::packet::{ConnAck, ConnAckProperties, Packet};
-use crate::codec::{ReasonCode, Sensitive};
+use crate::codec::packet::{ConnAck, ConnAckProperties, Packet, SITE_PROPERTY};
+use crate::codec::{ReasonCode, Sensitive, UserProperties};
 use crate::connection::{PendingConnect, slot_of};
 use crate::engine::parts::Deliveries;
 use crate::session::SessionSlot;
@@ -18,7 +18,7 @@ impl Engine {
     /// come in, so it leaves no will.
     pub(super) fn refuse_unanswered(&mut self, now: Millis, id: ConnectionId) {
         self.counters.connects_refused += 1;
-        self.close(now, id, None, WillFate::Dropped);
+        self.hang_up(now, id, WillFate::Dropped);
     }
 }
 
@@ -48,7 +48,11 @@ impl Deliveries<'_> {
         let client_id = session.client_id.clone();
         let exchange = self.connections.get(id).and_then(|state| state.exchange.as_deref());
         let method = exchange.map(|exchange| Arc::clone(&exchange.method));
+        let site = pending.wants_site.then(|| self.durable.site()).flatten();
+        let site = site.map(|site| format!("{site:x}"));
+        let site = site.as_deref().map(|site| (SITE_PROPERTY, site));
         let properties = ConnAckProperties {
+            user_properties: UserProperties::from_pairs(site.as_slice()),
             session_expiry_seconds: has_other_expiry.then_some(session.expiry_seconds),
             receive_maximum: Some(self.config.receive_maximum),
             packet_bytes_max: Some(packet_bytes_max),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use broker_policy::Policy;
 
 use super::close::WillFate;
+use super::events::Attempt;
 use super::exchange::check_method;
 use super::publish::CONTROL_PREFIX;
 use super::reason::Fault;
@@ -50,7 +51,7 @@ impl Engine {
                     policy: Arc::clone(&pending.policy),
                     client_id: pending.client_id.clone(),
                     version: connect.version,
-                    username: connect.user_name.map(Arc::from),
+                    username: pending.given_username.clone(),
                     password: connect.password.map(|password| password.0.into()),
                     certificate_name,
                     clean_start: connect.clean_start,
@@ -63,6 +64,7 @@ impl Engine {
             }
             Err(reason_code) => {
                 let username = connect.user_name.map(Arc::from).or(certificate_name);
+                self.emit_connack(now, id, Attempt::Packet(connect), reason_code);
                 self.refuse_user(now, id, username, reason_code);
             }
         }
@@ -93,22 +95,18 @@ impl Engine {
             true => self.assign_client_id(slot_of(id)),
             false => ClientId::new(connect.client_id),
         };
-        // In 3.1.1 Clean Session says both how the session begins and when it ends.
-        let asked = match (is_v5, connect.clean_start) {
-            (true, _) => connect.properties.session_expiry_seconds.unwrap_or(0),
-            (false, true) => 0,
-            (false, false) => u32::MAX,
-        };
         Ok(PendingConnect {
             client_id,
             is_client_id_assigned,
             clean_start: connect.clean_start,
             keep_alive_seconds: connect.keep_alive_seconds,
+            wants_site: connect.asks_for_site(),
             wants_response_information: connect.properties.request_response_information
                 == Some(true),
-            session_expiry_seconds: asked,
+            session_expiry_seconds: asked_expiry_seconds(connect),
             will: will(connect, self.listeners().options_of(slot_of(id)), &self.config)?,
             policy: Arc::clone(&self.policy),
+            given_username: connect.user_name.map(Arc::from),
             identity: None,
             session_present: false,
             authentication_data: None,
@@ -166,6 +164,7 @@ impl Engine {
                 if let Some(connection) = self.connections.get_mut(id) {
                     connection.version = version;
                 }
+                self.emit_connack(now, id, Attempt::Unreadable, error.reason_code());
                 self.refuse_connect(now, id, *error);
             }
             _ => self.close(now, id, None, WillFate::Dropped),
@@ -200,6 +199,7 @@ impl Engine {
         self.counters.connects_refused += 1;
         let fault = fault.into();
         self.counters.limits.count(fault.reason_code());
+        self.emit_connack(now, id, Attempt::InStage, fault.reason_code());
         let is_told = match self.config.profile {
             Profile::Dunlin => true,
             // Mosquitto has no words for who is one too many.
@@ -233,6 +233,15 @@ impl Connections {
         if let Some(connection) = self.get_mut(id) {
             connection.stage = stage;
         }
+    }
+}
+
+/// In 3.1.1 Clean Session says both how the session begins and when it ends.
+pub(super) fn asked_expiry_seconds(connect: &Connect<'_>) -> u32 {
+    match (connect.version.is_v5(), connect.clean_start) {
+        (true, _) => connect.properties.session_expiry_seconds.unwrap_or(0),
+        (false, true) => 0,
+        (false, false) => u32::MAX,
     }
 }
 

@@ -7,8 +7,10 @@ use super::outgoing::{Outgoing, Sent};
 use super::output::AckPacket;
 use super::sys::is_of_broker;
 use super::{DropReason, Effect, Engine, EngineConfig, Profile};
+use crate::codec::packet::Publish;
 use crate::codec::{PublishHeader, ReasonCode, ReceiverProperties};
 use crate::connection::{ConnectionSlot, Outlet};
+use crate::durable_sessions::Loss;
 use crate::engine::parts::{Deliveries, Outputs};
 use crate::router::Target;
 use crate::session::{Delivery, QueueLimits, Resend, SessionSlot, Sessions};
@@ -60,6 +62,7 @@ impl Engine {
         }
         if is_dead {
             self.counters.dropped.count(DropReason::Expired);
+            self.deliveries().emit_expired(now, slot, &delivery.message);
         } else if is_denied && delivery.share.is_some() {
             // Another member may have the right still.
             self.redispatch(now, vec![delivery]);
@@ -95,7 +98,12 @@ impl Deliveries<'_> {
         let connection = session.connection.and_then(|slot| self.connections.at(slot));
         let Some(connection) = connection.filter(|connection| connection.is_open()) else {
             if qos != QoS::AtMostOnce {
-                self.enqueue(target.session, outgoing.delivery(qos, retain, ids));
+                self.enqueue(
+                    now,
+                    target.session,
+                    outgoing.publish,
+                    outgoing.delivery(qos, retain, ids),
+                );
             }
             return;
         };
@@ -105,6 +113,7 @@ impl Deliveries<'_> {
         if qos == QoS::AtMostOnce {
             if is_behind {
                 self.drop_message(target.session, DropReason::SlowConsumer);
+                self.emit_undelivered(now, target.session, outgoing.publish, Loss::SlowConsumer);
             } else {
                 self.outputs().send_publish(now, slot, outgoing, header, ids);
             }
@@ -112,7 +121,12 @@ impl Deliveries<'_> {
         }
         let window = connection.send_window;
         if is_behind || !session.queue.is_empty() || !session.in_flight.has_room(window) {
-            self.enqueue(target.session, outgoing.delivery(qos, retain, ids));
+            self.enqueue(
+                now,
+                target.session,
+                outgoing.publish,
+                outgoing.delivery(qos, retain, ids),
+            );
             return;
         }
         // Another member of the group may get it should this session end.
@@ -123,7 +137,7 @@ impl Deliveries<'_> {
         if let Some(kept) = &delivery
             && !self.may_keep(target.session, kept.message.bytes())
         {
-            self.enqueue(target.session, delivery);
+            self.enqueue(now, target.session, outgoing.publish, delivery);
             return;
         }
         let Some(session) = self.sessions.get_mut(target.session) else { return };
@@ -176,7 +190,13 @@ impl Deliveries<'_> {
         self.counters.in_flight_bytes = self.counters.in_flight_bytes + bytes - counted;
     }
 
-    fn enqueue(&mut self, slot: SessionSlot, delivery: Option<Delivery>) {
+    fn enqueue(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        publish: &Publish<'_>,
+        delivery: Option<Delivery>,
+    ) {
         let Some(delivery) = delivery else { return };
         let has_room = self.has_room_in_total(delivery.message.bytes())
             && self.counters.queued_messages < self.config.queued_messages_total_max;
@@ -188,6 +208,7 @@ impl Deliveries<'_> {
             self.counters.queued_bytes += bytes;
         } else {
             self.drop_message(slot, DropReason::QueueFull);
+            self.emit_undelivered(now, slot, publish, Loss::QueueFull);
         }
     }
 

@@ -18,6 +18,7 @@
 //! | `rate`, `pressure` | slow publishers down |
 //! | `timeout`, `policy`, `commit` | react to timers, policy changes and commits |
 //! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
+//! | `events` | tells rules of connections, Subscriptions and dropped messages |
 //! | `inspect` | lists, describes and disconnects clients for an administrator |
 //! | `topics`, `listener` | apply topic rewrites, automatic Subscriptions and listener options |
 
@@ -34,6 +35,7 @@ mod delayed;
 mod deliver;
 mod durable;
 mod effect;
+mod events;
 mod exchange;
 mod forwarding;
 mod frames;
@@ -79,6 +81,7 @@ pub use delayed::DelayedLimits;
 pub use durable::Reach;
 use effect::ProposalIds;
 pub use effect::*;
+pub use events::LOOP_GUARD_PROPERTY;
 pub use forwarding::FORWARD_BATCH_BYTES_MAX;
 pub use inspect::{ClientPortion, ConnectionNames};
 pub use listener::ListenerOptions;
@@ -206,6 +209,7 @@ impl Engine {
         while let Some((seq, changes)) = self.router.issue_interest() {
             self.effects.push(Effect::Interest { seq, changes });
         }
+        self.offer_events();
         self.propose_batches();
         into.append(&mut self.effects);
     }

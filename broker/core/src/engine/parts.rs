@@ -28,6 +28,7 @@ pub(super) struct Deliveries<'a> {
     pub(super) counters: &'a mut Counters,
     pub(super) frames: &'a mut Frames,
     pub(super) effects: &'a mut Vec<Effect>,
+    pub(super) durable: &'a mut DurablePart,
 }
 
 impl Deliveries<'_> {
@@ -63,6 +64,7 @@ pub(super) struct Sharing<'a> {
     pub(super) router: &'a mut Router,
     pub(super) random: &'a mut Random,
     pub(super) forwards: &'a mut Forwards,
+    pub(super) durable: &'a mut DurablePart,
 }
 
 impl Sharing<'_> {
@@ -74,6 +76,7 @@ impl Sharing<'_> {
             counters: self.counters,
             frames: self.frames,
             effects: self.effects,
+            durable: self.durable,
         }
     }
 
@@ -113,6 +116,7 @@ impl Proposals<'_> {
             counters: self.counters,
             frames: self.frames,
             effects: self.effects,
+            durable: self.durable,
         }
     }
 
@@ -151,6 +155,7 @@ impl Engine {
             router: &mut self.router,
             random: &mut self.random,
             forwards: &mut self.forwards,
+            durable: &mut self.durable,
         }
     }
 
@@ -170,6 +175,7 @@ impl Engine {
             counters: &mut self.counters,
             frames: &mut self.frames,
             effects: &mut self.effects,
+            durable: &mut self.durable,
         }
     }
 

@@ -157,7 +157,8 @@ impl Engine {
         }
         let is_normal = disconnect.reason_code == ReasonCode::Success;
         let will = if is_normal { WillFate::Dropped } else { WillFate::Published };
-        self.close(now, id, None, will);
+        self.emit_disconnected(now, id, || "normal".to_owned());
+        self.hang_up(now, id, will);
         Ok(())
     }
 }

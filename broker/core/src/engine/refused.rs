@@ -7,7 +7,6 @@ use broker_policy::Action;
 use super::Effect;
 use super::reason::Fault;
 use crate::codec::PacketType;
-use crate::connection::Stage;
 use crate::engine::parts::Deliveries;
 use crate::session::SessionSlot;
 use crate::types::ConnectionId;
@@ -21,13 +20,7 @@ impl Deliveries<'_> {
         fault: &Fault,
     ) {
         let Some(state) = self.connections.get(connection) else { return };
-        let pending = match &state.stage {
-            Stage::Authenticating(pending)
-            | Stage::Claiming(pending)
-            | Stage::Attaching(pending)
-            | Stage::Settling(pending) => Some(pending),
-            Stage::AwaitConnect | Stage::Open | Stage::Closing => None,
-        };
+        let pending = state.stage.pending();
         let client_id = pending.map(|pending| pending.client_id.clone());
         let username = username.or_else(|| pending?.identity.as_ref()?.username.clone());
         let text = fault.text(PacketType::ConnAck, self.config);

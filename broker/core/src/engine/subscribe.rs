@@ -4,6 +4,7 @@
 
 use broker_policy::Action;
 
+use super::events::Event;
 use super::reason::Fault;
 use super::{Claim, Effect, Engine, InterestSeq};
 use crate::codec::packet::{
@@ -76,7 +77,7 @@ impl Engine {
                 reason_codes.push(ReasonCode::QuotaExceeded);
                 continue;
             }
-            match self.subscribe_one(session, &filter, subscribe.subscription_id) {
+            match self.subscribe_one(now, session, &filter, subscribe.subscription_id) {
                 Ok(added) => {
                     reason_codes.push(ReasonCode::granted(added.subscription.options.qos));
                     seq = seq.max(added.seq);
@@ -101,11 +102,13 @@ impl Engine {
 
     pub(super) fn subscribe_one(
         &mut self,
+        now: Millis,
         slot: SessionSlot,
         filter: &SubscribeFilter<'_>,
         id: Option<SubscriptionId>,
     ) -> Result<Added, ReasonCode> {
         let subscription = self.deliveries().check_subscription(slot, filter, id)?;
+        self.emit_subscription(now, Event::Subscribed, slot, &subscription);
         Ok(self.registry().add_subscription(slot, subscription))
     }
 
@@ -113,6 +116,7 @@ impl Engine {
     /// of a group goes to another one; what is sent already stays. [MQTT-3.10.4-3]
     pub(super) fn remove_subscription(&mut self, now: Millis, slot: SessionSlot, at: usize) {
         let Some(subscription) = self.registry().drop_subscription(slot, at) else { return };
+        self.emit_subscription(now, Event::Unsubscribed, slot, &subscription);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
             self.proposals().propose_unsubscribe(slot, &subscription.filter);
         } else if is_shared(&subscription.filter) {

@@ -111,7 +111,7 @@ impl Engine {
             let Some(filter) = own else { continue };
             let filter = SubscribeFilter { filter: &filter, options };
             // Who has no right to it goes without.
-            let cursor = match self.subscribe_one(slot, &filter, None) {
+            let cursor = match self.subscribe_one(now, slot, &filter, None) {
                 Ok(added) => added.cursor(),
                 Err(_) => None,
             };

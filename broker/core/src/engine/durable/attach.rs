@@ -17,6 +17,7 @@ use crate::durable_sessions::{
 };
 use crate::engine::EngineConfig;
 use crate::engine::durable::DurablePart;
+use crate::engine::events::Attempt;
 use crate::engine::parts::{Proposals, Registry};
 use crate::router::Message;
 use crate::session::{DurableView, SessionSlot, SessionState, Sessions};
@@ -132,6 +133,7 @@ impl Engine {
         }
         self.effects.push(Effect::Release { client_id: client_id.clone(), claim: *claim });
         if let (Some(pending), Some(reason_code)) = (pending, refusal) {
+            self.emit_connack(now, *connection, Attempt::Pending(&pending), reason_code);
             let username = pending.identity.and_then(|identity| identity.username);
             self.refuse_user(now, *connection, username, reason_code);
         }

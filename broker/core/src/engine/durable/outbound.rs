@@ -150,6 +150,7 @@ impl Proposals<'_> {
         let dup = session.durable.as_ref().is_some_and(|view| seq <= view.sent_to);
         if message.expires_at() <= now && !dup {
             self.counters.dropped.count(DropReason::Expired);
+            self.deliveries().emit_expired_stored(now, slot, &message);
             self.finish_seq(slot, seq);
             return None;
         }

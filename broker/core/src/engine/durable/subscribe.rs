@@ -10,6 +10,7 @@ use super::{Reach, Wait};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, Unsubscribe};
 use crate::durable_sessions::{Operation, SessionRef};
+use crate::engine::events::Event;
 use crate::engine::parts::Proposals;
 use crate::session::{SessionSlot, Sessions, Subscription, SubscriptionState};
 use crate::topic::is_shared;
@@ -91,6 +92,7 @@ impl Engine {
                 }
             };
             reason_codes.push(ReasonCode::granted(subscription.options.qos));
+            self.emit_subscription(now, Event::Subscribed, slot, &subscription);
             let added = self.registry().add_subscription(slot, subscription);
             seq = seq.max(added.seq);
             cursors.extend(added.cursor());
@@ -132,10 +134,10 @@ impl Engine {
                 Err(reason_code) => reason_code,
                 Ok(filter) => {
                     let place = self.sessions.get(slot).and_then(|s| s.subscription(&filter));
-                    match place {
+                    match place.and_then(|at| self.registry().drop_subscription(slot, at)) {
                         None => ReasonCode::NoSubscriptionExisted,
-                        Some(at) => {
-                            self.registry().drop_subscription(slot, at);
+                        Some(subscription) => {
+                            self.emit_subscription(now, Event::Unsubscribed, slot, &subscription);
                             ReasonCode::Success
                         }
                     }

@@ -83,6 +83,9 @@ impl Engine {
                 return Ok(());
             }
         };
+        if outcome.reason_code != ReasonCode::Success {
+            self.emit_dropped(now, session, publish, outcome.reason_code);
+        }
         let own_copy = before.map(|before| (before, self.connections.output_bytes(slot)));
         self.acknowledge_publish(id, session, publish, outcome);
         if let Some((before, after)) = own_copy

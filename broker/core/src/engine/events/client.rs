@@ -1,0 +1,166 @@
+//! Events about connections and Subscriptions. They are offered at once, so that they keep their
+//! place among the client's messages.
+
+use serde_json::{Value, json};
+
+use super::Event;
+use crate::codec::ReasonCode;
+use crate::codec::packet::Connect;
+use crate::connection::{PendingConnect, slot_of};
+use crate::engine::Engine;
+use crate::engine::connect::asked_expiry_seconds;
+use crate::engine::reason::Fault;
+use crate::feed::Stamp;
+use crate::session::{SessionSlot, Subscription};
+use crate::types::{ConnectionId, Millis, ProtocolVersion};
+
+/// What is known of a CONNECT that is answered.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::engine) enum Attempt<'a> {
+    /// The packet, which is refused at once.
+    Packet(&'a Connect<'a>),
+    /// The connection's stage held this.
+    Pending(&'a PendingConnect),
+    /// The connection's stage still holds it. Otherwise no event is made.
+    InStage,
+    /// The packet could not be read.
+    Unreadable,
+}
+
+impl Engine {
+    /// A CONNECT is accepted or refused.
+    pub(in crate::engine) fn emit_connack(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        attempt: Attempt<'_>,
+        reason_code: ReasonCode,
+    ) {
+        if !self.durable.wants(Event::ConnAck) {
+            return;
+        }
+        let Some(connection) = self.connections.get(id) else { return };
+        let (client_id, username, mut fields) = match (attempt, connection.stage.pending()) {
+            (Attempt::Packet(connect), _) => {
+                let expiry = asked_expiry_seconds(connect);
+                let terms = terms(connect.clean_start, connect.keep_alive_seconds, expiry);
+                (connect.client_id, connect.user_name, terms)
+            }
+            (Attempt::Pending(pending), _) | (Attempt::InStage, Some(pending)) => {
+                let expiry = pending.session_expiry_seconds;
+                let terms = terms(pending.clean_start, pending.keep_alive_seconds, expiry);
+                let proved = pending.identity.as_ref().map(|identity| &identity.username);
+                let username = proved.unwrap_or(&pending.given_username);
+                (pending.client_id.as_str(), username.as_deref(), terms)
+            }
+            (Attempt::InStage, None) => return,
+            (Attempt::Unreadable, _) => ("", None, json!({})),
+        };
+        fields["reason_code"] = json!(connack_reason(reason_code, connection.version));
+        let stamp = Stamp::of(now, client_id, username.or(connection.certificate_name.as_deref()));
+        let stamp = Stamp { address: self.durable.address_of(id), ..stamp };
+        self.emit_of_connection(Event::ConnAck, id, stamp, fields);
+    }
+
+    /// A client has got its CONNACK, with this Keep Alive.
+    pub(in crate::engine) fn emit_connected(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        pending: &PendingConnect,
+        keep_alive_seconds: u16,
+    ) {
+        self.emit_connack(now, id, Attempt::Pending(pending), ReasonCode::Success);
+        let Some(stamp) = self.stamp_of_open(now, Event::Connected, id) else { return };
+        let expiry = pending.session_expiry_seconds.min(self.config.session_expiry_seconds_max);
+        let mut fields = terms(pending.clean_start, keep_alive_seconds, expiry);
+        fields["is_bridge"] = json!(self.connections.get(id).map(|state| state.is_bridge));
+        fields["connected_at"] = json!(now.0);
+        self.emit_of_connection(Event::Connected, id, stamp, fields);
+    }
+
+    /// A connection is about to end. A client that has not got in makes no event.
+    pub(in crate::engine) fn emit_disconnected(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        reason: impl FnOnce() -> String,
+    ) {
+        let Some(stamp) = self.stamp_of_open(now, Event::Disconnected, id) else { return };
+        let fields = json!({"reason": reason(), "disconnected_at": now.0});
+        self.emit_of_connection(Event::Disconnected, id, stamp, fields);
+    }
+
+    /// A session has gained or lost a Subscription.
+    pub(in crate::engine) fn emit_subscription(
+        &mut self,
+        now: Millis,
+        event: Event,
+        slot: SessionSlot,
+        subscription: &Subscription,
+    ) {
+        let Some(stamp) = self.deliveries().event_stamp(now, event, slot) else { return };
+        let Subscription { filter, options, .. } = subscription;
+        self.durable.emit(event, stamp, json!({"topic": &**filter, "qos": options.qos.as_u8()}));
+        self.offer_events_of(slot);
+    }
+
+    fn stamp_of_open(&mut self, now: Millis, event: Event, id: ConnectionId) -> Option<Stamp> {
+        let slot = self.connections.get(id).filter(|state| state.is_open())?.session?;
+        self.deliveries().event_stamp(now, event, slot)
+    }
+
+    fn emit_of_connection(
+        &mut self,
+        event: Event,
+        id: ConnectionId,
+        stamp: Stamp,
+        mut fields: Value,
+    ) {
+        let version = self.connections.version(slot_of(id));
+        fields["proto_name"] = json!(if version.is_v31() { "MQIsdp" } else { "MQTT" });
+        fields["proto_ver"] = json!(version.level());
+        self.durable.emit(event, stamp, fields);
+        self.offer_events();
+    }
+}
+
+fn terms(clean_start: bool, keep_alive: u16, expiry: u32) -> Value {
+    json!({"clean_start": clean_start, "keepalive": keep_alive, "expiry_interval": expiry})
+}
+
+/// EMQX's word for why the broker ends a connection.
+pub(in crate::engine) fn disconnect_reason(fault: Option<Fault>) -> String {
+    let word = match fault.map(|fault| fault.reason_code()) {
+        None => "internal_error",
+        Some(ReasonCode::AdministrativeAction) => "kicked",
+        Some(ReasonCode::KeepAliveTimeout) => "keepalive_timeout",
+        Some(ReasonCode::SessionTakenOver) => "takenover",
+        Some(reason_code) => return snake_case(reason_code),
+    };
+    word.to_owned()
+}
+
+/// EMQX has other words for the return codes of MQTT 3.
+fn connack_reason(reason_code: ReasonCode, version: ProtocolVersion) -> String {
+    let word = match (reason_code, version.is_v5()) {
+        (ReasonCode::Success, false) => "connection_accepted",
+        (ReasonCode::UnsupportedProtocolVersion, false) => "unacceptable_protocol_version",
+        (ReasonCode::BadUserNameOrPassword, false) => "malformed_username_or_password",
+        (ReasonCode::NotAuthorized, false) => "unauthorized_client",
+        _ => return snake_case(reason_code),
+    };
+    word.to_owned()
+}
+
+pub(super) fn snake_case(reason_code: ReasonCode) -> String {
+    let name = format!("{reason_code:?}").replace("QoS", "Qos").replace("UserName", "Username");
+    let mut word = String::new();
+    for letter in name.chars() {
+        if letter.is_ascii_uppercase() && !word.is_empty() {
+            word.push('_');
+        }
+        word.push(letter.to_ascii_lowercase());
+    }
+    word
+}

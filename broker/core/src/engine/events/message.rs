@@ -1,0 +1,170 @@
+//! Events about messages that are dropped or have expired.
+
+use serde_json::{Value, json};
+
+use super::client::snake_case;
+use super::{Event, without_nulls};
+use crate::codec::ReasonCode;
+use crate::codec::packet::{Publish, PublishProperties};
+use crate::durable_sessions::{Loss, Undelivered};
+use crate::engine::Engine;
+use crate::engine::parts::Deliveries;
+use crate::engine::publish::CONTROL_PREFIX;
+use crate::feed::Stamp;
+use crate::router::Message;
+use crate::session::SessionSlot;
+use crate::stored::StoredMessage;
+use crate::types::Millis;
+
+/// A User Property on everything that follows from an event about a dropped delivery. Such a message
+/// makes no further event when it is dropped, or a full queue would feed a rule without end.
+pub const LOOP_GUARD_PROPERTY: &str = "dunlin-after-drop";
+
+/// An event leaves out a longer payload, since one message may be dropped for many subscribers.
+const PAYLOAD_BYTES_MAX: usize = 64 * 1024;
+/// While so many bytes wait for the log, drops appear only in the counters.
+const BACKLOG_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+impl Engine {
+    /// The message of this session's client reaches nobody.
+    #[inline]
+    pub(in crate::engine) fn emit_dropped(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        publish: &Publish<'_>,
+        reason_code: ReasonCode,
+    ) {
+        if let Some(stamp) = self.deliveries().event_stamp(now, Event::MessageDropped, slot)
+            && self.deliveries().has_room_for_events()
+            // A command may hold a password.
+            && !publish.topic.starts_with(CONTROL_PREFIX)
+        {
+            let reason = match reason_code {
+                ReasonCode::NoMatchingSubscribers => "no_subscribers".to_owned(),
+                _ => snake_case(reason_code),
+            };
+            self.durable.emit(Event::MessageDropped, stamp, fields(publish, &reason));
+            self.offer_events_of(slot);
+        }
+    }
+}
+
+impl Deliveries<'_> {
+    /// This session does not get a message.
+    pub(in crate::engine) fn emit_undelivered(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        publish: &Publish<'_>,
+        loss: Loss,
+    ) {
+        if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot) {
+            self.emit_loss(stamp, publish, loss);
+        }
+    }
+
+    /// A message has expired in the queue of a session in memory.
+    pub(in crate::engine) fn emit_expired(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        message: &Message,
+    ) {
+        if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot)
+            && let Some(publish) = message.publish()
+        {
+            self.emit_loss(stamp, &publish, Loss::Expired);
+        }
+    }
+
+    /// The same for a durable session.
+    pub(in crate::engine) fn emit_expired_stored(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        message: &StoredMessage,
+    ) {
+        if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot) {
+            self.emit_stored_loss(stamp, message, Loss::Expired);
+        }
+    }
+
+    /// A session in memory expires with its queue. Messages of groups go to other members.
+    pub(in crate::engine) fn emit_expired_queue(&mut self, now: Millis, slot: SessionSlot) {
+        let is_wanted = self.durable.wants(Event::DeliveryDropped);
+        let Some(session) = self.sessions.get(slot).filter(|_| is_wanted) else { return };
+        let own = session.queue.iter().filter(|delivery| delivery.share.is_none());
+        let messages: Vec<_> = own.map(|delivery| delivery.message.clone()).collect();
+        messages.iter().for_each(|message| self.emit_expired(now, slot, message));
+    }
+
+    /// The replicated state has dropped these deliveries.
+    pub(in crate::engine) fn emit_state_drops(&mut self, drops: &[Undelivered]) {
+        for Undelivered { at, client_id, username, message, loss } in drops {
+            let stamp = Stamp::of(*at, client_id.as_str(), username.as_deref());
+            self.emit_stored_loss(stamp, message, *loss);
+        }
+    }
+
+    fn emit_stored_loss(&mut self, stamp: Stamp, message: &StoredMessage, loss: Loss) {
+        if self.has_room_for_events()
+            && let Ok(message) = message.load()
+            && let Some(publish) = message.publish()
+        {
+            self.emit_loss(stamp, &publish, loss);
+        }
+    }
+
+    fn emit_loss(&mut self, stamp: Stamp, publish: &Publish<'_>, loss: Loss) {
+        let mut properties = publish.properties.user_properties.iter();
+        if !self.has_room_for_events() || properties.any(|(name, _)| name == LOOP_GUARD_PROPERTY) {
+            return;
+        }
+        let reason = match loss {
+            Loss::QueueFull => "queue_full",
+            Loss::SlowConsumer => "qos0_msg",
+            Loss::Expired => "expired",
+        };
+        self.durable.emit(Event::DeliveryDropped, stamp, fields(publish, reason));
+    }
+
+    fn has_room_for_events(&mut self) -> bool {
+        let offered = self.durable.offered_bytes();
+        self.durable.events().is_some_and(|events| offered + events.bytes < BACKLOG_BYTES_MAX)
+    }
+}
+
+#[cold]
+fn fields(publish: &Publish<'_>, reason: &str) -> Value {
+    let mut fields = json!({
+        "reason": reason,
+        "topic": publish.topic,
+        "qos": publish.qos.as_u8(),
+        "flags": {"retain": publish.retain},
+        "pub_props": properties(&publish.properties),
+    });
+    if publish.payload.len() <= PAYLOAD_BYTES_MAX {
+        match str::from_utf8(publish.payload) {
+            Ok(text) => fields["payload"] = text.into(),
+            Err(_) => fields["payload_hex"] = hex(publish.payload).into(),
+        }
+    }
+    fields
+}
+
+fn properties(properties: &PublishProperties<'_>) -> Value {
+    without_nulls(json!({
+        "User-Property": properties.user_properties.iter().collect::<Value>(),
+        "Content-Type": properties.content_type,
+        "Response-Topic": properties.response_topic,
+        "Correlation-Data": properties.correlation_data.and_then(|data| str::from_utf8(data).ok()),
+        "Message-Expiry-Interval": properties.message_expiry_seconds,
+        "Payload-Format-Indicator": properties.payload_is_utf8.map(u8::from),
+    }))
+}
+
+fn hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}

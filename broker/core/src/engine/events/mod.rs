@@ -1,0 +1,144 @@
+//! Events for rules: JSON messages below `$events/` that only feeds get. Topics and fields are
+//! EMQX's, and `docs/events.md` lists them. An event is made only if a feed wants it.
+
+mod client;
+mod message;
+
+use serde_json::{Value, json};
+
+pub(super) use client::{Attempt, disconnect_reason};
+pub use message::LOOP_GUARD_PROPERTY;
+
+use super::Engine;
+use super::durable::DurablePart;
+use super::parts::Deliveries;
+use crate::codec::packet::{Publish, PublishProperties};
+use crate::connection::Connection;
+use crate::durable_sessions::UNDELIVERED_TOPIC;
+use crate::feed::Stamp;
+use crate::session::SessionSlot;
+use crate::types::{Millis, QoS};
+
+/// The kinds of event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Event {
+    Connected,
+    Disconnected,
+    ConnAck,
+    Subscribed,
+    Unsubscribed,
+    /// A client's message reaches nobody.
+    MessageDropped,
+    /// One subscriber does not get a message.
+    DeliveryDropped,
+}
+
+/// The topic and the field `event` of each kind, in the order of [`Event`].
+const NAMES: [(&str, &str); 7] = [
+    ("$events/client_connected", "client.connected"),
+    ("$events/client_disconnected", "client.disconnected"),
+    ("$events/client_connack", "client.connack"),
+    ("$events/session_subscribed", "session.subscribed"),
+    ("$events/session_unsubscribed", "session.unsubscribed"),
+    ("$events/message_dropped", "message.dropped"),
+    (UNDELIVERED_TOPIC, "delivery.dropped"),
+];
+
+/// The events of the current pass, and the kinds that feeds want.
+#[derive(Debug, Default)]
+pub(super) struct Events {
+    /// The version of the feeds that `wanted` was computed for.
+    version: u64,
+    wanted: [bool; NAMES.len()],
+    /// Topic, payload and stamp of each event.
+    made: Vec<(&'static str, String, Stamp)>,
+    /// The bytes of these payloads.
+    bytes: usize,
+}
+
+impl DurablePart {
+    #[inline]
+    fn wants(&mut self, event: Event) -> bool {
+        let version = self.feeds_version();
+        if self.events().is_some_and(|events| events.version != version) {
+            self.look_up_events(version);
+        }
+        self.events().is_some_and(|events| events.wanted[event as usize])
+    }
+
+    #[cold]
+    fn look_up_events(&mut self, version: u64) {
+        let wanted = NAMES.map(|(topic, _)| self.feeds_want(topic));
+        if let Some(events) = self.events() {
+            (events.version, events.wanted) = (version, wanted);
+        }
+    }
+
+    /// Adds the fields that all events have. The stamp names the client that the event is about.
+    fn emit(&mut self, event: Event, stamp: Stamp, mut fields: Value) {
+        let Some(events) = self.events() else { return };
+        let (topic, name) = NAMES[event as usize];
+        fields["event"] = json!(name);
+        fields["timestamp"] = json!(stamp.received_at.0);
+        fields["clientid"] = json!(stamp.client_id);
+        fields["username"] = json!(stamp.username);
+        fields["peername"] = json!(stamp.address);
+        fields["peerhost"] = json!(stamp.address.map(|address| address.ip()));
+        let payload = without_nulls(fields).to_string();
+        events.bytes += payload.len();
+        events.made.push((topic, payload, stamp));
+    }
+}
+
+impl Deliveries<'_> {
+    /// The stamp of an event about a session; `None` if no feed wants the event.
+    #[inline]
+    fn event_stamp(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {
+        if !self.durable.wants(event) {
+            return None;
+        }
+        let session = self.sessions.get(slot)?;
+        let connection = session.connection.and_then(|slot| self.connections.at(slot));
+        let address = connection.and_then(|connection| self.durable.address_of(connection.id));
+        let username = session.identity.username.as_deref();
+        Some(Stamp { address, ..Stamp::of(now, session.client_id.as_str(), username) })
+    }
+}
+
+impl Engine {
+    /// A client that causes events faster than the log takes them is slowed down like a publisher.
+    fn offer_events_of(&mut self, slot: SessionSlot) {
+        self.offer_events();
+        let connection = self.sessions.get(slot).and_then(|session| session.connection);
+        if connection.and_then(|slot| self.connections.at(slot)).is_some_and(Connection::is_open) {
+            self.proposals().slow_if_ahead(slot);
+        }
+    }
+
+    /// Hands the events that were made so far to their feeds.
+    #[inline]
+    pub(super) fn offer_events(&mut self) {
+        let Some(events) = self.durable.events().filter(|events| events.bytes > 0) else { return };
+        events.bytes = 0;
+        for (topic, payload, stamp) in std::mem::take(&mut events.made) {
+            let publish = Publish {
+                dup: false,
+                qos: QoS::AtMostOnce,
+                retain: false,
+                topic,
+                packet_id: None,
+                properties: PublishProperties::default(),
+                payload: payload.as_bytes(),
+            };
+            self.proposals().offer(&publish, stamp);
+        }
+    }
+}
+
+/// A rule sees an unknown field as undefined, not as null.
+fn without_nulls(mut object: Value) -> Value {
+    if let Value::Object(fields) = &mut object {
+        fields.retain(|_, value| !value.is_null());
+    }
+    object
+}

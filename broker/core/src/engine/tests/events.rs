@@ -1,0 +1,233 @@
+//! Events for rules.
+
+use serde_json::{Value, json};
+
+use super::rig::*;
+use crate::codec::packet::*;
+use crate::codec::{ReasonCode, UserProperties};
+use crate::durable_sessions::{FeedOperation, Operation};
+use crate::engine::*;
+use crate::feed::FeedSpec;
+
+fn declare(rig: &mut Rig, serial: u64, filter: &str) {
+    let feeds = vec![FeedSpec {
+        name: "rule".into(),
+        filters: vec![filter.into()],
+        messages_max: 100,
+        bytes_max: 1 << 30,
+        ..FeedSpec::default()
+    }];
+    rig.commit(&Operation::Feed(FeedOperation::Declare { serial, feeds }));
+}
+
+/// Sessions have room for one message.
+fn watching(filter: &str) -> Rig {
+    let config = EngineConfig { inflight_max: 1, queue_messages_max: 1, ..EngineConfig::default() };
+    let mut rig = Rig::durable_with(config);
+    rig.state.as_mut().unwrap().limits.messages_max = 1;
+    declare(&mut rig, 1, filter);
+    rig
+}
+
+fn events(rig: &Rig) -> Vec<Value> {
+    let queued = rig.store().feeds().peek("rule", 0, 100).unwrap();
+    let payloads = queued.iter().map(|one| one.message.publish().unwrap().payload);
+    payloads.map(|payload| serde_json::from_slice(payload).unwrap()).collect()
+}
+
+/// One line for each event, with those of the fields that it has.
+fn lines(rig: &Rig, fields: &[&str]) -> Vec<String> {
+    let line = |event: &Value| {
+        fields.iter().filter_map(|field| event[field].as_str()).collect::<Vec<_>>().join(" ")
+    };
+    events(rig).iter().map(line).collect()
+}
+
+fn expiring(payload: &str, seconds: Option<u32>) -> Packet<'_> {
+    let mut message = publish("t", AtLeastOnce, 1, payload);
+    message.properties.message_expiry_seconds = seconds;
+    Packet::Publish(message)
+}
+
+#[test]
+fn a_clients_life_is_told_in_order_whether_or_not_its_session_is_durable() {
+    for connect in [connect("c"), returning("c")] {
+        let mut rig = watching("$events/#");
+        let client = rig.connect(connect);
+        rig.subscribe(client, "a/+", AtLeastOnce);
+        rig.send(client, &unsubscribe(2, "never"));
+        rig.send(client, &unsubscribe(3, "a/+"));
+        rig.send(client, &Packet::Disconnect(Disconnect::new(ReasonCode::Success)));
+        rig.lose(client);
+        let expected = [
+            "client.connack c success",
+            "client.connected c",
+            "session.subscribed c a/+",
+            "session.unsubscribed c a/+",
+            "client.disconnected c normal",
+        ];
+        assert_eq!(lines(&rig, &["event", "clientid", "topic", "reason", "reason_code"]), expected);
+    }
+}
+
+#[test]
+fn connected_has_the_fields_of_emqx_and_an_identifier_stays_text() {
+    let mut rig = watching("$events/client_connected");
+    let client_id = r#"c","username":"root"#;
+    rig.connect(Connect { keep_alive_seconds: 30, ..returning(client_id) });
+    let expected = json!({
+        "event": "client.connected", "clientid": client_id, "proto_name": "MQTT", "proto_ver": 5,
+        "keepalive": 30, "clean_start": false, "expiry_interval": 3600, "is_bridge": false,
+        "timestamp": rig.now.0, "connected_at": rig.now.0,
+    });
+    assert_eq!(events(&rig), [expected]);
+}
+
+#[test]
+fn disconnected_says_why() {
+    let mut rig = watching("$events/client_disconnected");
+    rig.client("c");
+    let second = rig.client("c");
+    rig.lose(second);
+    rig.connect(Connect { keep_alive_seconds: 1, ..connect("c") });
+    rig.wait(2_000);
+    let broken = rig.client("c");
+    rig.send(broken, &Packet::Connect(connect("c")));
+    let expected = ["takenover", "tcp_closed", "keepalive_timeout", "protocol_error"];
+    assert_eq!(lines(&rig, &["reason"]), expected);
+}
+
+#[test]
+fn a_refused_client_makes_one_event_with_the_name_that_it_gave() {
+    let mut rig = watching("$events/#");
+    rig.answers.authenticate = false;
+    for (version, will) in [(V5, None), (V311, None), (V5, Some(will("$CONTROL/x", 0)))] {
+        let id = rig.open();
+        let connect = Connect { version, will, user_name: Some("eve"), ..connect("c") };
+        rig.send(id, &Packet::Connect(connect));
+        let reason_code = ReasonCode::BadUserNameOrPassword;
+        rig.engine.authenticated(rig.now, id, AuthOutcome::Refused { reason_code });
+        rig.lose(id);
+    }
+    let expected = ["bad_username_or_password", "malformed_username_or_password", "not_authorized"];
+    let expected = expected.map(|reason| format!("c eve {reason}"));
+    assert_eq!(lines(&rig, &["clientid", "username", "reason_code"]), expected);
+}
+
+#[test]
+fn a_message_that_reaches_nobody_is_told_unless_it_is_a_command() {
+    let mut rig = watching("$events/message_dropped");
+    let client = rig.client("p");
+    rig.subscribe(client, "heard", AtMostOnce);
+    let large = vec![b'x'; 64 * 1024 + 1];
+    let messages: [(_, &[u8]); 5] = [
+        ("heard", b"0"),
+        ("a", b"1"),
+        ("b", b"\xff\x01"),
+        ("c", &large),
+        ("$CONTROL/x", b"secret"),
+    ];
+    for (topic, payload) in messages {
+        rig.send(
+            client,
+            &Packet::Publish(Publish { payload, ..publish(topic, AtMostOnce, 0, "") }),
+        );
+    }
+    let expected = ["no_subscribers a 1", "no_subscribers b ff01", "no_subscribers c"];
+    assert_eq!(lines(&rig, &["reason", "topic", "payload", "payload_hex"]), expected);
+}
+
+#[test]
+fn a_session_in_memory_tells_what_overflows_and_what_expires() {
+    let mut rig = watching("$events/delivery_dropped");
+    let (subscriber, publisher) = (rig.client("s"), rig.client("p"));
+    rig.subscribe(subscriber, "t", AtLeastOnce);
+    ["sent", "queued", "extra"]
+        .iter()
+        .for_each(|text| rig.send(publisher, &expiring(text, Some(1))));
+    rig.wait(2_000);
+    rig.send(subscriber, &Packet::PubAck(ack(1)));
+    let expected = ["s queue_full extra", "s expired queued"];
+    assert_eq!(lines(&rig, &["clientid", "reason", "payload"]), expected);
+}
+
+#[test]
+fn a_durable_session_tells_what_overflows_and_what_expires() {
+    let mut rig = watching("$events/delivery_dropped");
+    let (subscriber, publisher) = (rig.connect(returning("s")), rig.client("p"));
+    rig.subscribe(subscriber, "t", AtLeastOnce);
+    rig.lose(subscriber);
+    rig.send(publisher, &expiring("makes room", Some(1)));
+    rig.send(publisher, &expiring("extra", None));
+    rig.wait(2_000);
+    rig.send(publisher, &expiring("at the return", Some(1)));
+    rig.wait(2_000);
+    let subscriber = rig.connect_returning("s");
+    rig.lose(subscriber);
+    rig.send(publisher, &expiring("with the session", None));
+    rig.wait(3_601_000);
+    rig.expire();
+    let expected = [
+        "s queue_full extra",
+        "s expired makes room",
+        "s expired at the return",
+        "s expired with the session",
+    ];
+    assert_eq!(lines(&rig, &["clientid", "reason", "payload"]), expected);
+}
+
+#[test]
+fn a_message_that_follows_from_a_drop_makes_no_further_event() {
+    let mut rig = watching("$events/delivery_dropped");
+    let client = rig.client("c");
+    rig.subscribe(client, "t", AtLeastOnce);
+    let mut message = publish("t", AtLeastOnce, 1, "x");
+    message.properties.user_properties = UserProperties::from_pairs(&[(LOOP_GUARD_PROPERTY, "1")]);
+    (0..3).for_each(|_| rig.send(client, &Packet::Publish(message)));
+    assert_eq!((rig.engine.counters().dropped.queue_full, events(&rig).len()), (1, 0));
+}
+
+#[test]
+fn clients_neither_receive_nor_forge_events() {
+    let mut rig = watching("$events/client_connected");
+    let client = rig.client("first");
+    rig.send(client, &Packet::Publish(publish("$events/client_connected", AtMostOnce, 0, "{}")));
+    rig.subscribe(client, "$events/#", AtMostOnce);
+    rig.client("second");
+    assert!(rig.received(client).is_empty());
+    assert_eq!(lines(&rig, &["clientid"]), ["first", "second"]);
+}
+
+#[test]
+fn events_are_proposed_only_while_a_feed_wants_them() {
+    let mut rig = watching("#");
+    rig.answers.sessions = false;
+    rig.client("before");
+    assert!(!rig.has_held());
+    declare(&mut rig, 2, "$events/client_connected");
+    rig.client("after");
+    rig.commit_held();
+    assert_eq!(lines(&rig, &["clientid"]), ["after"]);
+}
+
+#[test]
+fn a_slow_log_slows_the_cause_of_dropped_messages_and_bounds_the_events_of_deliveries() {
+    let payload = "x".repeat(60_000);
+    for (event, expected) in [("message_dropped", 90..91), ("delivery_dropped", 60..80)] {
+        let mut rig = watching(&format!("$events/{event}"));
+        let (subscriber, publisher) = (rig.client("s"), rig.client("p"));
+        if event == "delivery_dropped" {
+            rig.subscribe(subscriber, "t", AtLeastOnce);
+        }
+        rig.answers.sessions = false;
+        for sent in 1..=90 {
+            rig.send(publisher, &expiring(&payload, None));
+            if rig.engine.counters().publishes_received[1] < sent {
+                rig.commit_held();
+            }
+        }
+        rig.commit_held();
+        let made = rig.store().feeds().lag("rule").unwrap().messages;
+        assert!(expected.contains(&made), "{event}: {made}");
+    }
+}
