@@ -16,8 +16,8 @@ Examples:
   kubectl mqtt -n iot can pump-17 publish fleet/pump-17/telemetry/flow
   kubectl mqtt -n iot subscribe -u control-room 'fleet/#'
 
-The exit status is 0 for success, 1 if status, why or can answers no or if export or forget
-is incomplete, and 2 for an error.";
+The exit status is 0 for success, 1 if status, why, can or rule test answers no or if export,
+forget or a replay is incomplete, and 2 for an error.";
 
 /// Inspects and operates Dunlin's MQTT clusters.
 #[derive(Debug, Parser)]
@@ -70,6 +70,9 @@ pub(super) enum Format {
 pub(super) enum TopCommand {
     #[command(flatten)]
     Cluster(Box<Command>),
+    /// List rules, sinks and bridges, or try a rule on a sample.
+    #[command(subcommand, alias = "rules")]
+    Rule(super::rule::RuleCommand),
     /// Print a completion script. That for kubectl goes on your PATH as kubectl_complete-mqtt.
     Completion {
         /// The program that completes.
@@ -89,7 +92,7 @@ pub(super) enum Shell {
 pub(super) enum Command {
     /// Say whether a cluster is well, and which problem comes first.
     Status(StatusArgs),
-    /// Say why a cluster, broker, user, MqttAcl or backup is not ready.
+    /// Say why a cluster, broker, user, MqttAcl, backup, rule, sink or bridge is not ready.
     Why(WhyArgs),
     /// Say whether a user may use a topic, and name the rule that decides.
     Can(CanArgs),
@@ -125,6 +128,9 @@ pub(super) enum Command {
     /// Limit or lock out certificates of the admin API.
     #[command(subcommand)]
     Binding(BindingCommand),
+    /// List, replay and discard the messages that a rule or a bridge could not deliver.
+    #[command(subcommand)]
+    DeadLetters(super::rule::DeadLetterCommand),
 }
 
 #[derive(Debug, Args)]
@@ -139,7 +145,7 @@ pub(super) struct StatusArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct WhyArgs {
-    /// NAME, KIND/NAME or KIND NAME. The kinds are cluster, broker, user, acl and backup [default: the cluster].
+    /// NAME, KIND/NAME or KIND NAME. The kinds are cluster, broker, user, acl, backup, rule, sink and bridge [default: the cluster].
     #[arg(num_args = 0..=2)]
     pub(super) object: Vec<String>,
 }

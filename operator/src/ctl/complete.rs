@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Arg, Command, CommandFactory as _};
 use k8s_openapi::api::core::v1::Namespace;
-use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser};
 
 use super::Program;
 use super::args::{self, GlobalArgs, PluginArgs, Shell};
@@ -142,6 +142,7 @@ async fn values(global: &GlobalArgs, kind: &str) -> Result<Vec<String>> {
         "CLUSTER" => names::<MqttCluster>(&open().await?).await,
         "USER" => names::<MqttUser>(&open().await?).await,
         "BACKUP" => names::<MqttBackup>(&open().await?).await,
+        "RULE" => names::<MqttRule>(&open().await?).await,
         "BROKER" => brokers(&open().await?).await,
         "OBJECT" => {
             let session = open().await?;
@@ -151,6 +152,9 @@ async fn values(global: &GlobalArgs, kind: &str) -> Result<Vec<String>> {
                 ("user", names::<MqttUser>(&session).await?),
                 ("acl", names::<MqttAcl>(&session).await?),
                 ("backup", names::<MqttBackup>(&session).await?),
+                ("rule", names::<MqttRule>(&session).await.unwrap_or_default()),
+                ("sink", names::<MqttSink>(&session).await.unwrap_or_default()),
+                ("bridge", names::<MqttBridge>(&session).await.unwrap_or_default()),
             ];
             Ok(kinds
                 .iter()

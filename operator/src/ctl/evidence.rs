@@ -46,14 +46,19 @@ pub(super) async fn collect(session: &Session, cluster: MqttCluster) -> (Evidenc
     session.progress.say(&format!("asking the brokers of {name}"));
     let (asked, users, acls, backups) =
         tokio::join!(ask(session, &cluster), session.list(""), session.list(""), session.list(""));
+    let (rules, sinks, bridges) =
+        tokio::join!(session.list(""), session.list(""), session.list(""));
     let mut evidence = of_object(session, cluster);
     evidence.brokers = gaps.note("the brokers' own answers", asked).unwrap_or_else(|| {
         let names = broker_names(&evidence.cluster).into_iter();
         names.map(|name| BrokerEvidence { name, ..Default::default() }).collect()
     });
     evidence.dependents = (gaps.all("users", users).map(Box::new).map(Dependent::User))
-        .chain(gaps.all("rules", acls).map(Box::new).map(Dependent::Acl))
+        .chain(gaps.all("MqttAcls", acls).map(Box::new).map(Dependent::Acl))
         .chain(gaps.all("backups", backups).map(Box::new).map(Dependent::Backup))
+        .chain(gaps.all("rules", rules).map(Box::new).map(Dependent::Rule))
+        .chain(gaps.all("sinks", sinks).map(Box::new).map(Dependent::Sink))
+        .chain(gaps.all("bridges", bridges).map(Box::new).map(Dependent::Bridge))
         .filter(|dependent| dependent.cluster() == name)
         .collect();
     if matches!(session.platform, Platform::Kubernetes(_)) {

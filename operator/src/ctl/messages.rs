@@ -83,6 +83,11 @@ pub(super) async fn publish(session: &Session, args: &PublishArgs) -> Result<Ans
 
 fn payload(args: &PublishArgs) -> Result<Vec<u8>> {
     let Some(path) = &args.file else { return Ok(args.message.clone().unwrap_or_default().into()) };
+    read_file(path)
+}
+
+/// Reads a file, or standard input for `-`, up to the size of a message.
+pub(super) fn read_file(path: &std::path::Path) -> Result<Vec<u8>> {
     let mut payload = Vec::new();
     let mut read =
         |source: &mut dyn std::io::Read| source.take(PAYLOAD_BYTES_MAX).read_to_end(&mut payload);

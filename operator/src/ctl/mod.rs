@@ -26,6 +26,7 @@ mod platform;
 mod progress;
 mod report;
 mod roles;
+mod rule;
 mod session;
 mod status;
 mod why;
@@ -85,6 +86,10 @@ fn finish(command: impl Future<Output = Result<bool>>) -> ExitCode {
 async fn run(args: &CtlArgs, program: Program) -> Result<bool> {
     let command = match &args.command {
         args::TopCommand::Completion { shell } => return complete::print_script(*shell, program),
+        args::TopCommand::Rule(command) => {
+            let answer = rule::rule(Session::open(&args.global, program), command).await?;
+            return answer.print(args.global.output == args::Format::Json);
+        }
         args::TopCommand::Cluster(command) => command,
     };
     let session = Session::open(&args.global, program).await?;
@@ -110,6 +115,7 @@ async fn answer(session: &Session, command: &Command) -> Result<Answer> {
         Command::Export(args) => person::export(session, args).await,
         Command::Forget(args) => person::forget(session, args).await,
         Command::Logs(args) => logs::logs(session, args).await,
+        Command::DeadLetters(command) => rule::dead_letters(session, command).await,
         Command::Whoami => roles::whoami(session).await,
         Command::Token(command) => roles::token(session, command).await,
         Command::Binding(command) => roles::binding(session, command).await,

@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod, S
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
-use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser};
 use operator_core::cluster::names::ClusterNames;
 use operator_core::diagnosis::{Evidence, Redactor, redact_object};
 use serde_json::{Value, json};
@@ -94,6 +94,9 @@ impl Report<'_> {
         self.add_kind::<MqttUser>("", &refers).await;
         self.add_kind::<MqttAcl>("", &refers).await;
         self.add_kind::<MqttBackup>("", &refers).await;
+        self.add_kind::<MqttRule>("", &refers).await;
+        self.add_kind::<MqttSink>("", &refers).await;
+        self.add_kind::<MqttBridge>("", &refers).await;
         if matches!(self.session.platform, Platform::Local(_)) {
             return;
         }

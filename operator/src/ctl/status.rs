@@ -86,7 +86,7 @@ async fn overview(
     }
 }
 
-fn shortened(text: &str) -> String {
+pub(super) fn shortened(text: &str) -> String {
     let end = text.char_indices().nth(MESSAGE_SHOWN);
     end.map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }

@@ -22,15 +22,21 @@ enum Kind {
     User,
     Acl,
     Backup,
+    Rule,
+    Sink,
+    Bridge,
 }
 
 /// Each kind with its singular names.
-const KINDS: [(Kind, &[&str]); 5] = [
+const KINDS: [(Kind, &[&str]); 8] = [
     (Kind::Cluster, &["cluster", "mqttcluster", "mqc"]),
     (Kind::Broker, &["broker", "pod", "po"]),
     (Kind::User, &["user", "mqttuser", "mqu"]),
     (Kind::Acl, &["acl", "mqttacl", "mqa"]),
     (Kind::Backup, &["backup", "mqttbackup", "mqk"]),
+    (Kind::Rule, &["rule", "mqttrule", "mqr"]),
+    (Kind::Sink, &["sink", "mqttsink", "mqs"]),
+    (Kind::Bridge, &["bridge", "mqttbridge", "mqb"]),
 ];
 
 enum Object {
@@ -116,16 +122,25 @@ async fn resolve(session: &Session, text: &str) -> Result<Object> {
     let (mut kinds, mut name) = (KINDS.to_vec(), text);
     if let Some((kind, rest)) = text.split_once('/') {
         let word = kind.split('.').next().unwrap_or(kind).to_ascii_lowercase();
-        kinds.retain(|(_, words)| words.contains(&word.trim_end_matches('s')));
+        kinds.retain(|(_, words)| {
+            words.contains(&&*word) || words.contains(&word.trim_end_matches('s'))
+        });
         ensure!(
             !kinds.is_empty(),
-            "there is no kind {kind:?}: use cluster, broker, user, acl or backup"
+            "there is no kind {kind:?}: use cluster, broker, user, acl, backup, rule, sink or bridge"
         );
         name = rest;
     }
     let (mut found, mut names) = (Vec::new(), Vec::new());
     for &(kind, words) in &kinds {
-        if let Some(object) = find(session, kind, name).await? {
+        let object = match find(session, kind, name).await {
+            // A Role may allow only some kinds.
+            Err(_) if kinds.len() > 1 && matches!(kind, Kind::Rule | Kind::Sink | Kind::Bridge) => {
+                None
+            }
+            object => object?,
+        };
+        if let Some(object) = object {
             found.push(object);
             names.push(format!("{}/{name}", words[0]));
         }
@@ -174,6 +189,9 @@ async fn find(session: &Session, kind: Kind, name: &str) -> Result<Option<Object
         Kind::User => session.get(name).await?.map(Box::new).map(Dependent::User),
         Kind::Acl => session.get(name).await?.map(Box::new).map(Dependent::Acl),
         Kind::Backup => session.get(name).await?.map(Box::new).map(Dependent::Backup),
+        Kind::Rule => session.get(name).await?.map(Box::new).map(Dependent::Rule),
+        Kind::Sink => session.get(name).await?.map(Box::new).map(Dependent::Sink),
+        Kind::Bridge => session.get(name).await?.map(Box::new).map(Dependent::Bridge),
     };
     Ok(dependent.map(Object::Dependent))
 }

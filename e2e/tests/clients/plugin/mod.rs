@@ -5,6 +5,9 @@ mod inspect;
 mod operate;
 mod person;
 mod roles;
+mod rules;
+
+pub(crate) use rules::RULE;
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -20,7 +23,7 @@ use crate::cluster::{binaries, cluster};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// The commands for one state folder. A line is split at its blanks.
+/// The commands for one state folder. A line is split at its blanks, but not at tabs.
 struct Ctl(PathBuf);
 
 impl Ctl {

@@ -147,3 +147,19 @@ fn text_loses_known_secrets_private_keys_and_logins() {
         assert_eq!(redactor.redact(text), clean.replace('*', "[redacted]"));
     }
 }
+
+#[test]
+fn a_ready_rule_whose_queue_fills_is_a_warning_of_its_cluster() {
+    let spec = json!({"clusterRef": {"name": "fleet"}, "sql": "", "actions": []});
+    let conditions = [("Ready", "True", "Running"), ("QueueHasRoom", "False", "QueueFilling")];
+    let dependents = vec![Dependent::Rule(object(&spec, &conditions))];
+    let found = diagnose(&Evidence { dependents, ..evidence(&WELL) });
+    assert_eq!((found.health, areas(&found.symptoms)), (Health::Healthy, vec![Area::Integration]));
+}
+
+#[test]
+fn a_report_hides_the_headers_of_a_sink() {
+    let mut sink = json!({"http": {"headers": {"X-Api-Key": "k"}}});
+    redact_object(&mut sink);
+    assert_eq!(sink["http"]["headers"]["X-Api-Key"], "[redacted]");
+}

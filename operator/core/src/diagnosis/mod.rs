@@ -64,6 +64,8 @@ pub enum Area {
     Source,
     /// The room for queues.
     Capacity,
+    /// An MqttRule, MqttSink or MqttBridge.
+    Integration,
     /// An MqttBackup.
     Backup,
     /// An MqttUser or MqttAcl.

@@ -2,7 +2,9 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use operator_api::{Condition, MqttAcl, MqttBackup, MqttUser, measure};
+use operator_api::{
+    Condition, MqttAcl, MqttBackup, MqttBridge, MqttRule, MqttSink, MqttUser, measure,
+};
 
 use super::conditions::{CHECK_OPERATOR, UNSEEN, of_condition};
 use super::{Area, Symptom};
@@ -12,10 +14,16 @@ use super::{Area, Symptom};
 pub enum Dependent {
     /// A user.
     User(Box<MqttUser>),
-    /// Rules.
+    /// Rights.
     Acl(Box<MqttAcl>),
     /// A backup.
     Backup(Box<MqttBackup>),
+    /// A rule.
+    Rule(Box<MqttRule>),
+    /// A sink.
+    Sink(Box<MqttSink>),
+    /// A bridge.
+    Bridge(Box<MqttBridge>),
 }
 
 impl Dependent {
@@ -26,6 +34,9 @@ impl Dependent {
             Self::User(user) => &user.spec.cluster_ref.name,
             Self::Acl(acl) => &acl.spec.cluster_ref.name,
             Self::Backup(backup) => &backup.spec.cluster_ref.name,
+            Self::Rule(rule) => &rule.spec.cluster_ref.name,
+            Self::Sink(sink) => &sink.spec.cluster_ref.name,
+            Self::Bridge(bridge) => &bridge.spec.cluster_ref.name,
         }
     }
 
@@ -43,6 +54,9 @@ impl Dependent {
             Self::User(user) => user.status.as_ref().map(|status| &*status.conditions),
             Self::Acl(acl) => acl.status.as_ref().map(|status| &*status.conditions),
             Self::Backup(backup) => backup.status.as_ref().map(|status| &*status.conditions),
+            Self::Rule(rule) => rule.status.as_ref().map(|status| &*status.conditions),
+            Self::Sink(sink) => sink.status.as_ref().map(|status| &*status.conditions),
+            Self::Bridge(bridge) => bridge.status.as_ref().map(|status| &*status.conditions),
         };
         conditions.unwrap_or_default()
     }
@@ -52,6 +66,9 @@ impl Dependent {
             Self::User(user) => ("mqttuser", Area::Rights, &user.metadata),
             Self::Acl(acl) => ("mqttacl", Area::Rights, &acl.metadata),
             Self::Backup(backup) => ("mqttbackup", Area::Backup, &backup.metadata),
+            Self::Rule(rule) => ("mqttrule", Area::Integration, &rule.metadata),
+            Self::Sink(sink) => ("mqttsink", Area::Integration, &sink.metadata),
+            Self::Bridge(bridge) => ("mqttbridge", Area::Integration, &bridge.metadata),
         }
     }
 
@@ -71,6 +88,11 @@ impl Dependent {
         };
         let conflicts = find("Conflicts").filter(|conflicts| conflicts.status == "True");
         symptoms.extend(conflicts.map(|one| of_condition(area, &object, one).into_warning()));
+        // An integration may be ready while its messages pile up.
+        let delivery = ["Connected", "QueueHasRoom"].into_iter().filter_map(find).filter(|one| {
+            one.status == "False" && ready.is_some_and(|ready| ready.reason != one.reason)
+        });
+        symptoms.extend(delivery.map(|one| of_condition(area, &object, one)));
         symptoms.extend(self.certificate(now));
         symptoms
     }

@@ -41,6 +41,7 @@ fn redact_field(key: &str, value: &mut Value) {
         ("env" | "httpHeaders", Value::Array(all)) => {
             all.iter_mut().filter_map(|one| one.get_mut("value")).for_each(hide);
         }
+        ("headers", Value::Object(all)) => all.values_mut().for_each(hide),
         ("args" | "command", Value::Array(all)) => all.iter_mut().for_each(hide),
         (_, value @ Value::String(_)) if is_secret() => hide(value),
         (_, value) => redact_object(value),

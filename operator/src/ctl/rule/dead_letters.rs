@@ -1,0 +1,121 @@
+//! `dead-letters`: the messages that a rule or a bridge could not deliver.
+
+use anyhow::{Context as _, Result, bail};
+use broker_admin_api::{
+    DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationKind, IntegrationStatus, path,
+};
+use clap::value_parser;
+use serde_json::json;
+
+use crate::broker_admin::BrokerEndpoint;
+use crate::ctl::brokers::Brokers;
+use crate::ctl::output::{Answer, columns, or_dash, relative};
+use crate::ctl::session::Session;
+use crate::ctl::status::shortened;
+
+#[derive(Debug, clap::Subcommand)]
+pub(in crate::ctl) enum DeadLetterCommand {
+    /// Print the oldest dead letters with their reasons.
+    List(Selection),
+    /// Send dead letters again, each to the action that failed.
+    Replay(Selection),
+    /// Delete dead letters. This can't be undone.
+    Discard {
+        #[command(flatten)]
+        selection: Selection,
+        /// Delete all of them.
+        #[arg(long, required_unless_present = "limit", conflicts_with = "limit")]
+        all: bool,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct Selection {
+    /// The rule or the bridge: NAME, rule/NAME or bridge/NAME.
+    #[arg(value_name = "RULE")]
+    name: String,
+    /// Only the oldest ones [default: 100 for list, all for replay].
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+}
+
+pub(in crate::ctl) async fn dead_letters(
+    session: &Session,
+    command: &DeadLetterCommand,
+) -> Result<Answer> {
+    use DeadLetterCommand::{Discard, List, Replay};
+    let (List(selection) | Replay(selection) | Discard { selection, .. }) = command;
+    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
+    let broker = brokers.newest().await?;
+    let request = selection.among(brokers.read(broker, path::INTEGRATIONS).await?)?;
+    match command {
+        List(_) => Ok(table(&brokers.ask(broker, path::DEAD_LETTERS_LIST, &request).await?)),
+        Replay(_) => take(&brokers, broker, request, path::DEAD_LETTERS_REPLAY, "replayed").await,
+        Discard { .. } => {
+            take(&brokers, broker, request, path::DEAD_LETTERS_DISCARD, "discarded").await
+        }
+    }
+}
+
+impl Selection {
+    fn among(&self, mut all: Vec<IntegrationStatus>) -> Result<DeadLetterRequest> {
+        let name = &self.name;
+        all.retain(|one| {
+            let object = format!("{}/{}", one.kind.as_str(), one.name);
+            one.kind != IntegrationKind::Sink
+                && (one.name == *name || object == name.trim_start_matches("mqtt"))
+        });
+        match &*all {
+            [] => bail!("the brokers run no rule or bridge {name:?}: see `rule list`"),
+            [one] => {
+                Ok(DeadLetterRequest { kind: one.kind, name: one.name.clone(), limit: self.limit })
+            }
+            _ => bail!("a rule and a bridge have this name: say rule/{name} or bridge/{name}"),
+        }
+    }
+}
+
+fn table(list: &DeadLetterList) -> Answer {
+    let rows = list.letters.iter().cloned().map(|letter| {
+        [
+            letter.id.to_string(),
+            relative(letter.published_at),
+            letter.topic,
+            shortened(&letter.payload),
+            or_dash(letter.action),
+            letter.reason,
+        ]
+    });
+    let table = columns(["ID", "PUBLISHED", "TOPIC", "PAYLOAD", "ACTION", "REASON"], rows);
+    let text = format!("{table}{} of {} dead letters\n", list.letters.len(), list.total);
+    Answer { text, json: json!(list), is_yes: true }
+}
+
+/// Repeats the request with a falling limit, so a letter that fails again is not replayed twice.
+async fn take(
+    brokers: &Brokers,
+    broker: &BrokerEndpoint,
+    mut request: DeadLetterRequest,
+    path: &str,
+    verb: &str,
+) -> Result<Answer> {
+    let mut taken = 0;
+    let remaining = loop {
+        let answer = brokers.ask(broker, path, &request).await;
+        let step: DeadLettersTaken = match taken {
+            0 => answer?,
+            _ => answer.with_context(|| format!("{verb} {taken}, and then failed"))?,
+        };
+        taken += step.taken;
+        if step.remaining == 0 || step.taken == 0 {
+            break step.remaining;
+        }
+        request.limit = Some(step.remaining);
+    };
+    let line = match remaining {
+        0 => format!("{verb} {taken}"),
+        _ => format!("{verb} {taken}; {remaining} are left: try again when the queue has room"),
+    };
+    let json = json!(DeadLettersTaken { taken, remaining });
+    Ok(Answer { is_yes: remaining == 0, ..Answer::done(&line, json) })
+}

@@ -1,0 +1,67 @@
+//! `rule list`: the brokers' reports, joined into one line for each integration.
+
+use anyhow::Result;
+use broker_admin_api::{IntegrationState, IntegrationStatus, QueueStatus};
+use serde_json::json;
+
+use crate::ctl::brokers::{Answers, Brokers};
+use crate::ctl::output::{Answer, columns, or_dash, printable, relative, sections};
+use crate::ctl::session::Session;
+
+pub(super) async fn list(session: &Session) -> Result<Answer> {
+    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
+    let statuses = brokers.statuses().await.into_iter();
+    let Answers { given, missing } = Answers::of(statuses.map(|(_, status)| status))?;
+    missing.iter().for_each(|reason| session.progress.note(reason));
+    let all = IntegrationStatus::merge(given.iter().flat_map(|status| &status.integrations));
+    Ok(Answer { text: text(&all), json: json!({"items": all, "missing": missing}), is_yes: true })
+}
+
+fn text(all: &[IntegrationStatus]) -> String {
+    if all.is_empty() {
+        return "the brokers run no rule, sink or bridge\n".to_owned();
+    }
+    let object = |one: &IntegrationStatus| format!("{}/{}", one.kind.as_str(), one.name);
+    let rows = all.iter().map(|one| {
+        [
+            object(one),
+            match (one.state, one.connected) {
+                (IntegrationState::Running, Some(false)) => "TargetDown".to_owned(),
+                (state, _) => format!("{state:?}"),
+            },
+            one.counts.delivered.to_string(),
+            or_dash(one.queue.map(waiting)),
+            or_dash(one.queue.and_then(|queue| queue.oldest_at).map(relative)),
+            or_dash(one.queue.map(|queue| queue.dropped)),
+            or_dash(one.dead_letters.map(|queue| queue.messages)),
+        ]
+    });
+    let problems = all.iter().filter_map(|one| {
+        Some(printable(&format!("{}: {}", object(one), one.problem.as_ref()?)) + "\n")
+    });
+    let heads = ["NAME", "STATE", "DELIVERED", "WAITING", "OLDEST", "DROPPED", "DEAD LETTERS"];
+    sections([columns(heads, rows), problems.collect()])
+}
+
+/// The waiting messages, and the used part of the nearer limit.
+fn waiting(queue: QueueStatus) -> String {
+    let percent = |used: u64, limit: u64| used.saturating_mul(100) / limit.max(1);
+    let used =
+        percent(queue.messages, queue.messages_max).max(percent(queue.bytes, queue.bytes_max));
+    format!("{} ({used}%)", queue.messages)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_shows_the_nearer_limit_and_a_target_that_is_down() {
+        let status = json!({"name": "hot", "state": "Running", "counts": {"delivered": 6},
+            "connected": false, "problem": "no table",
+            "queue": {"messages": 5, "messages_max": 100, "bytes": 80, "bytes_max": 100}});
+        let text = text(&[serde_json::from_value(status).unwrap()]);
+        let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(words.ends_with("TargetDown 6 5 (80%) - 0 - rule/hot: no table"), "{text}");
+    }
+}

@@ -1,0 +1,96 @@
+//! The rule that `rule test` runs: from `--sql`, from a file, or from the cluster.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use broker_config::{RawConfig, RuleSpec, SinkSpec};
+use kube::CustomResourceExt;
+use operator_api::admit::Admission;
+use operator_api::{MqttRule, MqttSink};
+use operator_core::integration::{rule_spec, sink_spec};
+use serde_json::Value;
+
+use crate::ctl::messages::read_file;
+use crate::ctl::platform::Kind;
+use crate::ctl::session::Session;
+
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = true)]
+pub(super) struct SourceArgs {
+    /// The MqttRule, or with --file one of the file's rules.
+    #[arg(value_name = "RULE")]
+    name: Option<String>,
+    /// Read the rule from manifests, or from a broker's .toml file; - for standard input.
+    #[arg(short, long)]
+    file: Option<PathBuf>,
+    /// Run this query, without actions.
+    #[arg(long, conflicts_with_all = ["name", "file"], allow_hyphen_values = true)]
+    sql: Option<String>,
+}
+
+/// A rule, and the sinks that were found beside it.
+pub(super) struct Source {
+    pub(super) rule: RuleSpec,
+    pub(super) sinks: Vec<SinkSpec>,
+}
+
+impl SourceArgs {
+    /// `None` for an applied rule.
+    pub(super) fn offline(&self) -> Result<Option<Source>> {
+        if let Some(sql) = self.sql.clone() {
+            let rule = RuleSpec { name: "test".to_owned(), sql, ..RuleSpec::default() };
+            return Ok(Some(Source { rule, sinks: Vec::new() }));
+        }
+        let Some(path) = &self.file else { return Ok(None) };
+        let source = self.parse(path, &read_file(path)?);
+        source.map(Some).with_context(|| path.display().to_string())
+    }
+
+    pub(super) async fn applied(&self, session: &Session) -> Result<Source> {
+        let name = self.name.as_deref().unwrap_or_default();
+        let rule: MqttRule = session.get(name).await?.with_context(|| {
+            format!("namespace {} has no MqttRule {name:?}; -f reads a file", session.namespace)
+        })?;
+        let mut sinks = session.list::<MqttSink>("").await?;
+        sinks.retain(|sink| sink.spec.cluster_ref.name == rule.spec.cluster_ref.name);
+        Ok(Source { rule: rule_spec(&rule), sinks: sinks.iter().map(sink_spec).collect() })
+    }
+
+    fn parse(&self, path: &Path, bytes: &[u8]) -> Result<Source> {
+        let text = str::from_utf8(bytes).context("the file is not UTF-8")?;
+        let text = text.trim_start_matches('\u{feff}');
+        let (mut rules, sinks) =
+            if path.extension().is_some_and(|end| end.eq_ignore_ascii_case("toml")) {
+                let config = RawConfig::parse(text)?;
+                (config.rules, config.sinks)
+            } else {
+                // A snippet could quote a Secret of the same file.
+                let documents: Vec<Value> = serde_saphyr::from_multiple(text)
+                    .map_err(|error| anyhow!("invalid YAML: {}", error.without_snippet()))?;
+                (specs(&documents, rule_spec)?, specs(&documents, sink_spec)?)
+            };
+        ensure!(!rules.is_empty(), "the file has no MqttRule and no [[rule]]");
+        let names = rules.iter().map(|rule| &*rule.name).collect::<Vec<_>>().join(", ");
+        rules.retain(|rule| self.name.as_ref().is_none_or(|name| *name == rule.name));
+        let Ok([rule]) = <[_; 1]>::try_from(rules) else {
+            bail!("name one of the file's rules: {names}")
+        };
+        Ok(Source { rule, sinks })
+    }
+}
+
+/// The objects of one kind, also those in a List. They are checked as the API server checks them.
+fn specs<K: Kind + CustomResourceExt, S>(documents: &[Value], spec: fn(&K) -> S) -> Result<Vec<S>> {
+    let (kind, admission) = (K::kind(&()), Admission::of::<K>());
+    let objects = documents.iter().flat_map(|document| {
+        document["items"].as_array().map_or(std::slice::from_ref(document), Vec::as_slice)
+    });
+    let admitted = objects.filter(|object| object["kind"] == *kind).map(|object| {
+        admission.admit(object, None).map(|object| spec(&object)).map_err(|refusals| {
+            let refusals: Vec<_> =
+                refusals.iter().map(|one| format!("{}: {}", one.path, one.message)).collect();
+            anyhow!("{kind} {}: {}", object["metadata"]["name"], refusals.join("; "))
+        })
+    });
+    admitted.collect()
+}
