@@ -185,3 +185,39 @@
   series: ['0 identity_breaker_open{source="db"} 1x20', '0 identity_failures_total{source="db"} 0 5x19']
   minute: 10
   quiet: [MqttIdentitySourceDown]
+
+- name: one broker can't reach a target, and small messages pile up
+  series:
+    - 0 integration_up{kind="rule",name="hot"} 0x9
+    - 1 integration_up{kind="rule",name="hot"} 1x9
+    - 0,1 integration_queue_messages{kind="rule",name="hot"} 60x9
+    - 0,1 integration_queue_messages_max{kind="rule",name="hot"} 100x9
+    - 0,1 integration_dropped_total{kind="rule",name="hot"} 0x9
+  minute: 6
+  fires: [MqttIntegrationDown, MqttIntegrationQueueFilling]
+  quiet: [MqttIntegrationDropping]
+- name: large messages fill a queue, and one is dropped
+  series:
+    - 0,1 integration_queue_messages{kind="rule",name="hot"} 2x9
+    - 0,1 integration_queue_messages_max{kind="rule",name="hot"} 100x9
+    - 0,1 integration_queue_bytes{kind="rule",name="hot"} 99x9
+    - 0,1 integration_queue_bytes_max{kind="rule",name="hot"} 100x9
+    - 0,1 integration_dropped_total{kind="rule",name="hot"} 0 0 1x7
+  minute: 6
+  fires: [MqttIntegrationQueueFilling, MqttIntegrationDropping]
+- name: dead letters overflow
+  series:
+    - 0,1 integration_dead_letters{kind="rule",name="hot"} 9x9
+    - 0,1 integration_dead_letters_dropped_total{kind="rule",name="hot"} 0+1x9
+  minute: 6
+  fires: [MqttDeadLetters, MqttIntegrationDropping]
+- name: a short outage, replayed dead letters, and a restarted broker that counts old drops again
+  series:
+    - 0,1 integration_up{kind="rule",name="hot"} 1x3 0x5
+    - 0,1 integration_queue_messages{kind="rule",name="hot"} 40x9
+    - 0,1 integration_queue_messages_max{kind="rule",name="hot"} 100x9
+    - 0,1 integration_dead_letters{kind="rule",name="hot"} 9x3 0x5
+    - 0 integration_dropped_total{kind="rule",name="hot"} 7x9
+    - 1 integration_dropped_total{kind="rule",name="hot"} 7 7 0 7x6
+  minute: 6
+  quiet: [MqttIntegrationDown, MqttIntegrationQueueFilling, MqttIntegrationDropping, MqttDeadLetters]

@@ -175,6 +175,7 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     let source = "  authentication: [{name: staff, jwt: {sharedSecretRef: {name: signing}}}]\n";
     std::fs::write(&file, std::fs::read_to_string(&file)? + source)?;
     std::fs::write(manifests.join("secret.yaml"), secret(SIGNING_KEY).to_string())?;
+    std::fs::write(manifests.join("rule.yaml"), crate::plugin::RULE)?;
     let _turn = turn();
     let (operator, address) = (binaries().join("mqtt-operator"), free_address()?);
     let up = LocalUp::start_with(&operator, &manifests, &state, &["--http-listen", &address])?;

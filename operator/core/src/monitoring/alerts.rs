@@ -73,6 +73,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
         + "{{ with $labels.pod }}, broker {{ . }}{{ end }}"
         + "{{ with $labels.certificate }}, {{ . }} certificate{{ end }}"
         + "{{ with $labels.source }}, source {{ . }}{{ end }}"
+        + "{{ with $labels.kind }}, {{ . }} {{ $labels.name }}{{ end }}"
         + "{{ with $labels.reason }}, reason {{ . }}{{ end }}";
     let mut alerts = Vec::new();
     if subject.is_founded {
@@ -84,6 +85,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     alerts.extend(disk(subject.volume_bytes));
     alerts.extend(messages());
     alerts.push(sources());
+    alerts.extend(integrations());
     let rules = alerts.into_iter().map(|alert| {
         let expression =
             alert.expression.replace("$brokers", &brokers).replace("$cluster", &cluster);
@@ -296,4 +298,48 @@ fn sources() -> Alert {
         pending_seconds: 2 * MINUTE,
         summary: "A source of identity keeps failing, so its users can't log in.",
     }
+}
+
+/// Every broker reports the same queues, so each rule or bridge fires once.
+fn integrations() -> [Alert; 4] {
+    let series = |name: &str| format!("mqtt_broker_integration_{name}{{$brokers}}");
+    let half_full =
+        |name: &str| format!("{} / {} > 0.5", series(name), series(&format!("{name}_max")));
+    // A restarted broker may report an older count while it catches up, which `increase` of its own
+    // series would take for new drops.
+    let rises = |name: &str| format!("delta(max by (kind, name) ({})[15m:1m]) > 0", series(name));
+    [
+        Alert {
+            name: "MqttIntegrationDown",
+            severity: WARNING,
+            expression: format!("min by (kind, name) ({}) == 0", series("up")),
+            pending_seconds: 5 * MINUTE,
+            summary: "A rule, sink or bridge can't deliver, so its messages wait.",
+        },
+        Alert {
+            name: "MqttIntegrationQueueFilling",
+            severity: WARNING,
+            expression: format!(
+                "max by (kind, name) ({} or {})",
+                half_full("queue_messages"),
+                half_full("queue_bytes"),
+            ),
+            pending_seconds: MINUTE,
+            summary: "The queue of a rule or bridge is over half full. A full one drops messages.",
+        },
+        Alert {
+            name: "MqttIntegrationDropping",
+            severity: CRITICAL,
+            expression: ["dropped_total", "dead_letters_dropped_total"].map(rises).join(" or "),
+            pending_seconds: MINUTE,
+            summary: "A rule or bridge has dropped messages or dead letters from a full queue.",
+        },
+        Alert {
+            name: "MqttDeadLetters",
+            severity: WARNING,
+            expression: format!("max by (kind, name) ({}) > 0", series("dead_letters")),
+            pending_seconds: 5 * MINUTE,
+            summary: "A rule or bridge keeps refused messages until you replay or discard them.",
+        },
+    ]
 }

@@ -4,8 +4,8 @@
 
 use super::dashboards::{Dashboard, Panel, Variable};
 
-/// The dashboards about clusters: the whole, one broker, clients and rights.
-pub const OF_CLUSTERS: [Dashboard; 3] = [CLUSTER, BROKER, CLIENTS];
+/// The dashboards about clusters: the whole, one broker, clients and rights, rules and bridges.
+pub const OF_CLUSTERS: [Dashboard; 4] = [CLUSTER, BROKER, CLIENTS, INTEGRATIONS];
 
 const NAMESPACES: Variable =
     Variable { name: "namespace", series: "mqtt_broker_build_info", label: "namespace", regex: "" };
@@ -305,6 +305,91 @@ pub const OPERATOR: Dashboard = Dashboard {
             "ops",
             "{{change}}",
             "sum by (change) (rate(mqtt_operator_policy_records_sent_total{$here}[$rate]))",
+        ),
+    ],
+};
+
+const INTEGRATIONS: Dashboard = Dashboard {
+    name: "rules",
+    title: "Rules and bridges",
+    variables: &[NAMESPACES, CLUSTERS],
+    selector: ALL_BROKERS,
+    stats: &[
+        Panel(
+            "Not delivering",
+            "none",
+            "",
+            "sum(1 - min by (kind, name) (mqtt_broker_integration_up{$here}))",
+        ),
+        Panel(
+            "Waiting messages",
+            "short",
+            "",
+            "sum(max by (kind, name) (mqtt_broker_integration_queue_messages{$here}))",
+        ),
+        Panel(
+            "Dead letters",
+            "short",
+            "",
+            "sum(max by (kind, name) (mqtt_broker_integration_dead_letters{$here}))",
+        ),
+    ],
+    graphs: &[
+        Panel(
+            "Received",
+            "mps",
+            "{{kind}} {{name}}",
+            "sum by (kind, name) (rate(mqtt_broker_integration_received_total{$here}[$rate]))",
+        ),
+        Panel(
+            "Delivered",
+            "mps",
+            "{{kind}} {{name}}",
+            "sum by (kind, name) (rate(mqtt_broker_integration_delivered_total{$here}[$rate]))",
+        ),
+        Panel(
+            "Refused for good",
+            "mps",
+            "{{kind}} {{name}}",
+            "sum by (kind, name) (rate(mqtt_broker_integration_failed_total{$here}[$rate]))",
+        ),
+        Panel(
+            "Queue use, by messages",
+            "percentunit",
+            "{{kind}} {{name}}",
+            "max by (kind, name) (mqtt_broker_integration_queue_messages{$here} \
+             / mqtt_broker_integration_queue_messages_max{$here})",
+        ),
+        Panel(
+            "Queue use, by bytes",
+            "percentunit",
+            "{{kind}} {{name}}",
+            "max by (kind, name) (mqtt_broker_integration_queue_bytes{$here} \
+             / mqtt_broker_integration_queue_bytes_max{$here})",
+        ),
+        Panel(
+            "Oldest waiting message",
+            "s",
+            "{{kind}} {{name}}",
+            "max by (kind, name) (mqtt_broker_integration_queue_oldest_age_seconds{$here})",
+        ),
+        Panel(
+            "Dropped so far",
+            "short",
+            "{{kind}} {{name}}",
+            "max by (kind, name) (mqtt_broker_integration_dropped_total{$here})",
+        ),
+        Panel(
+            "Retries",
+            "ops",
+            "{{kind}} {{name}}",
+            "sum by (kind, name) (rate(mqtt_broker_integration_retries_total{$here}[$rate]))",
+        ),
+        Panel(
+            "Target is up",
+            "none",
+            "{{kind}} {{name}}",
+            "min by (kind, name) (mqtt_broker_integration_up{$here})",
         ),
     ],
 };
