@@ -127,12 +127,19 @@ fn inner<'t, 's>(token: &'t Token<&'s str>) -> Vec<&'t [Token<&'s str>]> {
 
 /// An upper bound on the depth of the syntax tree. It checks the definitions on the way.
 fn height(tokens: &[Token<&str>]) -> Result<usize> {
-    let own = tokens.iter().filter(|token| token.0 != ":").count();
+    let weight = |token: &Token<&str>| match token.0 {
+        ":" | "then" | "else" | "end" => 0,
+        // The parser recurses at these, with 10 KiB of stack in a build without optimisation.
+        "-" | "try" | "reduce" | "foreach" | "label" | "def" => 3,
+        "if" => 6,
+        _ => 1,
+    };
+    let own = tokens.iter().map(weight).sum::<usize>().max(tokens.len() / 2);
     let mut tallest = 0;
     for (index, token) in tokens.iter().enumerate().take_while(|_| own <= HEIGHT_MAX) {
         check_definition(&tokens[index..])?;
         // The compiler copies a string that is a key, so strings in strings grow exponentially.
-        let toll = if let Tok::Str(parts) = &token.1 { parts.len() + 48 } else { 2 };
+        let toll = if let Tok::Str(parts) = &token.1 { parts.len() + 48 } else { 4 };
         let inside = inner(token)
             .into_iter()
             .try_fold(0, |most, list| height(list).map(|own| own.max(most)))?;

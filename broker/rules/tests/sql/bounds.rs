@@ -1,0 +1,158 @@
+//! No statement and no message can crash a rule or keep it busy for ever.
+
+use broker_rules::{Query, Template, Value, function_names};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use crate::{message, outcome, seeded, table, value};
+
+#[test]
+fn deep_nesting_is_refused_and_long_chains_work() {
+    for opening in ["(", "[", "abs(", "- ", "NOT ", "CASE "] {
+        assert!(value(&opening.repeat(5000), b"").contains("at most 64 deep"));
+    }
+    assert_eq!(value(&format!("0{}", "+1".repeat(20_000)), b""), "20000");
+    assert!(value("payload.a", &[b'['; 100_000]).contains("64 levels"));
+}
+
+#[test]
+fn results_cannot_grow_without_bound() {
+    let cases = "
+        pad('', 99999999999) => ! longer than 16 MiB
+        sprintf('~999999999s', 'a') => ! longer than 16 MiB
+        replace(pad('', 9999), ' ', pad('', 9999)) => ! longer than 16 MiB
+        regex_replace(pad('', 9999), ' +', pad('', 9999, 'both', '&')) => ! longer than 16 MiB
+        [1..99999999999] => ! 10000 elements
+    ";
+    table(cases, |expression| value(expression, b""));
+    let bomb = format!("gunzip(concat({}))", ["z"; 60].join(","));
+    assert!(
+        value(&format!("gzip(pad('', 300000)) AS z, {bomb}"), b"").contains("longer than 16 MiB")
+    );
+    assert!(
+        value(&format!("pad('', 999) AS a, {} a", "[a, a] AS a,".repeat(50)), b"")
+            .contains("64 MiB")
+    );
+    assert!(value(&format!("1 AS a, {} a", "[a] AS a,".repeat(99)), b"").contains("64 levels"));
+    let zeros = |count| format!("[{}0]", "0,".repeat(count));
+    assert!(
+        outcome("FOREACH payload FROM 't'", &message(zeros(10_000).as_bytes()))
+            .contains("10000 elements")
+    );
+    assert!(
+        outcome("FOREACH payload DO payload FROM 't'", &message(zeros(9000).as_bytes()))
+            .contains("64 MiB")
+    );
+}
+
+#[test]
+fn a_jq_program_is_stopped_and_sees_only_the_message() {
+    let cases = r#"
+        def f: f; try f catch 1 => ! 64 MiB
+        last(range(1e18)) => ! 64 MiB
+        "a" * 99999999999 => ! 64 MiB
+        "a" | last(recurse(. + .)) => ! 64 MiB
+        .[99999999999] = 1 => ! 64 MiB
+        "a" * 2000000 | _matches(""; "g") => ! 64 MiB
+        last(recurse([.])) => ! 64 levels
+        def f: 1 + f; f => ! recurses too deeply
+        setpath([range(9999) | "a"]; 1) => ! jq():
+        path(last(recurse(.a))) => ! 1024 steps
+        def f(g): def h: f(g | g); h; f(.) => ! calls itself
+        halt => ! halted
+        env => ! not defined
+        $ENV => ! not defined
+        include "a"; . => ! can't load modules
+    "#;
+    table(cases, |program| value(&format!("jq('{program}', null)"), b""));
+}
+
+#[test]
+fn the_largest_jq_programs_fit_the_stack() {
+    let shapes = [
+        ("[", "]"),
+        ("- ", ""),
+        ("try ", ""),
+        (".|", ""),
+        ("1+", ""),
+        ("{a:", "}"),
+        ("", " .a"),
+        ("", " ?"),
+        ("if ", " then 1 end"),
+        ("def f: ", "; f"),
+        ("{\"\\(", ")\"}"),
+        ("first(", ")"),
+    ];
+    for (before, after) in shapes {
+        let refused = (0..300).step_by(14).any(|depth| {
+            value(&format!("jq('{}null{}', null)", before.repeat(depth), after.repeat(depth)), b"")
+                .contains("too large")
+        });
+        assert!(refused, "{before}{after}");
+    }
+}
+
+const ARGUMENTS: &[&str] = &[
+    "0",
+    "1",
+    "-1",
+    "9",
+    "128",
+    "9223372036854775807",
+    "-170141183460469231731687303715884105728",
+    "1e999",
+    "0.5",
+    "''",
+    "'ä'",
+    "'%ä~ä\\ä'",
+    "'second'",
+    "'+1'",
+    "payload",
+    "null",
+    "undefined",
+    "[]",
+    "[1,'a']",
+    "'{\"a\":1}'",
+];
+const PIECES: &[&str] = &[
+    "payload", "qos", ".", "..", "[", "]", "(", ")", "'", "\"", ",", "-", "1", "ä", " AS ", " IN ",
+    "*", "${", "}", " ", "e+",
+];
+const JSON: &[&str] = &[
+    "{", "}", "[", "]", "\"", "\"a\":", ",", "\\", "\\u00e4", "ä", "-", "0", "1", ".", "e+1 ", "+",
+    "true", "\n",
+];
+
+proptest! {
+    #![proptest_config(seeded(4000))]
+
+    #[test]
+    fn no_arguments_make_a_function_panic(
+        name in select(Vec::from_iter(function_names())),
+        arguments in vec(select(ARGUMENTS), 4),
+    ) {
+        for count in 1..=4 {
+            value(&format!("{name}({})", arguments[..count].join(",")), b"\xff\x01");
+        }
+    }
+
+    #[test]
+    fn no_text_makes_a_parser_panic(pieces in vec(select(PIECES), 0..8)) {
+        let text = pieces.concat();
+        value(&text, b"[1]");
+        let _ = (Query::parse(&format!("FOREACH {text}")), Template::parse(&format!("${{{text}}}")));
+    }
+
+    #[test]
+    fn json_is_read_as_serde_json_reads_it(pieces in vec(select(JSON), 0..5)) {
+        let inner = pieces.concat();
+        for text in [format!("[{inner}]"), format!("{{{inner}}}"), format!("\"{inner}\""), inner] {
+            let read = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
+            let ours = Value::from_json(text.as_bytes()).ok().map(|value| read(&value.to_json()));
+            prop_assert_eq!(ours.is_some(), read(&text).is_some(), "{}", text);
+            // serde_json reads the integer -0 as a float.
+            prop_assert!(text.contains("-0") || ours.flatten() == read(&text), "{}", text);
+        }
+    }
+}
