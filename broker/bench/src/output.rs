@@ -37,3 +37,8 @@ impl OutputArgs {
         Ok(())
     }
 }
+
+/// Prints a title, and the head of a Markdown table.
+pub(crate) fn print_head(title: &str, columns: &[&str]) {
+    println!("{title}\n\n| {} |\n|{}", columns.join(" | "), "---|".repeat(columns.len()));
+}

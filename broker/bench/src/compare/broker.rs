@@ -126,7 +126,7 @@ pub(super) fn mosquitto_version(programs: &Programs) -> Result<String> {
 }
 
 /// Debian puts the broker where a user's PATH does not lead.
-pub(super) fn path_with_sbin() -> String {
+pub(crate) fn path_with_sbin() -> String {
     format!("{}:/usr/sbin:/usr/local/sbin", std::env::var("PATH").unwrap_or_default())
 }
 

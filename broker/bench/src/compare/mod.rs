@@ -1,7 +1,7 @@
 //! The comparison: this broker and Mosquitto, started here and driven in turn, as one table.
 
 pub(crate) mod alike;
-mod broker;
+pub(crate) mod broker;
 mod measure;
 mod row;
 mod table;

@@ -16,6 +16,7 @@ use clap::{ValueEnum, value_parser};
 use mqtt_client::{Message, Options, Packet, PacketId, QoS, request};
 
 use crate::brokers::{Brokers, ClusterSettings, loopback, until};
+use crate::output::print_head;
 use crate::process::{binaries, usage};
 use crate::target::{Connection, Target};
 
@@ -138,10 +139,6 @@ impl IdentityArgs {
 /// The CPU time that these processes have used.
 fn cpu(pids: &[u32]) -> Result<Duration> {
     pids.iter().map(|pid| Ok(usage(*pid)?.cpu)).sum()
-}
-
-fn print_head(title: &str, columns: &[&str]) {
-    println!("{title}\n\n| {} |\n|{}", columns.join(" | "), "---|".repeat(columns.len()));
 }
 
 /// A client that publishes a message and waits for one in return.

@@ -18,7 +18,7 @@ const TRY_AGAIN: Duration = Duration::from_millis(5);
 const OPEN_FILES: u64 = 4096;
 
 /// The program, its configuration, and its process.
-pub(super) struct Broker {
+pub(crate) struct Broker {
     program: PathBuf,
     folder: PathBuf,
     address: SocketAddr,
@@ -27,7 +27,7 @@ pub(super) struct Broker {
 
 impl Broker {
     /// Writes its configuration; so many messages may wait in a session.
-    pub(super) fn new(
+    pub(crate) fn new(
         binaries: &Path,
         folder: &Path,
         configuration: &str,
@@ -49,16 +49,22 @@ impl Broker {
         Ok(Self { program, folder: folder.to_owned(), address, process: None })
     }
 
-    pub(super) const fn address(&self) -> SocketAddr {
+    /// Adds lines to the end of its configuration, which is the table `[sessions]`.
+    pub(crate) fn append(&self, lines: &str) -> Result<()> {
+        let path = self.folder.join("broker.toml");
+        Ok(std::fs::write(&path, std::fs::read_to_string(&path)? + lines)?)
+    }
+
+    pub(crate) const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    pub(super) fn pid(&self) -> Result<u32> {
+    pub(crate) fn pid(&self) -> Result<u32> {
         self.process.as_ref().map(Child::id).context("the broker does not run")
     }
 
     /// Starts it and waits until it has let a client in.
-    pub(super) fn start(&mut self) -> Result<()> {
+    pub(crate) fn start(&mut self) -> Result<()> {
         let _ = raise_open_files(OPEN_FILES);
         let log = std::fs::OpenOptions::new()
             .create(true)
@@ -101,7 +107,7 @@ impl Broker {
     }
 
     /// Waits until it has no more to do.
-    pub(super) fn settle(&self, within: Duration) -> Result<()> {
+    pub(crate) fn settle(&self, within: Duration) -> Result<()> {
         let deadline = Instant::now() + within;
         let mut before = usage(self.pid()?)?.cpu;
         loop {

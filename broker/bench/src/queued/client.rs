@@ -21,7 +21,7 @@ const WINDOW: u16 = 1000;
 const WRITE_BYTES: usize = 64 << 10;
 
 /// A connection.
-pub(super) struct Client {
+pub(crate) struct Client {
     connection: BlockingConnection<TcpStream>,
     payload: Vec<u8>,
     next_id: PacketId,
@@ -30,7 +30,7 @@ pub(super) struct Client {
 
 impl Client {
     /// Connects; a session that is kept is gone on with.
-    pub(super) fn connect(address: SocketAddr, client_id: &str, is_kept: bool) -> Result<Self> {
+    pub(crate) fn connect(address: SocketAddr, client_id: &str, is_kept: bool) -> Result<Self> {
         let stream = TcpStream::connect(address).context("connect")?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(SILENCE_MAX))?;
@@ -40,7 +40,7 @@ impl Client {
         Ok(Self { connection, payload: Vec::new(), next_id: PacketId::MIN, unacknowledged: 0 })
     }
 
-    pub(super) fn subscribe(&mut self, filter: &str) -> Result<()> {
+    pub(crate) fn subscribe(&mut self, filter: &str) -> Result<()> {
         let out = self.connection.output();
         request::subscribe(V311, PacketId::MIN, &[filter], QoS::AtLeastOnce, out)?;
         let code = self.connection.receive()?.suback()?.iter().next();
@@ -49,12 +49,22 @@ impl Client {
     }
 
     /// Publishes a message of QoS 1 with a number; waits while the window is full.
-    pub(super) fn publish(&mut self, topic: &str, bytes: usize, number: u64) -> Result<()> {
+    pub(crate) fn publish(&mut self, topic: &str, bytes: usize, number: u64) -> Result<()> {
+        self.payload.resize(bytes.max(Stamp::BYTES), b'x');
+        Stamp { sent_nanos: 0, sequence: number, publisher: 0 }.write(&mut self.payload);
+        self.send(topic)
+    }
+
+    /// The same with a given payload.
+    pub(crate) fn publish_text(&mut self, topic: &str, payload: String) -> Result<()> {
+        self.payload = payload.into_bytes();
+        self.send(topic)
+    }
+
+    fn send(&mut self, topic: &str) -> Result<()> {
         while self.unacknowledged >= WINDOW {
             self.take_acknowledgement()?;
         }
-        self.payload.resize(bytes.max(Stamp::BYTES), b'x');
-        Stamp { sent_nanos: 0, sequence: number, publisher: 0 }.write(&mut self.payload);
         let message = Message::new(topic, &self.payload, QoS::AtLeastOnce);
         request::publish(V311, self.next_id, message, self.connection.output())?;
         self.next_id = self.next_id.next();
@@ -65,7 +75,7 @@ impl Client {
         Ok(())
     }
 
-    pub(super) fn wait_for_acknowledgements(&mut self) -> Result<()> {
+    pub(crate) fn wait_for_acknowledgements(&mut self) -> Result<()> {
         while self.unacknowledged > 0 {
             self.take_acknowledgement()?;
         }
@@ -78,8 +88,15 @@ impl Client {
         Ok(())
     }
 
+    /// Takes a message of QoS 0, and returns its topic.
+    pub(crate) fn next_topic(&mut self) -> Result<String> {
+        let packet = self.connection.receive()?.packet()?;
+        let Packet::Publish(publish) = packet else { bail!(Error::unexpected(&packet)) };
+        Ok(publish.topic.to_string())
+    }
+
     /// Takes the messages 0 to `count` of a session, in that order.
-    pub(super) fn fetch(&mut self, count: usize, bytes: usize) -> Result<()> {
+    pub(crate) fn fetch(&mut self, count: usize, bytes: usize) -> Result<()> {
         for expected in 0..count as u64 {
             let packet = self.connection.receive()?.packet()?;
             let Packet::Publish(publish) = packet else { bail!(Error::unexpected(&packet)) };

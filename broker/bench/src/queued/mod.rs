@@ -1,8 +1,8 @@
 //! Messages that wait for sessions whose clients are away: what they take of memory and disk, and how soon a broker that was
 //! killed serves again.
 
-mod broker;
-mod client;
+pub(crate) mod broker;
+pub(crate) mod client;
 
 use std::fmt;
 use std::path::PathBuf;

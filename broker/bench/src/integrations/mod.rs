@@ -1,0 +1,137 @@
+//! The figures of rules, sinks and bridges.
+
+mod bridge;
+mod consumer;
+mod rules;
+mod sinks;
+mod stores;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use clap::{ValueEnum, value_parser};
+
+use crate::process::{binaries, usage};
+use crate::queued::broker::Broker;
+use crate::queued::client::Client;
+use crate::tally::median;
+
+/// How long messages may take to arrive, or a broker to come to rest.
+const WITHIN: Duration = Duration::from_secs(120);
+/// The topic of the messages.
+const TOPIC: &str = "devices/pump-17/telemetry";
+/// The filter that rules and subscribers use for it.
+const FILTER: &str = "devices/+/telemetry";
+
+/// Measures rules that write to PostgreSQL and Kafka, a bridge, and what rules add to a message.
+///
+/// It starts its own brokers and servers on loopback, counts the messages at their target, and prints Markdown tables. A server
+/// that is not installed is left out.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Examples:
+  mqtt-bench integrations
+  mqtt-bench integrations postgresql --messages 1000000 --rounds 1")]
+pub struct IntegrationsArgs {
+    /// The parts to measure; default: all.
+    #[arg(value_enum)]
+    parts: Vec<Part>,
+    /// The folder with mqtt-broker; default: that of this program.
+    #[arg(long, value_name = "FOLDER")]
+    binaries: Option<PathBuf>,
+    /// Messages in a round.
+    #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(100..=1_000_000))]
+    messages: u32,
+    /// Rounds. The rows of a table take turns, and the median counts.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
+    rounds: u32,
+    /// Mosquitto's program.
+    #[arg(long, default_value = "mosquitto", value_name = "PROGRAM")]
+    mosquitto: PathBuf,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// From PUBLISH to a row, beside a consumer; and the memory of messages that wait.
+    Postgresql,
+    /// From PUBLISH to a record, beside a consumer.
+    Kafka,
+    /// A bridge, beside Mosquitto's.
+    Bridge,
+    /// The cost of a message with 0, 1 and 100 rules.
+    Rules,
+}
+
+/// `mqtt-bench integrations`.
+///
+/// # Errors
+/// A broker does not start, or a message does not arrive.
+pub fn main(args: &IntegrationsArgs) -> Result<()> {
+    for part in if args.parts.is_empty() { Part::value_variants() } else { &args.parts } {
+        match part {
+            Part::Postgresql => sinks::postgresql(args),
+            Part::Kafka => sinks::kafka(args),
+            Part::Bridge => bridge::run(args),
+            Part::Rules => rules::run(args),
+        }?;
+        println!();
+    }
+    Ok(())
+}
+
+/// A broker, and the folder that is removed after it.
+struct Dunlin {
+    broker: Broker,
+    _folder: tempfile::TempDir,
+}
+
+impl IntegrationsArgs {
+    /// Starts a broker with these top-level `keys` and further `tables`.
+    fn dunlin(&self, keys: &str, tables: &str) -> Result<Dunlin> {
+        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let binaries = binaries(self.binaries.as_deref())?;
+        let mut broker = Broker::new(&binaries, folder.path(), keys, self.messages as usize)?;
+        broker.append(tables)?;
+        broker.start()?;
+        Ok(Dunlin { broker, _folder: folder })
+    }
+
+    /// Measures the rows in turn, and returns the medians of each row's figures.
+    fn in_turn<R, const N: usize>(
+        &self,
+        rows: &[R],
+        measure: impl Fn(&R) -> Result<[f64; N]>,
+    ) -> Result<Vec<[f64; N]>> {
+        let round = |_| rows.iter().map(&measure).collect::<Result<Vec<_>>>();
+        let rounds = (0..self.rounds).map(round).collect::<Result<Vec<_>>>()?;
+        let middle = |row: usize, figure: usize| {
+            median(&Vec::from_iter(rounds.iter().map(|round| round[row][figure])))
+        };
+        Ok((0..rows.len()).map(|row| std::array::from_fn(|figure| middle(row, figure))).collect())
+    }
+}
+
+/// Publishes readings in JSON, numbered from 1, and waits for the acknowledgements.
+fn publish(broker: SocketAddr, messages: u32) -> Result<()> {
+    let mut client = Client::connect(broker, "pump-17", false)?;
+    for n in 1..=messages {
+        client.publish_text(
+            TOPIC,
+            format!(r#"{{"n":{n},"temperature":51.5,"pressure":1013,"state":"running"}}"#),
+        )?;
+    }
+    client.wait_for_acknowledgements()
+}
+
+/// Messages a second during `work`, and the CPU-µs of process `pid` for each.
+fn timed(pid: u32, messages: u32, work: impl FnOnce() -> Result<()>) -> Result<[f64; 2]> {
+    let (before, start) = (usage(pid)?.cpu, Instant::now());
+    work()?;
+    let rate = f64::from(messages) / start.elapsed().as_secs_f64();
+    Ok([rate, micros_each(usage(pid)?.cpu.saturating_sub(before), messages)])
+}
+
+fn micros_each(cpu: Duration, messages: u32) -> f64 {
+    cpu.as_secs_f64() * 1e6 / f64::from(messages)
+}
