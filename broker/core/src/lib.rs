@@ -9,6 +9,7 @@ pub mod codec;
 mod connection;
 pub mod durable_sessions;
 pub mod engine;
+pub mod feed;
 pub mod forward;
 pub mod interest;
 pub mod memory_budget;

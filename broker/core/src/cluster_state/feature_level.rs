@@ -11,7 +11,7 @@
 pub const FEATURE_LEVEL_FIRST: u16 = 1;
 
 /// Highest level that this broker knows.
-pub const FEATURE_LEVEL_MAX: u16 = 4;
+pub const FEATURE_LEVEL_MAX: u16 = 5;
 
 /// Something that a cluster does only once all of its members know it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +36,8 @@ pub enum Feature {
     OwnedRecords,
     /// A session may belong to a user of an outside source of identity.
     OutsideIdentities,
+    /// The state holds the queues of rules and bridges.
+    Feeds,
 }
 
 impl Feature {
@@ -46,6 +48,7 @@ impl Feature {
             Self::StreamedSnapshots | Self::PublishAnywhere | Self::CurrentRetainedOnly => 2,
             Self::Claims | Self::BridgeStateWills | Self::DatedCertificates => 3,
             Self::OwnedRecords | Self::OutsideIdentities => 4,
+            Self::Feeds => 5,
         }
     }
 

@@ -101,7 +101,10 @@ impl<'a> Applying<'a> {
             now,
             limits,
             context,
-            applied: SessionBatchResult::default(),
+            applied: SessionBatchResult {
+                lists_undelivered: store.feeds().want(super::UNDELIVERED_TOPIC),
+                ..SessionBatchResult::default()
+            },
         }
     }
 
@@ -141,6 +144,7 @@ impl<'a> Applying<'a> {
         let outcomes = self.applied.outcomes.clone();
         self.control.totals.operations += outcomes.len() as u64;
         self.store.publish_totals(&self.control);
+        self.control.woken.drain(..).for_each(std::task::Waker::wake);
         if let Some(proposer) = self.control.proposers.get_mut(&self.origin.node) {
             proposer.outcomes.insert(self.origin.seq, outcomes);
         }
@@ -170,23 +174,18 @@ impl<'a> Applying<'a> {
             }
             Operation::Publish { publisher, shards, groups, is_retained, message } => {
                 let groups = groups.into_iter().map(next_of).collect();
-                self.publish(
-                    publisher,
-                    Receivers { shards, groups, served: None },
-                    is_retained,
-                    message,
-                )
+                let receivers = Receivers { shards, groups, served: None };
+                self.publish(publisher, receivers, is_retained, message, None)
             }
-            Operation::PublishShared { publisher, shards, groups, is_retained, message } => self
-                .publish(
-                    publisher,
-                    Receivers { shards, groups, served: None },
-                    is_retained,
-                    message,
-                ),
+            Operation::PublishShared { publisher, shards, groups, is_retained, message } => {
+                let receivers = Receivers { shards, groups, served: None };
+                self.publish(publisher, receivers, is_retained, message, None)
+            }
+            Operation::PublishStamped(form) => self.publish_stamped(form),
+            Operation::Feed(operation) => self.change_feeds(operation),
             Operation::PublishAnywhere { publisher, served, groups, is_retained, message } => {
                 let receivers = Receivers { shards: ALL_SHARDS, groups, served: Some(&served) };
-                self.publish(publisher, receivers, is_retained, message)
+                self.publish(publisher, receivers, is_retained, message, None)
             }
             Operation::Acknowledge { session, seqs } => self.with_current(session, |record| {
                 seqs.iter().for_each(|seq| {

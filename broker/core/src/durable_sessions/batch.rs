@@ -102,4 +102,6 @@ pub enum OperationOutcome {
     Stale,
     /// The bytes are no operation.
     Malformed,
+    /// The operation names a feed that does not exist. Since feature level 5.
+    NoFeed,
 }

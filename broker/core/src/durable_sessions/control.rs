@@ -87,6 +87,8 @@ pub(super) struct Control {
     pub(super) totals: SessionTotals,
     /// Sessions whose clients are connected, by process.
     pub(super) held: BTreeMap<(NodeId, u64), u64>,
+    /// Members of feeds that are woken at the end of the batch.
+    pub(super) woken: Vec<std::task::Waker>,
 }
 
 impl Control {

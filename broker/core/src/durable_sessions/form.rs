@@ -4,7 +4,7 @@ use serde::de::Deserializer;
 use serde::ser::Serializer;
 use serde::{Deserialize, Serialize};
 
-use crate::router::Message;
+use crate::router::{Message, decode_at_rest};
 use crate::types::{Millis, QoS};
 
 /// A message as it stands in an operation.
@@ -37,6 +37,16 @@ impl<'a> MessageForm<'a> {
     #[must_use]
     pub fn message(&self) -> Message {
         Message::from_frame(self.qos, self.retain, self.expires_at, self.frame)
+    }
+
+    /// The message with other bytes before its frame.
+    pub(super) fn behind(&self, prefix: &[u8]) -> Message {
+        Message::from_frame(self.qos, self.retain, self.expires_at, [prefix, self.frame].concat())
+    }
+
+    /// The Topic Name; `None` if the frame holds no valid PUBLISH.
+    pub(super) fn topic(&self) -> Option<&'a str> {
+        decode_at_rest(self.frame).map(|publish| publish.topic)
     }
 }
 

@@ -126,6 +126,7 @@ impl Applying<'_> {
 
     /// Sessions whose connections went with a process.
     pub(super) fn process_gone(&mut self, is_gone: impl Fn(&SessionHolder) -> bool) {
+        self.dismiss_members(&is_gone);
         for number in 0..SHARDS {
             let gone: Vec<(SessionKey, Option<SessionHolder>)> = {
                 let shard = self.store.shard_at(number);

@@ -19,6 +19,7 @@ mod batch;
 mod control;
 mod delayed;
 mod expire;
+mod feeds;
 mod form;
 mod index;
 mod inspect;
@@ -31,6 +32,7 @@ mod sessions;
 mod snapshot;
 mod store;
 mod totals;
+mod undelivered;
 
 #[cfg(test)]
 mod claims_test;
@@ -42,13 +44,16 @@ mod property_test;
 mod testing;
 
 pub use ages::{OldestQueued, QueueAges};
+pub use undelivered::{Loss, UNDELIVERED_TOPIC, Undelivered};
 pub use applied::{ApplyContext, Drops, LiveAudience, LiveMessage, Ready, SessionBatchResult};
 pub use batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 pub use control::{AwayTotals, SessionTotals};
+pub use feeds::{FeedCursor, FeedOperation, FeedStore, Standing};
 pub use form::{MessageForm, WillForm};
 pub use index::{DurableGroup, DurableRoute};
 pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
+    StampedForm,
 };
 pub use person::QueueSearch;
 pub use record::Outbound;

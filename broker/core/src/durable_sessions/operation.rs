@@ -2,9 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::feeds::FeedOperation;
 use super::form::{MessageForm, WillForm};
 #[cfg(doc)]
 use crate::cluster_state::Feature;
+use crate::feed::Stamp;
 use crate::session::SubscriptionState;
 use crate::types::{Claim, NodeId, PacketId, QoS, SubscriptionId};
 
@@ -298,6 +300,30 @@ pub enum Operation<'a> {
         /// The numbers of the messages.
         seqs: Vec<u64>,
     },
+    /// A change of feeds. With [`Feature::Feeds`].
+    Feed(#[serde(borrow)] FeedOperation<'a>),
+    /// As `PublishShared` or `PublishAnywhere`, and for the matching feeds. With [`Feature::Feeds`].
+    PublishStamped(#[serde(borrow)] StampedForm<'a>),
+}
+
+/// A message of QoS 1 or 2 for sessions and feeds. One commit gives it to both.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct StampedForm<'a> {
+    /// The durable session that publishes it; `None` for others.
+    #[serde(borrow)]
+    pub publisher: Option<PublisherForm<'a>>,
+    /// Shards with matching sessions, as bits.
+    pub shards: u16,
+    /// One member of each gets the message.
+    pub groups: Vec<GroupForm<'a>>,
+    /// If given, every other matching group gets the message too, except these.
+    pub served: Option<Vec<&'a str>>,
+    /// Whether the message becomes its topic's retained one, or takes that away.
+    pub is_retained: bool,
+    /// Where it comes from.
+    pub stamp: Stamp,
+    /// The message.
+    pub message: MessageForm<'a>,
 }
 
 impl Operation<'_> {

@@ -26,7 +26,7 @@ pub struct QueueSearch {
     pub found: Found,
     /// Encoded operations that remove them.
     pub withdrawals: Vec<u8>,
-    /// `None` after the last shard.
+    /// `None` after the last shard and the feeds.
     pub next: Option<PersonStep>,
 }
 
@@ -69,10 +69,10 @@ impl SessionStore {
         client_id: &str,
         seq: u64,
     ) -> Result<QueueSearch, MessageLost> {
-        let mut search = QueueSearch::default();
         if number >= SHARDS {
-            return Ok(search);
+            return self.feeds().search(person, client_id, seq);
         }
+        let mut search = QueueSearch::default();
         let (mut key, mut seq, mut work, mut bytes) = (client_id.to_owned(), seq, 0, 0);
         while work < STEP_WORK && bytes < STEP_BYTES {
             let (shard, mut waiting) = (self.shard_at(number), Vec::new());

@@ -9,11 +9,12 @@ use super::apply::{Applying, next_of};
 use super::batch::{BatchOrigin, OperationOutcome};
 use super::form::MessageForm;
 use super::index::{DurableRoute, Member};
-use super::operation::{GroupForm, PublisherForm, SessionRef};
+use super::operation::{GroupForm, PublisherForm, SessionRef, StampedForm};
 use super::record::{Entry, StoredWill};
 use super::sessions::{Incoming, KeepCount};
 use super::{SHARDS, SessionKey};
 use crate::cluster_state::Feature;
+use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::retained::RetainedChange;
 use crate::router::Message;
 use crate::stored::StoredMessage;
@@ -46,20 +47,33 @@ pub(super) struct Receivers<'a> {
 }
 
 impl Applying<'_> {
-    /// Puts a message into the queues of its receivers.
+    pub(super) fn publish_stamped(&mut self, form: StampedForm<'_>) -> OperationOutcome {
+        let StampedForm { publisher, shards, groups, served, is_retained, stamp, message } = form;
+        let receivers = Receivers { shards, groups, served: served.as_deref() };
+        self.publish(publisher, receivers, is_retained, message, Some(stamp))
+    }
+
+    /// Puts a message into the queues of its receivers, and with a stamp into those of feeds.
     pub(super) fn publish(
         &mut self,
         publisher: Option<PublisherForm<'_>>,
         receivers: Receivers<'_>,
         is_retained: bool,
         form: MessageForm<'_>,
+        stamp: Option<Stamp>,
     ) -> OperationOutcome {
         if let Some(outcome) = self.check_publisher(publisher.as_ref()) {
             return outcome;
         }
+        let Some(topic) = form.topic() else { return OperationOutcome::Malformed };
+        let is_for_feeds_only =
+            stamp.is_some() && !is_retained && receivers.shards == 0 && receivers.groups.is_empty();
+        let is_fed = stamp.is_some_and(|stamp| self.offer(topic, form, stamp));
+        if is_for_feeds_only {
+            self.remember_inbound(publisher);
+            return OperationOutcome::Done;
+        }
         let message = Arc::new(form.message());
-        let Some(publish) = message.publish() else { return OperationOutcome::Malformed };
-        let topic = publish.topic;
         if is_retained && !self.retain(&message) {
             return OperationOutcome::Full;
         }
@@ -75,7 +89,7 @@ impl Applying<'_> {
             None => groups,
         };
         let kept = self.keep(&stored, topic, from, shards, &groups);
-        if kept.sessions == 0 && kept.full > 0 && !is_retained {
+        if kept.sessions == 0 && kept.full > 0 && !is_retained && !is_fed {
             return OperationOutcome::Full;
         }
         self.remember_inbound(publisher);
@@ -137,11 +151,7 @@ impl Applying<'_> {
             kept.full = 1;
         } else {
             for number in (0..SHARDS).filter(|number| shards & 1 << number != 0) {
-                let applied = &mut self.applied;
-                let one = self.store.shard_at(number).publish(incoming, |holder, client_id| {
-                    applied.note(holder, client_id);
-                });
-                kept.add(one);
+                kept.add(self.store.shard_at(number).publish(incoming, &mut self.applied));
             }
             self.count_kept(kept, bytes);
             for group in groups {
@@ -213,9 +223,7 @@ impl Applying<'_> {
             let Some(entry) = shared_entry(incoming, key, member) else { continue };
             let applied = &mut self.applied;
             let mut shard = self.store.shard(session.as_str());
-            let one = shard.give(session.as_str(), entry, incoming, |holder, client_id| {
-                applied.note(holder, client_id);
-            });
+            let one = shard.give(session.as_str(), entry, incoming, applied);
             drop(shard);
             self.count_kept(one, incoming.message.bytes() as u64);
             if one.sessions > 0 {
@@ -267,9 +275,7 @@ impl Applying<'_> {
         let entry = Entry::new(message.clone(), qos, retain).by(ids, None);
         let applied = &mut self.applied;
         let mut shard = self.store.shard(session.client_id);
-        let kept = shard.give(session.client_id, entry, &incoming, |holder, client_id| {
-            applied.note(holder, client_id);
-        });
+        let kept = shard.give(session.client_id, entry, &incoming, applied);
         drop(shard);
         self.count_kept(kept, bytes);
         self.count_full(kept.full);
@@ -308,11 +314,32 @@ impl Applying<'_> {
             return;
         }
         let Ok(message) = Message::new(&publish, expires_at) else { return };
-        let message = Arc::new(message);
-        if publish.retain {
-            self.retain(&message);
+        if !publish.topic.starts_with(EVENTS_PREFIX) && self.store.feeds().want(publish.topic) {
+            let stamp = Stamp::of(self.now, client_id.as_str(), username.as_deref());
+            self.offer(publish.topic, MessageForm::of(&message), stamp);
         }
-        let message = StoredMessage::new(message);
+        self.distribute(client_id, &Arc::new(message));
+    }
+
+    /// Publishes the message of a rule or a bridge.
+    pub(super) fn publish_for_member(
+        &mut self,
+        form: MessageForm<'_>,
+        stamp: Stamp,
+    ) -> OperationOutcome {
+        let is_open = |topic: &&str| !self.is_reserved(topic) && !topic.starts_with(EVENTS_PREFIX);
+        let Some(topic) = form.topic().filter(is_open) else { return OperationOutcome::Malformed };
+        // No client has U+0000 in its identifier, so No Local holds this message back from nobody.
+        let client_id = ClientId::new(&format!("\0{}", stamp.client_id));
+        self.offer(topic, form, stamp);
+        self.distribute(client_id, &Arc::new(form.message()))
+    }
+
+    /// Retains a message if it asks for that, and gives it to all subscribers.
+    fn distribute(&mut self, client_id: ClientId, message: &Arc<Message>) -> OperationOutcome {
+        let Some(publish) = message.publish() else { return OperationOutcome::Malformed };
+        let mut is_full = publish.retain && !self.retain(message);
+        let message = StoredMessage::new(Arc::clone(message));
         let mut served = Vec::new();
         if publish.qos != QoS::AtMostOnce {
             let mut route = DurableRoute::default();
@@ -322,9 +349,13 @@ impl Applying<'_> {
             served = groups.map(|group| Arc::clone(&group.key)).collect();
             let groups: Vec<GroupForm<'_>> = served.iter().map(|key| next_of(key)).collect();
             let from = Some(client_id.as_str());
-            self.keep(&message, publish.topic, from, route.shards, &groups);
+            if route.shards != 0 || !groups.is_empty() {
+                let kept = self.keep(&message, publish.topic, from, route.shards, &groups);
+                is_full |= kept.sessions == 0 && kept.full > 0;
+            }
         }
         self.send_live(LiveAudience::Others { client_id, served }, &message);
+        if is_full { OperationOutcome::Full } else { OperationOutcome::Done }
     }
 }
 

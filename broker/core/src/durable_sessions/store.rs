@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::control::{Control, SessionTotals};
+use super::feeds::FeedStore;
 use super::index::{DurableRoute, Index};
 use super::record::{Outbound, SessionRecord};
 use super::sessions::Shard;
@@ -44,6 +45,7 @@ pub struct SessionStore {
     queued_messages: AtomicU64,
     queued_bytes: AtomicU64,
     control: Mutex<Control>,
+    feeds: FeedStore,
     messages: Arc<dyn MessageStore>,
     is_disk_low: AtomicBool,
     feature_level: AtomicU16,
@@ -81,10 +83,17 @@ impl SessionStore {
             queued_bytes: AtomicU64::default(),
             confirmed_until: AtomicU64::new(u64::MAX),
             control: Mutex::default(),
+            feeds: FeedStore::default(),
             messages,
             is_disk_low: AtomicBool::default(),
             feature_level: AtomicU16::default(),
         }
+    }
+
+    /// The queues of rules and bridges.
+    #[must_use]
+    pub const fn feeds(&self) -> &FeedStore {
+        &self.feeds
     }
 
     /// Who is told of the messages that sessions keep.
@@ -238,10 +247,14 @@ impl SessionStore {
         due.chain(self.control().delayed.next()).min()
     }
 
-    /// The processes that have sessions' clients.
+    /// The processes that have sessions' clients or members of feeds.
     #[must_use]
     pub fn processes(&self) -> Vec<(NodeId, u64)> {
-        self.control().held.keys().copied().collect()
+        let mut processes = self.feeds.processes();
+        processes.extend(self.control().held.keys());
+        processes.sort_unstable();
+        processes.dedup();
+        processes
     }
 
     pub(super) fn shard(&self, client_id: &str) -> MutexGuard<'_, Shard> {
@@ -335,6 +348,6 @@ impl SessionStore {
 /// Who got a message of each group last.
 pub(super) type Turns = Vec<(Arc<str>, SessionKey)>;
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -194,6 +194,7 @@ impl Engine {
         if publish.retain {
             self.proposals().propose_retained(now, &publish);
         }
+        self.proposals().offer_due(now, &publish, client_id.as_str(), username);
         let publisher = match self.sessions.slot_of(client_id.as_str()) {
             Some(slot) => Publisher::Session(slot),
             None => Publisher::gone(client_id),

@@ -71,12 +71,17 @@ impl Engine {
             }
         }
         for id in std::mem::take(&mut self.pressure.pressed) {
-            if let Some(connection) = self.connections.get_mut(id) {
-                connection.is_pressed = false;
-                // It was not read, so its silence says nothing.
-                connection.last_received = now;
-            }
-            self.resume(now, id);
+            self.read_again(now, id);
         }
+    }
+
+    /// Ends the pause of a publisher.
+    pub(super) fn read_again(&mut self, now: Millis, id: ConnectionId) {
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.is_pressed = false;
+            // It was not read, so its silence says nothing.
+            connection.last_received = now;
+        }
+        self.resume(now, id);
     }
 }

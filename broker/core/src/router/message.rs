@@ -77,7 +77,12 @@ impl Message {
     }
 
     /// A message of the bytes that [`Self::frame`] gave.
-    pub(crate) fn from_frame(qos: QoS, retain: bool, expires_at: Millis, frame: &[u8]) -> Self {
+    pub(crate) fn from_frame(
+        qos: QoS,
+        retain: bool,
+        expires_at: Millis,
+        frame: impl Into<Box<[u8]>>,
+    ) -> Self {
         Self { qos, retain, expires_at, frame: frame.into() }
     }
 
@@ -169,7 +174,7 @@ mod tests {
     #[test]
     fn a_message_is_written_as_it_always_was() {
         let frame = vec![0x30, 3, 0, 1, b't'];
-        let message = Message::from_frame(QoS::AtLeastOnce, true, Millis(7), &frame);
+        let message = Message::from_frame(QoS::AtLeastOnce, true, Millis(7), &frame[..]);
         let written = postcard::to_stdvec(&message).unwrap();
         let fields = (QoS::AtLeastOnce, true, Millis(7), frame);
         assert_eq!(written, postcard::to_stdvec(&fields).unwrap(), "the bytes one by one");

@@ -25,7 +25,7 @@ pub(crate) use durability::DurabilityRules;
 pub use durability::{AcknowledgeWhen, DurabilityRule};
 pub(crate) use entry::Subscriber;
 pub use message::Message;
-pub(crate) use message::{FRAME_LIMITS, encode_at_rest};
+pub(crate) use message::{FRAME_LIMITS, decode_at_rest, encode_at_rest};
 pub(crate) use route::{OwnMessages, Route, Target, merge};
 pub(crate) use route_cache::hash_topic;
 pub(crate) use shared::{GroupIndex, MemberHolder, MemberPlace, Turn};
@@ -263,7 +263,7 @@ impl Router {
         let epoch = self.changes.epoch();
         if *route.topic != *topic {
             route.topic = topic.into();
-            route.durable_version = None;
+            (route.durable_version, route.feeds_version) = (None, 0);
             // The rules never change: once for each topic will do.
             route.is_acknowledged_at_once = self.durability.acknowledges_at_once(topic);
         } else if route.epoch == epoch || self.changes.spare(route.epoch, topic) {

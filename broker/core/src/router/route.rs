@@ -54,6 +54,9 @@ pub(crate) struct Route {
     /// Durable sessions that want messages of QoS 1 and 2, as of this version of the state.
     pub(crate) durable: DurableRoute,
     pub(crate) durable_version: Option<u64>,
+    /// Whether a feed wants the messages, as of this version of the feeds.
+    pub(crate) is_fed: bool,
+    pub(crate) feeds_version: u64,
     /// Whether messages of QoS 1 and 2 are acknowledged before they are committed.
     pub(crate) is_acknowledged_at_once: bool,
 }

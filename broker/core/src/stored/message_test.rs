@@ -8,7 +8,7 @@ fn message(payload: &[u8]) -> Arc<Message> {
     frame.insert(5, 0);
     frame[1] += 1;
     frame.extend_from_slice(payload);
-    Arc::new(Message::from_frame(QoS::ExactlyOnce, true, Millis(77), &frame))
+    Arc::new(Message::from_frame(QoS::ExactlyOnce, true, Millis(77), frame))
 }
 
 fn moved(message: &Arc<Message>, change: impl FnOnce(&mut Vec<u8>)) -> StoredMessage {

@@ -59,7 +59,7 @@ impl SessionsSnapshot {
             true => decode_delayed(bytes)?,
             false => Delayed::default(),
         };
-        Some(Self { control, records, delayed, in_memory: messages })
+        Some(Self { control, records, delayed, in_memory: messages, ..Self::default() })
     }
 }
 

@@ -5,9 +5,11 @@
 //! `[u32 length][session]`, from feature level 3 on with its claim behind it; a session's queue names a
 //! message by its place among all of them.
 //! Behind the sessions stand the delayed messages: `[u64 last number][u64 messages]`, then per
-//! message `[u32 length][message]`. What has a length in front is postcard.
+//! message `[u32 length][message]`. What has a length in front is postcard. From feature level 5 on, the
+//! feeds follow (`feeds.rs`).
 
 mod earlier;
+mod feeds;
 mod form;
 mod plain;
 mod read;
@@ -18,6 +20,7 @@ use std::sync::Arc;
 use super::SHARDS;
 use super::control::Control;
 use super::delayed::Delayed;
+use super::feeds::FeedsState;
 use super::record::SessionRecord;
 use super::store::SessionStore;
 use crate::stored::StoredMessage;
@@ -32,6 +35,7 @@ pub struct SessionsSnapshot {
     /// In the order of shards and Client Identifiers.
     records: Vec<Arc<SessionRecord>>,
     delayed: Delayed,
+    feeds: FeedsState,
     /// Messages that were read into memory, as the file is of an earlier version.
     in_memory: Vec<StoredMessage>,
 }
@@ -55,7 +59,8 @@ impl SessionStore {
         for number in 0..SHARDS {
             records.extend(self.shard_at(number).iter().cloned());
         }
-        SessionsSnapshot { control: form, records, delayed, in_memory: Vec::new() }
+        let feeds = self.feeds().state().clone();
+        SessionsSnapshot { control: form, records, delayed, feeds, in_memory: Vec::new() }
     }
 
     /// Replaces everything by a snapshot's.
@@ -64,6 +69,7 @@ impl SessionStore {
         let delayed = snapshot.delayed;
         let control = Control { attachments, proposers, delayed, ..Control::default() };
         self.replace(control, snapshot.records, turns);
+        self.feeds().replace(snapshot.feeds);
         for message in snapshot.in_memory {
             self.messages().kept(&message);
         }

@@ -46,11 +46,15 @@ impl SessionsSnapshot {
             held.push(reader.take_part()?);
         }
         let delayed = Delayed::from_parts(last, held);
-        Some(Self { control, records, delayed, in_memory: Vec::new() })
+        let feeds = match Feature::Feeds.is_in(feature_level) {
+            true => super::feeds::read(reader, sections)?,
+            false => Default::default(),
+        };
+        Some(Self { control, records, delayed, feeds, in_memory: Vec::new() })
     }
 }
 
-fn take_message(
+pub(super) fn take_message(
     reader: &mut RangeReader<'_>,
     sections: &mut Sections<'_>,
 ) -> Option<StoredMessage> {

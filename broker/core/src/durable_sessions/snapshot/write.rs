@@ -57,7 +57,11 @@ impl SessionsSnapshot {
                 false => sink.put_part(&session)?,
             }
         }
-        self.write_delayed(sink)
+        self.write_delayed(sink)?;
+        if Feature::Feeds.is_in(feature_level) {
+            super::feeds::write(&self.feeds, sink)?;
+        }
+        Ok(())
     }
 
     pub(super) fn write_delayed(&self, sink: &mut Sink<'_>) -> io::Result<()> {

@@ -9,10 +9,11 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
 use crate::durable_sessions::{
-    ALL_SHARDS, DelayForm, Drops, MessageForm, Operation, PublisherForm, SessionRef,
+    ALL_SHARDS, DelayForm, Drops, MessageForm, Operation, PublisherForm, SessionRef, StampedForm,
 };
 use crate::engine::durable::DurablePart;
 use crate::engine::parts::{Deliveries, Proposals};
+use crate::feed::Stamp;
 use crate::forward::Forwarded;
 use crate::router::{Message, Route};
 use crate::session::SessionSlot;
@@ -28,6 +29,8 @@ pub(in crate::engine) struct Published {
     pub(in crate::engine) is_retained: bool,
     /// Whether somebody waits for what becomes of it.
     pub(in crate::engine) is_awaited: bool,
+    /// Whether a feed wants it. The publisher is a session then.
+    pub(in crate::engine) is_fed: bool,
 }
 
 /// What was proposed for a message.
@@ -46,6 +49,7 @@ impl Engine {
         dropped.queue_full += drops.queue_full;
         dropped.publish_denied += drops.publish_denied;
         dropped.expired += drops.expired;
+        self.deliveries().emit_state_drops(&drops.undelivered);
     }
 }
 
@@ -61,9 +65,16 @@ impl Proposals<'_> {
         published: Published,
         for_state: &mut ForState,
     ) -> Proposed {
-        let may_matter =
-            !for_state.is_empty() || published.is_retained || published.packet_id.is_some();
+        let may_matter = !for_state.is_empty()
+            || published.is_retained
+            || published.packet_id.is_some()
+            || published.is_fed;
         if publish.qos == QoS::AtMostOnce || !may_matter {
+            if published.is_fed
+                && let Some(slot) = published.publisher.session()
+            {
+                self.offer_from(now, publish, slot);
+            }
             return Proposed { proposal: None, is_full: false };
         }
         self.propose_to_keep(now, publish, published, for_state)
@@ -76,7 +87,9 @@ impl Proposals<'_> {
         published: Published,
         for_state: &mut ForState,
     ) -> Proposed {
-        let Some(durable) = self.durable.get() else {
+        let Some(durable) =
+            self.durable.proposer().filter(|d| d.keeps_sessions || published.is_fed)
+        else {
             return Proposed { proposal: None, is_full: false };
         };
         let is_wanted = !for_state.is_empty();
@@ -104,7 +117,7 @@ impl Proposals<'_> {
             // The PUBREC that refuses ends the exchange. 3.1.1 knows none.
             is_remembered &= slot.is_some_and(|slot| !self.deliveries().is_v5_session(slot));
         }
-        if for_state.is_empty() && !is_remembered {
+        if for_state.is_empty() && !is_remembered && !published.is_fed {
             return Proposed { proposal: None, is_full };
         }
         if let Some(proposal) = self.turn_down(now) {
@@ -122,15 +135,25 @@ impl Proposals<'_> {
         let Some(message) = message else { return Proposed { proposal: None, is_full } };
         let publisher = key.as_ref().map(|(client_id, attachment)| PublisherForm {
             session: SessionRef { client_id, attachment: *attachment },
-            packet_id: published.packet_id,
+            packet_id: published.packet_id.filter(|_| is_remembered),
         });
         let proposal = self.proposal_ids.next();
-        let wait = match published.is_awaited {
-            true => Wait::Ack(proposal),
-            false => Wait::Nothing,
-        };
-        self.durable.push_publish(&message, publisher, for_state, is_retained, wait);
+        let wait = self.wait_of(published, proposal, &message);
+        let stamp = slot.filter(|_| published.is_fed).map(|slot| self.stamp_of(now, slot));
+        let operation = publish_operation(&message, publisher, for_state, is_retained, stamp);
+        self.durable.push_publish(&operation, is_retained, wait);
         Proposed { proposal: Some(proposal), is_full }
+    }
+
+    fn wait_of(&mut self, published: Published, proposal: ProposalId, message: &Message) -> Wait {
+        match published.publisher.session() {
+            _ if published.is_awaited => Wait::Ack(proposal),
+            Some(slot) if published.is_fed => {
+                self.slow_if_ahead(slot);
+                self.durable.begin_offer(message)
+            }
+            _ => Wait::Nothing,
+        }
     }
 
     /// Whether durable sessions may keep one more message. For one that is retained the bytes are
@@ -222,7 +245,8 @@ impl DurablePart {
     /// Proposes a message for the groups that are the state's to serve. Nobody waits for it.
     pub(in crate::engine) fn propose_left(&mut self, message: &Message, for_state: &ForState) {
         if !for_state.is_empty() {
-            self.push_publish(message, None, for_state, false, Wait::Nothing);
+            let operation = publish_operation(message, None, for_state, false, None);
+            self.push_publish(&operation, false, Wait::Nothing);
         }
     }
 
@@ -239,28 +263,8 @@ impl DurablePart {
         }
     }
 
-    fn push_publish(
-        &mut self,
-        message: &Message,
-        publisher: Option<PublisherForm<'_>>,
-        for_state: &ForState,
-        is_retained: bool,
-        wait: Wait,
-    ) {
-        let (shards, groups) = (for_state.shards, for_state.group_forms());
-        let message = MessageForm::of(message);
-        let operation = match &for_state.served {
-            Some(served) => {
-                let served = served.iter().map(|key| &**key).collect();
-                Operation::PublishAnywhere { publisher, served, groups, is_retained, message }
-            }
-            None if groups.is_empty() => {
-                let groups = Vec::new();
-                Operation::Publish { publisher, shards, groups, is_retained, message }
-            }
-            None => Operation::PublishShared { publisher, shards, groups, is_retained, message },
-        };
-        self.push_operation(&operation, wait, Reach::Committed);
+    fn push_publish(&mut self, operation: &Operation<'_>, is_retained: bool, wait: Wait) {
+        self.push_operation(operation, wait, Reach::Committed);
         if let Some(durable) = self.get_mut() {
             durable.has_retained |= is_retained;
         }
@@ -269,5 +273,34 @@ impl DurablePart {
     /// Whether durable sessions have subscribed to what a message is about.
     pub(in crate::engine) fn is_wanted_by_state(&self, route: &Route, qos: QoS) -> bool {
         self.get().is_some() && qos != QoS::AtMostOnce && route.durable.shards != 0
+    }
+}
+
+/// The oldest form of the operation that says all this.
+fn publish_operation<'a>(
+    message: &'a Message,
+    publisher: Option<PublisherForm<'a>>,
+    for_state: &'a ForState,
+    is_retained: bool,
+    stamp: Option<Stamp>,
+) -> Operation<'a> {
+    let (shards, groups) = (for_state.shards, for_state.group_forms());
+    let message = MessageForm::of(message);
+    let served = for_state.served.as_ref().map(|keys| keys.iter().map(|key| &**key).collect());
+    match (stamp, served) {
+        (Some(stamp), served) => {
+            let form =
+                StampedForm { publisher, shards, groups, served, is_retained, stamp, message };
+            Operation::PublishStamped(form)
+        }
+        (None, Some(served)) => {
+            Operation::PublishAnywhere { publisher, served, groups, is_retained, message }
+        }
+        (None, None) if groups.is_empty() => {
+            Operation::Publish { publisher, shards, groups: Vec::new(), is_retained, message }
+        }
+        (None, None) => {
+            Operation::PublishShared { publisher, shards, groups, is_retained, message }
+        }
     }
 }

@@ -3,9 +3,10 @@
 //! The replicated state has the session; the engine has its connection. What a pass leads to is
 //! gathered into batches of operations, each proposed as one command; answers wait for what became
 //! of it. Files: `attach` and `subscribe` for what begins, `inbound` for messages from clients,
-//! `outbound` for messages to them, `lost` for what is proposed again.
+//! `outbound` for messages to them, `lost` for what is proposed again, `feeds` for rules and bridges.
 
 mod attach;
+mod feeds;
 mod for_state;
 mod inbound;
 mod lost;
@@ -22,6 +23,7 @@ pub(super) use settle::Wait;
 
 use super::{DropReason, Effect, Engine, ProposalId};
 use crate::durable_sessions::{Operation, Outbound, SessionStore};
+use crate::engine::events::Events;
 use crate::engine::parts::Proposals;
 use crate::router::Route;
 use crate::session::SessionSlot;
@@ -55,6 +57,9 @@ struct Batch {
 #[derive(Debug)]
 pub(super) struct Durable {
     store: Arc<SessionStore>,
+    /// False where the state keeps only feeds, and the clients' sessions stay in memory.
+    keeps_sessions: bool,
+    feeding: feeds::Feeding,
     /// The worker's number, as the state knows it.
     worker: u8,
     open: Option<Batch>,
@@ -72,6 +77,7 @@ pub(super) struct Durable {
     buffer: Vec<Outbound>,
     /// Messages of this pass that would have to be kept, and the disk is nearly full.
     turned_down: Vec<(Millis, ProposalId)>,
+    events: Events,
 }
 
 /// An engine's part in durable sessions, where the replicated state keeps any.
@@ -79,8 +85,18 @@ pub(super) struct Durable {
 pub(super) struct DurablePart(Option<Box<Durable>>);
 
 impl DurablePart {
+    /// The part, if the state keeps the clients' sessions.
     pub(super) fn get(&self) -> Option<&Durable> {
+        self.proposer().filter(|durable| durable.keeps_sessions)
+    }
+
+    /// The part, even if it serves only feeds.
+    fn proposer(&self) -> Option<&Durable> {
         self.0.as_deref()
+    }
+
+    pub(super) fn events(&mut self) -> Option<&mut Events> {
+        self.0.as_deref_mut().map(|durable| &mut durable.events)
     }
 
     fn get_mut(&mut self) -> Option<&mut Durable> {
@@ -104,6 +120,8 @@ impl Engine {
     pub fn with_durable_sessions(mut self, store: Arc<SessionStore>) -> Self {
         self.durable = DurablePart(Some(Box::new(Durable {
             store,
+            keeps_sessions: true,
+            feeding: feeds::Feeding::default(),
             worker: self.config.worker,
             open: None,
             has_retained: false,
@@ -113,13 +131,14 @@ impl Engine {
             marked: Vec::new(),
             buffer: Vec::new(),
             turned_down: Vec::new(),
+            events: Events::default(),
         })));
         self
     }
 
     /// Hands the pass's batches to the driver.
     pub(super) fn propose_batches(&mut self) {
-        if self.durable.get().is_none() {
+        if self.durable.proposer().is_none() {
             return;
         }
         self.proposals().flush_marked();
@@ -132,7 +151,7 @@ impl Proposals<'_> {
     /// Hands retained messages of the pass to the driver: what is retained next goes another way,
     /// and is to come behind them.
     pub(super) fn propose_retained_batches(&mut self) {
-        if self.durable.get().is_some_and(|durable| durable.has_retained) {
+        if self.durable.proposer().is_some_and(|durable| durable.has_retained) {
             self.hand_over_batches();
         }
     }
@@ -152,7 +171,8 @@ impl Proposals<'_> {
     /// Whether nothing is to be kept that can be turned down: the disk is nearly full. Then gives a
     /// proposal that is refused at the end of the pass.
     pub(super) fn turn_down(&mut self, now: Millis) -> Option<ProposalId> {
-        let durable = self.durable.get_mut().filter(|durable| durable.store.is_disk_low())?;
+        let is_in_use = self.durable.get().is_some() || self.durable.has_feeds();
+        let durable = self.durable.get_mut().filter(|d| is_in_use && d.store.is_disk_low())?;
         let proposal = self.proposal_ids.next();
         durable.turned_down.push((now, proposal));
         self.counters.dropped.count(DropReason::DiskFull);

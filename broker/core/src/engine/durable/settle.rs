@@ -23,6 +23,8 @@ pub(in crate::engine) enum Wait {
     Look(ClientId, Claim),
     /// PUBACK or PUBREC to a publisher.
     Ack(ProposalId),
+    /// Nothing, but a message for feeds counts with these bytes until it is committed or lost.
+    Offer(usize),
     /// CONNACK.
     Attach(Arrival),
     /// CONNACK of a client whose durable session is discarded.
@@ -73,7 +75,7 @@ impl Verdict {
                 Self::Attached { attachment, session_present }
             }
             OperationOutcome::Full => Self::Full,
-            OperationOutcome::Malformed => Self::Refused,
+            OperationOutcome::Malformed | OperationOutcome::NoFeed => Self::Refused,
             OperationOutcome::Stale => Self::Stale,
         }
     }
@@ -108,6 +110,7 @@ impl Engine {
     fn settle_wait(&mut self, now: Millis, wait: Wait, verdict: Verdict) {
         match wait {
             Wait::Nothing => {}
+            Wait::Offer(bytes) => self.offered(now, bytes, verdict),
             Wait::Detach(end) => self.durable.detached(now, *end, verdict),
             Wait::Look(client_id, claim) => self.proposals().looked(now, client_id, claim, verdict),
             Wait::Ack(proposal) => self.settle_publish(now, proposal, verdict),

@@ -9,7 +9,7 @@ use super::super::{DropReason, Engine};
 use super::{Outcome, expiry};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::durable_sessions::{LiveAudience, LiveMessage};
+use crate::durable_sessions::{LiveAudience, LiveMessage, Loss};
 use crate::engine::parts::Deliveries;
 use crate::forward::read_batch;
 use crate::router::{OwnMessages, Route, Subscriber, Target, hash_topic, merge};
@@ -94,15 +94,18 @@ impl Engine {
         mut route: Box<Route>,
     ) -> Outcome {
         self.durable.refresh_durable(&mut route, publish.qos);
+        let is_fed = self.durable.is_fed(&mut route);
         let publisher = Publisher::Session(session);
         let is_awaited = !route.is_acknowledged_at_once;
         let unknown = self.durable.for_unknown_sessions(now, publish.qos);
         let is_known = unknown.is_none();
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
         outgoing.for_state = unknown.unwrap_or_else(|| ForState::of_shards(route.durable.shards));
-        let is_wanted = self.follow_route(now, &mut outgoing, publisher, Scope::All, &route);
+        let is_wanted =
+            self.follow_route(now, &mut outgoing, publisher, Scope::All, &route) || is_fed;
         let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
-        let published = Published { publisher, packet_id, is_retained: publish.retain, is_awaited };
+        let published =
+            Published { publisher, packet_id, is_retained: publish.retain, is_awaited, is_fed };
         let Proposed { mut proposal, is_full } =
             self.proposals().propose_publish(now, publish, published, &mut outgoing.for_state);
         let reason_code = match is_wanted || !is_known {
@@ -133,8 +136,13 @@ impl Engine {
             Scope::Live(_) => ForState::NONE,
         };
         self.follow_route(now, &mut outgoing, publisher, scope, &route);
-        let published =
-            Published { publisher, packet_id: None, is_retained: false, is_awaited: true };
+        let published = Published {
+            publisher,
+            packet_id: None,
+            is_retained: false,
+            is_awaited: true,
+            is_fed: false,
+        };
         self.proposals().propose_publish(now, publish, published, &mut outgoing.for_state);
         self.router.put_route(route);
     }
@@ -212,6 +220,9 @@ impl Deliveries<'_> {
         self.counters.dropped.receive_denied += route.denied;
         if outgoing.expires_at <= now && !route.targets.is_empty() {
             self.counters.dropped.expired += route.targets.len() as u64;
+            for target in &route.targets {
+                self.emit_undelivered(now, target.session, outgoing.publish, Loss::Expired);
+            }
             return;
         }
         self.frames.clear();

@@ -1,0 +1,123 @@
+//! Clients' messages on their way into feeds.
+
+use std::sync::Arc;
+
+use super::rig::*;
+use crate::codec::packet::{Connect, Packet, Publish};
+use crate::durable_sessions::{DelayLimits, FeedOperation, Operation};
+use crate::engine::{DelayedLimits, Engine, EngineConfig, SessionsOutcome};
+use crate::feed::{FeedSpec, Queued};
+
+fn declare(rig: &mut Rig, filters: &[&str]) {
+    let (name, filters) = ("f".into(), filters.iter().map(|&filter| filter.into()).collect());
+    let feed =
+        FeedSpec { name, filters, messages_max: 999, bytes_max: 1 << 30, ..Default::default() };
+    rig.commit(&Operation::Feed(FeedOperation::Declare { serial: 1, feeds: vec![feed] }));
+}
+
+/// Engines with a feed: one with durable sessions, and one with sessions in memory.
+fn rigs() -> [Rig; 2] {
+    let kept = DelayLimits { messages_max: 9, bytes_max: 999 };
+    let delayed = DelayedLimits { messages_max: 9, bytes_max: 999, seconds_max: 9, kept };
+    let config = EngineConfig { delayed, ..EngineConfig::default() };
+    [false, true].map(|is_in_memory| {
+        let mut rig = Rig::durable_with(config.clone());
+        if is_in_memory {
+            let store = Arc::clone(&rig.state.as_ref().unwrap().store);
+            let engine = Engine::new(config.clone(), Arc::new(open_policy()), rig.retained.clone());
+            rig.engine = engine.with_feeds_only(store);
+        }
+        declare(&mut rig, &["t/#", "$events/forged"]);
+        rig
+    })
+}
+
+fn queue(rig: &Rig) -> Vec<Queued> {
+    rig.store().feeds().peek("f", 0, 999).unwrap()
+}
+
+#[test]
+fn a_message_of_any_qos_is_stamped_and_is_acknowledged_after_the_commit() {
+    for mut rig in rigs() {
+        let (pump, address) = (rig.client("pump"), "127.0.0.1:4711".parse().ok());
+        rig.engine.note_address(pump, || address);
+        rig.answers.sessions = false;
+        let sent = [(AtLeastOnce, false), (AtMostOnce, false), (ExactlyOnce, true)];
+        for (id, (qos, retain)) in (1..).zip(sent) {
+            rig.send(pump, &Packet::Publish(Publish { retain, ..publish("t/x", qos, id, "x") }));
+        }
+        assert_eq!(rig.received(pump), [""; 0]);
+        rig.commit_held();
+        assert_eq!(rig.received(pump), ["PUBACK #1", "PUBREC #3"]);
+        assert!(rig.retained.0.lock().unwrap().contains_key("t/x"));
+        let queued = queue(&rig);
+        assert!(queued.iter().map(|one| (one.message.qos(), one.message.retain())).eq(sent));
+        for Queued { stamp, .. } in queued {
+            assert_eq!(
+                (&*stamp.client_id, stamp.address, stamp.received_at),
+                ("pump", address, rig.now)
+            );
+        }
+    }
+}
+
+#[test]
+fn a_cached_route_follows_the_filters_and_no_client_forges_an_event() {
+    for mut rig in rigs() {
+        let pump =
+            rig.connect(Connect { will: Some(will("$events/forged", 0)), ..returning("pump") });
+        for topic in ["other", "$events/forged"] {
+            rig.send(pump, &Packet::Publish(publish(topic, AtMostOnce, 0, "x")));
+        }
+        declare(&mut rig, &["other", "$events/forged"]);
+        rig.send(pump, &Packet::Publish(publish("other", AtMostOnce, 0, "x")));
+        rig.lose(pump);
+        assert!(queue(&rig).iter().map(|one| one.message.topic()).eq(["other"]));
+    }
+}
+
+#[test]
+fn wills_and_delayed_messages_arrive_once_with_their_publisher() {
+    for mut rig in rigs() {
+        let pump = rig.connect(Connect { will: Some(will("t/will", 0)), ..returning("pump") });
+        rig.send(pump, &Packet::Publish(publish("$delayed/1/t/late", AtLeastOnce, 1, "x")));
+        rig.lose(pump);
+        rig.wait(2_000);
+        rig.expire();
+        let queued = queue(&rig);
+        let found = queued.iter().map(|one| (one.message.topic(), &*one.stamp.client_id));
+        assert_eq!(Vec::from_iter(found), [("t/will", "pump"), ("t/late", "pump")]);
+    }
+}
+
+#[test]
+fn what_the_log_or_the_disk_does_not_take_is_refused_or_counted() {
+    for mut rig in rigs() {
+        let pump = rig.client("pump");
+        rig.answers.sessions = false;
+        for is_low in [false, true] {
+            rig.store().set_disk_low(is_low);
+            for qos in [AtMostOnce, AtLeastOnce] {
+                rig.send(pump, &Packet::Publish(publish("t/x", qos, 1, "x")));
+            }
+            rig.answer_held(&SessionsOutcome::Refused);
+            assert_eq!(rig.received(pump), ["PUBACK #1 0x97"]);
+        }
+        let dropped = &rig.engine.counters().dropped;
+        assert_eq!((dropped.queue_full, dropped.disk_full), (1, 2));
+    }
+}
+
+#[test]
+fn a_flood_of_qos_0_is_slowed_to_the_pace_of_the_log_and_loses_nothing() {
+    let [mut rig, _] = rigs();
+    let (pump, payload) = (rig.client("pump"), "x".repeat(100_000));
+    rig.answers.sessions = false;
+    for _ in 0..30 {
+        rig.send(pump, &Packet::Publish(publish("t/x", AtMostOnce, 0, &payload)));
+    }
+    assert_eq!(rig.engine.counters().publishes_received[0], 21);
+    rig.answers.sessions = true;
+    rig.commit_held();
+    assert_eq!(queue(&rig).len(), 30);
+}
