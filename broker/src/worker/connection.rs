@@ -86,6 +86,7 @@ fn open(
     let waker = worker.woken.waker(connection);
     let socket = Rc::new(Socket::new(connection, listener, transport, waker, slot, place));
     worker.add_socket(&socket);
+    worker.engine.borrow_mut().note_address(connection, || socket.address());
     let early = {
         let mut scratch = worker.scratch.borrow_mut();
         socket.take_early(&mut scratch, |bytes| receive(worker, &socket, bytes))

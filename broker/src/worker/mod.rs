@@ -76,6 +76,8 @@ pub struct WorkerShared {
     pub retained: Arc<dyn RetainedSource>,
     /// The durable sessions; `None` where sessions live in the workers' memory alone.
     pub sessions: Option<Arc<SessionStore>>,
+    /// Holds the queues of rules and bridges, wherever the sessions live.
+    pub feeds: Arc<SessionStore>,
     /// Takes commands below `$CONTROL`; `None` where none is served.
     pub control: Option<ControlQueue>,
     /// The hub's queue.
@@ -116,7 +118,7 @@ async fn run(
     let engine = Engine::new(config, Arc::clone(&shared.policy), Arc::clone(&shared.retained));
     let engine = match &shared.sessions {
         Some(sessions) => engine.with_durable_sessions(Arc::clone(sessions)),
-        None => engine,
+        None => engine.with_feeds_only(Arc::clone(&shared.feeds)),
     };
     let worker = Rc::new(Worker::new(shared, handle, engine));
     worker.spawn_service("readers", readers::run(Rc::clone(&worker)));

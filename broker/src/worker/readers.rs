@@ -145,6 +145,9 @@ enum Left {
 fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
     let mut context = Context::from_waker(socket.waker());
     left.sockets -= 1;
+    if socket.phase() != Phase::Gone {
+        worker.engine.borrow_mut().note_address(socket.connection, || socket.address());
+    }
     while socket.phase() != Phase::Gone && !socket.is_paused() {
         let progress = {
             let mut scratch = worker.scratch.borrow_mut();

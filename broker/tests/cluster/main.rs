@@ -7,6 +7,7 @@ mod discovery;
 mod discovery_api_server;
 mod discovery_etcd_tls;
 mod faults;
+mod feeds;
 mod links;
 mod meta;
 mod node;

@@ -142,8 +142,7 @@ impl Node {
         let (workers, inboxes): (Vec<_>, Vec<_>) = (0..options.workers)
             .map(|number| {
                 let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);
-                let counters = Arc::default();
-                (WorkerHandle { id: WorkerId(number), inbox, counters }, queue)
+                (WorkerHandle { id: WorkerId(number), inbox, counters: Arc::default() }, queue)
             })
             .unzip();
         let workers: Arc<[WorkerHandle]> = workers.into();
@@ -159,6 +158,7 @@ impl Node {
             policy: Arc::new(options.policy),
             retained: options.retained,
             sessions: None,
+            feeds: Arc::default(),
             hub,
             workers: Arc::clone(&workers),
         };

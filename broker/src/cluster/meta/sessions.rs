@@ -140,6 +140,7 @@ impl SessionEvents {
         drops.publish_denied += more.publish_denied;
         drops.expired += more.expired;
         drops.dropping.extend(more.dropping);
+        drops.list(more.undelivered);
         self.wake.notify_one();
     }
 

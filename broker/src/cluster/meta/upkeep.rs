@@ -38,6 +38,9 @@ const SCARCE_BYTES: u64 = 4 << 20;
 /// What a session takes of a snapshot beside its messages, about.
 const SESSION_BYTES: u64 = 256;
 
+/// What a message of a feed takes of a snapshot beside its bytes, about.
+const FEED_MESSAGE_BYTES: u64 = 40;
+
 /// Retained messages dropped by one command, which holds up readers for as long.
 const EXPIRED_AT_ONCE_MAX: u32 = 10_000;
 
@@ -127,7 +130,9 @@ pub(super) async fn make_snapshots<E: Environment>(
 fn snapshot_estimate<E: Environment>(machine: &StateMachine<E>, growth: &Growth) -> u64 {
     let totals = machine.sessions().totals();
     let sessions = totals.bytes + totals.delayed_bytes + totals.sessions * SESSION_BYTES;
-    let state = sessions + machine.retained().totals().bytes;
+    let (messages, bytes) = machine.sessions().feeds().totals();
+    let feeds = bytes + messages * FEED_MESSAGE_BYTES;
+    let state = sessions + feeds + machine.retained().totals().bytes;
     state.min(growth.snapshot_bytes + growth.bytes)
 }
 

@@ -1,0 +1,176 @@
+//! Feeds for the threads of rules and bridges: it reads this node's copy of the state, and proposes
+//! changes. IO. See ADR 14.
+
+mod member;
+mod retained;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use broker_core::cluster_state::Feature;
+use broker_core::durable_sessions::{
+    FeedOperation, MessageForm, Operation, OperationOutcome, SessionStore,
+};
+use broker_core::engine::Reach;
+use broker_core::feed::{Accepted, FeedError, FeedLag, FeedSpec, Publication, Publishing, Queued};
+use broker_core::stored::MessageLost;
+use futures::future::join_all;
+use tokio::runtime::Handle;
+
+pub use member::Member;
+
+use super::meta::{MetaGroup, ProposeError};
+use super::{Environment, Process, WallClock};
+
+/// Bytes of operations that are proposed together. A longer one is proposed alone.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Messages that one operation removes.
+const REMOVALS_MAX: usize = 16_384;
+
+/// The feeds of the cluster. Cheap to clone, and usable from any thread with a runtime.
+#[derive(Clone)]
+pub struct Feeds<E: Environment = Process> {
+    meta: MetaGroup<E>,
+    store: Arc<SessionStore>,
+    clock: E::Clock,
+    /// Runs the members' commits, which must outlast a member's own thread.
+    runtime: Option<Handle>,
+}
+
+impl<E: Environment> Feeds<E> {
+    /// Starts nothing. The caller's runtime later commits the members' acknowledgements.
+    #[must_use]
+    pub fn new(meta: MetaGroup<E>, clock: E::Clock) -> Self {
+        Self { store: meta.sessions(), meta, clock, runtime: Handle::try_current().ok() }
+    }
+
+    /// Replaces the set of feeds by that of the records with this serial, unless a newer one is in
+    /// force. It writes nothing if nothing differs. Afterwards this broker queues by the new set.
+    ///
+    /// # Errors
+    /// `TooOld`, `Unavailable`, `TooLarge`.
+    pub async fn declare(&self, serial: u64, mut feeds: Vec<FeedSpec>) -> Result<(), FeedError> {
+        feeds.sort_by(|a, b| a.name.cmp(&b.name));
+        if feeds == self.specs() {
+            return Ok(());
+        }
+        let declaration = FeedOperation::Declare { serial, feeds };
+        match self.propose(vec![declaration], Reach::AppliedHere).await?[..] {
+            [OperationOutcome::Malformed] => Err(FeedError::TooLarge),
+            _ => Ok(()),
+        }
+    }
+
+    /// This cluster's number in a ring of bridges; 0 before the first feed is declared.
+    #[must_use]
+    pub fn site(&self) -> u64 {
+        self.store.feeds().site()
+    }
+
+    /// The declared feeds, sorted by name.
+    #[must_use]
+    pub fn specs(&self) -> Vec<FeedSpec> {
+        self.store.feeds().specs()
+    }
+
+    /// How far a feed is behind in the whole cluster; `None` if it does not exist.
+    #[must_use]
+    pub fn lag(&self, feed: &str) -> Option<FeedLag> {
+        self.store.feeds().lag(feed)
+    }
+
+    /// The oldest messages with a number above `after`, up to about 4 MiB. It may read files.
+    ///
+    /// # Errors
+    /// `Unreadable`.
+    pub fn peek(&self, feed: &str, after: u64, count_max: usize) -> Result<Vec<Queued>, FeedError> {
+        self.store.feeds().peek(feed, after, count_max).map_err(|lost| self.unreadable(&lost))
+    }
+
+    /// Removes messages by their numbers, and waits until this broker has applied that.
+    ///
+    /// # Errors
+    /// `TooOld`, `Unavailable`.
+    pub async fn remove(&self, feed: &str, numbers: &[u64]) -> Result<(), FeedError> {
+        self.propose(removals(feed, numbers), Reach::AppliedHere).await.map(drop)
+    }
+
+    /// Proposes messages at once, in the order of the calls.
+    #[must_use]
+    pub fn publish(&self, publications: &[Publication]) -> Publishing {
+        if self.store.is_disk_low() && !publications.is_empty() {
+            return Box::pin(std::future::ready(Err(FeedError::DiskFull)));
+        }
+        let operations = publications.iter().map(|publication| FeedOperation::Publish {
+            feed: publication.feed.as_deref(),
+            stamp: Cow::Borrowed(&publication.stamp),
+            message: MessageForm::of(&publication.message),
+        });
+        let proposed = self.propose(operations.collect(), Reach::AppliedHere);
+        Box::pin(async move { Ok(proposed.await?.into_iter().map(accepted).collect()) })
+    }
+
+    /// Queues operations at once. One that is too long for the log has the outcome `Malformed`.
+    fn propose(
+        &self,
+        operations: Vec<FeedOperation<'_>>,
+        reach: Reach,
+    ) -> impl Future<Output = Result<Vec<OperationOutcome>, FeedError>> + Send + use<E> {
+        let (meta, now) = (self.meta.clone(), self.clock.now());
+        let proposed = self.store.has_feature(Feature::Feeds).then(|| {
+            let batches = batches(operations).into_iter();
+            join_all(batches.map(|batch| meta.propose_operations(now, batch.into(), reach)))
+        });
+        async move {
+            let mut outcomes = Vec::new();
+            for answer in proposed.ok_or(FeedError::TooOld)?.await {
+                match answer {
+                    // A batch is stale if a later one of this process has overtaken it.
+                    Ok(proposed) if !proposed.outcomes.contains(&OperationOutcome::Stale) => {
+                        meta.applied_here(proposed.log_index).await;
+                        outcomes.extend(proposed.outcomes);
+                    }
+                    Err(ProposeError::TooLong { .. }) => outcomes.push(OperationOutcome::Malformed),
+                    _ => return Err(FeedError::Unavailable),
+                }
+            }
+            Ok(outcomes)
+        }
+    }
+
+    /// Reports a damaged file. The broker then stops, and finds the message again at its next start.
+    fn unreadable(&self, lost: &MessageLost) -> FeedError {
+        self.store.messages().lost(lost);
+        FeedError::Unreadable
+    }
+}
+
+fn removals<'a>(feed: &'a str, numbers: &'a [u64]) -> Vec<FeedOperation<'a>> {
+    let parts = numbers.chunks(REMOVALS_MAX);
+    parts.map(|numbers| FeedOperation::Remove { feed, numbers: numbers.into() }).collect()
+}
+
+fn batches(operations: Vec<FeedOperation<'_>>) -> Vec<Vec<u8>> {
+    let (mut batches, mut open) = (Vec::new(), Vec::new());
+    for operation in operations {
+        let start = open.len();
+        let is_encoded = Operation::Feed(operation).encode(&mut open);
+        debug_assert!(is_encoded, "every operation has an encoding");
+        if start > 0 && open.len() > BATCH_BYTES {
+            let next = open.split_off(start);
+            batches.push(std::mem::replace(&mut open, next));
+        }
+    }
+    batches.extend((!open.is_empty()).then_some(open));
+    batches
+}
+
+const fn accepted(outcome: OperationOutcome) -> Accepted {
+    match outcome {
+        OperationOutcome::Done => Accepted::Yes,
+        OperationOutcome::Full => Accepted::Full,
+        OperationOutcome::NoFeed => Accepted::NoFeed,
+        _ => Accepted::Invalid,
+    }
+}

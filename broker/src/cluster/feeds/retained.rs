@@ -1,0 +1,59 @@
+//! Retained messages for the new filters of a feed.
+
+use std::ops::ControlFlow;
+
+use broker_core::durable_sessions::{FeedOperation, MessageForm};
+use broker_core::engine::Reach;
+use broker_core::feed::{EVENTS_PREFIX, FeedError};
+use broker_core::retained::{RetainedSearch, RetainedSource as _};
+use broker_core::router::Message;
+use broker_core::topic::matches;
+
+use super::{BATCH_BYTES, Feeds};
+use crate::cluster::{Environment, WallClock};
+
+/// Topics that one step looks at, under the lock of the retained messages.
+const STEP_TOPICS: usize = 1_024;
+
+impl<E: Environment> Feeds<E> {
+    /// Queues the retained messages of each new filter. An interrupted filter starts again.
+    pub(super) async fn queue_retained(&self, feed: &str) -> Result<(), FeedError> {
+        let filters = self.store.feeds().new_filters(feed);
+        for (position, filter) in filters.iter().enumerate() {
+            let mut search = RetainedSearch::Stopped { after: None };
+            while let RetainedSearch::Stopped { after } = search {
+                let mut found = Vec::new();
+                search = self.find_retained(filter, after.as_deref(), &mut found);
+                found.retain(|message| {
+                    let (topic, earlier) = (message.topic(), &filters[..position]);
+                    !topic.starts_with(EVENTS_PREFIX)
+                        && !earlier.iter().any(|filter| matches(filter, topic))
+                });
+                let forms = found.iter().map(MessageForm::of);
+                let operations = forms.map(|message| FeedOperation::Retained { feed, message });
+                let proposed = self.propose(operations.collect(), Reach::AppliedHere);
+                proposed.await?;
+            }
+            let done = FeedOperation::RetainedDone { feed, filter };
+            self.propose(vec![done], Reach::AppliedHere).await?;
+        }
+        Ok(())
+    }
+
+    fn find_retained(
+        &self,
+        filter: &str,
+        after: Option<&str>,
+        into: &mut Vec<Message>,
+    ) -> RetainedSearch {
+        let (mut budget, mut bytes, now) = (STEP_TOPICS, 0, self.clock.now());
+        self.meta.retained().for_each_match(filter, after, now, &mut budget, &mut |message| {
+            if bytes >= BATCH_BYTES {
+                return ControlFlow::Break(());
+            }
+            bytes += message.bytes();
+            into.push(message.clone());
+            ControlFlow::Continue(())
+        })
+    }
+}
