@@ -19,6 +19,7 @@ mod disk;
 mod environment;
 mod event;
 mod faults;
+mod feeds;
 mod history;
 mod invariant;
 mod life;

@@ -16,7 +16,7 @@ use crate::history::History;
 use crate::network::Network;
 use crate::node::keep_running;
 use crate::random::Random;
-use crate::{faults, invariant, liveness, membership, policy, scenario};
+use crate::{faults, feeds, invariant, liveness, membership, policy, scenario};
 
 /// How many brokers a cluster has, by its seed: more than three are three voters, and others.
 const BROKERS: [usize; 6] = [3, 3, 3, 4, 4, 5];
@@ -32,6 +32,9 @@ const IN_MEMORY_PERCENT: u64 = 25;
 
 /// In so many of a hundred simulations a session's end is waited for: that takes its time.
 const LEAVES_PERCENT: u64 = 25;
+
+/// One of so many seeds has feeds, unless its sessions are in memory.
+const FEEDS_EVERY: u64 = 4;
 
 /// What came of a simulation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,7 +102,8 @@ async fn play(seed: u64, network: Network, history: &History) {
     let numbers = Numbers::default();
     spawn(keep_running(cluster.clone()));
     spawn(membership::keep(cluster.clone()));
-    if let Some(missing) = begin(&cluster, &mut random, &numbers).await {
+    let has_feeds = seed % FEEDS_EVERY == FEEDS_EVERY - 1 && !is_in_memory;
+    if let Some(missing) = begin(&cluster, &mut random, &numbers, has_feeds).await {
         return history.violate(format!("liveness, at the beginning: {missing}"));
     }
     faults::harm(&cluster, &mut random, elapsed() + HARM).await;
@@ -125,12 +129,20 @@ async fn play(seed: u64, network: Network, history: &History) {
 
 /// Founds the cluster, puts the policy in force, starts the clients; what is missing when the time
 /// is up.
-async fn begin(cluster: &Cluster, random: &mut Random, numbers: &Numbers) -> Option<String> {
+async fn begin(
+    cluster: &Cluster,
+    random: &mut Random,
+    numbers: &Numbers,
+    has_feeds: bool,
+) -> Option<String> {
     let missing = liveness::serving(cluster).await;
     if missing.is_some() {
         return missing;
     }
     policy::establish(cluster).await;
+    if has_feeds && let missing @ Some(_) = feeds::start(cluster).await {
+        return missing;
+    }
     spawn(policy::keep_changing(cluster.clone(), Random::new(random.number(), "policy")));
     scenario::start_subscribers(cluster, random, numbers);
     // All are subscribed before anything is published.

@@ -76,7 +76,7 @@ impl Invariant for Order {
         let Event::Received { client, message, is_retained: false, .. } = event else {
             return Ok(());
         };
-        if !crate::scenario::is_durable(client) {
+        if !crate::scenario::is_durable(client) || **client == *crate::feeds::UNORDERED {
             return Ok(());
         }
         let key = (client.clone(), Arc::clone(&message.topic));
