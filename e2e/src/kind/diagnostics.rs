@@ -9,8 +9,9 @@ use crate::program::run;
 /// Prints them; a part that can't be had is named and left out.
 pub(super) fn print(cluster: &Cluster) {
     let iot = cluster.namespace.as_str();
-    let all = "mqttclusters,mqttusers,mqttacls,mqttbackups,statefulsets,pods,services,pvc";
-    let resources = "mqttclusters,mqttusers,mqttacls,mqttbackups";
+    let all =
+        "mqttclusters,mqttusers,mqttacls,mqttbackups,mqs,mqr,mqb,statefulsets,pods,services,pvc";
+    let resources = "mqttclusters,mqttusers,mqttacls,mqttbackups,mqs,mqr,mqb";
     let events = ["get", "events", "--sort-by=.metadata.creationTimestamp"];
     section(&["get", "nodes", "-o", "wide"]);
     section(&["-n", iot, "get", all, "-o", "wide"]);

@@ -7,6 +7,7 @@ mod discovery;
 mod faults;
 mod import;
 mod install;
+mod integrations;
 mod monitoring;
 mod once;
 mod plugin;
@@ -86,6 +87,8 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     r.scenario("a lost disk joins, never bootstraps", minutes(8), fault).await;
     let fault = faults::under_traffic(c, faults::restart_operator(c));
     r.scenario("an operator restart disturbs nobody", minutes(6), fault).await;
+    let name = "integrations lose nothing with a new password and a deleted pod";
+    r.scenario(name, minutes(8), integrations::lose_nothing(c)).await;
     let name = "brokers find each other by endpoint slices (discovery)";
     r.scenario(name, minutes(5), discovery::by_endpoint_slices(v.from)).await;
     let name = "sources of identity and dynamic security";
