@@ -90,6 +90,7 @@ impl Load {
     /// Publishes one step, and causes the fault in its middle.
     fn during(&self, fault: impl FnOnce()) {
         let first = self.last.fetch_add(STEP_MESSAGES, Ordering::Relaxed);
+        eprintln!("{}: the step after message {first} begins", jiff::Timestamp::now());
         let acknowledged =
             || self.publishers.iter().map(|it| it.acknowledged.load(Ordering::Relaxed));
         eventually("the step begins", || {
@@ -143,6 +144,13 @@ fn every_message_arrives_once_while_the_target_the_link_and_a_broker_fail() {
     let load = Load::start(&brokers);
     load.during(|| drop(add(&brokers[0], &with_rules, vec![sink(&postgres, proxy.address())])));
     load.check(&brokers[0], &postgres);
+    // The key hides repeats, but the sequence counts them. An election may cause a few.
+    for name in RULES {
+        let is_shared = format!(
+            "SELECT (SELECT last_value FROM {name}_arrival_seq) < 2 * count(*) FROM {name}"
+        );
+        assert_eq!(postgres.sql(&is_shared), "t", "several brokers deliver each message");
+    }
 
     load.during(|| postgres.server.kill());
     postgres.server.restart();

@@ -15,7 +15,7 @@ use crate::support::eventually;
 
 pub(crate) struct Single {
     pub(crate) alone: Alone,
-    /// The configuration after the tables of the test.
+    /// The configuration, with a placeholder for the tables of the test.
     rest: String,
 }
 
