@@ -118,8 +118,8 @@ fn a_bridge_says_so_by_the_highest_bit_of_the_protocol_level() {
         (V311, &b"\x10\x0d\0\x04MQTT\x84\x00\0\x3c\0\x01b"[..]),
         (V31, b"\x10\x0f\0\x06MQIsdp\x83\x00\0\x3c\0\x01b"),
     ] {
-        assert!(decode(wire, None, &strict).is_err());
         let packet = whole(wire, None, &LENIENT);
+        assert_eq!(whole(wire, None, &strict), packet);
         let Packet::Connect(connect) = packet else { panic!("{packet:?}") };
         assert!(connect.is_bridge);
         assert_eq!(connect.version, version);

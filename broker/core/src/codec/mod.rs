@@ -43,9 +43,8 @@ pub struct DecodeLimits {
     pub payload_format_checked: bool,
     /// Whether packets are judged as Mosquitto judges them. Slips that harm nobody are let pass: DUP
     /// with QoS 0, a Remaining Length that is not in its shortest form, a Subscription Identifier in
-    /// a client's PUBLISH, and in MQTT 3.1 flag bits that it leaves unused. Mosquitto's bridges may
-    /// say what they are ([`packet::Connect::is_bridge`]). A topic with too many levels makes the
-    /// packet malformed, also in SUBSCRIBE.
+    /// a client's PUBLISH, and in MQTT 3.1 flag bits that it leaves unused. A topic with too many
+    /// levels makes the packet malformed, also in SUBSCRIBE.
     pub as_mosquitto: bool,
     /// Who sends the packets.
     pub sender: Sender,

@@ -98,6 +98,10 @@ const PROTOCOL_NAME_V31: &[u8] = b"MQIsdp";
 /// What Mosquitto's bridges add to the protocol level of 3.1 and 3.1.1.
 const BRIDGE: u8 = 0x80;
 
+/// The User Property with which a bridge asks for the cluster's random identity. CONNACK answers
+/// under the same name, in hexadecimal.
+pub const SITE_PROPERTY: &str = "dunlin-site";
+
 const ALLOWED: Allowed = Allowed::new(&[
     PropertyId::SessionExpiryInterval,
     PropertyId::ReceiveMaximum,
@@ -176,21 +180,18 @@ pub fn connect_version(buf: &[u8]) -> Option<ProtocolVersion> {
     let mut reader = Reader::new(buf);
     let first_byte = reader.u8("first byte").ok()?;
     reader.variable_byte_integer("remaining length").ok()?;
-    let (version, _) = read_version(&mut reader, true).ok()?;
+    let (version, _) = read_version(&mut reader).ok()?;
     (first_byte == PacketType::Connect.first_byte()).then_some(version)
 }
 
 /// The version, and whether a bridge says so.
-fn read_version(
-    reader: &mut Reader<'_>,
-    as_mosquitto: bool,
-) -> Result<(ProtocolVersion, bool), DecodeError> {
+fn read_version(reader: &mut Reader<'_>) -> Result<(ProtocolVersion, bool), DecodeError> {
     let name = reader.binary("protocol name")?;
     if name != PROTOCOL_NAME && name != PROTOCOL_NAME_V31 {
         return Err(DecodeError::ProtocolName);
     }
     let level = reader.u8("protocol version")?;
-    let is_bridge = as_mosquitto && level & BRIDGE != 0;
+    let is_bridge = level & BRIDGE != 0;
     let version = match if is_bridge { level ^ BRIDGE } else { level } {
         3 if name == PROTOCOL_NAME_V31 => ProtocolVersion::V31,
         4 if name == PROTOCOL_NAME => ProtocolVersion::V311,
@@ -201,12 +202,18 @@ fn read_version(
 }
 
 impl<'a> Connect<'a> {
+    /// Whether the packet has [`SITE_PROPERTY`].
+    #[must_use]
+    pub fn asks_for_site(&self) -> bool {
+        self.properties.user_properties.iter().any(|(name, _)| name == SITE_PROPERTY)
+    }
+
     pub(super) fn decode(
         reader: &mut Reader<'a>,
         header_flags: u8,
         limits: &DecodeLimits,
     ) -> Result<Self, DecodeError> {
-        let (version, is_bridge) = read_version(reader, limits.as_mosquitto)?;
+        let (version, is_bridge) = read_version(reader)?;
         if header_flags != 0 && !version.is_v31() {
             let packet = PacketType::Connect;
             return Err(DecodeError::FixedHeaderFlags { packet, flags: header_flags });

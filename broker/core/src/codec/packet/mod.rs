@@ -17,7 +17,9 @@ mod unsubscribe;
 
 pub use auth::Auth;
 pub use connack::{ConnAck, ConnAckProperties, PropertyOrder};
-pub use connect::{Connect, ConnectProperties, Will, WillProperties, connect_version};
+pub use connect::{
+    Connect, ConnectProperties, SITE_PROPERTY, Will, WillProperties, connect_version,
+};
 pub use disconnect::Disconnect;
 pub use publish::{Publish, PublishProperties};
 pub use publish_ack::PublishAck;
