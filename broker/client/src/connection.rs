@@ -60,12 +60,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub async fn receive(&mut self) -> Result<Frame<'_>, Error> {
         self.flush().await?;
         while self.input.needs_bytes() {
-            poll_fn(|cx| {
-                with_read_buffer(READ_BYTES, |buffer| {
-                    self.poll_read(cx, buffer).map_ok(|count| self.input.extend(&buffer[..count]))
-                })
-            })
-            .await?;
+            poll_fn(|cx| self.poll_input(cx)).await?;
         }
         self.input.next_frame()?.ok_or(Error::Closed)
     }
@@ -80,6 +75,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         cx: &mut Context<'_>,
         mut handle: impl FnMut(Frame<'_>, &mut Vec<u8>) -> Result<(), E>,
     ) -> Poll<Result<(), E>> {
+        // A large packet grows in place. Copying it for each read would take quadratic time.
+        if self.input.unread().len() > READ_BYTES && self.input.needs_bytes() {
+            ready!(self.poll_input(cx))?;
+            while let Some(frame) = self.input.next_frame()? {
+                handle(frame, &mut self.output)?;
+            }
+            return Poll::Ready(Ok(()));
+        }
         let (kept, version) = (self.input.unread().len(), self.version());
         with_read_buffer(kept + READ_BYTES, |buffer| {
             let mut filled = kept;
@@ -126,6 +129,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.must_flush = false;
         }
         Poll::Ready(Ok(()))
+    }
+
+    fn poll_input(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        with_read_buffer(READ_BYTES, |buffer| {
+            self.poll_read(cx, buffer).map_ok(|count| self.input.extend(&buffer[..count]))
+        })
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<Result<usize, Error>> {

@@ -1,7 +1,7 @@
 //! The options of a connection, and their CONNECT packet.
 
-use broker_core::codec::Sensitive;
 use broker_core::codec::packet::{Connect, ConnectProperties, Will};
+use broker_core::codec::{Sensitive, UserProperties};
 use broker_core::types::ProtocolVersion;
 
 use crate::Error;
@@ -35,6 +35,9 @@ pub struct Options<'a> {
     username: Option<&'a str>,
     password: Option<Sensitive<'a>>,
     will: Option<Will<'a>>,
+    is_bridge: bool,
+    receive_maximum: Option<u16>,
+    user_properties: UserProperties<'a>,
 }
 
 impl<'a> Options<'a> {
@@ -48,6 +51,9 @@ impl<'a> Options<'a> {
             username: None,
             password: None,
             will: None,
+            is_bridge: false,
+            receive_maximum: None,
+            user_properties: UserProperties::NONE,
         }
     }
 
@@ -81,6 +87,24 @@ impl<'a> Options<'a> {
         Self { will: Some(will), ..self }
     }
 
+    /// Announces a bridge, as Mosquitto's `try_private` does. MQTT 5.0 ignores it.
+    #[must_use]
+    pub const fn bridge(self, is_bridge: bool) -> Self {
+        Self { is_bridge, ..self }
+    }
+
+    /// Sets the Receive Maximum of MQTT 5.0, which is at least 1.
+    #[must_use]
+    pub const fn receive_maximum(self, messages: u16) -> Self {
+        Self { receive_maximum: Some(messages), ..self }
+    }
+
+    /// Sets the User Properties of MQTT 5.0.
+    #[must_use]
+    pub const fn user_properties(self, user_properties: UserProperties<'a>) -> Self {
+        Self { user_properties, ..self }
+    }
+
     /// Appends CONNECT.
     ///
     /// # Errors
@@ -93,10 +117,15 @@ impl<'a> Options<'a> {
         };
         let connect = Connect {
             version,
-            is_bridge: false,
+            is_bridge: self.is_bridge && !version.is_v5(),
             clean_start,
             keep_alive_seconds: self.keep_alive_seconds,
-            properties: ConnectProperties { session_expiry_seconds, ..Default::default() },
+            properties: ConnectProperties {
+                session_expiry_seconds,
+                receive_maximum: self.receive_maximum,
+                user_properties: self.user_properties,
+                ..Default::default()
+            },
             client_id: self.client_id,
             will: self.will,
             user_name: self.username,
