@@ -1,0 +1,146 @@
+//! Opens connections to the far side.
+
+mod login;
+mod sign;
+mod transport;
+mod websocket;
+
+use std::time::Duration;
+
+use broker_config::{BridgeAddress, BridgeProfile};
+use broker_core::codec::packet::{ConnAck, SITE_PROPERTY};
+use broker_sources::remote::{Failure, Stream, within};
+use mqtt_client::{Connection, Error, Frame, Packet, ReasonCode};
+use tokio::time::sleep;
+
+use crate::Bridge;
+use crate::profile::Limits;
+use crate::relay::Far;
+use crate::relay::loops::place;
+
+/// The time for one address, from the look-up of its name to CONNACK.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(15);
+/// How often the first address is tried while another is in use.
+const FIRST_ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A connection that the far side has accepted.
+pub(crate) struct Link {
+    pub(crate) connection: Connection<Box<dyn Stream>>,
+    pub(crate) far: Far,
+    /// The host and the port.
+    pub(crate) address: String,
+    /// After this time the login must be renewed.
+    pub(crate) lifetime: Option<Duration>,
+}
+
+pub(crate) struct Dialler<'a> {
+    bridge: Bridge<'a>,
+    addresses: Vec<BridgeAddress<'a>>,
+    /// The address of the last connection.
+    current: Option<usize>,
+    /// Whether the far side has ever accepted the bridge flag.
+    knows_bridges: bool,
+}
+
+impl<'a> Dialler<'a> {
+    pub(crate) fn new(bridge: Bridge<'a>) -> Self {
+        let urls = bridge.spec.remote.addresses.iter();
+        let addresses = urls.filter_map(|url| BridgeAddress::parse(url)).collect();
+        Self { bridge, addresses, current: None, knows_bridges: false }
+    }
+
+    /// Tries each address once. The error names the problem of each.
+    pub(crate) async fn dial(&mut self) -> Result<Link, String> {
+        let last = self.current.filter(|_| self.bridge.spec.remote.round_robin);
+        let (first, count) = (last.map_or(0, |last| last + 1), self.addresses.len());
+        let mut problems = Vec::new();
+        for at in (first..first + count).map(|at| at % count) {
+            let address = self.addresses[at];
+            match within(DIAL_TIMEOUT, self.connect(address)).await.flatten() {
+                Ok(link) => {
+                    self.current = Some(at);
+                    return Ok(link);
+                }
+                Err(failure) => problems.push(failure.at(transport::authority(address)).text()),
+            }
+        }
+        Err(problems.join("; "))
+    }
+
+    /// Waits until the login is due for renewal, or the preferred address is back.
+    pub(crate) async fn obsolete(&self, lifetime: Option<Duration>) {
+        let remote = &self.bridge.spec.remote;
+        let first_is_back = async {
+            loop {
+                sleep(FIRST_ADDRESS_INTERVAL).await;
+                if let Ok(Ok(_)) =
+                    within(DIAL_TIMEOUT, transport::open(remote, self.addresses[0])).await
+                {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            () = first_is_back, if !remote.round_robin && self.current > Some(0) => {}
+            () = sleep(lifetime.unwrap_or(Duration::MAX)) => {}
+        }
+    }
+
+    async fn connect(&mut self, address: BridgeAddress<'_>) -> Result<Link, Failure> {
+        let remote = &self.bridge.spec.remote;
+        let version = Limits::assumed(remote).version;
+        let mut is_private =
+            remote.try_private && !version.is_v5() && remote.profile == BridgeProfile::Generic;
+        loop {
+            let mut connection = Connection::new(transport::open(remote, address).await?, version);
+            let lifetime =
+                login::encode(&self.bridge, address.host, is_private, connection.output()).await?;
+            match connection.receive().await.and_then(Frame::packet) {
+                Ok(Packet::ConnAck(ack)) if !ack.reason_code.is_error() => {
+                    self.knows_bridges |= is_private;
+                    let address = transport::authority(address);
+                    let far = self.far(&ack, &address, is_private);
+                    return Ok(Link { connection, far, address, lifetime });
+                }
+                Ok(Packet::ConnAck(ack))
+                    if is_private && ack.reason_code == ReasonCode::UnsupportedProtocolVersion => {}
+                // Some servers close the connection at a protocol level that they don't know.
+                Err(_) if is_private && !self.knows_bridges => {}
+                Ok(Packet::ConnAck(ack)) => return Err(refusal(ack.reason_code)),
+                Ok(other) => return Err(Error::unexpected(&other).into()),
+                Err(error) => {
+                    let advice = "check the address's scheme, the MQTT version and the login";
+                    return Err(Failure::Source(format!("no CONNACK ({error}): {advice}")));
+                }
+            }
+            is_private = false;
+        }
+    }
+
+    fn far(&self, ack: &ConnAck<'_>, address: &str, is_private: bool) -> Far {
+        let limits = Limits::new(&self.bridge.spec.remote, &ack.properties);
+        let told = ack.properties.user_properties.iter().find(|(name, _)| *name == SITE_PROPERTY);
+        let site =
+            told.and_then(|(_, site)| u64::from_str_radix(site, 16).ok()).filter(|&site| site != 0);
+        Far {
+            limits,
+            // The same address may name another broker at another site.
+            site: site.unwrap_or_else(|| place(self.bridge.site, address)),
+            session_present: ack.session_present,
+            echoes: !limits.version.is_v5() && !is_private,
+        }
+    }
+}
+
+fn refusal(reason: ReasonCode) -> Failure {
+    let advice = match reason {
+        ReasonCode::BadUserNameOrPassword | ReasonCode::NotAuthorized => ": check the credentials",
+        ReasonCode::UnsupportedProtocolVersion => ": choose another MQTT version",
+        ReasonCode::ClientIdentifierNotValid => ": choose another client identifier",
+        ReasonCode::RetainNotSupported | ReasonCode::QoSNotSupported => {
+            ": change the will, or keep notifications local"
+        }
+        _ => "",
+    };
+    Failure::Source(format!("the far side refused the connection ({reason:?}){advice}"))
+}

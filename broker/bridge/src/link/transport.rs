@@ -1,0 +1,82 @@
+//! TCP, TLS and WebSocket towards the far side.
+
+use std::io;
+use std::sync::Arc;
+
+use broker_config::{AwsLogin, BridgeAddress, BridgeProfile, BridgeRemote};
+use broker_sources::remote::{Failure, Stream, client_config_with, optional_secret, secret};
+use jiff::Timestamp;
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
+use tokio_rustls::TlsConnector;
+
+use super::sign::{self, AwsKey};
+use super::websocket::WebSocket;
+
+/// The host and the port. The URL's path is left out, because it may hold a token.
+pub(super) fn authority(address: BridgeAddress<'_>) -> String {
+    let BridgeAddress { host, port, .. } = address;
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+async fn tcp(remote: &BridgeRemote, address: BridgeAddress<'_>) -> io::Result<TcpStream> {
+    let target = (address.host, address.port);
+    let Some(local) = remote.bind_address else { return TcpStream::connect(target).await };
+    let mut outcome = Err(io::Error::other("the host has no address of the bind address's family"));
+    for peer in lookup_host(target).await?.filter(|peer| peer.is_ipv4() == local.is_ipv4()) {
+        let socket = if local.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket.bind((local, 0).into())?;
+        outcome = socket.connect(peer).await;
+        if outcome.is_ok() {
+            break;
+        }
+    }
+    outcome
+}
+
+/// Opens the stream that carries MQTT. It reads certificates and keys each time.
+pub(super) async fn open(
+    remote: &BridgeRemote,
+    address: BridgeAddress<'_>,
+) -> Result<Box<dyn Stream>, Failure> {
+    let socket = tcp(remote, address).await?;
+    socket.set_nodelay(true)?;
+    let stream: Box<dyn Stream> = if address.is_tls {
+        let mut config = client_config_with(&remote.tls, remote.ca_dir.as_deref()).await?;
+        config.alpn_protocols.extend(alpn(remote, address).map(Vec::from));
+        let name = address.host.to_owned().try_into()?;
+        Box::new(TlsConnector::from(Arc::new(config)).connect(name, socket).await?)
+    } else {
+        Box::new(socket)
+    };
+    let Some(path) = address.websocket_path else { return Ok(stream) };
+    let host = authority(address);
+    let host = host.strip_suffix(if address.is_tls { ":443" } else { ":80" }).unwrap_or(&host);
+    let path = match (&remote.aws, path) {
+        (Some(aws), _) => signed_path(aws, host).await?,
+        (None, "") if remote.profile == BridgeProfile::AzureIotHub => "/$iothub/websocket".into(),
+        (None, "") => "/mqtt".into(),
+        (None, path) => path.into(),
+    };
+    Ok(Box::new(WebSocket::open(stream, host, &path).await?))
+}
+
+/// AWS IoT Core tells MQTT from HTTP by ALPN, except on MQTT's own port.
+fn alpn<'a>(remote: &'a BridgeRemote, address: BridgeAddress<'_>) -> Option<&'a str> {
+    let is_needed = remote.profile == BridgeProfile::AwsIotCore
+        && address.websocket_path.is_none()
+        && address.port != 8883;
+    let name = if remote.tls.certificate_file.is_some() { "x-amzn-mqtt-ca" } else { "mqtt" };
+    remote.alpn.as_deref().or(is_needed.then_some(name))
+}
+
+async fn signed_path(aws: &AwsLogin, host: &str) -> Result<String, Failure> {
+    let named = host.split('.').skip_while(|label| *label != "iot").nth(1);
+    let Some(region) = aws.region.as_deref().or(named) else {
+        return Err(Failure::Source("the host's name has no AWS region: set the region".into()));
+    };
+    let (id, key) = (secret(&aws.access_key_id).await?, secret(&aws.secret_access_key).await?);
+    let token = optional_secret(aws.session_token.as_ref()).await?;
+    let session_token = token.as_ref().map(|token| token.trim()).filter(|token| !token.is_empty());
+    let key = AwsKey { id: id.trim(), secret: key.trim(), session_token, region };
+    Ok(sign::aws_path(&key, host, Timestamp::now()))
+}

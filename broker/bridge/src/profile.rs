@@ -1,0 +1,167 @@
+//! What the far side allows, by its CONNACK, its profile and the settings. Pure.
+
+use broker_config::{BridgeProfile, BridgeRemote, Notifications};
+use broker_core::codec::packet::{ConnAckProperties, Publish};
+use mqtt_client::{ProtocolVersion, QoS};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+
+use crate::Bridge;
+
+/// Most unacknowledged messages in each direction.
+pub(crate) const WINDOW_MAX: u16 = 1024;
+/// The window for QoS 2 in MQTT 3, which can't announce one. Mosquitto acknowledges and then drops
+/// what exceeds its own, which is 20 by default.
+const WINDOW_QOS_2: u16 = 10;
+
+const AWS_PAYLOAD_BYTES_MAX: usize = 128 << 10;
+const AWS_TOPIC_BYTES_MAX: usize = 256;
+const AWS_SLASHES_MAX: usize = 7;
+const AWS_BYTES_PER_MILLISECOND: u64 = 512;
+const AZURE_PACKET_BYTES_MAX: u32 = 256 << 10;
+/// Both services take 100 messages a second.
+const CLOUD_GAP_MILLISECONDS: u64 = 10;
+
+/// The limits of one connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    pub(crate) version: ProtocolVersion,
+    pub(crate) qos_max: QoS,
+    pub(crate) retains: bool,
+    pub(crate) packet_bytes_max: usize,
+    pub(crate) keep_alive_seconds: u16,
+    window: u16,
+    window_qos_2: u16,
+}
+
+impl Limits {
+    /// The limits before CONNACK.
+    pub(crate) fn assumed(remote: &BridgeRemote) -> Self {
+        Self::new(remote, &ConnAckProperties::default())
+    }
+
+    pub(crate) fn new(remote: &BridgeRemote, told: &ConnAckProperties<'_>) -> Self {
+        let version = match remote.protocol() {
+            broker_config::ProtocolVersion::V31 => ProtocolVersion::V31,
+            broker_config::ProtocolVersion::V311 => ProtocolVersion::V311,
+            broker_config::ProtocolVersion::V5 => ProtocolVersion::V5,
+        };
+        let asked = remote.keep_alive_seconds;
+        let (qos_max, window, bytes, keep_alive) = match remote.profile {
+            BridgeProfile::Generic => (QoS::ExactlyOnce, WINDOW_MAX, u32::MAX, asked),
+            BridgeProfile::AwsIotCore => (QoS::AtLeastOnce, 100, u32::MAX, asked.clamp(30, 1200)),
+            BridgeProfile::AzureIotHub => {
+                (QoS::AtLeastOnce, 16, AZURE_PACKET_BYTES_MAX, asked.min(1177))
+            }
+        };
+        let window = least(window, [told.receive_maximum, remote.inflight_max]);
+        let is_window_known = version.is_v5() || remote.inflight_max.is_some();
+        Self {
+            version,
+            qos_max: least(qos_max, [told.maximum_qos]),
+            retains: remote.outgoing_retain
+                && told.retain_available != Some(false)
+                && remote.profile != BridgeProfile::AzureIotHub,
+            packet_bytes_max: least(bytes, [told.packet_bytes_max, remote.packet_bytes_max])
+                as usize,
+            keep_alive_seconds: told
+                .server_keep_alive_seconds
+                .filter(|&s| s > 0)
+                .unwrap_or(keep_alive),
+            window,
+            window_qos_2: if is_window_known { window } else { WINDOW_QOS_2 },
+        }
+    }
+
+    /// A message of this QoS waits while so many are in flight.
+    pub(crate) fn window(&self, qos: QoS) -> usize {
+        usize::from(if qos == QoS::ExactlyOnce { self.window_qos_2 } else { self.window })
+    }
+
+    /// A QoS of the settings, as far as it is allowed.
+    pub(crate) fn qos(&self, asked: u8) -> QoS {
+        least(self.qos_max, [QoS::from_u8(asked)])
+    }
+}
+
+fn least<T: Ord, const N: usize>(first: T, others: [Option<T>; N]) -> T {
+    others.into_iter().flatten().fold(first, T::min)
+}
+
+/// The pause after a PUBLISH of this size, in milliseconds.
+pub(crate) fn gap(profile: BridgeProfile, bytes: usize) -> u64 {
+    match profile {
+        BridgeProfile::Generic => 0,
+        BridgeProfile::AwsIotCore => {
+            CLOUD_GAP_MILLISECONDS.max(bytes as u64 / AWS_BYTES_PER_MILLISECOND)
+        }
+        BridgeProfile::AzureIotHub => CLOUD_GAP_MILLISECONDS,
+    }
+}
+
+/// The far side's topic for the state of the link. The services close a connection that publishes
+/// below `$SYS`.
+pub(crate) fn remote_notification_topic(bridge: &Bridge<'_>) -> Option<String> {
+    let topic = bridge.notification_topic();
+    let is_allowed = match bridge.spec.remote.profile {
+        BridgeProfile::Generic => true,
+        BridgeProfile::AwsIotCore => check_for_aws(&topic, b"").is_ok(),
+        BridgeProfile::AzureIotHub => false,
+    };
+    (is_allowed && bridge.spec.notifications == Notifications::Both).then_some(topic)
+}
+
+/// Says why AWS IoT Core would close the connection at this message.
+pub(crate) fn check_for_aws(topic: &str, payload: &[u8]) -> Result<(), String> {
+    // The prefix of Basic Ingest does not count.
+    let ingested = topic.strip_prefix("$aws/rules/").and_then(|rest| rest.split_once('/'));
+    let counted = ingested.map_or(topic, |(_, rest)| rest);
+    let limit = if payload.len() > AWS_PAYLOAD_BYTES_MAX {
+        format!("payloads of at most {AWS_PAYLOAD_BYTES_MAX} bytes")
+    } else if counted.len() > AWS_TOPIC_BYTES_MAX {
+        format!("topics of at most {AWS_TOPIC_BYTES_MAX} bytes")
+    } else if counted.matches('/').count() > AWS_SLASHES_MAX {
+        format!("topics with at most {AWS_SLASHES_MAX} slashes")
+    } else if topic.starts_with('$') && !topic.starts_with("$aws/") {
+        "no topic that starts with $, except below $aws".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(format!("AWS IoT Core takes {limit}"))
+}
+
+/// The path of an Azure device, or of a module if the identifier is `DEVICE/MODULE`.
+pub(crate) fn azure_device(client_id: &str) -> String {
+    format!("devices/{}", client_id.replacen('/', "/modules/", 1))
+}
+
+/// Azure IoT Hub has one topic for a device's messages. The message's own topic, its identifier and
+/// its properties follow in the form of a URL's query.
+pub(crate) fn azure_topic(client_id: &str, publish: &Publish<'_>, id: Option<u64>) -> String {
+    if publish.topic.starts_with("$iothub/") {
+        return publish.topic.to_owned();
+    }
+    let events = format!("{}/messages/events/", azure_device(client_id));
+    let topic = publish.topic.strip_prefix(&events).unwrap_or(publish.topic);
+    let (id, content_type) = (id.map(|id| id.to_string()), publish.properties.content_type);
+    let own = [
+        ("topic", Some(topic).filter(|topic| !topic.is_empty())),
+        ("$.mid", id.as_deref()),
+        ("$.ct", content_type),
+        ("$.ce", (content_type == Some("application/json")).then_some("utf-8")),
+    ];
+    let mut pairs: Vec<_> = own.iter().filter_map(|&(name, value)| Some((name, value?))).collect();
+    for (name, value) in publish.properties.user_properties {
+        if !name.starts_with('$') && name != "topic" {
+            pairs.push((name, value));
+        }
+    }
+    let pairs = pairs.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value)));
+    events + pairs.collect::<Vec<_>>().join("&").as_str()
+}
+
+/// Percent-encodes all but the unreserved characters of RFC 3986.
+pub(crate) fn escape(text: &str) -> PercentEncode<'_> {
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED)
+}

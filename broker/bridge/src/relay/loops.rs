@@ -1,0 +1,157 @@
+//! Recognises messages that come back.
+//!
+//! In MQTT 5.0 a message carries its path. MQTT 3 has no room for one, so the bridge remembers
+//! what it has sent.
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use broker_core::codec::packet::Publish;
+use broker_core::types::Millis;
+
+use super::Halt;
+
+/// The User Property with a checksum of the payload, and the places that the message has left.
+const PATH: &str = "dunlin-path";
+/// Most bridges that a message crosses. It ends a ring whose prefixes grow with each round.
+const CROSSINGS_MAX: usize = 8;
+/// How often a message of MQTT 3 comes back before it counts as a loop.
+const ROUNDS_MAX: u64 = 4;
+/// The memory has two generations. A full or old one replaces the one before it.
+const GENERATION_ENTRIES_MAX: usize = 50_000;
+const GENERATION_MILLISECONDS: u64 = 10_000;
+
+/// Names a topic at a site. Other clusters compute the same number: it is FNV-1a.
+pub(crate) fn place(site: u64, topic: &str) -> u64 {
+    let bytes = site.to_be_bytes().into_iter().chain(topic.bytes());
+    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+    })
+}
+
+/// The path of a message after it has crossed from one [`place`] to another.
+pub(super) fn cross(publish: &Publish<'_>, from: u64, to: u64) -> Result<String, Halt> {
+    // An application may copy the properties of a request to its answer. That starts a new path.
+    let mut path = format!("{:08x}", crc32fast::hash(publish.payload));
+    let mut paths = publish.properties.user_properties.iter().filter(|(name, _)| *name == PATH);
+    let before = paths.find_map(|(_, value)| value.strip_prefix(&path)).unwrap_or_default();
+    let places = || before.split(',').filter_map(|place| u64::from_str_radix(place, 16).ok());
+    if places().any(|place| place == from || place == to) {
+        return Err(Halt::Skip);
+    }
+    if places().count() >= CROSSINGS_MAX {
+        return Err(Halt::Refuse(format!(
+            "the message has crossed {CROSSINGS_MAX} bridges: check their prefixes for a loop"
+        )));
+    }
+    let _ = write!(path, "{before},{from:x}");
+    Ok(path)
+}
+
+/// The message's User Properties, with this path in place of the old one.
+pub(super) fn with_path<'a>(
+    publish: &Publish<'a>,
+    path: Option<&'a str>,
+) -> Vec<(&'a str, &'a str)> {
+    let others = publish.properties.user_properties.iter().filter(|(name, _)| *name != PATH);
+    others.chain(path.map(|path| (PATH, path))).collect()
+}
+
+/// A value for each recent message, by topic and payload.
+#[derive(Default)]
+struct Recent<V> {
+    young: HashMap<u64, V>,
+    old: HashMap<u64, V>,
+    since: Millis,
+}
+
+impl<V: Default> Recent<V> {
+    fn of(&mut self, now: Millis, topic: &str, payload: &[u8]) -> &mut V {
+        let age = now.since(self.since);
+        if age >= GENERATION_MILLISECONDS || self.young.len() >= GENERATION_ENTRIES_MAX {
+            (self.old, self.since) = (std::mem::take(&mut self.young), now);
+            if age >= 2 * GENERATION_MILLISECONDS {
+                self.old.clear();
+            }
+        }
+        let mut hasher = DefaultHasher::new();
+        (topic, payload).hash(&mut hasher);
+        let key = hasher.finish();
+        self.young.entry(key).or_insert_with(|| self.old.remove(&key).unwrap_or_default())
+    }
+}
+
+/// The messages that a far side without No Local will send back.
+///
+/// Each cancels one equal message. If that is somebody else's, the echo passes in its place.
+#[derive(Default)]
+pub(super) struct Echoes(Recent<u64>);
+
+impl Echoes {
+    pub(super) fn expect(&mut self, now: Millis, topic: &str, payload: &[u8]) {
+        *self.0.of(now, topic, payload) += 1;
+    }
+
+    pub(super) fn take(&mut self, now: Millis, topic: &str, payload: &[u8]) -> bool {
+        let count = self.0.of(now, topic, payload);
+        std::mem::replace(count, count.saturating_sub(1)) > 0
+    }
+}
+
+/// How a message of MQTT 3 passes the bridge.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Passage {
+    /// It goes out, and a client of this cluster published it.
+    Original,
+    /// It goes out, and another bridge brought it.
+    Through,
+    /// It comes in.
+    In,
+}
+
+#[derive(Default)]
+struct Sightings {
+    originals: u64,
+    through: Returns,
+    incoming: Returns,
+}
+
+#[derive(Default)]
+struct Returns {
+    seen: u64,
+    stopped: u64,
+}
+
+/// Ends rings of MQTT 3 at the broker where a message started.
+///
+/// An equal message may be a new one. So the verdict is a dead letter, and there is at most one in
+/// each direction for each original.
+#[derive(Default)]
+pub(super) struct Rings(Recent<Sightings>);
+
+impl Rings {
+    /// `publish` has its local topic.
+    pub(super) fn pass(
+        &mut self,
+        now: Millis,
+        publish: &Publish<'_>,
+        passage: Passage,
+    ) -> Result<(), Halt> {
+        let Sightings { originals, through, incoming } =
+            self.0.of(now, publish.topic, publish.payload);
+        *originals += u64::from(passage == Passage::Original);
+        let returns = match passage {
+            Passage::Through if *originals > 0 => through,
+            // Without a second bridge there is no ring.
+            Passage::In if through.seen > 0 => incoming,
+            _ => return Ok(()),
+        };
+        returns.seen += 1;
+        if returns.seen < ROUNDS_MAX * *originals || returns.stopped >= *originals {
+            return Ok(());
+        }
+        returns.stopped += 1;
+        Err(Halt::Refuse("the message keeps coming back: use MQTT 5.0 in a ring of bridges".into()))
+    }
+}

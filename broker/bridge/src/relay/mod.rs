@@ -1,0 +1,342 @@
+//! The state of a bridge, which outlives its connections. Pure: the time is a parameter.
+
+mod arrivals;
+pub(crate) mod loops;
+mod outbox;
+#[cfg(test)]
+mod relay_test;
+mod subscriptions;
+pub(crate) mod topics;
+pub(crate) mod translate;
+
+use broker_config::Notifications;
+use broker_core::feed::Queued;
+use broker_core::router::Message;
+use broker_core::types::Millis;
+use mqtt_client::{Ack, AckKind, Error, Frame, Inbox, Packet, PacketId, QoS, ReasonCode, request};
+
+use self::arrivals::{Arrivals, Receipt};
+use self::loops::{Echoes, Rings};
+use self::outbox::{Outbox, Outgoing};
+use self::subscriptions::Subscriptions;
+use self::topics::Mappings;
+use self::translate::plain;
+use crate::profile::{self, Limits};
+use crate::{Bridge, Report};
+
+/// The actions that a dead letter names, beside [`crate::DIRECT`].
+const IN: &str = "in";
+const OUT: &str = "out";
+/// Most bytes of messages in memory for each direction. The bridge then stops reading.
+const HELD_BYTES_MAX: usize = 8 << 20;
+/// The pause after either side has refused a message for now.
+const RETRY_MILLISECONDS: u64 = 500;
+/// How long a far side that answers pings may leave all requests unanswered.
+const ANSWER_MILLISECONDS_MAX: u64 = 120_000;
+
+/// Why a message does not cross.
+enum Halt {
+    /// The other side does not need it.
+    Skip,
+    /// It becomes a dead letter with this reason.
+    Refuse(String),
+}
+
+impl Halt {
+    fn refuse(reason: impl ToString) -> Self {
+        Self::Refuse(reason.to_string())
+    }
+}
+
+/// Why a connection ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Broken {
+    #[error(transparent)]
+    Client(#[from] Error),
+    #[error("the far side does not answer pings")]
+    Silent,
+    #[error("the far side has stopped acknowledging")]
+    Stuck,
+    #[error("another client uses the bridge's client identifier: give each its own")]
+    TakenOver,
+}
+
+impl Broken {
+    fn may_be_caused_by_a_message(&self) -> bool {
+        use ReasonCode as R;
+        match self {
+            Self::Silent | Self::TakenOver => false,
+            Self::Client(Error::Disconnected(reason)) => !matches!(
+                reason,
+                R::ServerBusy
+                    | R::ServerShuttingDown
+                    | R::UseAnotherServer
+                    | R::ServerMoved
+                    | R::QuotaExceeded
+                    | R::MessageRateTooHigh
+            ),
+            Self::Client(_) | Self::Stuck => true,
+        }
+    }
+}
+
+/// The far side of a connection.
+#[derive(Clone, Copy)]
+pub(crate) struct Far {
+    pub(crate) limits: Limits,
+    /// The identity that it announced, or else one made from its address.
+    pub(crate) site: u64,
+    pub(crate) session_present: bool,
+    /// Whether it sends the bridge's messages back without a path.
+    pub(crate) echoes: bool,
+}
+
+/// Whether the current connection is alive.
+struct Pulse {
+    ping_at: Millis,
+    is_heard: bool,
+    answered_at: Millis,
+}
+
+pub(crate) struct Relay<'a> {
+    bridge: Bridge<'a>,
+    client_id: String,
+    remote_notification_topic: Option<String>,
+    outgoing: Mappings<'a>,
+    incoming: Mappings<'a>,
+    /// The far side of the current or the last connection.
+    far: Far,
+    pulse: Option<Pulse>,
+    subscriptions: Subscriptions<'a>,
+    outbox: Outbox,
+    arrivals: Arrivals,
+    inbox: Inbox,
+    echoes: Echoes,
+    rings: Rings,
+    /// Encoded acknowledgements for the far side.
+    receipts: Vec<u8>,
+    /// The numbers of messages that may leave the feed.
+    pub(crate) settled: Vec<u64>,
+    /// Whether the connection is about to end, so that no exchange begins.
+    pub(crate) is_draining: bool,
+    counts: Report,
+}
+
+impl<'a> Relay<'a> {
+    pub(crate) fn new(now: Millis, bridge: Bridge<'a>) -> Self {
+        let limits = Limits::assumed(&bridge.spec.remote);
+        let mut relay = Self {
+            bridge,
+            client_id: bridge.client_id(),
+            remote_notification_topic: profile::remote_notification_topic(&bridge),
+            outgoing: Mappings::outgoing(bridge.spec),
+            incoming: Mappings::incoming(bridge.spec),
+            far: Far { limits, site: 0, session_present: false, echoes: false },
+            pulse: None,
+            subscriptions: Subscriptions::default(),
+            outbox: Outbox::default(),
+            arrivals: Arrivals::default(),
+            inbox: Inbox::default(),
+            echoes: Echoes::default(),
+            rings: Rings::default(),
+            receipts: Vec::new(),
+            settled: Vec::new(),
+            is_draining: false,
+            counts: Report::default(),
+        };
+        relay.set_connected(now, false);
+        relay
+    }
+
+    pub(crate) fn report(&self) -> Report {
+        let mut report = self.counts.clone();
+        let refusal = |reason| format!("the far side takes no messages now: {reason:?}");
+        report.error = (report.error)
+            .or_else(|| self.arrivals.failure.map(|failure| failure.to_string()))
+            .or_else(|| self.outbox.refusal.map(refusal))
+            .or_else(|| self.subscriptions.problem());
+        report
+    }
+
+    /// Notes why there is no connection. Returns whether that is news.
+    pub(crate) fn failed(&mut self, problem: &str) -> bool {
+        self.counts.retries += 1;
+        self.counts.error.replace(problem.to_owned()).as_deref() != Some(problem)
+    }
+
+    pub(crate) fn connected(&mut self, now: Millis, far: Far) {
+        let before = std::mem::replace(&mut self.far, far);
+        if !far.session_present || (before.site, before.echoes) != (far.site, far.echoes) {
+            self.inbox.clear();
+            self.echoes = Echoes::default();
+            // CONNACK of MQTT 3.1 does not say whether there is a session.
+            self.outbox.forget_session(far.session_present || far.limits.version.is_v31());
+            self.plan_subscriptions();
+        }
+        let ping_at = now.plus_seconds(far.limits.keep_alive_seconds.into());
+        self.pulse = Some(Pulse { ping_at, is_heard: true, answered_at: now });
+        self.is_draining = false;
+    }
+
+    pub(crate) fn disconnected(&mut self, now: Millis, cause: Option<&Broken>) {
+        let blame = cause.filter(|cause| cause.may_be_caused_by_a_message()).map(Broken::to_string);
+        self.recall(blame.as_deref());
+        self.recall_subscriptions();
+        self.arrivals.forget_connection();
+        self.receipts.clear();
+        self.pulse = None;
+        if self.counts.connected {
+            self.set_connected(now, false);
+        }
+    }
+
+    fn set_connected(&mut self, now: Millis, is_connected: bool) {
+        self.counts.connected = is_connected;
+        let (topic, qos) = (self.bridge.notification_topic(), QoS::AtLeastOnce);
+        let state = plain(&topic, if is_connected { b"1" } else { b"0" }, qos, true);
+        if self.bridge.spec.notifications != Notifications::Off
+            && let Ok(message) = Message::new(&state, Millis::NEVER)
+        {
+            let queued = self.stamped(now, message);
+            if is_connected && self.remote_notification_topic.is_some() {
+                self.outbox.announce(Outgoing::new(queued.clone(), topic, qos));
+            }
+            self.arrivals.notify(queued);
+        }
+    }
+
+    /// How many messages and bytes to read from the feed now.
+    pub(crate) fn room(&self) -> Option<(usize, usize)> {
+        self.outbox.room().filter(|_| self.counts.connected && !self.is_draining && self.listens())
+    }
+
+    /// Whether there is room for more packets from the far side.
+    pub(crate) fn listens(&self) -> bool {
+        self.arrivals.has_room()
+    }
+
+    /// Whether neither side waits for an acknowledgement.
+    pub(crate) fn is_drained(&self) -> bool {
+        !self.outbox.awaits_answer() && self.arrivals.is_empty()
+    }
+
+    /// Takes messages from the feed.
+    pub(crate) fn take(&mut self, now: Millis, messages: Vec<Queued>) {
+        for queued in messages {
+            if queued.stamp.note.as_deref() == Some(IN) {
+                self.deliver(now, Receipt::Feed(queued.number), self.stamped(now, queued.message));
+                continue;
+            }
+            match self.route(now, &queued) {
+                Ok((topic, qos)) => self.outbox.push(Outgoing::new(queued, topic, qos)),
+                Err(halt) => self.settle(queued, Err(halt)),
+            }
+        }
+    }
+
+    /// Handles a packet from the far side.
+    pub(crate) fn handle(
+        &mut self,
+        now: Millis,
+        frame: Frame<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Broken> {
+        if let Some(pulse) = &mut self.pulse {
+            pulse.is_heard = true;
+        }
+        let ack = match frame.packet() {
+            Ok(Packet::Publish(publish)) => return Ok(self.receive(now, &publish)?),
+            Ok(Packet::PingResp) => return Ok(()),
+            Ok(Packet::PubRel(release)) => {
+                self.inbox.release(release.packet_id).encode(out);
+                return Ok(());
+            }
+            Ok(Packet::SubAck(ack)) => {
+                self.subscribed(
+                    ack.packet_id,
+                    ack.reason_codes.iter().find(|code| code.is_error()),
+                );
+                return Ok(());
+            }
+            Ok(Packet::UnsubAck(ack)) => {
+                self.subscribed(ack.packet_id, None);
+                return Ok(());
+            }
+            Ok(Packet::Disconnect(end)) if end.reason_code == ReasonCode::SessionTakenOver => {
+                return Err(Broken::TakenOver);
+            }
+            Ok(packet) => Ack::from_packet(&packet).ok_or_else(|| Error::unexpected(&packet))?,
+            Err(error) => too_large(frame).ok_or(error)?,
+        };
+        if let Some(pulse) = &mut self.pulse {
+            pulse.answered_at = now;
+        }
+        self.answered(now, ack, out);
+        Ok(())
+    }
+
+    /// Appends everything that is due for the far side.
+    pub(crate) fn write(&mut self, now: Millis, out: &mut Vec<u8>) -> Result<(), Broken> {
+        self.give_receipts();
+        out.append(&mut self.receipts);
+        self.keep_alive(now, out)?;
+        self.subscribe(out)?;
+        // Messages wait for the subscriptions, so that the answers to them are not missed.
+        if self.subscriptions.are_answered() && !self.is_draining {
+            if !self.counts.connected {
+                self.counts.error = None;
+                self.set_connected(now, true);
+            }
+            self.send(now, out);
+        }
+        Ok(())
+    }
+
+    fn keep_alive(&mut self, now: Millis, out: &mut Vec<u8>) -> Result<(), Broken> {
+        let is_deaf = !self.listens();
+        let Some(pulse) = &mut self.pulse else { return Ok(()) };
+        if is_deaf || (!self.outbox.awaits_answer() && self.subscriptions.are_answered()) {
+            pulse.answered_at = now;
+        }
+        if now < pulse.ping_at {
+            return Ok(());
+        }
+        if !std::mem::replace(&mut pulse.is_heard, is_deaf) && !is_deaf {
+            return Err(Broken::Silent);
+        }
+        if now.since(pulse.answered_at) > ANSWER_MILLISECONDS_MAX {
+            return Err(Broken::Stuck);
+        }
+        pulse.ping_at = now.plus_seconds(self.far.limits.keep_alive_seconds.into());
+        out.extend_from_slice(&request::PINGREQ);
+        self.subscriptions.retry_refused();
+        Ok(())
+    }
+
+    /// Appends the end of a connection. DISCONNECT cancels the will, so the `0` is published.
+    pub(crate) fn farewell(&self, out: &mut Vec<u8>) -> Result<(), Error> {
+        if let Some(topic) = &self.remote_notification_topic {
+            let Limits { retains, version, .. } = self.far.limits;
+            plain(topic, b"0", QoS::AtMostOnce, retains).encode(version, out)?;
+        }
+        out.extend_from_slice(&request::DISCONNECT);
+        Ok(())
+    }
+
+    /// The first time after `now` at which something is due.
+    pub(crate) fn wake_at(&self, now: Millis) -> Option<Millis> {
+        let ping_at = self.pulse.as_ref().map(|pulse| pulse.ping_at);
+        let pauses = [self.outbox.paused_until, self.arrivals.paused_until];
+        pauses.into_iter().chain(ping_at).filter(|&at| at > now).min()
+    }
+}
+
+/// Mosquitto refuses a message beyond its `message_size_limit` with a Reason Code that the standard
+/// does not allow in an acknowledgement.
+fn too_large(frame: Frame<'_>) -> Option<Ack> {
+    let &[first, 3 | 4, high, low, code, ..] = frame.bytes() else { return None };
+    let kind = [AckKind::PubAck, AckKind::PubRec].into_iter().find(|kind| *kind as u8 == first)?;
+    let (packet_id, reason) =
+        (PacketId::new(u16::from_be_bytes([high, low]))?, ReasonCode::PacketTooLarge);
+    (code == reason.as_u8()).then_some(Ack { kind, packet_id, reason })
+}

@@ -1,0 +1,262 @@
+//! The relay under virtual time, with answers that real brokers give only by chance.
+
+use broker_config::{BridgeSpec, BridgeTopic, Direction};
+use broker_core::codec::UserProperties;
+use broker_core::codec::packet::Publish;
+use broker_core::feed::{Accepted, FeedError, Publication, Stamp};
+use mqtt_client::ProtocolVersion::V5;
+
+use super::*;
+use crate::{DIRECT, Status};
+
+struct Rig<'a> {
+    relay: Relay<'a>,
+    now: Millis,
+    out: Vec<u8>,
+}
+
+fn spec(filter: &str, local: &str, remote: &str) -> BridgeSpec {
+    let topic = BridgeTopic {
+        direction: Direction::Both,
+        filter: filter.into(),
+        qos: 2,
+        local_prefix: local.into(),
+        remote_prefix: remote.into(),
+    };
+    BridgeSpec { topics: vec![topic], notifications: Notifications::Off, ..BridgeSpec::default() }
+}
+
+fn dead_letter(original: &Queued, action: &str, _: &str) -> Vec<Publication> {
+    let Queued { stamp, message, .. } = original.clone();
+    vec![Publication { feed: Some(action.into()), stamp, message }]
+}
+
+/// Runs a test on a relay that has resumed an earlier run's session. Its next identifier is 2.
+fn connected(test: impl FnOnce(&mut Rig<'_>)) {
+    let (spec, status, now) = (&spec("#", "here/", "there/"), &Status::default(), Millis(1000));
+    let bridge = Bridge {
+        spec,
+        host: "h",
+        feed: "f",
+        site: 1,
+        status,
+        now: &|| now,
+        dead_letter: &dead_letter,
+    };
+    let mut rig = Rig { relay: Relay::new(now, bridge), now, out: Vec::new() };
+    rig.reconnect(true);
+    rig.grant(2);
+    test(&mut rig);
+}
+
+impl Rig<'_> {
+    fn reconnect(&mut self, session_present: bool) {
+        self.relay.disconnected(self.now, None);
+        self.out.clear();
+        self.relay.connected(self.now, Far { site: 2, session_present, ..self.relay.far });
+    }
+
+    fn grant(&mut self, code: u8) {
+        self.relay.write(self.now, &mut self.out).unwrap();
+        let out = std::mem::take(&mut self.out);
+        let &[0x82, _, high, low, ..] = out.strip_prefix(&request::PINGREQ).unwrap_or(&out) else {
+            panic!("no SUBSCRIBE: {out:?}")
+        };
+        self.hear(&[0x90, 4, high, low, 0, code]);
+    }
+
+    fn hear(&mut self, mut bytes: &[u8]) {
+        while let Some(frame) = Frame::take(&mut bytes, V5).unwrap() {
+            self.relay.handle(self.now, frame, &mut self.out).unwrap();
+        }
+    }
+
+    fn hear_publish(&mut self, id: u16, qos: QoS, dup: bool) {
+        let mut bytes = Vec::new();
+        Publish { packet_id: PacketId::new(id), dup, ..plain("there/a", b"", qos, false) }
+            .encode(V5, &mut bytes)
+            .unwrap();
+        self.hear(&bytes);
+    }
+
+    /// Queues a message that expires after ten seconds.
+    fn queue(&mut self, number: u64, topic: &str, qos: QoS, note: Option<&str>) {
+        let message = Message::new(&plain(topic, b"", qos, false), self.now.plus(10_000)).unwrap();
+        let stamp = Stamp { note: note.map(Into::into), ..Stamp::default() };
+        self.relay.take(self.now, vec![Queued { number, stamp, message }]);
+    }
+
+    fn written(&mut self) -> Vec<String> {
+        self.relay.write(self.now, &mut self.out).unwrap();
+        let mut unread = &std::mem::take(&mut self.out)[..];
+        let frames = std::iter::from_fn(|| Frame::take(&mut unread, V5).unwrap());
+        frames
+            .map(|frame| match (frame.packet(), frame.ack()) {
+                (Ok(Packet::Publish(publish)), _) => publish.topic.to_owned(),
+                (_, Ok(ack)) => format!("{:?} {}", ack.kind, ack.packet_id.get()),
+                _ => format!("{:x}", frame.bytes()[0]),
+            })
+            .collect()
+    }
+
+    /// Answers the next batch. Returns its topics, and the actions of its dead letters.
+    fn commit(&mut self, outcome: Result<Accepted, FeedError>) -> Vec<String> {
+        let batch = self.relay.next_batch(self.now).unwrap();
+        self.relay.published(self.now, outcome.map(|answer| vec![answer; batch.len()]));
+        self.now = self.now.plus(RETRY_MILLISECONDS);
+        batch.into_iter().map(|one| one.feed.unwrap_or(one.message.topic().into())).collect()
+    }
+}
+
+#[test]
+fn an_incoming_message_is_acknowledged_only_when_the_disk_has_taken_it() {
+    connected(|rig| {
+        rig.hear_publish(7, QoS::AtLeastOnce, false);
+        assert_eq!(rig.commit(Err(FeedError::DiskFull)), ["here/a"]);
+        assert!(rig.written().is_empty());
+        assert!(rig.relay.report().error.unwrap().contains("disk"));
+        assert_eq!(rig.commit(Ok(Accepted::Yes)), ["here/a"]);
+        assert_eq!(rig.written(), ["PubAck 7"]);
+        assert_eq!(rig.relay.report().error, None);
+    });
+}
+
+#[test]
+fn a_repeated_message_of_qos_2_waits_for_its_first_copy() {
+    connected(|rig| {
+        rig.hear_publish(7, QoS::ExactlyOnce, false);
+        rig.reconnect(true);
+        rig.hear_publish(7, QoS::ExactlyOnce, true);
+        assert!(rig.written().is_empty());
+        assert_eq!(rig.commit(Ok(Accepted::Yes)), ["here/a"]);
+        assert_eq!(rig.written(), ["PubRec 7"]);
+    });
+}
+
+#[test]
+fn a_refused_message_leaves_the_feed_only_when_its_dead_letter_is_stored() {
+    connected(|rig| {
+        rig.queue(1, "here/a", QoS::AtLeastOnce, None);
+        assert_eq!(rig.written(), ["there/a"]);
+        rig.hear(&[0x40, 3, 0, 2, 0x87]);
+        for (answer, settled) in [(Accepted::NoFeed, &[][..]), (Accepted::Yes, &[1])] {
+            assert_eq!(rig.commit(Ok(answer)), [OUT]);
+            rig.written();
+            assert_eq!(rig.relay.settled, settled);
+        }
+    });
+}
+
+#[test]
+fn messages_beyond_a_quota_are_repeated_in_order_after_a_pause() {
+    connected(|rig| {
+        rig.queue(1, "here/a", QoS::AtLeastOnce, None);
+        rig.queue(2, "here/b", QoS::AtLeastOnce, None);
+        assert_eq!(rig.written(), ["there/a", "there/b"]);
+        rig.hear(&[0x40, 3, 0, 2, 0x97, 0x40, 3, 0, 3, 0x97]);
+        assert!(rig.written().is_empty());
+        rig.now = rig.relay.wake_at(rig.now).unwrap();
+        assert_eq!(rig.written(), ["there/a"]);
+        rig.hear(&[0x40, 2, 0, 4]);
+        assert_eq!(rig.written(), ["there/b"]);
+        assert_eq!(rig.relay.settled, [1]);
+    });
+}
+
+#[test]
+fn qos_2_frees_old_identifiers_first_and_starts_again_if_the_session_is_lost() {
+    connected(|rig| {
+        rig.queue(1, "here/a", QoS::ExactlyOnce, None);
+        for release in rig.written() {
+            let id: u16 = release.strip_prefix("PubRel ").unwrap().parse().unwrap();
+            assert!(rig.written().is_empty());
+            rig.hear(&[[0x70, 2], id.to_be_bytes()].concat());
+        }
+        assert_eq!(rig.written(), ["there/a"]);
+        rig.hear(&[0x50, 2, 0, 2]);
+        rig.reconnect(true);
+        assert_eq!(rig.written(), ["PubRel 2"]);
+        rig.reconnect(false);
+        rig.grant(2);
+        assert_eq!(rig.written(), ["there/a"]);
+        assert!(rig.relay.settled.is_empty());
+    });
+}
+
+#[test]
+fn notes_choose_the_way_and_expired_messages_are_counted() {
+    connected(|rig| {
+        rig.queue(1, "here/old", QoS::AtMostOnce, None);
+        rig.now = rig.now.plus(10_001);
+        rig.queue(2, "as/given", QoS::AtMostOnce, Some(DIRECT));
+        rig.queue(3, "here/b", QoS::AtMostOnce, Some(OUT));
+        rig.queue(4, "there/c", QoS::AtMostOnce, Some(IN));
+        assert_eq!(rig.commit(Ok(Accepted::Yes)), ["here/c"]);
+        assert_eq!(rig.written(), ["as/given", "there/b"]);
+        assert_eq!((rig.relay.settled.len(), rig.relay.report().skipped), (4, 1));
+    });
+}
+
+#[test]
+fn a_refused_subscription_is_reported_and_asked_for_again() {
+    connected(|rig| {
+        rig.reconnect(false);
+        rig.grant(0x87);
+        assert!(rig.relay.report().error.unwrap().contains("there/#"));
+        rig.now = rig.now.plus_seconds(60);
+        rig.grant(2);
+        assert_eq!(rig.relay.report().error, None);
+    });
+}
+
+#[test]
+fn an_unanswered_ping_ends_the_connection() {
+    connected(|rig| {
+        rig.now = rig.relay.wake_at(rig.now).unwrap();
+        assert_eq!(rig.written(), ["c0"]);
+        assert!(matches!(
+            rig.relay.write(rig.now.plus_seconds(60), &mut rig.out),
+            Err(Broken::Silent)
+        ));
+    });
+}
+
+#[test]
+fn prefixes_are_exchanged() {
+    for (filter, local, remote, topic, expected) in [
+        ("+/t", "l/", "r/", "r/a/t", Some("l/a/t")),
+        ("+/t", "l/", "r/", "r/a/u", None),
+        ("#", "l/", "r/", "r", Some("l")),
+        ("", "one", "other", "other", Some("one")),
+        ("#", "l/", "$share/g/r/", "r/a", Some("l/a")),
+    ] {
+        let mapped = Mappings::incoming(&spec(filter, local, remote)).map(topic);
+        assert_eq!(mapped.map(|(topic, _)| topic).as_deref(), expected);
+    }
+}
+
+#[test]
+fn a_path_ends_at_a_known_place_or_at_its_limit_but_not_for_another_payload() {
+    let cross = |path: &str, payload: &[u8], from, to| {
+        let pairs = [("dunlin-path", path)];
+        let mut publish = plain("a", payload, QoS::AtMostOnce, false);
+        publish.properties.user_properties = UserProperties::from_pairs(&pairs);
+        loops::cross(&publish, from, to)
+    };
+    let path =
+        (0..8).fold(String::new(), |path, at| cross(&path, b"ask", at, at + 1).ok().unwrap());
+    assert!(matches!(cross(&path, b"ask", 8, 0), Err(Halt::Skip)));
+    assert!(matches!(cross(&path, b"ask", 8, 9), Err(Halt::Refuse(_))));
+    assert!(cross(&path, b"answer", 8, 0).is_ok());
+}
+
+#[test]
+fn equal_messages_in_a_pair_or_a_chain_are_no_ring() {
+    use loops::Passage::{In, Original, Through};
+    for (first, repeated) in [(Original, Original), (Original, In), (Through, Through)] {
+        let (mut rings, publish) = (Rings::default(), plain("a", b"on", QoS::AtMostOnce, false));
+        for passage in [first].into_iter().chain([repeated; 100]) {
+            assert!(rings.pass(Millis(0), &publish, passage).is_ok());
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! The bridge's subscriptions on the far side.
+
+use broker_config::{BridgeProfile, BridgeTopic, Direction};
+use broker_core::codec::UserProperties;
+use broker_core::codec::packet::{
+    RetainHandling, Subscribe, SubscribeFilter, SubscribeFilters, SubscriptionOptions,
+};
+use mqtt_client::{Error, PacketId, ReasonCode, request};
+
+use super::Relay;
+
+/// The entries of `topics` whose request has not succeeded yet.
+#[derive(Default)]
+pub(super) struct Subscriptions<'a> {
+    unsent: Vec<&'a BridgeTopic>,
+    asked: Vec<(PacketId, &'a BridgeTopic)>,
+    refused: Vec<(ReasonCode, &'a BridgeTopic)>,
+}
+
+impl Subscriptions<'_> {
+    pub(super) fn are_answered(&self) -> bool {
+        self.unsent.is_empty() && self.asked.is_empty()
+    }
+
+    pub(super) fn are_granted(&self) -> bool {
+        self.are_answered() && self.refused.is_empty()
+    }
+
+    pub(super) fn problem(&self) -> Option<String> {
+        let (reason, topic) = self.refused.first()?;
+        let filter = topic.remote_filter();
+        Some(format!(
+            "the far side refused the subscription to {filter} ({reason:?}): check the bridge's rights there"
+        ))
+    }
+
+    pub(super) fn retry_refused(&mut self) {
+        self.unsent.extend(self.refused.drain(..).map(|(_, topic)| topic));
+    }
+}
+
+impl Relay<'_> {
+    /// Plans the requests of a new session. A resumed session repeats none: the far side would send its
+    /// retained messages again, and they would overwrite newer ones here.
+    pub(super) fn plan_subscriptions(&mut self) {
+        let spec = self.bridge.spec;
+        let (mut unsent, incoming): (Vec<_>, Vec<_>) =
+            spec.topics.iter().partition(|topic| topic.direction == Direction::Out);
+        let wanted: Vec<_> = incoming.iter().map(|topic| topic.remote_filter()).collect();
+        unsent.retain(|topic| {
+            spec.remote.attempt_unsubscribe && !wanted.contains(&topic.remote_filter())
+        });
+        unsent.extend(incoming);
+        self.subscriptions = Subscriptions { unsent, ..Subscriptions::default() };
+    }
+
+    /// Appends the planned requests. Each has one filter, which suits every server's limits.
+    pub(super) fn subscribe(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
+        let limits = self.far.limits;
+        let has_options =
+            limits.version.is_v5() && self.bridge.spec.remote.profile == BridgeProfile::Generic;
+        while !self.subscriptions.unsent.is_empty()
+            && let Some(packet_id) = self.outbox.free_ids.pop_front()
+        {
+            let topic = self.subscriptions.unsent.remove(0);
+            self.subscriptions.asked.push((packet_id, topic));
+            let filter = topic.remote_filter();
+            if topic.direction == Direction::Out {
+                request::unsubscribe(limits.version, packet_id, &[filter], out)?;
+                continue;
+            }
+            let mut options =
+                SubscriptionOptions { qos: limits.qos(topic.qos), ..Default::default() };
+            if has_options {
+                options.no_local = !filter.starts_with("$share/");
+                options.retain_as_published = true;
+                // This broker may have lost its retained messages since the session began.
+                options.retain_handling = RetainHandling::SendAtSubscribe;
+            }
+            let filters = [SubscribeFilter { filter: &filter, options }];
+            let (filters, user_properties) =
+                (SubscribeFilters::from_slice(&filters), UserProperties::NONE);
+            Subscribe { packet_id, subscription_id: None, user_properties, filters }
+                .encode(limits.version, out)?;
+        }
+        Ok(())
+    }
+
+    /// Applies a SUBACK or an UNSUBACK.
+    pub(super) fn subscribed(&mut self, packet_id: PacketId, refusal: Option<ReasonCode>) {
+        let Subscriptions { asked, refused, .. } = &mut self.subscriptions;
+        for (id, topic) in asked.extract_if(.., |(id, _)| *id == packet_id) {
+            self.outbox.free_ids.push_back(id);
+            refused.extend(refusal.map(|reason| (reason, topic)));
+        }
+    }
+
+    /// Keeps the unfinished requests for the next connection.
+    pub(super) fn recall_subscriptions(&mut self) {
+        self.subscriptions.retry_refused();
+        for (id, topic) in self.subscriptions.asked.drain(..) {
+            self.outbox.free_ids.push_back(id);
+            self.subscriptions.unsent.push(topic);
+        }
+    }
+}

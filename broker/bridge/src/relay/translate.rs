@@ -1,0 +1,132 @@
+//! Turns one side's message into the other side's.
+
+use broker_config::BridgeProfile;
+use broker_core::codec::UserProperties;
+use broker_core::codec::packet::{Publish, PublishProperties};
+use broker_core::feed::Queued;
+use broker_core::router::Message;
+use broker_core::topic::{LEVELS_MAX, TopicName};
+use broker_core::types::{Millis, PacketId, QoS};
+
+use super::loops::{self, Passage, place};
+use super::outbox::Outgoing;
+use super::{Halt, Relay};
+use crate::{DIRECT, profile};
+
+/// A message without properties.
+pub(crate) fn plain<'a>(topic: &'a str, payload: &'a [u8], qos: QoS, retain: bool) -> Publish<'a> {
+    let (packet_id, properties) = (None, PublishProperties::default());
+    Publish { dup: false, qos, retain, topic, packet_id, properties, payload }
+}
+
+fn unpack(now: Millis, message: &Message) -> Result<Publish<'_>, Halt> {
+    let mut publish = message.publish().ok_or_else(|| Halt::refuse("the message is damaged"))?;
+    if message.expires_at() < now {
+        return Err(Halt::Skip);
+    }
+    if message.expires_at() != Millis::NEVER {
+        let seconds = message.expires_at().since(now).div_ceil(1000).max(1);
+        publish.properties.message_expiry_seconds = u32::try_from(seconds).ok();
+    }
+    Ok(publish)
+}
+
+fn check_topic(topic: &str) -> Result<(), Halt> {
+    let invalid = |error| Halt::Refuse(format!("the topic is invalid on the other side: {error}"));
+    TopicName::parse(topic, LEVELS_MAX).map(drop).map_err(invalid)
+}
+
+impl Relay<'_> {
+    /// The remote topic and the QoS of a message from the feed.
+    pub(super) fn route(&mut self, now: Millis, queued: &Queued) -> Result<(String, QoS), Halt> {
+        let (publish, stamp) = (unpack(now, &queued.message)?, &queued.stamp);
+        if stamp.note.as_deref() == Some(DIRECT) {
+            return Ok((publish.topic.to_owned(), publish.qos));
+        }
+        let mapped = self.outgoing.map(publish.topic);
+        let (topic, qos) =
+            mapped.ok_or_else(|| Halt::refuse("the bridge no longer has this topic"))?;
+        if !self.far.limits.version.is_v5() && stamp.note.is_none() {
+            let passage = if stamp.from_bridge { Passage::Through } else { Passage::Original };
+            self.rings.pass(now, &publish, passage)?;
+        }
+        Ok((topic, self.far.limits.qos(qos).min(publish.qos)))
+    }
+
+    /// Appends the PUBLISH for the far side, or nothing.
+    pub(super) fn encode(
+        &mut self,
+        now: Millis,
+        item: &Outgoing,
+        packet_id: Option<PacketId>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Halt> {
+        let (limits, topic) = (self.far.limits, item.topic.as_str());
+        let original = unpack(now, &item.queued.message)?;
+        let mut path = None;
+        // A rule's message has no place on this side yet.
+        let has_place = !item.is_notification && item.queued.stamp.note.as_deref() != Some(DIRECT);
+        if has_place && (limits.version.is_v5() || !original.properties.user_properties.is_empty())
+        {
+            let here = place(self.bridge.site, original.topic);
+            path = Some(loops::cross(&original, here, place(self.far.site, topic))?);
+        }
+        let pairs = loops::with_path(&original, path.as_deref().filter(|_| limits.version.is_v5()));
+        let azure_topic;
+        let mut publish = Publish { topic, packet_id, qos: item.qos, ..original };
+        publish.dup = item.packet_id.is_some() && packet_id.is_some();
+        publish.retain &= limits.retains;
+        publish.properties.user_properties = UserProperties::from_pairs(&pairs);
+        match self.bridge.spec.remote.profile {
+            BridgeProfile::Generic => {}
+            BridgeProfile::AwsIotCore => {
+                profile::check_for_aws(topic, publish.payload).map_err(Halt::Refuse)?
+            }
+            BridgeProfile::AzureIotHub => {
+                azure_topic =
+                    profile::azure_topic(&self.client_id, &publish, Some(item.queued.stamp.id));
+                publish.topic = &azure_topic;
+            }
+        }
+        check_topic(publish.topic)?;
+        let start = out.len();
+        publish.encode(limits.version, out).map_err(Halt::refuse)?;
+        let (bytes, most) = (out.len() - start, limits.packet_bytes_max);
+        if bytes > most {
+            out.truncate(start);
+            return Err(Halt::Refuse(format!(
+                "the packet has {bytes} bytes, and the far side takes {most}"
+            )));
+        }
+        let comes_back = self.far.echoes && self.subscriptions.are_granted();
+        if comes_back && !publish.dup && self.incoming.map(publish.topic).is_some() {
+            self.echoes.expect(now, publish.topic, publish.payload);
+        }
+        Ok(())
+    }
+
+    /// The local form of a message from the far side.
+    pub(super) fn localise(&mut self, now: Millis, message: &Message) -> Result<Message, Halt> {
+        let original = unpack(now, message)?;
+        // RETAIN marks a stored message here, which is no echo.
+        if self.far.echoes
+            && !original.retain
+            && self.echoes.take(now, original.topic, original.payload)
+        {
+            return Err(Halt::Skip);
+        }
+        let (topic, _) = self.incoming.map(original.topic).ok_or(Halt::Skip)?;
+        check_topic(&topic)?;
+        let mut publish = Publish { topic: &topic, ..original };
+        let mut path = None;
+        if self.far.limits.version.is_v5() {
+            let there = place(self.far.site, original.topic);
+            path = Some(loops::cross(&original, there, place(self.bridge.site, &topic))?);
+        } else {
+            self.rings.pass(now, &publish, Passage::In)?;
+        }
+        let pairs = loops::with_path(&original, path.as_deref());
+        publish.properties.user_properties = UserProperties::from_pairs(&pairs);
+        Message::new(&publish, message.expires_at()).map_err(Halt::refuse)
+    }
+}

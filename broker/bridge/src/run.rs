@@ -1,0 +1,215 @@
+//! Moves messages between the feed, the relay and the connection.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use broker_config::{BridgeProfile, BridgeRemote};
+use broker_core::feed::{FeedError, FeedMember, Publishing};
+use broker_core::types::Millis;
+use futures::future::OptionFuture;
+use tokio::time::{sleep, timeout};
+
+use crate::link::{Dialler, Link};
+use crate::relay::{Broken, Relay};
+use crate::{Bridge, Report};
+
+/// How long a connection that ends on purpose waits for open acknowledgements.
+const DRAIN: Duration = Duration::from_secs(2);
+/// How long DISCONNECT may take, and the last notification.
+const FAREWELL: Duration = Duration::from_millis(500);
+/// A connection that lasts this long resets the back-off.
+const STABLE_MILLISECONDS: u64 = 10_000;
+/// A far side that leaves this much unread is not read either.
+const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
+
+/// Runs a bridge until `stop`, and reconnects to the far side as often as needed. `member` must
+/// have its turn. The bridge ends at most three seconds after `stop`.
+///
+/// # Errors
+/// The feed can't be read. Unacknowledged messages stay in it.
+pub async fn run(
+    bridge: Bridge<'_>,
+    member: &impl FeedMember,
+    stop: impl Future<Output = ()>,
+) -> Result<(), FeedError> {
+    let relay = Relay::new((bridge.now)(), bridge);
+    let stop = pin!(stop);
+    let mut runner = Runner { bridge, member, relay, publishing: None, stop: Some(stop) };
+    runner.connect_until_stopped().await?;
+    let _ = timeout(FAREWELL, runner.finish_publishing()).await;
+    Ok(())
+}
+
+struct Runner<'a, M: FeedMember> {
+    bridge: Bridge<'a>,
+    member: &'a M,
+    relay: Relay<'a>,
+    publishing: Option<Publishing>,
+    /// `None` once the bridge is to stop.
+    stop: Option<Pin<&'a mut dyn Future<Output = ()>>>,
+}
+
+impl<M: FeedMember> Drop for Runner<'_, M> {
+    fn drop(&mut self) {
+        self.acknowledge();
+        self.bridge.status.set(Report { connected: false, ..self.relay.report() });
+    }
+}
+
+impl<'a, M: FeedMember> Runner<'a, M> {
+    async fn connect_until_stopped(&mut self) -> Result<(), FeedError> {
+        let Bridge { spec, now, site, .. } = self.bridge;
+        let (mut dialler, mut failures) = (Dialler::new(self.bridge), 0);
+        while let Some(dialled) = self.beside(dialler.dial()).await? {
+            let problem = match dialled {
+                Ok(link) => {
+                    tracing::info!(bridge = spec.name, address = link.address, "bridge connected");
+                    let (since, sent) = (now(), self.relay.report().sent);
+                    let problem = self.serve(link, &dialler).await?;
+                    if now().since(since) > STABLE_MILLISECONDS || self.relay.report().sent > sent {
+                        failures = 0;
+                    }
+                    let Some(problem) = problem else { continue };
+                    problem
+                }
+                Err(problem) => problem,
+            };
+            if self.relay.failed(&problem) {
+                tracing::warn!(bridge = spec.name, problem, "bridge is not connected");
+            }
+            self.beside(sleep(back_off(&spec.remote, failures, site ^ now().0))).await?;
+            failures += 1;
+        }
+        Ok(())
+    }
+
+    /// Uses a connection to its end. Returns the problem, unless the bridge ended it.
+    async fn serve(
+        &mut self,
+        mut link: Link,
+        dialler: &Dialler<'_>,
+    ) -> Result<Option<String>, FeedError> {
+        self.relay.connected((self.bridge.now)(), link.far);
+        let obsolete = dialler.obsolete(link.lifetime);
+        let mut outcome = tokio::select! {
+            outcome = self.exchange(&mut link, |runner| runner.stop.is_none()) => outcome?,
+            () = obsolete => Ok(()),
+        };
+        if outcome.is_ok() {
+            self.relay.is_draining = true;
+            let drained = self.exchange(&mut link, |runner| runner.relay.is_drained());
+            outcome = timeout(DRAIN, drained).await.unwrap_or(Ok(Ok(())))?;
+        }
+        if outcome.is_ok() && self.relay.farewell(link.connection.output()).is_ok() {
+            // Closing with unread input would reset the connection, and lose the last packets.
+            let closed = async { while link.connection.receive().await.is_ok() {} };
+            let _ = timeout(FAREWELL, closed).await;
+        }
+        self.relay.disconnected((self.bridge.now)(), outcome.as_ref().err());
+        Ok(outcome.err().map(|cause| format!("{}: {cause}", link.address)))
+    }
+
+    /// Relays messages until `is_done`, or until the connection breaks. Cancel-safe.
+    async fn exchange(
+        &mut self,
+        link: &mut Link,
+        is_done: fn(&Self) -> bool,
+    ) -> Result<Result<(), Broken>, FeedError> {
+        let (connection, clock) = (&mut link.connection, self.bridge.now);
+        loop {
+            let now = clock();
+            let written = self.relay.write(now, connection.output());
+            if written.is_err() || is_done(self) {
+                return Ok(written);
+            }
+            let step = self.step(now, |cx, relay| {
+                let (unwritten, now) = (connection.output().len(), clock());
+                let flushed = connection.poll_flush(cx);
+                // What the far side sent before it closed counts, although writing has failed.
+                if relay.listens() && unwritten < UNWRITTEN_BYTES_MAX {
+                    let read =
+                        connection.poll_frames(cx, |frame, out| relay.handle(now, frame, out));
+                    if read.is_ready() {
+                        return read;
+                    }
+                }
+                let has_new_room = unwritten > 0 && connection.output().is_empty();
+                match flushed {
+                    Poll::Ready(Err(error)) => Poll::Ready(Err(error.into())),
+                    _ if has_new_room => Poll::Ready(Ok(())),
+                    _ => Poll::Pending,
+                }
+            });
+            if let Some(Err(cause)) = step.await? {
+                return Ok(Err(cause));
+            }
+        }
+    }
+
+    /// Serves the local side while `future` runs. Returns `None` if the bridge is to stop.
+    async fn beside<F: Future>(&mut self, future: F) -> Result<Option<F::Output>, FeedError> {
+        let (mut future, mut output) = (pin!(future), None);
+        while output.is_none() && self.stop.is_some() {
+            output = self.step((self.bridge.now)(), |cx, _| future.as_mut().poll(cx)).await?;
+        }
+        Ok(output)
+    }
+
+    /// Waits for one event of the local side, or for `far`. Cancel-safe.
+    async fn step<T>(
+        &mut self,
+        now: Millis,
+        mut far: impl FnMut(&mut Context<'_>, &mut Relay<'a>) -> Poll<T>,
+    ) -> Result<Option<T>, FeedError> {
+        self.start_publishing(now);
+        self.acknowledge();
+        self.bridge.status.set(self.relay.report());
+        let (member, clock) = (self.member, self.bridge.now);
+        let read = self.relay.room().map(|(count, bytes)| member.read(count, bytes));
+        let timer = self.relay.wake_at(now).map(|at| sleep(Duration::from_millis(at.since(now))));
+        tokio::select! {
+            output = poll_fn(|cx| far(cx, &mut self.relay)) => return Ok(Some(output)),
+            Some(messages) = OptionFuture::from(read) => self.relay.take(clock(), messages?),
+            Some(outcome) = OptionFuture::from(self.publishing.as_mut()) => {
+                self.publishing = None;
+                self.relay.published(clock(), outcome);
+            }
+            Some(()) = OptionFuture::from(self.stop.as_mut()) => self.stop = None,
+            Some(()) = OptionFuture::from(timer) => {}
+        }
+        Ok(None)
+    }
+
+    fn start_publishing(&mut self, now: Millis) {
+        if let Some(batch) = self.relay.next_batch(now) {
+            self.publishing = Some(self.member.publish(&batch));
+        }
+    }
+
+    async fn finish_publishing(&mut self) {
+        loop {
+            let now = (self.bridge.now)();
+            self.start_publishing(now);
+            let Some(publishing) = self.publishing.take() else { return };
+            self.relay.published(now, publishing.await);
+        }
+    }
+
+    fn acknowledge(&mut self) {
+        if !self.relay.settled.is_empty() {
+            self.member.acknowledge(&self.relay.settled);
+            self.relay.settled.clear();
+        }
+    }
+}
+
+/// The pause before the next attempt. `noise` keeps many bridges from returning at once.
+fn back_off(remote: &BridgeRemote, failures: u64, noise: u64) -> Duration {
+    // AWS IoT Core takes one CONNECT a second from a client.
+    let floor = if remote.profile == BridgeProfile::AwsIotCore { 1000 } else { 1 };
+    let least = u64::from(remote.reconnect_min_milliseconds).max(floor);
+    let most = (least << failures.min(20)).min(remote.reconnect_max_milliseconds.into());
+    Duration::from_millis((most - noise % (most / 2 + 1)).max(least))
+}

@@ -1,0 +1,203 @@
+//! Brokers for both ends of a bridge, and a client that watches them.
+
+use std::collections::VecDeque;
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Child, Command, Stdio};
+
+use broker_core::codec::packet::{Publish, PublishProperties};
+use mqtt_client::{
+    Ack, BlockingConnection, Options, Packet, PacketId, ProtocolVersion::V5, QoS, request,
+};
+
+use crate::support::alone::Alone;
+use crate::support::client::connect_tcp;
+use crate::support::process::free_port;
+use crate::support::{eventually, optional};
+
+/// The real Mosquitto.
+pub(crate) struct RealMosquitto {
+    pub(crate) address: SocketAddr,
+    folder: tempfile::TempDir,
+    child: Child,
+}
+
+impl RealMosquitto {
+    /// Starts it with these lines after its first listener. Returns `None` if it is not installed.
+    pub(crate) fn start(lines: &str) -> Option<Self> {
+        let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
+        let config = format!(
+            "user root\nallow_anonymous true\nmax_queued_messages 1000000\n\
+             set_tcp_nodelay true\nlistener {port} 127.0.0.1\n{lines}\n"
+        );
+        std::fs::write(folder.path().join("mosquitto.conf"), config).unwrap();
+        let Some(child) = Self::spawn(&folder) else {
+            optional::left_out("mosquitto is not installed");
+            return None;
+        };
+        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        Some(Self { address, folder, child })
+    }
+
+    fn spawn(folder: &tempfile::TempDir) -> Option<Child> {
+        ["mosquitto", "/usr/sbin/mosquitto"].into_iter().find_map(|program| {
+            Command::new(program)
+                .args(["-c", "mosquitto.conf"])
+                .current_dir(folder)
+                .stderr(Stdio::null())
+                .spawn()
+                .ok()
+        })
+    }
+
+    pub(crate) fn kill(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+
+    pub(crate) fn restart(&mut self) {
+        self.child = Self::spawn(&self.folder).unwrap();
+    }
+}
+
+impl Drop for RealMosquitto {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Gives a broker the bridge `link`, and starts it. `remote` has keys of `[bridge.remote]`.
+pub(crate) fn start_with_bridge(broker: &mut Alone, topics: &str, remote: &str) {
+    let path = broker.folder.path().join("broker.toml");
+    let before = std::fs::read_to_string(&path).unwrap();
+    let bridge = format!(
+        "[[bridge]]\nname = 'link'\nnotification_topic = 'state'\ntopics = [{topics}]\n\
+         [bridge.remote]\nclient_id = 'plant'\nreconnect_min_milliseconds = 20\n\
+         reconnect_max_milliseconds = 100\n{remote}\n"
+    );
+    std::fs::write(path, before + bridge.as_str()).unwrap();
+    broker.start();
+}
+
+/// A broker whose bridge is connected.
+pub(crate) fn bridged(topics: &str, remote: &str) -> Alone {
+    let mut broker = Alone::new("");
+    start_with_bridge(&mut broker, topics, remote);
+    until_state(broker.address, "state", "1");
+    broker
+}
+
+pub(crate) fn until_state(broker: SocketAddr, topic: &str, state: &str) {
+    let mut watcher = Watcher::new(broker, topic);
+    while watcher.next().text != format!("{topic} {state}") {}
+}
+
+pub(crate) fn until_logged(broker: &Alone, text: &str) {
+    eventually(text, || {
+        broker.lines.lock().unwrap().iter().any(|line| line.contains(text)).then_some(())
+    });
+}
+
+fn connect(broker: SocketAddr) -> BlockingConnection<TcpStream> {
+    eventually("the broker takes a client", || {
+        let mut connection = BlockingConnection::new(connect_tcp(broker).ok()?, V5);
+        connection.connect(&Options::new("")).ok().map(|_| connection)
+    })
+}
+
+pub(crate) fn message<'a>(topic: &'a str, payload: &'a str) -> Publish<'a> {
+    Publish {
+        dup: false,
+        qos: QoS::ExactlyOnce,
+        retain: false,
+        topic,
+        packet_id: Some(PacketId::MIN),
+        properties: PublishProperties::default(),
+        payload: payload.as_bytes(),
+    }
+}
+
+pub(crate) fn retained<'a>(topic: &'a str, payload: &'a str) -> Publish<'a> {
+    Publish { retain: true, ..message(topic, payload) }
+}
+
+/// Publishes one message after the other, each to the end of its exchange.
+pub(crate) fn publish(broker: SocketAddr, messages: &[Publish<'_>]) {
+    let mut connection = connect(broker);
+    for message in messages {
+        message.encode(V5, connection.output()).unwrap();
+        while message.packet_id.is_some()
+            && let Some(reply) = connection.receive().unwrap().ack().unwrap().reply()
+        {
+            reply.encode(connection.output());
+        }
+    }
+    connection.flush().unwrap();
+}
+
+pub(crate) struct Seen {
+    /// The topic, a space and the payload.
+    pub(crate) text: String,
+    pub(crate) qos: QoS,
+    pub(crate) retain: bool,
+    pub(crate) properties: String,
+}
+
+pub(crate) struct Watcher {
+    connection: BlockingConnection<TcpStream>,
+    before_suback: VecDeque<Seen>,
+}
+
+impl Watcher {
+    pub(crate) fn new(broker: SocketAddr, filter: &str) -> Self {
+        let mut connection = connect(broker);
+        request::subscribe(V5, PacketId::MIN, &[filter], QoS::ExactlyOnce, connection.output())
+            .unwrap();
+        let mut watcher = Self { connection, before_suback: VecDeque::new() };
+        watcher.before_suback = std::iter::from_fn(|| watcher.read()).collect();
+        watcher
+    }
+
+    pub(crate) fn next(&mut self) -> Seen {
+        self.before_suback.pop_front().or_else(|| self.read()).unwrap()
+    }
+
+    /// The next message, or `None` at SUBACK.
+    fn read(&mut self) -> Option<Seen> {
+        loop {
+            let packet = self.connection.receive().unwrap().packet().unwrap();
+            if let Packet::SubAck(ack) = packet {
+                assert!(ack.reason_codes.iter().all(|code| !code.is_error()));
+                return None;
+            }
+            let Packet::Publish(Publish {
+                topic, payload, qos, retain, packet_id, properties, ..
+            }) = packet
+            else {
+                Ack::from_packet(&packet)
+                    .unwrap()
+                    .reply()
+                    .unwrap()
+                    .encode(self.connection.output());
+                continue;
+            };
+            let text = format!("{topic} {}", String::from_utf8_lossy(payload));
+            let seen = Seen { text, qos, retain, properties: format!("{properties:?}") };
+            if let Some(ack) = Ack::for_publish(qos, packet_id) {
+                ack.encode(self.connection.output());
+            }
+            return Some(seen);
+        }
+    }
+
+    /// All messages before this one.
+    #[track_caller]
+    pub(crate) fn until(&mut self, last: &str) -> Vec<String> {
+        std::iter::repeat_with(|| self.next().text).take_while(|text| text != last).collect()
+    }
+
+    #[track_caller]
+    pub(crate) fn expect_property(&mut self, text: &str) {
+        let properties = self.next().properties;
+        assert!(properties.contains(text), "{properties}");
+    }
+}
