@@ -17,10 +17,10 @@ FAULTS ?= 300
 # The programs that users run.
 PROGRAMS := --bin mqtt-broker --bin mqtt-operator --bin kubectl-mqtt
 
-.PHONY: help build run test test-long sim chaos fuzz e2e bench bench-micro verify fix crds images push chart deb install-test clean
+.PHONY: help build run example-pipeline example-bridge test test-long sim chaos fuzz e2e bench bench-micro verify fix crds images push chart deb install-test clean
 
 help: ## what there is
-	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 20
+	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
 
 build: ## the release binaries: broker, operator and the tools that test and measure them
 	$(CARGO) build --workspace --release $(PROGRAMS) --bin mqtt-bench --bin broker-sim --bin dunlin-e2e
@@ -28,6 +28,12 @@ build: ## the release binaries: broker, operator and the tools that test and mea
 run: ## three brokers on this machine from examples/quickstart, until Ctrl-C
 	$(CARGO) build --workspace --profile quick $(PROGRAMS)
 	$(TARGET)/quick/mqtt-operator local up -f examples/quickstart/
+
+example-pipeline: ## devices, a rule and PostgreSQL on this machine
+example-bridge: ## a bridge to Mosquitto on this machine
+example-pipeline example-bridge:
+	$(CARGO) build --workspace --profile quick $(PROGRAMS)
+	./examples/$(@:example-%=%)/run.sh $(TARGET)/quick
 
 test: ## unit, golden and property tests, controllers, real brokers and clients on loopback
 	./e2e/test.sh

@@ -30,8 +30,8 @@ fi
 [ -n "${DUNLIN_TEST_NODE:-}" ] || echo "== no Node.js with MQTT.js: its tests are left out"
 command -v promtool >/dev/null || echo "== prometheus and promtool are not installed: the tests of alerts and dashboards are left out"
 command -v mosquitto_pub >/dev/null || echo "== mosquitto_pub, mosquitto_sub and mosquitto_rr are not installed: their tests are left out"
-for program in psql mariadbd redis-server slapd ldapmodify; do
-	PATH=$PATH:/usr/sbin command -v "$program" >/dev/null || echo "== $program is not installed: the tests of its identity source are left out"
+for program in psql mariadbd redis-server slapd ldapmodify java mvn kcat; do
+	PATH=$PATH:/usr/sbin command -v "$program" >/dev/null || echo "== $program is not installed: the tests of its identity source or sink are left out"
 done
 
 if previous=$(./e2e/previous.sh); then

@@ -7,6 +7,7 @@ pub mod cluster;
 mod control;
 pub mod hub;
 pub mod identity;
+pub mod integration;
 pub mod latency;
 pub mod listener;
 pub mod login;

@@ -33,7 +33,8 @@ const PURE: [(&str, &str); 13] = [
 ];
 
 /// Folders of pure code, and words that must not stand in it.
-const LAYERS: [(&str, &[&str]); 14] = [
+const LAYERS: [(&str, &[&str]); 15] = [
+    ("broker/bridge/src/relay", PURE_FILE),
     ("broker/rules/src", PURE_FILE),
     ("broker/integration/src", PURE_FILE),
     ("broker/records/src", PURE_FILE),

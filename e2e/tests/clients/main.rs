@@ -11,6 +11,7 @@ mod bare;
 mod cluster;
 mod dashboards;
 mod edit;
+mod examples;
 mod migration;
 mod mosquitto_rr;
 mod mqttjs;

@@ -164,6 +164,25 @@ impl Brokers {
         Ok(())
     }
 
+    /// Adds rules, sinks and bridges to a new cluster, and waits until they are in force.
+    ///
+    /// # Errors
+    /// The cluster refuses them, or one does not start in time.
+    pub fn integrate(&self, records: Vec<Record>) -> Result<()> {
+        use broker_admin_api::IntegrationState::{Running, Standby};
+        let (count, first) = (records.len(), self.nodes.first().context("no broker")?);
+        let change = policy(&self.login)?.change(records, Vec::new())?;
+        accepted(first, path::POLICY_CHANGES, &serde_json::to_string(&change)?)?;
+        self.nodes.iter().try_for_each(|node| {
+            until(&format!("{} has its integrations", node.name), || {
+                let all = node.admin.status(ANSWERS_WITHIN)?.integrations;
+                let in_force = all.iter().filter(|it| matches!(it.state, Running | Standby));
+                ensure!(in_force.count() == count, "{all:?}");
+                Ok(())
+            })
+        })
+    }
+
     /// The ordinal of the broker that leads, where one says so within `within`.
     #[must_use]
     pub fn leader(&self, within: Duration) -> Option<usize> {

@@ -44,7 +44,6 @@ mod property_test;
 mod testing;
 
 pub use ages::{OldestQueued, QueueAges};
-pub use undelivered::{Loss, UNDELIVERED_TOPIC, Undelivered};
 pub use applied::{ApplyContext, Drops, LiveAudience, LiveMessage, Ready, SessionBatchResult};
 pub use batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 pub use control::{AwayTotals, SessionTotals};
@@ -60,6 +59,7 @@ pub use record::Outbound;
 pub use snapshot::{PlainSession, SessionsSnapshot};
 pub use store::{SessionStore, SessionView};
 pub use totals::ShardTotals;
+pub use undelivered::{Loss, UNDELIVERED_TOPIC, Undelivered};
 
 use crate::types::ClientId;
 
