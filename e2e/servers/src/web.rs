@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Weak};
 use std::thread;
 
@@ -30,7 +30,15 @@ pub struct Web {
 impl Web {
     /// Starts a server. `handler` returns the status and the body of each response.
     pub fn start(handler: impl Fn(&Request) -> (u16, String) + Send + Sync + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        Self::start_on(Ipv4Addr::LOCALHOST, handler)
+    }
+
+    /// Like [`Self::start`], on another address of this machine.
+    pub fn start_on(
+        host: Ipv4Addr,
+        handler: impl Fn(&Request) -> (u16, String) + Send + Sync + 'static,
+    ) -> Self {
+        let listener = TcpListener::bind((host, 0)).expect("a free port");
         let address = listener.local_addr().expect("a bound socket");
         let handler: Arc<Handler> = Arc::new(handler);
         let weak = Arc::downgrade(&handler);
@@ -43,7 +51,7 @@ impl Web {
         Self { address, handler: Some(handler) }
     }
 
-    /// The port on 127.0.0.1.
+    /// The port.
     pub fn port(&self) -> u16 {
         self.address.port()
     }

@@ -30,10 +30,10 @@ impl Stream {
     }
 }
 
-/// A durable session, or the members of a shared subscription together: what is acknowledged must reach it.
+/// A durable session, a rule, a bridge, or the members of a shared subscription together: what is acknowledged must reach it.
 #[derive(Debug, Default)]
 struct Receiver {
-    is_shared: bool,
+    is_ordered: bool,
     /// How often each message has come, by stream.
     received: BTreeMap<u32, Vec<u8>>,
     /// The first message that it is owed, by stream.
@@ -56,6 +56,9 @@ pub(super) struct Counts {
     pub(super) received: u64,
     /// QoS 1 messages that came again, as they may.
     pub(super) repeated: u64,
+    /// Messages at the targets of rules and bridges.
+    pub(super) arrived: u64,
+    pub(super) arrived_again: u64,
     pub(super) connections: u64,
     /// Brokers that were alone for so long that they had to send their clients away.
     pub(super) fenced: u64,
@@ -74,6 +77,10 @@ pub(super) struct Checker {
     last: BTreeMap<(String, u32), u64>,
     /// Clients that were let in before, so have a session.
     known: BTreeSet<String>,
+    /// The stream and number of the message that each `${id}` stands for.
+    message_of: BTreeMap<u64, (u32, u64)>,
+    /// The `${id}` of each QoS 2 message.
+    id_of: BTreeMap<(u32, u64), u64>,
     ownership: Ownership,
     fencing: Fencing,
     acknowledged_at: Option<u64>,
@@ -97,7 +104,17 @@ impl Checker {
                     return Err(format!("durable_session_stays: {client} has found no session"));
                 }
             }
-            Event::Subscribed { client, group } => self.subscribe(client, group.as_deref()),
+            Event::Subscribed { client, group } => {
+                // A member may be given what another one left, behind what it has got itself.
+                self.subscribe(client, group.as_ref().unwrap_or(client), group.is_none());
+            }
+            Event::Integrated { route, is_ordered } => self.subscribe(route, route, *is_ordered),
+            Event::Arrived { route, stream, number, id } => {
+                self.counts.arrived += 1;
+                let is_repeated = self.count(route, *stream, *number)?;
+                self.counts.arrived_again += u64::from(is_repeated);
+                return id.map_or(Ok(()), |id| self.identify(id, *stream, *number));
+            }
             Event::Sent { stream, number, qos, .. } => self.send(*stream, *number, *qos),
             Event::Acknowledged { stream, number, .. } => {
                 let silence = at - self.acknowledged_at.replace(at).unwrap_or(at);
@@ -131,12 +148,11 @@ impl Checker {
         Ok(())
     }
 
-    fn subscribe(&mut self, client: &str, group: Option<&str>) {
-        let name = group.unwrap_or(client);
+    fn subscribe(&mut self, client: &str, name: &str, is_ordered: bool) {
         self.receiver_of.insert(client.to_owned(), name.to_owned());
         let sent = || self.streams.iter().map(|(id, stream)| (*id, stream.fates.len() as u64));
         self.receivers.entry(name.to_owned()).or_insert_with(|| Receiver {
-            is_shared: group.is_some(),
+            is_ordered,
             received: BTreeMap::new(),
             owed_from: sent().collect(),
         });
@@ -160,38 +176,64 @@ impl Checker {
 
     fn receive(&mut self, client: &str, stream: u32, number: u64) -> Result<(), String> {
         self.counts.received += 1;
+        if self.count(client, stream, number)? {
+            self.counts.repeated += 1;
+            if self.is_qos2(stream) {
+                return Err(format!(
+                    "qos2_once: {client} has received {} again",
+                    name(stream, number)
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_qos2(&self, stream: u32) -> bool {
+        self.streams.get(&stream).is_some_and(|stream| stream.qos == 2)
+    }
+
+    /// A unique key on `${id}` must drop the repetitions of a rule, and nothing else.
+    fn identify(&mut self, id: u64, stream: u32, number: u64) -> Result<(), String> {
+        let (key, message) = ((stream, number), name(stream, number));
+        if let Some(other) = self.message_of.insert(id, key).filter(|other| *other != key) {
+            return Err(format!(
+                "one_id: {message} and {} share the id {id}",
+                name(other.0, other.1)
+            ));
+        }
+        // A publisher that repeats QoS 1 makes a new message.
+        if self.is_qos2(stream)
+            && let Some(other) = self.id_of.insert(key, id).filter(|other| *other != id)
+        {
+            return Err(format!("one_id: {message} has the ids {other} and {id}"));
+        }
+        Ok(())
+    }
+
+    /// Notes a message at its receiver, and tells whether it came before.
+    fn count(&mut self, client: &str, stream: u32, number: u64) -> Result<bool, String> {
         let message = name(stream, number);
-        let sent = self.streams.get(&stream).filter(|of| number < of.fates.len() as u64);
-        let Some(sent) = sent else {
+        if self.streams.get(&stream).is_none_or(|of| number >= of.fates.len() as u64) {
             return Err(format!("sent_is_received: {client} has received {message}, never sent"));
-        };
+        }
         let receiver = self.receiver_of.get(client).and_then(|name| self.receivers.get_mut(name));
         let Some(receiver) = receiver else {
             return Err(format!("sent_is_received: {client}, which did not subscribe: {message}"));
         };
-        let is_shared = receiver.is_shared;
         let times = receiver.received.entry(stream).or_default();
         if times.len() <= number as usize {
             times.resize(number as usize + 1, 0);
         }
         let times = &mut times[number as usize];
         *times = times.saturating_add(1);
-        if *times > 1 {
-            self.counts.repeated += 1;
-            return match sent.qos {
-                2 => Err(format!("qos2_once: {client} has received {message} again")),
-                _ => Ok(()),
-            };
-        }
-        if is_shared {
-            // A member may be given what another one left, behind what it has got itself.
-            return Ok(());
+        if *times > 1 || !receiver.is_ordered {
+            return Ok(*times > 1);
         }
         match self.last.insert((client.to_owned(), stream), number) {
             Some(last) if last > number => {
                 Err(format!("order: {client} has received {message} after {}", name(stream, last)))
             }
-            _ => Ok(()),
+            _ => Ok(false),
         }
     }
 

@@ -178,3 +178,25 @@ fn an_older_connection_that_still_answers_is_found_where_the_brokers_were_well()
     assert_eq!(with(&[fault(&[1]), ended.clone(), alive("w", 1, 7)]), "");
     assert_eq!(with(&[fault(&[1]), ended, alive("w", 1, 30)]), "one_connection");
 }
+
+#[test]
+fn a_rule_may_repeat_a_message_but_keeps_it_and_its_id_and_the_promised_order() {
+    let broken = |qos, is_ordered, arrivals: &[(u64, u64)]| {
+        let mut events = vec![Event::Integrated { route: "r".into(), is_ordered }];
+        events.extend((0..2).flat_map(|number| [sent(0, number, qos), acknowledged(0, number)]));
+        events.extend(arrivals.iter().map(|&(number, id)| Event::Arrived {
+            route: "r".into(),
+            stream: 0,
+            number,
+            id: Some(id),
+        }));
+        events.push(Event::Ended);
+        rule(&events)
+    };
+    assert_eq!(broken(2, true, &[(0, 7), (1, 8), (0, 7)]), "");
+    assert_eq!(broken(1, false, &[(1, 8), (0, 7), (0, 9)]), "");
+    assert_eq!(broken(1, true, &[(1, 8), (0, 7)]), "order");
+    assert_eq!(broken(1, false, &[(0, 7)]), "acknowledged_is_delivered");
+    assert_eq!(broken(1, false, &[(0, 7), (1, 7)]), "one_id");
+    assert_eq!(broken(2, false, &[(0, 7), (1, 8), (0, 9)]), "one_id");
+}

@@ -34,6 +34,10 @@ pub(super) enum Event {
     Refused { stream: u32, number: u64, code: u8 },
     /// A PUBLISH has come, which is no repetition that the client's session knows of.
     Received { client: String, stream: u32, number: u64 },
+    /// A rule or a bridge is in force. Its target gets all that is sent from now on.
+    Integrated { route: String, is_ordered: bool },
+    /// A message has reached the target of a rule, with its `${id}`, or the far side of a bridge.
+    Arrived { route: String, stream: u32, number: u64, id: Option<u64> },
     /// PINGRESP has come to a PINGREQ that was written at `pinged_at`, in microseconds from the start.
     Alive { client: String, connection: u64, pinged_at: u64 },
     /// A fault is about to begin that these brokers suffer from.

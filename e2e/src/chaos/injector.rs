@@ -1,5 +1,6 @@
 //! Makes faults and ends them, in the brokers' processes, networks and disks.
 
+use std::net::Ipv4Addr;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -107,6 +108,11 @@ impl Ground {
 }
 
 impl Injector {
+    /// The address at which the brokers reach this process.
+    pub(super) fn host(&self) -> Ipv4Addr {
+        self.network.as_ref().map_or(Ipv4Addr::LOCALHOST, Network::host)
+    }
+
     /// The fault with the broker that it hits: the one that leads, where that is wanted and one does. Not one that `taken` names.
     pub(super) fn aim(&self, mut fault: Fault, taken: &[usize]) -> Fault {
         if fault.hits_leader

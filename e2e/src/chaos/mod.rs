@@ -8,6 +8,7 @@ mod fault;
 mod fencing;
 mod history;
 mod injector;
+mod integrations;
 mod network;
 mod ownership;
 mod random;

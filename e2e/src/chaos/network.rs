@@ -86,6 +86,11 @@ impl Network {
         self.address(node as u8 + 1)
     }
 
+    /// The address at which the brokers reach this process.
+    pub(super) const fn host(&self) -> Ipv4Addr {
+        self.address(HOST)
+    }
+
     /// The namespace of a broker.
     pub(super) fn namespace(&self, node: usize) -> String {
         format!("{}-{node}", self.run)

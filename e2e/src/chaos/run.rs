@@ -12,6 +12,7 @@ use super::client::{Clients, Shared};
 use super::fault::{Fault, Round, plan};
 use super::history::{Event, History, read};
 use super::injector::{Ground, Injector, accept};
+use super::integrations::Targets;
 use super::network::PREFIX;
 use crate::optional::is_all_required;
 
@@ -102,7 +103,8 @@ fn in_folder(
         bail!("no fault is left that can be made here");
     }
     let rounds = plan(seed, args.faults, &kinds);
-    let injector = ground.start(args.binaries.join("mqtt-broker"), folder)?;
+    let program = args.binaries.join("mqtt-broker");
+    let injector = ground.start(program.clone(), folder)?;
     let shared = Arc::new(Shared {
         history: History::create(&folder.join(HISTORY))?,
         addresses: injector.brokers.nodes.iter().map(|node| node.plain).collect(),
@@ -110,12 +112,13 @@ fn in_folder(
         is_healed: AtomicBool::new(false),
         stop: AtomicBool::new(false),
     });
+    let targets = Targets::start(&injector.brokers, &shared, injector.host(), program, folder)?;
     let started = Instant::now();
     let mut run = Run { injector, shared: Arc::clone(&shared), interrupted, started, fault: 0 };
     let clients = Clients::start(&shared, seed)?;
     println!("{:7.1} s  all brokers serve, all clients are there", run.seconds());
     let done = run.wait(CALM).and_then(|()| run.rounds(&rounds)).and_then(|()| run.heal());
-    drop(clients);
+    drop((clients, targets));
     run.panics();
     shared.history.flush()?;
     run.figures();
@@ -291,6 +294,10 @@ impl Run<'_> {
             counts.connections,
             counts.fenced,
             counts.longest_silence as f64 / 1e6
+        );
+        println!(
+            "rules and the bridge: {} arrivals, {} repeated",
+            counts.arrived, counts.arrived_again
         );
     }
 }

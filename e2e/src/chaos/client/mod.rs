@@ -29,7 +29,7 @@ const WANDERERS: u32 = 2;
 /// The shared subscription's name.
 const GROUP: &str = "crew";
 /// What everybody subscribes to; the rest of a topic is its stream.
-const TOPICS: &str = "chaos/#";
+pub(super) const TOPICS: &str = "chaos/#";
 /// Pause before a broker that can't be reached is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 

@@ -1,0 +1,124 @@
+//! Two rules and a bridge that get every message, and the targets that note what arrives.
+//!
+//! The rules post to a web service in this process. The bridge leads to a fourth broker, whose own
+//! rule posts there too. No fault hits that broker.
+
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use broker_integration::{BridgeRecord, RuleRecord, SinkRecord};
+use broker_policy::Record;
+use mqtt_bench::brokers::{Brokers, ClusterSettings, Place};
+use mqtt_bench::stamp::Stamp;
+use serde::Deserialize;
+use serde_json::{from_value, json};
+use test_servers::{Request, Web};
+
+use super::client::{Shared, TOPICS};
+use super::history::{Event, History};
+
+/// Each rule's name, and whether it is ordered.
+const RULES: [(&str, bool); 2] = [("spread-rule", false), ("ordered-rule", true)];
+const BRIDGE: &str = "bridge";
+
+/// The targets. They stop when this is dropped.
+pub(super) struct Targets {
+    _far: Brokers,
+    _web: Web,
+}
+
+/// What a rule selects.
+#[derive(Deserialize)]
+struct Row {
+    route: String,
+    id: u64,
+    data: String,
+}
+
+impl Targets {
+    /// Starts the targets on `host`, and gives `cluster` its rules and its bridge.
+    ///
+    /// # Errors
+    /// The far broker or an integration does not start.
+    pub(super) fn start(
+        cluster: &Brokers,
+        shared: &Arc<Shared>,
+        host: Ipv4Addr,
+        program: PathBuf,
+        folder: &Path,
+    ) -> Result<Self> {
+        let noting = Arc::clone(shared);
+        let web = Web::start_on(host, move |request| {
+            if let Err(error) = note(request, &noting.history) {
+                noting.history.violate(format!("a rule has sent a damaged batch: {error:#}"));
+            }
+            (200, String::new())
+        });
+        let folder = folder.join("far");
+        std::fs::create_dir(&folder)?;
+        let places = vec![Place { address: host, namespace: None, data: folder.join("data") }];
+        let far = Brokers::start(&ClusterSettings { program, folder, places, workers: 1 })?;
+        far.integrate(vec![sink(&web)?, rule(BRIDGE, true, &format!("far/{TOPICS}"))?])?;
+        let mut records = vec![sink(&web)?, bridge(&far)?];
+        for (name, is_ordered) in RULES {
+            records.push(rule(name, is_ordered, TOPICS)?);
+        }
+        cluster.integrate(records)?;
+        for (route, is_ordered) in RULES.into_iter().chain([(BRIDGE, true)]) {
+            shared.history.record(Event::Integrated { route: route.into(), is_ordered });
+        }
+        Ok(Self { _far: far, _web: web })
+    }
+}
+
+fn note(request: &Request, history: &History) -> Result<()> {
+    // A broker that is killed leaves half a request.
+    if request.headers.get("content-length") != Some(&request.body.len().to_string()) {
+        return Ok(());
+    }
+    for Row { route, id, data } in serde_json::from_str::<Vec<Row>>(&request.body)? {
+        let stamp = Stamp::read(&BASE64_STANDARD.decode(data)?).context("a short payload")?;
+        // The far broker gives each copy an id of its own.
+        let id = (route != BRIDGE).then_some(id);
+        history.record(Event::Arrived {
+            route,
+            stream: stamp.publisher,
+            number: stamp.sequence,
+            id,
+        });
+    }
+    Ok(())
+}
+
+fn sink(web: &Web) -> Result<Record> {
+    let http = json!({"url": web.url("/"), "json_array": true, "tls": {"mode": "disable"}});
+    Ok(Record::of(&SinkRecord(from_value(json!({"name": "web", "http": http}))?))?)
+}
+
+fn rule(name: &str, is_ordered: bool, filter: &str) -> Result<Record> {
+    let spec = json!({
+        "name": name,
+        "sql": format!("SELECT '{name}' AS route, id, base64_encode(payload) AS data FROM \"{filter}\""),
+        "ordered": is_ordered,
+        "actions": [{"sink": {"name": "web"}}],
+    });
+    Ok(Record::of(&RuleRecord(from_value(spec)?))?)
+}
+
+fn bridge(far: &Brokers) -> Result<Record> {
+    let spec = json!({
+        "name": BRIDGE,
+        "topics": [{"filter": TOPICS, "remote_prefix": "far/"}],
+        "remote": {
+            "address": format!("mqtt://{}", far.nodes[0].plain),
+            "username": far.login.username,
+            "password": far.login.password,
+            "keep_alive_seconds": 5,
+            "reconnect_max_milliseconds": 2000,
+        },
+    });
+    Ok(Record::of(&BridgeRecord(from_value(spec)?))?)
+}
