@@ -11,7 +11,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 cargo=${CARGO:-cargo}
 target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target"; target=$(cd "$target" && pwd)
-for program in kind kubectl helm docker cargo-deb mosquitto_pub mosquitto_passwd s3s-fs; do
+for program in kind kubectl helm docker cargo-deb mosquitto_pub mosquitto_passwd psql s3s-fs; do
 	command -v "$program" >/dev/null || { echo "make e2e needs $program on PATH" >&2; exit 1; }
 done
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)

@@ -310,6 +310,12 @@ spec:
                     -
                       message: "Azure IoT Hub needs the device's name: set clientID"
                       rule: "self.profile != 'AzureIotHub' || has(self.clientID)"
+                    -
+                      message: "Azure IoT Hub speaks only V311: remove protocol"
+                      rule: "self.profile != 'AzureIotHub' || !has(self.protocol) || self.protocol == 'V311'"
+                    -
+                      message: "the address asks for TLS: remove tls.mode Disable, or use mqtt:// or ws://"
+                      rule: "self.tls.mode != 'Disable' || !self.address.matches('^(mqtts|wss)://')"
                 topics:
                   description: "What crosses the bridge. A bridge that only rules use needs none."
                   items:
@@ -395,7 +401,7 @@ spec:
               description: "The state of a sink, a rule or a bridge. A broker's share of `matched`, `delivered` and `failed`\nstarts at 0 when it restarts."
               properties:
                 conditions:
-                  description: "Ready, Compiled, Running and Connected. Rules and bridges also have QueueHasRoom."
+                  description: "Ready, Compiled, Running and Connected. Rules and bridges add QueueHasRoom and QueuesFit."
                   items:
                     description: "Condition contains details for one aspect of the current state of this API Resource."
                     properties:

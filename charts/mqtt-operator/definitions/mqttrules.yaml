@@ -308,7 +308,7 @@ spec:
               description: "The state of a sink, a rule or a bridge. A broker's share of `matched`, `delivered` and `failed`\nstarts at 0 when it restarts."
               properties:
                 conditions:
-                  description: "Ready, Compiled, Running and Connected. Rules and bridges also have QueueHasRoom."
+                  description: "Ready, Compiled, Running and Connected. Rules and bridges add QueueHasRoom and QueuesFit."
                   items:
                     description: "Condition contains details for one aspect of the current state of this API Resource."
                     properties:

@@ -216,6 +216,17 @@ async fn a_filling_queue_warns_before_it_drops_and_counters_alone_are_not_urgent
     }
     assert!(operator_core::integration::is_urgent(Some(&statuses[0]), &statuses[1]));
     assert!(!operator_core::integration::is_urgent(Some(&statuses[0]), &statuses[3]));
+    // Bytes count too, and the warning stays below the level that raised it.
+    for (bytes, is_up, link) in [(80, true, "Connected"), (70, false, "TargetDown")] {
+        world.brokers.report_integrations(|one| {
+            one.queue = Some(QueueStatus { bytes, bytes_max: 100, ..Default::default() });
+            one.connected = Some(is_up);
+        });
+        push(&world, &format!("bytes/{bytes}")).await;
+        until(&world, "rule/hot", "Connected", link).await;
+        let message = until(&world, "rule/hot", "QueueHasRoom", "QueueFilling").await;
+        assert!(message.ends_with("bytesMax"), "{message}");
+    }
     running.stop().await;
 }
 
@@ -270,5 +281,58 @@ async fn a_broken_object_names_its_field_and_harms_no_other() {
     assert!(World::is_ready(&object(&world, "rule/hot")));
     world.delete(&world.cluster_path());
     until(&world, "rule/hot", "Ready", "UnknownCluster").await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn queues_beyond_the_volume_or_the_memory_warn_and_still_run() {
+    let (world, running) = ready().await;
+    world.server.put(&world.cluster_path(), |cluster| {
+        cluster["spec"]["resources"] = json!({"limits": {"memory": "2Gi"}});
+    });
+    for (queue, advice) in [("bytesMax: 3Gi", "storage.size"), ("messagesMax: 3000000", "memory")] {
+        apply(&world, "bridge/far", BRIDGE);
+        until(&world, "rule/hot", "QueuesFit", "Fit").await;
+        apply(&world, "bridge/far", &format!("{BRIDGE}, queue: {{{queue}}}"));
+        let message = until(&world, "rule/hot", "QueuesFit", "Overcommitted").await;
+        assert!(message.ends_with(advice), "{message}");
+        until(&world, "bridge/far", "Ready", "Running").await;
+    }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_rule_that_is_deleted_soon_after_a_restore_stays_deleted() {
+    let world = World::new();
+    world.brokers.set_feature_level(5);
+    world.apply_quickstart();
+    world.server.put(&world.cluster_path(), |cluster| {
+        cluster["spec"]["foundedFrom"] = json!("Backup");
+        cluster["metadata"]["creationTimestamp"] = json!(jiff::Timestamp::now().to_string());
+    });
+    world.brokers.restore("fleet-0");
+    apply(&world, "rule/hot", r#"sql: 'SELECT * FROM "a"', actions: [{republish: {topic: b}}]"#);
+    let running = world.start();
+    until(&world, "rule/hot", "Ready", "Running").await;
+    let with_rule = world.brokers.policy();
+    world.delete(&path("rule/hot"));
+    world.until("the rule is gone", |world| record(world, "rule/hot").is_null()).await;
+    // As after a failed push, the operator finds the rule when it compares the policies.
+    world.brokers.set_policy(&with_rule);
+    push(&world, "compared").await;
+    assert!(record(&world, "rule/hot").is_null());
+    running.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_status_is_not_written_again_at_once() {
+    let (world, running) = ready().await;
+    world.server.refuse(&format!("PATCH {}/status", path("bridge/far")));
+    // The clock is simulated.
+    let started = tokio::time::Instant::now();
+    apply(&world, "bridge/far", BRIDGE);
+    world.until("a while has passed", |_| started.elapsed().as_secs() > 20).await;
+    let tried = world.server.refusals().len();
+    assert!((2..15).contains(&tried), "{tried} times");
     running.stop().await;
 }

@@ -10,7 +10,7 @@ const RULE: &str = r#"sql: 'SELECT topic, int(payload) AS number FROM "fleet/+/t
 fn apply(desk: &Desk, kind: &str, name: &str, fields: &str) {
     let manifest = format!(
         "{{apiVersion: mqtt.dunlin.io/v1alpha1, kind: {kind}, metadata: {{name: {name}}}, \
-         spec: {{clusterRef: {{name: fleet}}, {fields}}}}}"
+         spec: {{clusterRef: {{name: fleet}}, {fields}}}}}\n"
     );
     desk.write(&format!("{name}.yaml"), &manifest);
 }
@@ -46,7 +46,7 @@ fn a_queued_message_outlives_a_broken_edit_a_deleted_sink_and_a_restart() {
     postgres.sql("CREATE TABLE flows (topic text, flow bigint)");
     let secret = format!(
         "{{apiVersion: v1, kind: Secret, metadata: {{name: db}}, \
-         stringData: {{username: {USER}, password: mistyped}}}}"
+         stringData: {{username: {USER}, password: mistyped}}}}\n"
     );
     let sink = format!(
         "postgresql: {{address: '{}', database: {DATABASE}, credentialsSecretRef: {{name: db}}, \

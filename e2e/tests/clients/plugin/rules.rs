@@ -17,9 +17,7 @@ spec:
 "#;
 const SQL: &str = r#"payload.t AS t, username FROM "fleet/+/telemetry/heat" WHERE t > 50"#;
 
-const BROKER_TOML: &str = r#"data_dir = "data"
-listeners = []
-[[rule]]
+const RULES_TOML: &str = r#"[[rule]]
 name = "store"
 sql = 'SELECT payload FROM "t"'
 actions = [{sink = {name = "db", statement = "INSERT INTO t VALUES (${payload})"}}]
@@ -37,12 +35,13 @@ fn a_rule_is_tried_without_a_cluster_and_each_failure_says_why() -> Result<()> {
         ("two.yaml", format!("{RULE}---\n{}", RULE.replace("hot", "warm").replace("50", "20"))),
         ("typo.yaml", RULE.replace("payload:", "paylod:")),
         ("name.yaml", RULE.replace("${t}", "${heat}")),
-        ("broker.toml", BROKER_TOML.to_owned()),
+        ("rules.toml", RULES_TOML.to_owned()),
+        ("broker.toml", format!("data_dir = 'data'\nlisteners = []\n{RULES_TOML}")),
     ] {
         std::fs::write(folder.path().join(name), text)?;
     }
     let event = "--sql SELECT\tclientid,reason\tFROM\t\"$events/client/disconnected\"";
-    let cases: [(&str, i32, &[&str]); 16] = [
+    let cases: [(&str, i32, &[&str]); 18] = [
         (r#"-f one.yaml -u ada -m {"t":51}"#, 0, &[r#"{"t":51,"#, "fleet/alerts/ada", "is 51"]),
         (r#"-f one.yaml -m {"t":50}"#, 1, &["WHERE"]),
         (r#"-f one.yaml -u # -m {"t":51}"#, 1, &["republish", "dead letter"]),
@@ -58,6 +57,8 @@ fn a_rule_is_tried_without_a_cluster_and_each_failure_says_why() -> Result<()> {
         ("--sql SELECT\n\tnope(1)\tFROM\t\"t\"", 2, &["line 2, column 2"]),
         (&format!(r#"{event} -i c -m {{"reason":"x"}}"#), 0, &[r#"{"clientid":"c","reason":"x"}"#]),
         (&format!("{event} -m kicked"), 2, &["JSON object"]),
+        (event, 0, &[r#""reason":"normal""#]),
+        ("-f rules.toml", 0, &["sink db"]),
         ("-m 1", 2, &["--sql"]),
     ];
     for (line, code, parts) in cases {

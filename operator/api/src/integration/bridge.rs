@@ -87,6 +87,10 @@ pub struct MqttBridgeSpec {
      "message": "policyName needs profile AzureIotHub"},
     {"rule": "self.profile != 'AzureIotHub' || has(self.clientID)",
      "message": "Azure IoT Hub needs the device's name: set clientID"},
+    {"rule": "self.profile != 'AzureIotHub' || !has(self.protocol) || self.protocol == 'V311'",
+     "message": "Azure IoT Hub speaks only V311: remove protocol"},
+    {"rule": "self.tls.mode != 'Disable' || !self.address.matches('^(mqtts|wss)://')",
+     "message": "the address asks for TLS: remove tls.mode Disable, or use mqtt:// or ws://"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct Remote {

@@ -166,7 +166,7 @@ pub struct IntegrationStatus {
     /// The latest error, with its time. It stays after a recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
-    /// Ready, Compiled, Running and Connected. Rules and bridges also have QueueHasRoom.
+    /// Ready, Compiled, Running and Connected. Rules and bridges add QueueHasRoom and QueuesFit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

@@ -218,3 +218,7 @@
   manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtt://b"}, notifications: Both, will: {topic: a}}}
 - says: "must be a whole level"
   manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtt://b"}, topics: [{filter: "a/#/b"}]}}
+- says: "speaks only V311"
+  manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtts://b", profile: AzureIotHub, clientID: d, protocol: V5}}}
+- says: "the address asks for TLS"
+  manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtts://b", tls: {mode: Disable}}}}

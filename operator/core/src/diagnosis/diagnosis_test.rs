@@ -158,8 +158,12 @@ fn a_ready_rule_whose_queue_fills_is_a_warning_of_its_cluster() {
 }
 
 #[test]
-fn a_report_hides_the_headers_of_a_sink() {
-    let mut sink = json!({"http": {"headers": {"X-Api-Key": "k"}}});
-    redact_object(&mut sink);
-    assert_eq!(sink["http"]["headers"]["X-Api-Key"], "[redacted]");
+fn a_report_hides_keys_in_the_headers_and_urls_of_integrations() {
+    let mut specs = json!([
+        {"http": {"url": "https://kept/hunter2", "headers": [{"name": "kept", "value": "hunter2"}]}},
+        {"remote": {"address": "wss://kept?token=hunter2"}},
+        {"actions": [{"sink": {"headers": {"kept": "hunter2"}}}]}]);
+    redact_object(&mut specs);
+    let text = specs.to_string();
+    assert_eq!((text.matches("hunter2").count(), text.matches("kept").count()), (0, 4), "{text}");
 }

@@ -8,6 +8,7 @@ use operator_api::{
 
 use super::conditions::{CHECK_OPERATOR, UNSEEN, of_condition};
 use super::{Area, Symptom};
+use crate::integration::QUEUES_FIT;
 
 /// An object with a `clusterRef`.
 #[derive(Clone, Debug)]
@@ -87,7 +88,8 @@ impl Dependent {
             Some(_) => Vec::new(),
         };
         let conflicts = find("Conflicts").filter(|conflicts| conflicts.status == "True");
-        symptoms.extend(conflicts.map(|one| of_condition(area, &object, one).into_warning()));
+        let warning = conflicts.or_else(|| find(QUEUES_FIT).filter(|fit| fit.status == "False"));
+        symptoms.extend(warning.map(|one| of_condition(area, &object, one).into_warning()));
         // An integration may be ready while its messages pile up.
         let delivery = ["Connected", "QueueHasRoom"].into_iter().filter_map(find).filter(|one| {
             one.status == "False" && ready.is_some_and(|ready| ready.reason != one.reason)

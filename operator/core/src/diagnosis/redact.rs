@@ -17,8 +17,8 @@ const PUBLIC_ENTRIES: [&str; 3] = ["username", "uri", "certificatesSince"];
 /// The endings of fields that hold a secret itself, and not its name or file.
 const SECRET_FIELDS: [&str; 4] = ["password", "secret", "token", "credentials"];
 
-/// Removes the free-form values of a Kubernetes object: environment, arguments, headers, foreign
-/// annotations, and fields that are named like a secret.
+/// Removes the free-form values of a Kubernetes object: environment, arguments, headers, paths of
+/// URLs, foreign annotations, and fields that are named like a secret.
 pub fn redact_object(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(redact_object),
@@ -38,10 +38,17 @@ fn redact_field(key: &str, value: &mut Value) {
             let foreign = all.iter_mut().filter(|(key, _)| !key.starts_with("mqtt.dunlin.io/"));
             foreign.for_each(|(_, value)| hide(value));
         }
-        ("env" | "httpHeaders", Value::Array(all)) => {
+        ("env" | "httpHeaders" | "headers", Value::Array(all)) => {
             all.iter_mut().filter_map(|one| one.get_mut("value")).for_each(hide);
         }
         ("headers", Value::Object(all)) => all.values_mut().for_each(hide),
+        // Many webhooks take their key in the path or the query.
+        ("url" | "address", Value::String(url)) => {
+            let rest = url.split_once("://").and_then(|(_, rest)| rest.split_once(['/', '?']));
+            if let Some((_, path)) = rest.filter(|(_, path)| !path.is_empty()) {
+                url.replace_range(url.len() - path.len().., REDACTED);
+            }
+        }
         ("args" | "command", Value::Array(all)) => all.iter_mut().for_each(hide),
         (_, value @ Value::String(_)) if is_secret() => hide(value),
         (_, value) => redact_object(value),

@@ -21,6 +21,8 @@ pub struct Facts {
     pub editor: Editor,
     /// Why the policy lacks this generation. It may hold an earlier one.
     pub problem: Option<Problem>,
+    /// What the brokers lack to hold all queues of the cluster when they are full.
+    pub shortage: Option<String>,
 }
 
 /// Whether the brokers take integrations.
@@ -45,6 +47,8 @@ pub(crate) struct Compiler {
     /// The last valid record of each integration.
     records: BTreeMap<RecordKey, Record>,
     facts: BTreeMap<RecordKey, Facts>,
+    /// The records that have had an object, while restored ones still wait for theirs.
+    claimed: BTreeSet<RecordKey>,
 }
 
 impl Compiler {
@@ -90,15 +94,22 @@ impl Compiler {
     fn compile(&mut self) {
         let Wanted { drafts, is_complete, .. } = &self.wanted;
         let keys: BTreeSet<_> = drafts.iter().map(|draft| &draft.key).collect();
-        let before = std::mem::take(&mut self.facts);
-        let is_deleted = |key: &RecordKey| *is_complete || before.contains_key(key);
+        self.claimed.extend(std::mem::take(&mut self.facts).into_keys());
+        if *is_complete {
+            self.claimed.clear();
+        }
+        let is_deleted = |key: &RecordKey| *is_complete || self.claimed.contains(key);
         self.records.retain(|key, _| keys.contains(key) || !is_deleted(key));
         let (rules, targets): (Vec<_>, Vec<_>) =
             drafts.iter().partition(|draft| matches!(draft.spec, Ok(Spec::Rule(_))));
         for draft in targets.into_iter().chain(rules) {
             let stored = self.record(draft).map(|new| self.records.insert(draft.key.clone(), new));
-            let facts =
-                Facts { kind: draft.kind, editor: draft.editor.clone(), problem: stored.err() };
+            let facts = Facts {
+                kind: draft.kind,
+                editor: draft.editor.clone(),
+                problem: stored.err(),
+                shortage: self.wanted.shortage.clone(),
+            };
             self.facts.insert(draft.key.clone(), facts);
         }
     }

@@ -6,6 +6,7 @@
 //! Removing a record deletes its queue. So a broken object keeps its last valid record, and only
 //! the deletion of the object removes it. A restarted operator reads such records from the brokers.
 
+mod capacity;
 mod compile;
 mod copies;
 mod credentials;
@@ -17,7 +18,7 @@ pub(crate) use compile::Compiler;
 pub use compile::Facts;
 pub use copies::Copies;
 pub use spec::{rule_spec, sink_spec};
-pub(crate) use status::{QUEUE_HAS_ROOM, Reports};
+pub(crate) use status::{QUEUE_HAS_ROOM, QUEUES_FIT, Reports};
 pub use status::{details_every, is_urgent, refused};
 pub use wanted::{Wanted, is_integration};
 

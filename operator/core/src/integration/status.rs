@@ -15,6 +15,8 @@ use crate::condition::{Finding, Verdict, is_true, set_conditions};
 use crate::policy::{CompiledPolicy, Problem, Progress};
 use crate::rights::{Survey, is_serving};
 
+/// The condition that compares the limits of all queues with the brokers' volume and memory.
+pub(crate) const QUEUES_FIT: &str = "QueuesFit";
 /// The condition that turns False before a queue is full.
 pub(crate) const QUEUE_HAS_ROOM: &str = "QueueHasRoom";
 /// The percentage of a limit at which it does.
@@ -88,7 +90,8 @@ impl Reports {
         now: Timestamp,
     ) -> Option<IntegrationStatus> {
         let (key, generation) = (key_of(object), object.metadata().generation);
-        let problem = policy.integrations.get(&key)?.problem.as_ref();
+        let facts = policy.integrations.get(&key)?;
+        let problem = facts.problem.as_ref();
         let all: Vec<_> = self.by_key.get(key.as_str()).into_iter().flatten().collect();
         let version = policy.records.get(&key).and_then(|record| match &**record {
             Record::Other(other) => Some(Digest::of(other.body.as_bytes()).to_string()),
@@ -119,6 +122,12 @@ impl Reports {
             status.revision.get_or_insert_with(|| progress.revision.clone());
         }
         findings.insert(0, ready);
+        if !matches!(object, Integration::Sink(_)) {
+            findings.push(match &facts.shortage {
+                Some(shortage) => Finding::new(QUEUES_FIT, false, "Overcommitted", shortage),
+                None => Finding::new(QUEUES_FIT, true, "Fit", "the brokers can hold full queues"),
+            });
+        }
         // Without a report the old counters stay.
         if let Some(whole) = Reported::merge(all.iter().map(|(_, one)| *one)).first() {
             findings.extend(whole.queue.map(|queue| room(&queue, &status)));

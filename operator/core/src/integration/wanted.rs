@@ -12,7 +12,7 @@ use operator_api::{Integration, MqttCluster};
 
 use super::copies::{Copies, PREFIX};
 use super::credentials::FindSecret;
-use super::{INTEGRATIONS_LEVEL, spec};
+use super::{INTEGRATIONS_LEVEL, capacity, spec};
 use crate::backup::CLAIM_WITHIN;
 use crate::cluster::{self, SecretFiles, ValidatedCluster, configuration};
 use crate::policy::{Editor, Problem, ProblemReason};
@@ -31,6 +31,8 @@ pub struct Wanted {
     pub(super) is_complete: bool,
     /// Whether the cluster's configuration forbids the feature level of integrations.
     pub(super) is_level_capped: bool,
+    /// What the brokers lack to hold all queues when they are full.
+    pub(super) shortage: Option<String>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -78,6 +80,7 @@ impl Wanted {
             };
             wanted.drafts.push(Draft { key: key_of(object), kind, editor, spec });
         }
+        wanted.shortage = capacity::shortage(cluster, &wanted.drafts);
         wanted
     }
 

@@ -61,7 +61,11 @@ impl SourceArgs {
         let text = text.trim_start_matches('\u{feff}');
         let (mut rules, sinks) =
             if path.extension().is_some_and(|end| end.eq_ignore_ascii_case("toml")) {
-                let config = RawConfig::parse(text)?;
+                // The file may hold only rules and sinks. The first error has the right line.
+                let config = RawConfig::parse(text).or_else(|error| {
+                    RawConfig::parse(&format!("data_dir = ''\nlisteners = []\n{text}"))
+                        .or(Err(error))
+                })?;
                 (config.rules, config.sinks)
             } else {
                 // A snippet could quote a Secret of the same file.

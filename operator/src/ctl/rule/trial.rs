@@ -66,7 +66,7 @@ pub(super) fn test(source: &Source, args: &TestArgs) -> Result<Answer> {
     let message = Message {
         id: 1,
         topic,
-        payload: &args.payload(event.is_some())?,
+        payload: &args.payload(event, now)?,
         qos: args.qos,
         retain: args.retain,
         client_id: &args.client_id,
@@ -91,13 +91,11 @@ impl TestArgs {
         Some(&*self.username).filter(|name| !name.is_empty())
     }
 
-    /// An event gets its client from the flags, unless the payload names one.
-    fn payload(&self, is_event: bool) -> Result<Vec<u8>> {
+    /// An event gets its client from the flags, and sample values. The payload overrides both.
+    fn payload(&self, event: Option<Event>, now: Timestamp) -> Result<Vec<u8>> {
         let given = || Ok(self.payload.clone().into());
         let payload = self.payload_file.as_deref().map_or_else(given, read_file)?;
-        if !is_event {
-            return Ok(payload);
-        }
+        let Some(event) = event else { return Ok(payload) };
         let mut fields: Map<String, Value> = serde_json::from_slice(&payload)
             .context(r#"give an event's fields as a JSON object, such as {"reason": "kicked"}"#)?;
         let client = [
@@ -109,7 +107,30 @@ impl TestArgs {
         for (name, value) in client.into_iter().chain(username) {
             fields.entry(name).or_insert(value.into());
         }
+        for (name, value) in self.sample(event, now).as_object().into_iter().flatten() {
+            fields.entry(name).or_insert_with(|| value.clone());
+        }
         Ok(serde_json::to_vec(&fields)?)
+    }
+
+    /// The further fields that a broker gives an event.
+    fn sample(&self, event: Event, now: Timestamp) -> Value {
+        let now = now.as_millisecond();
+        let dropped = |reason| {
+            json!({"reason": reason, "topic": "test", "qos": self.qos, "payload": "{}",
+                "flags": {"retain": self.retain}, "pub_props": {}})
+        };
+        match event {
+            Event::Connack => json!({"proto_name": "MQTT", "proto_ver": 5, "keepalive": 60,
+                "clean_start": true, "expiry_interval": 0, "reason_code": "success"}),
+            Event::Connected => json!({"proto_name": "MQTT", "proto_ver": 5, "keepalive": 60,
+                "clean_start": true, "expiry_interval": 0, "is_bridge": false, "connected_at": now}),
+            Event::Disconnected => json!({"proto_name": "MQTT", "proto_ver": 5,
+                "reason": "normal", "disconnected_at": now}),
+            Event::Subscribed | Event::Unsubscribed => json!({"topic": "test", "qos": self.qos}),
+            Event::Dropped => dropped("no_subscribers"),
+            Event::DeliveryDropped => dropped("queue_full"),
+        }
     }
 }
 

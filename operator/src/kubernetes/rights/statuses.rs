@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use jiff::Timestamp;
@@ -27,6 +28,8 @@ use super::events::{Events, ObjectNews};
 const WRITES_AT_ONCE: usize = 32;
 /// How many are written before it is looked again what is to be said: an edit does not wait for ten thousand users.
 const BATCH: usize = 500;
+/// The pause after an integration's status was refused. The end of each batch wakes the worker.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// The users and rules that name one cluster.
 #[derive(Clone, Debug, Default)]
@@ -53,6 +56,8 @@ pub(super) struct Statuses {
     rules: Written<IntegrationStatus>,
     /// When the counters of integrations may be written again.
     details_at: Option<Instant>,
+    /// When a write of an integration's status last failed.
+    failed_at: Option<Instant>,
     events: Events,
 }
 
@@ -133,13 +138,14 @@ impl Statuses {
             report.user(user, before, known.problem.as_ref(), known.certificate.as_ref())
         };
         let now = Instant::now();
+        let may_write = self.failed_at.is_none_or(|at| now >= at + RETRY_AFTER);
         let is_due = self.details_at.is_none_or(|at| now >= at);
         if is_due {
             self.details_at = Some(now + integration::details_every(objects.integrations().len()));
         }
         self.compare(objects, user, |acl, before| report.acl(acl, before), &|object, before| {
             let after = report.integration(object, before)?;
-            (is_due || integration::is_urgent(before, &after)).then_some(after)
+            (may_write && (is_due || integration::is_urgent(before, &after))).then_some(after)
         })
     }
 
@@ -221,6 +227,7 @@ impl Statuses {
         cluster: Option<&MqttCluster>,
         changes: Changes,
     ) -> usize {
+        let integrations = changes.sinks.len() + changes.bridges.len() + changes.rules.len();
         let written = [
             write_all(scope, changes.acls, &mut self.acls).await,
             write_all(scope, changes.sinks, &mut self.sinks).await,
@@ -228,6 +235,10 @@ impl Statuses {
             write_all(scope, changes.rules, &mut self.rules).await,
             write_all(scope, changes.users, &mut self.users).await,
         ];
+        let [_, (sinks, _), (bridges, _), (rules, _), _] = &written;
+        if sinks + bridges + rules < integrations {
+            self.failed_at = Some(Instant::now());
+        }
         let count = written.iter().map(|(count, _)| count).sum();
         let said = written.into_iter().flat_map(|(_, news)| news).collect();
         self.events.say(scope, cluster, said).await;

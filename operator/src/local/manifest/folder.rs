@@ -235,9 +235,10 @@ impl Folder {
     }
 }
 
-/// Whether an object is a user whose cluster is there.
+/// Whether an object is a user, a rule or a bridge whose cluster is there. Its deletion loses data.
 fn has_cluster(objects: &Objects, identity: &Identity, stored: &Stored) -> bool {
-    let Some(cluster) = stored.object.cluster().filter(|_| identity.kind == Kind::User) else {
+    let has_data = matches!(identity.kind, Kind::User | Kind::Rule | Kind::Bridge);
+    let Some(cluster) = stored.object.cluster().filter(|_| has_data) else {
         return false;
     };
     let (namespace, name) = (identity.namespace.clone(), cluster.to_owned());

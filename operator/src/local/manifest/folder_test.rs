@@ -375,3 +375,14 @@ fn rules_about_changes_compare_with_what_is_in_force() {
     let told = told(&desk.read());
     assert!(told[0].contains("clusterRef can't change"), "{told:?}");
 }
+
+#[test]
+fn a_bridge_that_is_missing_after_a_restart_is_waited_for() {
+    let bridge = user("far", "  remote: {address: 'mqtt://far'}\n").replace("User", "Bridge");
+    let mut desk = Desk::new(&[("cluster.yaml", CLUSTER), ("far.yaml", &bridge)]);
+    desk.read();
+    desk.remove("far.yaml");
+    desk.folder = Folder::new(desk.dir.path()).read_before();
+    assert_eq!(desk.read().objects.len(), 2);
+    assert_eq!(desk.read_patiently().objects.len(), 1);
+}
