@@ -66,9 +66,7 @@ impl PublishTemplate {
 
     /// Whether the topic is one that only this broker may publish on.
     pub(crate) fn is_reserved(&self) -> bool {
-        let topic = example(&self.topic);
-        let rest = after_delay(topic.as_bytes());
-        rest.is_empty() || rest.starts_with(b"$")
+        example(&self.topic).starts_with('$')
     }
 
     /// The message for a row.
@@ -118,7 +116,7 @@ fn names_topic(path: &Path) -> bool {
     path.to_string().trim_end_matches(['\'', '"']).to_ascii_lowercase().ends_with("topic")
 }
 
-/// The topic without a leading `$delayed/SECONDS/`.
+/// The topic without a leading `$delayed/SECONDS/`, which the far side of a bridge may remove.
 fn after_delay(topic: &[u8]) -> &[u8] {
     let rest = topic.strip_prefix(b"$delayed/").and_then(|rest| {
         let digits = rest.iter().take_while(|b| b.is_ascii_digit()).count();

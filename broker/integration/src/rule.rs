@@ -101,8 +101,7 @@ impl Rule {
 
 fn republish(query: &Query, action: &RepublishAction) -> Result<Action, Mistake> {
     let template = PublishTemplate::compile(query, action)?;
-    let advice =
-        "start it without $, or with $delayed/SECONDS/: the other $ topics are the broker's";
+    let advice = "start it without $: those topics are the broker's, and a rule can't use $delayed";
     need(!template.is_reserved(), "topic", advice)?;
     Ok(Action::Republish(template))
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use broker_rules::{EvalError, Query, Row, Template, Value};
+use broker_rules::{EvalError, Part, Query, ROW_INDEX, Row, Template, Value};
 
 use crate::templates::{Mistake, checked, need};
 
@@ -17,6 +17,9 @@ const VERBS: [&str; 9] =
 const ONLY_VALUES: &str =
     "a placeholder stands for a value: write names of tables and columns in full";
 const OWN_PARAMETER: &str = "write ${name} for a value, not $1 or ?";
+const SHARED_ID: &str = "the rows of a FOREACH share their ${id}, so only one of them would be \
+    kept: add ${row_index} to the table's key; if the key tells the rows apart already, select id \
+    under another name";
 
 /// One execution of a statement.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,7 +62,15 @@ impl Statement {
         let fits = scanner.parameters.len() <= PARAMETERS_MAX;
         need(fits, KEY, format_args!("use at most {PARAMETERS_MAX} placeholders"))?;
         let parameters = scanner.parameters.iter().map(|text| checked(query, KEY, text));
-        Ok(Self { text: text.into(), parameters: parameters.collect::<Result<_, _>>()? })
+        let this = Self { text: text.into(), parameters: parameters.collect::<Result<_, _>>()? };
+        let repeats_key = query.rows_share_id() && this.binds("id") && !this.binds(ROW_INDEX);
+        need(!(repeats_key && hides_conflicts(text)), KEY, SHARED_ID)?;
+        Ok(this)
+    }
+
+    fn binds(&self, name: &str) -> bool {
+        let mut parts = self.parameters.iter().flat_map(Template::parts);
+        parts.any(|part| matches!(part, Part::Field(path) if path.to_string() == name))
     }
 
     pub(crate) fn render(&self, row: &Row) -> Result<SqlRequest, EvalError> {
@@ -72,6 +83,17 @@ impl Statement {
         }
         Ok(SqlRequest { statement: self.text.clone(), parameters })
     }
+}
+
+/// Whether a repeated key gives no error, and that key may be a single column.
+fn hides_conflicts(statement: &str) -> bool {
+    let code = statement.split_whitespace().collect::<Vec<_>>().join(" ").to_ascii_uppercase();
+    if let Some((_, after)) = code.split_once("ON CONFLICT") {
+        let key = after.trim_start().strip_prefix('(').and_then(|key| key.split_once(')'));
+        return key.is_none_or(|(columns, _)| !columns.contains(','));
+    }
+    code.contains("ON DUPLICATE KEY")
+        || ["INSERT IGNORE", "REPLACE", "UPSERT"].iter().any(|verb| code.starts_with(verb))
 }
 
 /// Knows enough of SQL to tell code from strings, quoted names and comments.

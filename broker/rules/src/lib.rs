@@ -27,6 +27,6 @@ pub use functions::function_names;
 pub use input::{Context, Message, Properties};
 pub use path::Path;
 pub use query::Query;
-pub use row::Row;
+pub use row::{ROW_INDEX, Row};
 pub use template::{Part, Template};
 pub use value::{Map, Value};

@@ -67,8 +67,10 @@ impl Payload {
     /// The parsed payload, if `value` is this very payload, under whatever name.
     pub(crate) fn json_of(&self, value: &Value) -> Option<Result<&Value>> {
         let bytes = value.as_bytes()?;
+        // Devices written in C often send the terminator of their string.
+        let json = bytes.strip_suffix(b"\0").unwrap_or(bytes);
         let parse =
-            || Value::from_json(bytes).or_else(|error| fail(format!("the payload is {error}")));
+            || Value::from_json(json).or_else(|error| fail(format!("the payload is {error}")));
         std::ptr::eq(bytes, self.raw.as_bytes()?)
             .then(|| self.json.get_or_init(parse).as_ref().map_err(Clone::clone))
     }

@@ -8,7 +8,7 @@ use crate::error::{Result, brief, fail};
 use crate::expression::{Expression, Scope};
 use crate::input::{COMMON_FIELDS, Input, MESSAGE_FIELDS};
 use crate::limits::ROWS_MAX;
-use crate::row::Unselected;
+use crate::row::{ROW_INDEX, Unselected};
 use crate::{
     Context, EvalError, Event, Map, Message, Path, Row, SyntaxError, Template, Value, parser,
 };
@@ -108,12 +108,18 @@ impl Query {
         }
         select(&mut scope, after, &mut fields)?;
         match &statement.each {
-            None => Ok(vec![Row::new(message.id, fields, &scope.input, None)]),
+            None => Ok(vec![Row::new(message.id, 0, fields, &scope.input, None)]),
             Some(each) => each.run(&mut scope, message.id, &fields),
         }
     }
 
-    /// Checks that a template names only `id` and what the statement selects.
+    /// Whether several rows of a message can have its number as their `${id}`.
+    pub fn rows_share_id(&self) -> bool {
+        let is_own_id = |column: &Column| matches!(column, Column::One { name, aliased: true, .. } if name.root() == Some("id"));
+        self.0.each.as_ref().is_some_and(|each| !each.columns.iter().any(is_own_id))
+    }
+
+    /// Checks that a template names only `id`, `row_index` and what the statement selects.
     ///
     /// # Errors
     /// The first other placeholder, with its place in the template.
@@ -148,6 +154,7 @@ impl Query {
                 );
             }
         }
+        names.extend(statement.each.as_ref().map(|_| Path::named(ROW_INDEX)));
         (!columns.is_empty()).then_some(names)
     }
 }
@@ -194,7 +201,7 @@ impl Each {
             if unselected.is_some() && matches!(item, Value::Map(_)) {
                 fields = item.clone();
             }
-            rows.push(Row::new(id, fields, &scope.input, unselected));
+            rows.push(Row::new(id, rows.len(), fields, &scope.input, unselected));
         }
         Ok(rows)
     }

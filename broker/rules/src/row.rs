@@ -7,10 +7,14 @@ use crate::limits::Budget;
 use crate::path::{Payload, Walker};
 use crate::{EvalError, Map, Path, Value};
 
+/// The placeholder that tells the rows of a `FOREACH` apart.
+pub const ROW_INDEX: &str = "row_index";
+
 /// The fields that a statement has selected from a message.
 #[derive(Clone, Debug)]
 pub struct Row {
     id: i64,
+    index: i64,
     fields: Value,
     payload: Option<Arc<Payload>>,
     unselected: Option<Box<Unselected>>,
@@ -31,19 +35,22 @@ pub(crate) struct Unselected {
 impl Row {
     pub(crate) fn new(
         id: i64,
+        index: usize,
         fields: Value,
         input: &Input,
         unselected: Option<Unselected>,
     ) -> Self {
         Self {
             id,
+            index: index as i64,
             fields,
             payload: input.payload.get().cloned(),
             unselected: unselected.map(Box::new),
         }
     }
 
-    /// The value at a path, or `Undefined`. `id` is the message's number, unless a column has that name.
+    /// The value at a path, or `Undefined`. `id` is the message's number and `row_index` the row's,
+    /// unless a column has that name.
     ///
     /// # Errors
     /// The path leads into a payload that is not JSON, or the value is too large for so many rows.
@@ -60,9 +67,11 @@ impl Row {
                 return budget.pay(Walker { budget, ..walker }.get(value, rest)?);
             }
         }
-        match member(&self.fields, root) {
+        match member(&self.fields, root).filter(|_| self.unselected.is_none() || root != ROW_INDEX)
+        {
             Some(value) => walker.get(value, rest),
             None if root == "id" && rest.is_empty() => Ok(self.id.into()),
+            None if root == ROW_INDEX && rest.is_empty() => Ok(self.index.into()),
             None => Ok(Value::Undefined),
         }
     }

@@ -177,7 +177,7 @@ impl Template {
 fn present(path: &Path, value: Value) -> Result<Value> {
     if value == Value::Undefined {
         return fail(format!(
-            "`${{{}}}` is missing in this message; give it a default with coalesce()",
+            "`${{{}}}` is missing in this message; give it a default with coalesce() in the SQL",
             brief(&path.to_string())
         ));
     }

@@ -43,13 +43,17 @@ mod webhook;
 
 use std::time::Duration;
 
-use broker_config::{SinkKind, SinkSpec, SinkTarget};
+use broker_config::{SinkKind, SinkSpec, SinkTarget, TlsMode};
 use broker_sources::remote::{Failure, Pool, Protocol};
 use futures::future::BoxFuture;
 
 pub use outcome::{Fault, Item, Outcome};
 
 type Result<T, E = Failure> = std::result::Result<T, E>;
+
+/// What the drivers report if they offer TLS to a server without it.
+const SIGNS_OF_NO_TLS: [&str; 4] =
+    ["not support TLS", "asked for SSL", "handshake eof", "no answer within"];
 
 /// One kind of target. [`Sink`] describes the methods.
 trait Driver: Send + Sync {
@@ -63,12 +67,15 @@ trait Driver: Send + Sync {
 }
 
 /// The connections to one target. They live on the Tokio runtime that opens them.
-pub struct Sink(Box<dyn Driver>);
+pub struct Sink {
+    driver: Box<dyn Driver>,
+    has_tls: bool,
+}
 
 impl Sink {
     /// Opens no connection and no file. Fails if the build lacks the driver, or the URL is malformed.
     pub fn new(spec: &SinkSpec) -> Result<Self, Fault> {
-        Ok(Self(match spec.target() {
+        let driver: Box<dyn Driver> = match spec.target() {
             #[cfg(feature = "postgresql")]
             Some(SinkTarget::Postgresql(config)) => {
                 let server =
@@ -87,13 +94,29 @@ impl Sink {
             #[cfg(feature = "webhook")]
             Some(SinkTarget::Http(config)) => Box::new(webhook::Webhook::new(config, spec)?),
             _ => return Err(no_driver(spec.kind())),
-        }))
+        };
+        let tls = match spec.target() {
+            Some(SinkTarget::Postgresql(config) | SinkTarget::Mysql(config)) => Some(&config.tls),
+            Some(SinkTarget::Redis(config)) => Some(&config.tls),
+            Some(SinkTarget::Kafka(config)) => Some(&config.tls),
+            // The URL decides.
+            Some(SinkTarget::Http(_)) | None => None,
+        };
+        Ok(Self { driver, has_tls: tls.is_some_and(|tls| tls.mode != TlsMode::Disable) })
     }
 
     /// Checks that the target answers. An SQL server also checks the tables, columns and rights of
     /// `statements`, without running them.
     pub async fn probe(&self, statements: &[&str]) -> Result<(), Fault> {
-        Ok(self.0.probe(statements).await?)
+        self.driver.probe(statements).await.map_err(|mut failure| {
+            if let Failure::Source(text) = &mut failure
+                && self.has_tls
+                && SIGNS_OF_NO_TLS.iter().any(|sign| text.contains(sign))
+            {
+                text.push_str("; if the server has no TLS, disable it in the sink's tls.mode");
+            }
+            failure.into()
+        })
     }
 
     /// Writes the items of one action, and returns their outcomes in the same order.
@@ -104,7 +127,7 @@ impl Sink {
         if items.is_empty() {
             return Vec::new();
         }
-        self.0
+        self.driver
             .write(items, ordered)
             .await
             .unwrap_or_else(|failure| vec![failure.into(); items.len()])

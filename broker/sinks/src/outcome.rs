@@ -12,6 +12,8 @@ pub struct Item<'a> {
     pub id: u64,
     /// Which of the message's rows this is, from 0. Only `FOREACH` gives several.
     pub row: u32,
+    /// Tells the action from all others that get this message. Letters and digits.
+    pub action: &'a str,
     /// What to write.
     pub request: &'a Request,
 }

@@ -201,12 +201,13 @@ fn json_array(calls: &[&HttpRequest]) -> Result<Vec<u8>> {
     Ok(array)
 }
 
-/// Two requests have the same key only if they carry the same items.
+/// Two requests have the same key only if they carry the same items of the same action.
 fn idempotency_key(items: &[Item<'_>]) -> String {
-    if let [item] = items {
-        return item.key();
+    let first = format!("{}.{}", items[0].key(), items[0].action);
+    if items.len() == 1 {
+        return first;
     }
     let mut hasher = DefaultHasher::new();
     items.iter().for_each(|item| (item.id, item.row).hash(&mut hasher));
-    format!("{}+{:016x}", items[0].key(), hasher.finish())
+    format!("{first}+{:016x}", hasher.finish())
 }

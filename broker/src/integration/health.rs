@@ -9,7 +9,7 @@ use broker_admin_api::{IntegrationCounts, IntegrationError, IntegrationState, In
 use super::plan::Key;
 use crate::sync::lock;
 
-/// The log repeats an integration's errors at most this often.
+/// The log repeats an integration's errors of one effect at most this often.
 const LOG_INTERVAL_SECONDS: i64 = 10;
 
 /// The health of one version of an integration.
@@ -24,7 +24,7 @@ pub(super) struct Health {
 struct History {
     counts: IntegrationCounts,
     last_error: Option<IntegrationError>,
-    logged_at: i64,
+    logged_at: BTreeMap<&'static str, i64>,
 }
 
 #[derive(Default)]
@@ -64,12 +64,13 @@ impl Health {
     }
 
     /// Notes the last error. `effect` is the message of its log line.
-    pub(super) fn error(&self, error: &str, effect: &str) {
+    pub(super) fn error(&self, error: &str, effect: &'static str) {
         let at = jiff::Timestamp::now().as_second();
         let mut history = lock(&self.history);
         history.last_error = Some(IntegrationError { message: error.to_owned(), at });
-        if (at - history.logged_at).abs() >= LOG_INTERVAL_SECONDS {
-            history.logged_at = at;
+        let logged_at = history.logged_at.entry(effect).or_default();
+        if (at - *logged_at).abs() >= LOG_INTERVAL_SECONDS {
+            *logged_at = at;
             tracing::warn!(integration = self.key.feed(), error, "{effect}");
         }
     }

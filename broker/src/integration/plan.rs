@@ -94,14 +94,14 @@ pub(super) struct Planned {
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) integrations: BTreeMap<Key, Planned>,
-    /// Ordered by name.
-    pub(super) feeds: Vec<FeedSpec>,
+    feeds: Vec<FeedSpec>,
+    /// The names of the feeds whose records this broker can't read.
+    unknown: Vec<String>,
 }
 
 impl Plan {
-    /// The tables of `file` replace their records, which lack the secrets. A record that gives no
-    /// filters keeps the feeds that are `declared`.
-    pub(super) fn of(policy: &Policy, file: &Integrations, declared: &[FeedSpec]) -> Self {
+    /// The tables of `file` replace their records, which lack the secrets.
+    pub(super) fn of(policy: &Policy, file: &Integrations) -> Self {
         let mut plan = Self::default();
         for (kind, record) in records_in(policy) {
             let key = Key::new(kind, &record.name);
@@ -110,15 +110,20 @@ impl Plan {
                 let FeedSpec { messages_max, bytes_max, when_full, .. } = feed;
                 let dead = FeedSpec { messages_max, bytes_max, when_full, ..FeedSpec::default() };
                 plan.feeds.extend([feed, FeedSpec { name: key.dead_feed(), ..dead }]);
-            } else {
-                let own = [key.feed(), key.dead_feed()];
-                plan.feeds.extend(declared.iter().filter(|feed| own.contains(&feed.name)).cloned());
+            } else if kind != IntegrationKind::Sink {
+                plan.unknown.extend([key.feed(), key.dead_feed()]);
             }
             let version = Digest::of(record.body.as_bytes()).to_string();
             plan.integrations.insert(key, Planned { version, definition });
         }
-        plan.feeds.sort_by(|a, b| a.name.cmp(&b.name));
         plan
+    }
+
+    /// The feeds to declare. Those of an unreadable record stay as they are `declared` now, because
+    /// a newer broker may create or change them at any time.
+    pub(super) fn feeds(&self, declared: &[FeedSpec]) -> Vec<FeedSpec> {
+        let kept = declared.iter().filter(|feed| self.unknown.contains(&feed.name));
+        self.feeds.iter().chain(kept).cloned().collect()
     }
 
     fn read(&self, record: &Opaque, file: &Integrations) -> Option<Definition> {
@@ -196,5 +201,25 @@ fn feed_of(key: &Key, definition: &Definition) -> Option<FeedSpec> {
             ..feed(spec.queue, broker_bridge::local_filters(spec))
         }),
         Definition::Sink(_) | Definition::Unreadable => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_rule_keeps_the_feeds_that_a_newer_broker_declares_later() {
+        let new_function = r#"{"name": "r", "sql": "SELECT new() FROM 'a'",
+            "actions": [{"republish": {"topic": "b"}}]}"#;
+        for body in [r#"{"new": 1}"#, new_function] {
+            let record = Opaque { kind: "rule".into(), name: "r".into(), body: body.into() };
+            let policy = Policy::from_records([Record::Other(record)]).unwrap();
+            let plan = Plan::of(&policy, &Integrations::default());
+            assert_eq!(plan.feeds(&[]), []);
+            let declared = ["dead/rule/r", "rule/r", "rule/removed"]
+                .map(|name| FeedSpec { name: name.into(), ..FeedSpec::default() });
+            assert_eq!(plan.feeds(&declared), declared[..2]);
+        }
     }
 }

@@ -24,8 +24,16 @@ const JOBS_MAX: usize = 256;
 pub(super) type Requests = Vec<(u64, u32, Arc<Request>)>;
 
 enum Job {
-    Probe { statement: Option<String>, reply: oneshot::Sender<Result<(), Fault>> },
-    Write { requests: Requests, is_ordered: bool, reply: oneshot::Sender<Vec<Outcome>> },
+    Probe {
+        statement: Option<String>,
+        reply: oneshot::Sender<Result<(), Fault>>,
+    },
+    Write {
+        action: String,
+        requests: Requests,
+        is_ordered: bool,
+        reply: oneshot::Sender<Vec<Outcome>>,
+    },
 }
 
 /// A rule's handle of a sink. The thread ends with the last handle, so rules can finish a batch.
@@ -40,9 +48,14 @@ impl SinkHandle {
     }
 
     /// Gives one outcome for each request.
-    pub(super) async fn write(&self, requests: Requests, is_ordered: bool) -> Vec<Outcome> {
-        let count = requests.len();
-        let outcomes = self.ask(|reply| Job::Write { requests, is_ordered, reply }).await;
+    pub(super) async fn write(
+        &self,
+        action: &str,
+        requests: Requests,
+        is_ordered: bool,
+    ) -> Vec<Outcome> {
+        let (action, count) = (action.to_owned(), requests.len());
+        let outcomes = self.ask(|reply| Job::Write { action, requests, is_ordered, reply }).await;
         outcomes.unwrap_or_else(|fault| vec![Outcome::Retry(fault); count])
     }
 
@@ -126,9 +139,13 @@ impl Job {
                 let _ = reply.send(sink.probe(statement.as_deref().as_slice()).await);
                 None
             }
-            Self::Write { requests, is_ordered, mut reply } => {
-                let items =
-                    requests.iter().map(|&(id, row, ref request)| Item { id, row, request });
+            Self::Write { ref action, requests, is_ordered, mut reply } => {
+                let items = requests.iter().map(|&(id, row, ref request)| Item {
+                    id,
+                    row,
+                    action,
+                    request,
+                });
                 let items: Vec<_> = items.collect();
                 let outcomes = tokio::select! {
                     biased;

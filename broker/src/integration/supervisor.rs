@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::IntegrationKind;
+use broker_core::feed::FeedError;
 use broker_policy::Policy;
 use broker_records::Opaque;
 use tokio::sync::mpsc;
@@ -103,8 +104,7 @@ impl Supervisor {
             return;
         }
         // Parsing many rules would hold up the acceptors, which share this thread.
-        let declared = self.shared.site.feeds.specs();
-        let plan = tokio::task::spawn_blocking(move || Plan::of(&policy, &file, &declared));
+        let plan = tokio::task::spawn_blocking(move || Plan::of(&policy, &file));
         self.plan = match plan.await {
             Ok(plan) => plan,
             Err(error) => return tracing::error!(%error, "the old integrations stay in force"),
@@ -134,7 +134,7 @@ impl Supervisor {
     /// Declares the feeds, and starts the threads that are missing.
     async fn settle(&mut self) {
         // Each time, because an older declaration may have been committed late.
-        let result = self.shared.site.feeds.declare(self.serial, self.plan.feeds.clone()).await;
+        let result = self.declare().await;
         self.is_declared = result.is_ok();
         for unit in self.units.values_mut().filter(|unit| !unit.is_declared) {
             match result {
@@ -150,6 +150,26 @@ impl Supervisor {
             }
         }
         self.warnings.log(&self.shared);
+    }
+
+    /// Declares the plan's feeds, and logs the messages that are deleted with the others.
+    async fn declare(&self) -> Result<(), FeedError> {
+        let feeds = &self.shared.site.feeds;
+        let before = feeds.specs();
+        let lengths =
+            before.iter().filter_map(|it| Some((&it.name, feeds.lag(&it.name)?.messages)));
+        let lengths: Vec<_> = lengths.collect();
+        feeds.declare(self.serial, self.plan.feeds(&before)).await?;
+        for (queue, messages) in lengths {
+            if messages > 0 && feeds.lag(queue).is_none() {
+                tracing::warn!(
+                    queue,
+                    messages,
+                    "a queue is deleted, because its rule or bridge is gone"
+                );
+            }
+        }
+        Ok(())
     }
 
     fn start(&self, unit: &Unit) -> Result<(), String> {

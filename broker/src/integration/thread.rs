@@ -93,32 +93,10 @@ impl Context {
             if let Some(previous) = previous {
                 previous.ended().await;
             }
-            self.repeat(&mut work).await;
+            repeat(&self.health, &self.stop, async || work.run(&self).await).await;
         });
         // The look-up of a host name may hang.
         runtime.shutdown_background();
-    }
-
-    async fn repeat(&self, work: &mut impl Work) {
-        let mut backoff = Backoff::default();
-        while !self.is_stopped() {
-            let started = Instant::now();
-            let reason = match AssertUnwindSafe(work.run(self)).catch_unwind().await {
-                Ok(Ok(())) => return,
-                Ok(Err(_)) if self.is_stopped() => return,
-                Ok(Err(reason)) => reason,
-                Err(panic) => format!("it panicked and starts again: {}", panic_message(&*panic)),
-            };
-            self.health.fail(reason);
-            if started.elapsed() > PAUSE_MAX {
-                backoff = Backoff::default();
-            }
-            self.unless_stopped(sleep(backoff.pause())).await;
-        }
-    }
-
-    fn is_stopped(&self) -> bool {
-        *self.stop.borrow() || self.stop.has_changed().is_err()
     }
 
     /// Waits for the request to stop.
@@ -165,5 +143,52 @@ impl Context {
         };
         let _ = timeout(LEAVE_TIMEOUT, member.leave()).await;
         result
+    }
+}
+
+/// Runs the work again after each error or panic, until it ends or is told to `stop`.
+async fn repeat(
+    health: &Health,
+    stop: &watch::Receiver<bool>,
+    mut work: impl AsyncFnMut() -> Result<(), String>,
+) {
+    let is_stopped = || *stop.borrow() || stop.has_changed().is_err();
+    let mut backoff = Backoff::default();
+    while !is_stopped() {
+        let started = Instant::now();
+        let reason = match AssertUnwindSafe(work()).catch_unwind().await {
+            Ok(Ok(())) => return,
+            Ok(Err(_)) if is_stopped() => return,
+            Ok(Err(reason)) => reason,
+            Err(panic) => format!("it panicked and starts again: {}", panic_message(&*panic)),
+        };
+        health.fail(reason);
+        if started.elapsed() > PAUSE_MAX {
+            backoff = Backoff::default();
+        }
+        let _ = timeout(backoff.pause(), stop.clone().wait_for(|stop| *stop)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_admin_api::IntegrationKind;
+
+    use super::*;
+    use crate::integration::plan::Key;
+
+    #[tokio::test(start_paused = true)]
+    async fn work_starts_again_after_a_panic_and_the_status_says_so() {
+        let health = Health::new(Key::new(IntegrationKind::Rule, "r"), None);
+        let (thread, mut runs) = (Thread::default(), 0);
+        let work = async || {
+            runs += 1;
+            assert!(runs > 2, "run {runs}");
+            thread.stop();
+            Err("stopped".to_owned())
+        };
+        repeat(&health, &thread.0.subscribe(), work).await;
+        assert_eq!(runs, 3);
+        assert_eq!(health.status().problem.unwrap(), "it panicked and starts again: run 2");
     }
 }

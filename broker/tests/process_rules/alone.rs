@@ -1,5 +1,6 @@
 //! Rules of a stand-alone broker that need no database.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
@@ -52,6 +53,10 @@ impl Service {
     }
 }
 
+fn metric(broker: &Single, rule: &str, name: &str) -> u64 {
+    number(broker.alone.metrics, &format!(r#"integration_{name}{{kind="rule",name="{rule}"}}"#))
+}
+
 #[test]
 fn a_rule_republishes_what_matches_and_keeps_what_is_not_json() {
     let sql = r#"SELECT payload.t AS t, clientid FROM "in" WHERE t > 50"#;
@@ -69,9 +74,7 @@ fn a_rule_republishes_what_matches_and_keeps_what_is_not_json() {
     }
     let [letter] = broker.dead_letters("hot").try_into().unwrap();
     assert_eq!((&*letter.topic, &*letter.payload, letter.action), ("in", "{broken", None));
-    let metric = |name| {
-        number(broker.alone.metrics, &format!(r#"integration_{name}{{kind="rule",name="hot"}}"#))
-    };
+    let metric = |name| metric(&broker, "hot", name);
     assert_eq!(
         ["received_total", "delivered_total", "dead_letters", "up"].map(metric),
         [3, 1, 1, 1]
@@ -144,6 +147,7 @@ fn threads_metrics_and_the_queue_exist_only_while_the_rule_does() {
     broker.until_problem("r", "503");
     assert_eq!((threads(), has_metrics()), (2, true));
     broker.edit("");
+    broker.logs("a queue is deleted");
     eventually("the threads end", || (threads() == 0 && !has_metrics()).then_some(()));
     broker.edit(&service.tables(ALL, &[POST]));
     broker.drained("r");
@@ -174,7 +178,10 @@ fn a_full_queue_drops_as_told_and_the_rest_outlives_an_edit_and_a_restart() {
             pump.publish("in", payload);
         }
         broker.until("r", |status| status.queue.unwrap().dropped == 2 && status.counts.retries > 0);
+        broker.logs("a queue is nearly full");
         broker.logs("a full queue has dropped messages");
+        let alerting = ["up", "queue_messages", "queue_messages_max", "dropped_total"];
+        assert_eq!(alerting.map(|name| metric(&broker, "r", name)), [0, 2, 2, 2]);
         broker.edit(&service.tables(r#"SELECT payload FROM "+""#, &[POST]));
         broker.signal("-TERM");
         broker.logs("stopped");
@@ -194,6 +201,8 @@ fn a_replay_pushes_no_waiting_message_out() {
     assert_eq!(broker.dead_letters("r").len(), 2);
     service.answer(503);
     broker.publish("in", &["3"]);
+    broker.logs("a message became a dead letter");
+    broker.logs("sink web: the service answered 503");
     assert_eq!(broker.take(path::DEAD_LETTERS_REPLAY, "r"), (1, 1));
     service.answer(200);
     assert_eq!(broker.dead_letters("r")[0].payload, "2");
@@ -240,4 +249,56 @@ fn the_action_bridge_waits_for_the_other_broker() {
     far.start();
     near.until("far", |status| status.connected == Some(true) && status.counts.delivered == 1);
     assert_eq!(far.subscriber("plant/#").message(), ("plant/pump".to_owned(), b"x".into()));
+}
+
+#[test]
+fn a_message_of_an_earlier_from_meets_the_new_sql_only_in_a_replay() {
+    let service = Service::start(503);
+    let mut broker = Single::started(&service.tables(r#"SELECT * FROM "in", "old""#, &[POST]));
+    broker.publish("old", &["1"]);
+    broker.publish("in", &["2"]);
+    broker.edit(&service.tables(ALL, &[POST]));
+    broker.alone.kill();
+    broker.start();
+    service.answer(200);
+    let letters = broker.dead_letters("r");
+    assert!(letters[0].reason.contains("FROM"), "{letters:?}");
+    assert_eq!(service.bodies(), ["2"]);
+    broker.take(path::DEAD_LETTERS_REPLAY, "r");
+    assert_eq!(broker.dead_letters("r"), []);
+    assert_eq!(service.bodies()[..2], ["2", "1"]);
+}
+
+#[test]
+fn a_service_that_drops_repeated_keys_gets_each_row_of_each_action_once() {
+    let taken = Arc::new(Mutex::new(BTreeMap::new()));
+    let by_key = Arc::clone(&taken);
+    let web = Web::start(move |request| {
+        let key = request.headers["idempotency-key"].clone();
+        // The first answer to each key is lost.
+        let earlier = by_key.lock().unwrap().insert(key, request.body.clone());
+        (if earlier.is_some() { 200 } else { 504 }, String::new())
+    });
+    let sink = format!("[[sink]]\nname = \"web\"\nhttp.url = {:?}\n", web.url("/"));
+    let (sql, post) = (r#"FOREACH payload FROM "in""#, POST.replace("payload", "row_index"));
+    let broker =
+        Single::started(&(sink + &rule("a", sql, &[&post, &post]) + &rule("b", sql, &[&post])));
+    broker.publish("in", &[r#"[5, {"row_index": 0}]"#]);
+    broker.drained("a");
+    broker.drained("b");
+    let mut bodies: Vec<_> = taken.lock().unwrap().values().cloned().collect();
+    bodies.sort();
+    assert_eq!(bodies.concat(), "000111");
+}
+
+#[test]
+fn two_rules_do_not_pass_a_dead_letter_back_and_forth() {
+    let failing = |name| rule(name, "SELECT payload.t FROM '#'", &[&republish("out", "x")]);
+    let broker = Single::started(&["a", "b"].map(failing).concat());
+    broker.publish("in", &["{broken"]);
+    for name in ["a", "b"] {
+        // The message and both announcements.
+        broker.until(name, |status| status.counts.received == 3);
+        assert_eq!(broker.dead_letters(name).len(), 2);
+    }
 }

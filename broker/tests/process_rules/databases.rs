@@ -114,3 +114,19 @@ fn one_rule_writes_text_as_text_to_mysql_redis_and_kafka() {
     assert_eq!([mysql.sql("SELECT * FROM t"), redis.commands("GET last:pump")], [HOSTILE; 2]);
     assert_eq!(kafka.read("readings", "%k %s")[0], format!("pump {HOSTILE}"));
 }
+
+#[test]
+fn a_batch_that_outlasts_the_time_out_arrives_in_parts() {
+    let Some(postgres) = Postgres::start() else { return };
+    postgres
+        .sql("CREATE TABLE t (id bigint, n int, slow text DEFAULT pg_sleep(0.15), UNIQUE (id, n))");
+    let sink = database("postgresql", &postgres.server, &postgres.server.address())
+        .replace("[sink.", "timeout_milliseconds = 2000\n[sink.");
+    let action =
+        insert("postgresql", "INSERT INTO t VALUES (${id}, ${row_index}) ON CONFLICT DO NOTHING");
+    let broker =
+        Single::started(&(sink + &rule("r", "FOREACH [1..14] DO item FROM 'in'", &[&action])));
+    broker.publish("in", &["x"]);
+    assert_eq!(broker.dead_letters("r"), []);
+    assert_eq!(postgres.sql("SELECT count(*), max(n) FROM t"), "14|13");
+}

@@ -12,7 +12,7 @@ fn sent(action: &str, payload: &str) -> Result<String, String> {
 }
 
 fn topic(template: &str, value: &str) -> Result<String, String> {
-    sent(&format!("republish = {{ topic = '{template}', payload = '' }}"), &with(value))
+    sent(&format!("bridge = {{ name = 'up', topic = '{template}', payload = '' }}"), &with(value))
 }
 
 #[test]
@@ -36,7 +36,6 @@ fn only_a_field_that_is_meant_as_a_topic_adds_levels() {
     assert_refused(topic("b/${v}", "c/d"), "add levels");
     assert_eq!(topic("b/${new_topic}", "c/d").unwrap(), "topic b/c/d, QoS 1");
     assert_eq!(topic("${v}", "c/d").unwrap(), "topic c/d, QoS 1");
-    assert_eq!(topic("$delayed/${v}/b", "5").unwrap(), "topic $delayed/5/b, QoS 1");
 }
 
 #[test]
@@ -111,7 +110,7 @@ fn a_bad_action_is_refused_with_its_key() {
         ("republish = {}", "republish.topic: give a topic"),
         ("republish.topic = 'a/#'", "republish.topic: give a topic"),
         ("republish.topic = '$SYS/a'", "without $"),
-        ("republish.topic = '$delayed/1/$SYS'", "without $"),
+        ("republish.topic = '$delayed/1/a'", "without $"),
         ("republish = { topic = 'a', qos = 3 }", "qos: use 0, 1, 2"),
         ("republish = { topic = 'a', payload = 'a ${w}' }", "payload: line 1, column 3"),
         ("sink = { name = 'redis', statement = 'a' }", "type redis takes command"),

@@ -99,3 +99,25 @@ fn no_sequence_of_special_tokens_panics_or_leaves_a_placeholder() {
         }
     }
 }
+
+#[test]
+fn a_key_that_would_drop_rows_of_a_foreach_is_refused() {
+    for (columns, statement, is_valid) in [
+        ("item", "INSERT INTO t VALUES (${id}) on  conflict do nothing", false),
+        ("id", "INSERT INTO t VALUES (${id}) ON CONFLICT (id) DO UPDATE SET a = 1, b = 2", false),
+        ("*", "INSERT INTO t VALUES (${id}) ON DUPLICATE KEY UPDATE id = id", false),
+        ("item", "INSERT IGNORE t VALUES (${id})", false),
+        ("item", "INSERT INTO t VALUES (${id})", true),
+        ("item", "INSERT IGNORE t VALUES ('${id}-${row_index}')", true),
+        ("item", "INSERT INTO t VALUES (${id}, ${item}) ON CONFLICT (id, v) DO NOTHING", true),
+        ("item.id AS id", "INSERT IGNORE t VALUES (${id})", true),
+        ("id AS message", "INSERT IGNORE t VALUES (${message})", true),
+    ] {
+        let mut spec = spec(&format!("sink = {{ name = 'mysql', statement = {statement:?} }}"));
+        spec.sql = format!("FOREACH payload DO {columns} FROM 'a'");
+        match is_valid {
+            true => drop(compile(&spec).unwrap()),
+            false => assert_refused(compile(&spec), "add ${row_index}"),
+        }
+    }
+}

@@ -87,6 +87,7 @@ impl<'a> Parser<'a> {
         let found = match token.kind {
             Kind::End => "the end".into(),
             _ if token.is("like") => "LIKE; use regex_match(), or `=~` for topics".into(),
+            _ if token.is("%") => "`%`; use `mod`".into(),
             _ if token.is("is") => "IS; use is_null() or is_not_null()".into(),
             _ => format!("`{}`", brief(token.text)),
         };
@@ -214,6 +215,8 @@ impl<'a> Parser<'a> {
             _ if statement.each.as_ref().is_some_and(|each| each.item.root() == Some(name)) => {
                 "only DO and INCASE see the element".into()
             }
+            _ if name == "retain" => "write `flags.retain`".into(),
+            _ if name == "headers" => "use `username`, `peerhost` or `pub_props`".into(),
             Some(near) if near == name => "define the alias before you use it".into(),
             Some(near) => format!("did you mean `{near}`?"),
             None => format!(
@@ -239,6 +242,11 @@ fn add_source(statement: &mut Statement, filter: String) -> Result<(), String> {
             let all = Event::ALL.into_iter();
             statement.events =
                 all.filter(|event| wanted(event) || statement.events.contains(event)).collect();
+        }
+        Some("$SYS") if filter.starts_with("$SYS/brokers/") => {
+            return Err(
+                "only EMQX has these topics; use \"$events/client/+\" or \"$SYS/broker/#\"".into(),
+            );
         }
         Some("$bridges" | "$sources") => {
             return Err("name the local topics that the bridge publishes to".into());

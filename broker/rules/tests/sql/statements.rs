@@ -117,6 +117,10 @@ fn a_mistake_is_refused_with_its_line_and_column() {
         SELECT * FROM "t" WHERE¶ => ! line 1, column 24: expected a field, a value or a function, found the end
         SELECT * FROM "t" WHERE topic LIKE 'a' => ! use regex_match()
         SELECT payload.a[0] FROM "t" => ! the index 1
+        SELECT qos % 2 FROM "t" => ! use `mod`
+        SELECT retain FROM "t" => ! `flags.retain`
+        SELECT headers.username FROM "t" => ! use `username`
+        SELECT * FROM "$SYS/brokers/+/clients/#" => ! $events/client/+
         SELECT nth(1) FROM "t" => ! takes 2 arguments, not 1
         SELECT now_timestamp('ms') FROM "t" => ! column 22: argument 1 must be 'second' or
         SELECT regex_match(topic, '(') FROM "t" => ! column 27: the regular expression is not valid: unclosed group
@@ -196,4 +200,9 @@ fn jq_programs_transform_the_payload() {
         [range(5000) | {v: .}] | map(select(.v % 2 == 0) | [.v]) | add | length => [2500]
     "#;
     table(cases, |program| value(&format!("jq('{program}', payload)"), PAYLOAD));
+}
+
+#[test]
+fn a_payload_may_end_with_the_terminator_of_a_c_string() {
+    assert_eq!(value("payload.t", b"{\"t\":5}\0"), "5");
 }

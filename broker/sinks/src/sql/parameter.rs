@@ -76,6 +76,9 @@ fn write_text(value: &Value, ty: &Type, out: &mut BytesMut) -> fmt::Result {
             value.to_bytes().iter().try_for_each(|byte| write!(out, "{byte:02x}"))
         }
         (Value::Int(number), ..) => write!(out, "{number}"),
+        (Value::Bool(flag), &Type::INT2 | &Type::INT4 | &Type::INT8, _) => {
+            write!(out, "{}", u8::from(*flag))
+        }
         // This writes 21.0 as 21. The server refuses a fraction.
         (Value::Float(number), &Type::INT2 | &Type::INT4 | &Type::INT8, _) => {
             write!(out, "{number}")

@@ -83,6 +83,7 @@ async fn values_take_the_types_of_their_columns() {
         ("text[]", "$1", r#"["a\",\\",null,"NULL"]"#, r#"{"a\",\\",NULL,"NULL"}"#),
         ("mood", "$1", r#""calm""#, "calm"),
         ("bool", "$1", "true", "t"),
+        ("int", "$1", "true", "1"),
         ("int", "$1", "4294967296", ""),
         ("text", "chr($1)", "4294967296", ""),
         ("tsquery", "$1", r#""a b &""#, ""),

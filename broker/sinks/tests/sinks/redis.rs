@@ -3,7 +3,7 @@
 use broker_config::{RedisSink, SinkSpec};
 use broker_integration::Request;
 use broker_sinks::Sink;
-use test_servers::{PASSWORD, Redis};
+use test_servers::{PASSWORD, Proxy, Redis};
 
 use crate::support::*;
 
@@ -57,4 +57,20 @@ async fn commands_wait_through_faults_of_the_set_up_the_server_and_the_login() {
     sink.probe(&[]).await.unwrap();
     expect(&sink, &batch, &[OK]).await;
     assert_eq!(redis.commands("LPOP list 9"), "a\nb");
+}
+
+#[tokio::test]
+async fn a_server_without_tls_gives_the_advice_to_disable_it() {
+    let Some(redis) = Redis::start() else { return };
+    let config = RedisSink {
+        address: redis.server.address(),
+        tls: redis.server.tls(),
+        ..RedisSink::default()
+    };
+    // Redis would answer a line break among the handshake's random bytes.
+    let link = Proxy::start(&config.address);
+    link.stall();
+    let redis = Some(RedisSink { address: link.address(), ..config });
+    let sink = Sink::new(&SinkSpec { redis, timeout_milliseconds: 100, ..patient() }).unwrap();
+    assert_like(sink.probe(&[]).await, "Unavailable…tls.mode");
 }

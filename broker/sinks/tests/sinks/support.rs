@@ -17,8 +17,11 @@ pub(crate) fn patient() -> SinkSpec {
 
 /// Writes `requests` with the identifiers from 1.
 pub(crate) async fn write(sink: &Sink, requests: &[Request], ordered: bool) -> Vec<Outcome> {
-    let items: Vec<_> =
-        requests.iter().zip(1..).map(|(request, id)| Item { id, row: 0, request }).collect();
+    let items: Vec<_> = requests
+        .iter()
+        .zip(1..)
+        .map(|(request, id)| Item { id, row: 0, action: "a", request })
+        .collect();
     let outcomes = sink.write(&items, ordered).await;
     assert_eq!(outcomes.len(), requests.len());
     outcomes

@@ -88,9 +88,12 @@ async fn a_request_has_the_joined_url_its_key_and_the_present_token() {
         path: "/a%2Fb?c=2".into(),
         ..call("x")
     });
-    for (token, row, key) in [("old", 0, "7"), ("new", 2, "7-2")] {
+    for (token, row, key) in [("old", 0, "7.a"), ("new", 2, "7-2.a")] {
         std::fs::write(&file, token).unwrap();
-        assert_outcomes(&sink.write(&[Item { id: 7, row, request }], false).await, &[OK]);
+        assert_outcomes(
+            &sink.write(&[Item { id: 7, row, action: "a", request }], false).await,
+            &[OK],
+        );
         let (got, _) = seen.lock().unwrap().remove(0);
         assert_eq!([got.method, got.path], ["PUT", "/in/a%2Fb?key=1&c=2"]);
         let headers = ["authorization", "idempotency-key", "content-type"]

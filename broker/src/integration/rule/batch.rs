@@ -7,7 +7,7 @@ use broker_admin_api::IntegrationCounts;
 use broker_core::feed::{Publication, Queued};
 use broker_integration::{Action, Request};
 
-use super::replay::Replay;
+use super::replay::{Replay, WHOLE_RULE};
 use crate::integration::letter::Cause;
 
 /// A row of a message in a batch.
@@ -72,7 +72,8 @@ impl Batch {
             let (queued, rows) = (&self.messages[message].0, self.messages[message].1);
             let origin = Origin { message, id: queued.stamp.id, row: 0 };
             let Some(action) = action else {
-                return (origin, queued, Cause::new(reason, None, queued.stamp.note.clone()));
+                let note = queued.stamp.note.as_deref().unwrap_or(WHOLE_RULE).to_owned();
+                return (origin, queued, Cause::new(reason, None, Some(note)));
             };
             let mut failed = if failed.len() < rows { failed.clone() } else { Vec::new() };
             failed.sort_unstable();

@@ -5,10 +5,11 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use broker_core::feed::{Accepted, FeedMember as _, Publication};
-use broker_integration::{Action, Request};
+use broker_integration::Request;
+use broker_records::Digest;
 use broker_sinks::{Fault, Outcome};
 use futures::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::Running;
 use super::batch::{Batch, Origin, Outputs, Undelivered};
@@ -17,9 +18,8 @@ use crate::integration::thread::Backoff;
 impl Running<'_> {
     /// Runs all actions at once, writes the dead letters, and then acknowledges.
     pub(super) async fn deliver(&self, mut batch: Batch) {
-        let actions = &self.evaluator.rule.actions;
         let outputs = std::mem::take(&mut batch.outputs).into_iter();
-        let acting = outputs.map(async |(at, outputs)| (at, self.act(&actions[at], outputs).await));
+        let acting = outputs.map(async |(at, outputs)| (at, self.act(at, outputs).await));
         for (action, Undelivered { refused, unsent }) in join_all(acting).await {
             batch.leave_queued(unsent);
             for (origin, reason) in refused {
@@ -32,12 +32,14 @@ impl Running<'_> {
         self.member.acknowledge(&numbers);
     }
 
-    async fn act(&self, action: &Action, outputs: Outputs) -> Undelivered {
+    async fn act(&self, at: usize, outputs: Outputs) -> Undelivered {
+        let (action, spec) = (&self.evaluator.rule.actions[at], &self.work.definition.spec);
         if let Some(sink) = self.sink_of(action) {
+            let name = Digest::of(format!("{}/{at}", spec.name).as_bytes()).to_string();
             let write = async |rows: &[(Origin, Arc<Request>)]| {
                 let requests =
                     rows.iter().map(|(at, request)| (at.id, at.row, Arc::clone(request)));
-                sink.write(requests.collect(), self.work.definition.spec.ordered).await
+                sink.write(&name[..12], requests.collect(), spec.ordered).await
             };
             return self.retry(action, outputs.requests, write).await;
         }
@@ -104,8 +106,9 @@ impl Running<'_> {
     ) -> Undelivered {
         let (mut problem, mut backoff) = (self.context.health.problem(), Backoff::default());
         let (mut waiting, mut refused) = (VecDeque::from(rows), Vec::new());
+        let mut count_max = self.limits.messages_max;
         while !waiting.is_empty() {
-            let count = waiting.len().min(self.limits.messages_max);
+            let (count, started) = (waiting.len().min(count_max), Instant::now());
             let outcomes = send(&waiting.make_contiguous()[..count]).await;
             let (mut again, mut first_fault) = (Vec::new(), None);
             for (row, outcome) in waiting.drain(..outcomes.len()).zip(outcomes) {
@@ -120,6 +123,12 @@ impl Running<'_> {
             }
             if again.len() < count {
                 backoff = Backoff::default();
+                if started.elapsed() < self.limits.timeout / 4 {
+                    count_max = self.limits.messages_max.min(count_max * 2);
+                }
+            } else if started.elapsed() >= self.limits.timeout {
+                // A slow target would never finish the same rows in time.
+                count_max = count.div_ceil(2);
             }
             again.into_iter().rev().for_each(|row| waiting.push_front(row));
             let Some(fault) = first_fault else {

@@ -51,10 +51,18 @@ impl Evaluator {
         batch.messages.push((queued, rows));
     }
 
+    /// Whether the SQL is meant for the message. Dead letters have a note, and pass on any topic.
+    pub(super) fn reads(&self, queued: &Queued) -> bool {
+        queued.stamp.note.is_some() || self.rule.query.reads(queued.message.topic())
+    }
+
     fn rows(&self, queued: &Queued, node: &str, now_ns: i64) -> Result<Vec<Row>, String> {
         let Queued { stamp, message, .. } = queued;
         if self.letters.is_own(stamp) {
             return Ok(Vec::new());
+        }
+        if !self.reads(queued) {
+            return Err("FROM no longer has this topic: a replay runs the present SQL on it".into());
         }
         let Publish { topic, payload, properties, .. } =
             message.publish().ok_or("the queued message is damaged")?;

@@ -29,6 +29,8 @@ use evaluate::Evaluator;
 
 /// The batches that an unordered rule has under way.
 const BATCHES_MAX: usize = 4;
+/// How often a rule that waits for its successor checks whether the edit was undone.
+const SUCCESSOR_POLL: Duration = Duration::from_millis(100);
 
 /// A rule and the sinks of its definition.
 #[derive(Clone)]
@@ -64,6 +66,7 @@ struct Limits {
     messages_max: usize,
     bytes_max: usize,
     linger: Duration,
+    timeout: Duration,
     batches_max: usize,
 }
 
@@ -73,10 +76,12 @@ impl Limits {
         let lowest = |limit: fn(BatchSpec) -> u32| {
             rule.sinks.iter().map(|sink| limit(sink.batch)).min().unwrap_or(limit(default))
         };
+        let timeout = rule.sinks.iter().map(|sink| sink.timeout_milliseconds).min();
         Self {
             messages_max: lowest(|batch| batch.messages_max) as usize,
             bytes_max: lowest(|batch| batch.bytes_max) as usize,
             linger: Duration::from_millis(lowest(|batch| batch.linger_milliseconds).into()),
+            timeout: timeout.map_or(Duration::MAX, |it| Duration::from_millis(it.into())),
             batches_max: if rule.spec.ordered { 1 } else { BATCHES_MAX },
         }
     }
@@ -128,6 +133,9 @@ impl Running<'_> {
         let Limits { messages_max, bytes_max, linger, .. } = self.limits;
         let Intake { batch, due, unread, nodes } = intake;
         while batch.messages.len() < messages_max && batch.bytes < bytes_max {
+            while unread.front().is_some_and(|queued| self.is_for_successor(queued)) {
+                sleep(SUCCESSOR_POLL).await;
+            }
             if let Some(queued) = unread.pop_front() {
                 let node = nodes.entry(queued.stamp.node);
                 let node = node.or_insert_with_key(|node| self.context.site.name_of(*node));
@@ -150,6 +158,16 @@ impl Running<'_> {
         }
         *due = None;
         Ok(std::mem::take(batch))
+    }
+
+    /// Whether the message belongs to a new `FROM` that another broker has declared first.
+    fn is_for_successor(&self, queued: &Queued) -> bool {
+        if self.evaluator.reads(queued) {
+            return false;
+        }
+        let (declared, own) = (self.context.site.feeds.specs(), self.context.health.key.feed());
+        let mut filters = declared.iter().filter(|it| it.name == own).flat_map(|it| &it.filters);
+        filters.any(|filter| broker_policy::topic::matches(filter, queued.message.topic()))
     }
 
     /// Checks the sinks and statements, so that the status names a fault before a message meets it.

@@ -4,6 +4,9 @@ use broker_core::feed::Stamp;
 use broker_integration::Action;
 use serde::{Deserialize, Serialize};
 
+/// The note of a replayed message that no action has had.
+pub(super) const WHOLE_RULE: &str = "replay";
+
 /// The failed action and its failed rows. Its JSON is the note of the replayed message.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Replay {
