@@ -63,6 +63,10 @@ impl Engine {
             let mut outgoing = Outgoing::new(&publish, Millis::NEVER);
             self.deliveries().deliver_to_all(now, &mut outgoing, None, &route);
             self.router.put_route(route);
+            // Feeds get each value once from each broker.
+            if self.config.worker == 0 {
+                self.proposals().offer_due(now, &publish, "", None);
+            }
         }
     }
 }

@@ -177,3 +177,13 @@ fn forgetting_a_user_removes_its_messages_from_every_feed() {
     }
     assert_eq!(["f", "g"].map(|name| payloads(&machine.queue(name))), ["b", "b"]);
 }
+
+#[test]
+fn an_edit_asks_for_retained_messages_only_for_new_and_unfinished_filters() {
+    let mut bridge = FeedSpec { wants_retained: true, ..spec("f") };
+    let mut machine = Machine::with_feeds(vec![bridge.clone()]);
+    machine.on(1, FeedOperation::RetainedDone { feed: "f", filter: "t/#" });
+    bridge.filters.push("new".into());
+    machine.on(1, FeedOperation::Declare { serial: 6, feeds: vec![bridge] });
+    assert_eq!(machine.store.feeds().new_filters("f"), ["t/+", "new"]);
+}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::settle::Verdict;
 use super::{DurablePart, Reach, Wait};
+use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
 use crate::durable_sessions::{FeedOperation, MessageForm, Operation, SessionStore};
@@ -104,6 +105,13 @@ impl DurablePart {
         !topic.starts_with(EVENTS_PREFIX) && self.feeds_want(topic)
     }
 
+    /// Whether a feed that this node doesn't know yet could want a client's messages to the topic.
+    #[cold]
+    pub(in crate::engine) fn may_be_fed(&self, topic: &str) -> bool {
+        !topic.starts_with(EVENTS_PREFIX)
+            && self.proposer().is_some_and(|durable| durable.store.has_feature(Feature::Feeds))
+    }
+
     /// As [`Self::feeds_take`]. The route remembers the answer.
     #[inline]
     pub(in crate::engine) fn is_fed(&self, route: &mut Route) -> bool {
@@ -162,7 +170,7 @@ impl Proposals<'_> {
         self.durable.push_operation(&Operation::Feed(offer), wait, Reach::Committed);
     }
 
-    /// Offers a will or a delayed message, if a feed wants it.
+    /// Offers a will, a delayed message or a value of `$SYS`, if a feed wants it.
     pub(in crate::engine) fn offer_due(
         &mut self,
         now: Millis,

@@ -36,7 +36,10 @@ impl Engine {
         attempt: Attempt<'_>,
         reason_code: ReasonCode,
     ) {
-        if !self.durable.wants(Event::ConnAck) {
+        if !self.durable.wants(Event::ConnAck)
+            // A refused client can't be slowed down, and must not fill the queue of proposals.
+            || (reason_code != ReasonCode::Success && !self.deliveries().has_room_for_events())
+        {
             return;
         }
         let Some(connection) = self.connections.get(id) else { return };

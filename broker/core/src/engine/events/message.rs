@@ -22,7 +22,7 @@ pub const LOOP_GUARD_PROPERTY: &str = "dunlin-after-drop";
 
 /// An event leaves out a longer payload, since one message may be dropped for many subscribers.
 const PAYLOAD_BYTES_MAX: usize = 64 * 1024;
-/// While so many bytes wait for the log, drops appear only in the counters.
+/// While so many bytes wait for the log, drops and refusals appear only in the counters.
 const BACKLOG_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 impl Engine {
@@ -129,7 +129,7 @@ impl Deliveries<'_> {
         self.durable.emit(Event::DeliveryDropped, stamp, fields(publish, reason));
     }
 
-    fn has_room_for_events(&mut self) -> bool {
+    pub(super) fn has_room_for_events(&mut self) -> bool {
         let offered = self.durable.offered_bytes();
         self.durable.events().is_some_and(|events| offered + events.bytes < BACKLOG_BYTES_MAX)
     }

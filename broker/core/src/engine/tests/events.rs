@@ -231,3 +231,16 @@ fn a_slow_log_slows_the_cause_of_dropped_messages_and_bounds_the_events_of_deliv
         assert!(expected.contains(&made), "{event}: {made}");
     }
 }
+
+#[test]
+fn refused_clients_do_not_flood_a_slow_log() {
+    let (mut rig, name) = (watching("$events/client_connack"), "x".repeat(60_000));
+    rig.answers.sessions = false;
+    for _ in 0..90 {
+        let (id, will) = (rig.open(), Some(will("$CONTROL/x", 0)));
+        rig.send(id, &Packet::Connect(Connect { will, user_name: Some(&name), ..connect("c") }));
+    }
+    rig.commit_held();
+    let made = rig.store().feeds().lag("rule").unwrap().messages;
+    assert!((60..80).contains(&made), "{made}");
+}

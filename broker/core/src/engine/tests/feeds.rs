@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::rig::*;
 use crate::codec::packet::{Connect, Packet, Publish};
-use crate::durable_sessions::{DelayLimits, FeedOperation, Operation};
-use crate::engine::{DelayedLimits, Engine, EngineConfig, SessionsOutcome};
+use crate::durable_sessions::{DelayLimits, FeedOperation, MessageForm, Operation};
+use crate::engine::{DelayedLimits, Engine, EngineConfig, SessionsOutcome, SysValue};
 use crate::feed::{FeedSpec, Queued};
 
 fn declare(rig: &mut Rig, filters: &[&str]) {
@@ -120,4 +120,58 @@ fn a_flood_of_qos_0_is_slowed_to_the_pace_of_the_log_and_loses_nothing() {
     rig.answers.sessions = true;
     rig.commit_held();
     assert_eq!(queue(&rig).len(), 30);
+}
+
+#[test]
+fn a_broker_whose_state_may_be_old_serves_a_feed_that_it_does_not_know() {
+    let mut rig = Rig::durable();
+    let pump = rig.client("pump");
+    rig.store().require_confirmation();
+    rig.answers.sessions = false;
+    for (id, topic) in [(1, "t"), (2, "$events/forged")] {
+        rig.send(pump, &Packet::Publish(publish(topic, AtLeastOnce, id, "x")));
+    }
+    declare(&mut rig, &["t", "$events/forged"]);
+    rig.commit_held();
+    assert!(queue(&rig).iter().map(|one| one.message.topic()).eq(["t"]));
+}
+
+#[test]
+fn a_qos_2_message_that_is_repeated_at_another_broker_is_queued_once() {
+    let [mut rig, _] = rigs();
+    let (mut other, message) = (rig.peer(2), publish("t/x", ExactlyOnce, 1, "x"));
+    let pump = rig.connect(returning("pump"));
+    rig.send(pump, &Packet::Publish(message));
+    rig.lose(pump);
+    let pump = other.connect(returning("pump"));
+    other.send(pump, &Packet::Publish(Publish { dup: true, ..message }));
+    assert_eq!(other.received(pump), ["PUBREC #1"]);
+    assert_eq!(queue(&rig).len(), 1);
+}
+
+#[test]
+fn the_first_worker_gives_values_of_sys_to_feeds_that_name_them() {
+    for (worker, filter, count) in [(0, "$SYS/#", 1), (1, "$SYS/#", 0), (0, "#", 0)] {
+        let mut rig = Rig::durable_with(EngineConfig { worker, ..EngineConfig::default() });
+        declare(&mut rig, &[filter]);
+        let value = SysValue { topic: "$SYS/broker/uptime".into(), text: "1".into() };
+        rig.engine.publish_sys(rig.now, &[value]);
+        rig.settle();
+        assert_eq!(queue(&rig).len(), count, "{worker} {filter}");
+    }
+}
+
+#[test]
+fn a_retained_value_that_was_replaced_is_not_queued() {
+    let [mut rig, _] = rigs();
+    let pump = rig.client("pump");
+    let values = ["old", "new"].map(|payload| {
+        let message = Publish { retain: true, ..publish("other", AtLeastOnce, 1, payload) };
+        rig.send(pump, &Packet::Publish(message));
+        rig.retained.0.lock().unwrap()["other"].clone()
+    });
+    for message in values.iter().map(MessageForm::of) {
+        rig.commit(&Operation::Feed(FeedOperation::Retained { feed: "f", message }));
+    }
+    assert!(queue(&rig).iter().map(|one| &one.message).eq(&values[1..]));
 }
