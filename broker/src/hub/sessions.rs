@@ -18,6 +18,10 @@ use crate::threads::{ToWorker, WorkerId};
 /// Wait before the process is announced again.
 const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);
 
+/// Messages that share one place in a worker's queue. With a place each, a few batches of rules would
+/// make the worker look so slow that the hub drops the messages of peers.
+const LIVE_AT_ONCE: usize = 16;
+
 /// What a worker is told of its operations, once they have come as far as it asked.
 pub(super) async fn outcome<E: Environment>(
     meta: &MetaGroup<E>,
@@ -56,8 +60,13 @@ pub(super) fn tell_workers<E: Environment>(core: &Mutex<Core<E>>, news: SessionN
     if news.drops != Drops::default() {
         core.answer(WorkerId(0), ToWorker::SessionDrops(news.drops));
     }
-    for live in news.live {
-        core.answer(WorkerId(0), ToWorker::PublishLive(Box::new(live)));
+    let mut live = news.live.into_iter();
+    while !live.as_slice().is_empty() {
+        let messages = live.by_ref().take(LIVE_AT_ONCE).collect();
+        core.answer(WorkerId(0), ToWorker::PublishLive(messages));
+    }
+    for sender in news.routed {
+        core.answer(WorkerId(0), ToWorker::Pace(sender));
     }
 }
 

@@ -259,8 +259,10 @@ pub enum ToWorker {
         /// Which; `None` for any of them.
         sessions: Option<Vec<ClientId>>,
     },
-    /// A message that the replicated state leaves to those who are not in it.
-    PublishLive(Box<LiveMessage>),
+    /// Messages that the replicated state leaves to those who are not in it.
+    PublishLive(Vec<LiveMessage>),
+    /// A rule or a bridge waits. The worker drops the sender when it would read from a publisher.
+    Pace(oneshot::Sender<()>),
     /// Messages that the replicated state has dropped, by what this node proposed.
     SessionDrops(Drops),
     /// Values of the broker that have changed, for whoever is subscribed to them.

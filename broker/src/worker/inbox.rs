@@ -51,10 +51,11 @@ pub(super) async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>)
 }
 
 /// What a message may add to the output of one client.
-const fn delivered_bytes(message: &ToWorker) -> usize {
+fn delivered_bytes(message: &ToWorker) -> usize {
     match message {
         ToWorker::Deliver { batch } => batch.len(),
         ToWorker::DeliverLocal { batch } => batch.len(),
+        ToWorker::PublishLive(messages) => messages.iter().map(|live| live.message.bytes()).sum(),
         _ => 0,
     }
 }
@@ -123,7 +124,10 @@ impl Worker {
                 drops.dropping.iter().for_each(tell_dropping);
                 engine.count_drops(&drops);
             }
-            ToWorker::PublishLive(message) => engine.publish_live(now, &message),
+            ToWorker::PublishLive(messages) => {
+                messages.iter().for_each(|message| engine.publish_live(now, message));
+            }
+            ToWorker::Pace(sender) => self.pace(sender),
             ToWorker::Sys(values) => engine.publish_sys(now, &values),
             ToWorker::Drain { clients_per_second, server_reference } => {
                 engine.set_drain_reference(server_reference);

@@ -49,6 +49,8 @@ pub(super) struct Worker {
     sockets: RefCell<Sockets>,
     /// The reading task, where it waits until the outboxes are empty.
     held_back: RefCell<Option<Waker>>,
+    /// Rules and bridges that are held back with the readers.
+    paced: RefCell<Vec<tokio::sync::oneshot::Sender<()>>>,
     /// The time of this pass, once somebody asked.
     now: Cell<Option<Millis>>,
     /// The latest update of the routing tables that the hub is to hear of.
@@ -92,6 +94,7 @@ impl Worker {
             woken: Arc::default(),
             sockets: RefCell::default(),
             held_back: RefCell::default(),
+            paced: RefCell::default(),
             now: Cell::new(None),
             applied: Cell::new(None),
         }
@@ -191,10 +194,19 @@ impl Worker {
         *self.held_back.borrow_mut() = Some(context.waker().clone());
     }
 
+    /// Drops the sender as soon as no message waits for another thread.
+    pub(super) fn pace(&self, sender: tokio::sync::oneshot::Sender<()>) {
+        if self.is_held_back() {
+            self.paced.borrow_mut().push(sender);
+        }
+    }
+
     fn let_go(&self) {
-        if !self.is_held_back()
-            && let Some(reader) = self.held_back.take()
-        {
+        if self.is_held_back() {
+            return;
+        }
+        self.paced.borrow_mut().clear();
+        if let Some(reader) = self.held_back.take() {
             reader.wake();
         }
     }

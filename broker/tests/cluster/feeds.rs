@@ -61,8 +61,11 @@ async fn an_ordered_feed_starts_with_retained_messages_and_moves_when_a_broker_l
     first.leave().await;
 
     let sent = [publication("t/1", 1), publication("t/huge", 9 << 20), publication("t/2", 1)];
-    let (unacknowledged, accepted) = tokio::join!(next(&second), feeds.publish(&sent));
-    assert_eq!(accepted.unwrap(), [Accepted::Yes, Accepted::Invalid, Accepted::Yes]);
+    let (accepted, events) = (tokio::spawn(feeds.publish(&sent)), a.meta.session_events());
+    let unacknowledged = next(&second).await;
+    assert!(!accepted.is_finished());
+    eventually("the answer waits for a worker", || !events.take().routed.is_empty()).await;
+    assert_eq!(accepted.await.unwrap().unwrap(), [Accepted::Yes, Accepted::Invalid, Accepted::Yes]);
     assert_eq!(unacknowledged.1, "t/1");
     b.kill().await;
     assert_eq!(next(&third).await, unacknowledged);
@@ -83,4 +86,46 @@ async fn nothing_is_written_below_feature_level_5() {
     assert_eq!(feeds.declare(1, Vec::new()).await, Ok(()));
     assert_eq!(feeds.declare(1, bridge()).await, Err(FeedError::TooOld));
     assert_eq!(feeds.publish(&[publication("t/1", 1)]).await, Err(FeedError::TooOld));
+}
+
+async fn alone(cluster: &Cluster) -> (Node, Feeds) {
+    let node = cluster.start_speaking(0, Speaks::default()).await;
+    found(&node).await;
+    let feeds = feeds_at(5, &node).await;
+    feeds.declare(1, bridge()).await.unwrap();
+    (node, feeds)
+}
+
+#[tokio::test]
+async fn an_abandoned_publication_does_not_make_the_state_grow() {
+    let cluster = Cluster::new(1);
+    let (node, feeds) = alone(&cluster).await;
+    drop(feeds.publish(&[publication("t/1", 1)]));
+    let mut sizes = Vec::new();
+    for _ in 0..100 {
+        feeds.remove("f", &[1]).await.unwrap();
+        let mut state = Vec::new();
+        node.meta.copy_state().unwrap().write(&mut state).unwrap();
+        sizes.push(state.len());
+    }
+    assert!(sizes[99] < sizes[0] + 100, "{sizes:?}");
+}
+
+#[tokio::test]
+async fn a_nearly_full_disk_takes_a_few_dead_letters_each_time_but_nothing_from_a_bridge() {
+    let cluster = Cluster::new(1);
+    let (node, feeds) = alone(&cluster).await;
+    let letter = [Publication { feed: Some("f".into()), ..publication("t/1", 900 << 10) }];
+    let mut arrival = [publication("t/1", 1)];
+    arrival[0].stamp.from_bridge = true;
+    for _ in 0..2 {
+        node.meta.sessions().set_disk_low(true);
+        assert_eq!(feeds.publish(&arrival).await, Err(FeedError::DiskFull));
+        for _ in 0..4 {
+            feeds.publish(&letter).await.unwrap();
+        }
+        assert_eq!(feeds.publish(&letter).await, Err(FeedError::DiskFull));
+        node.meta.sessions().set_disk_low(false);
+        feeds.publish(&letter).await.unwrap();
+    }
 }

@@ -209,13 +209,16 @@ impl Worker {
             ToWorker::SessionsReady { sessions } => {
                 engine.sessions_ready(now, sessions.as_deref());
             }
-            ToWorker::PublishLive(message) => engine.publish_live(now, &message),
+            ToWorker::PublishLive(messages) => {
+                messages.iter().for_each(|message| engine.publish_live(now, message));
+            }
             ToWorker::SessionDrops(drops) => engine.count_drops(&drops),
             ToWorker::Drain { clients_per_second, .. } => {
                 self.drains_at = (clients_per_second > 0).then(instant);
             }
             ToWorker::Accept(_)
             | ToWorker::Listeners(_)
+            | ToWorker::Pace(_)
             | ToWorker::Sys(_)
             | ToWorker::Pressure(_)
             | ToWorker::Inspect(_)

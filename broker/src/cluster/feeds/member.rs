@@ -171,6 +171,7 @@ impl<E: Environment> FeedMember for Member<E> {
     }
 
     fn acknowledge(&self, numbers: &[u64]) {
+        self.feeds.refill_reserve();
         lock(&self.acknowledged).extend_from_slice(numbers);
         // If the channel is full, the task is about to look anyway.
         let _ = self.commit.try_send(());

@@ -6,6 +6,7 @@ mod retained;
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use broker_core::cluster_state::Feature;
 use broker_core::durable_sessions::{
@@ -28,6 +29,13 @@ const BATCH_BYTES: usize = 256 << 10;
 /// Messages that one operation removes.
 const REMOVALS_MAX: usize = 16_384;
 
+/// Bytes that members may publish each time the disk is nearly full. Without them, one dead letter would
+/// stop the queue whose draining makes room. The log has four times as much left then.
+const RESERVE_BYTES: usize = 4 << 20;
+
+/// What a publication takes of the reserve beside its message and its note, about.
+const STAMP_BYTES: usize = 256;
+
 /// The feeds of the cluster. Cheap to clone, and usable from any thread with a runtime.
 #[derive(Clone)]
 pub struct Feeds<E: Environment = Process> {
@@ -36,13 +44,16 @@ pub struct Feeds<E: Environment = Process> {
     clock: E::Clock,
     /// Runs the members' commits, which must outlast a member's own thread.
     runtime: Option<Handle>,
+    /// What is left of [`RESERVE_BYTES`].
+    reserve: Arc<AtomicUsize>,
 }
 
 impl<E: Environment> Feeds<E> {
     /// Starts nothing. The caller's runtime later commits the members' acknowledgements.
     #[must_use]
     pub fn new(meta: MetaGroup<E>, clock: E::Clock) -> Self {
-        Self { store: meta.sessions(), meta, clock, runtime: Handle::try_current().ok() }
+        let (runtime, reserve) = (Handle::try_current().ok(), Arc::new(RESERVE_BYTES.into()));
+        Self { store: meta.sessions(), meta, clock, runtime, reserve }
     }
 
     /// Replaces the set of feeds by that of the records with this serial, unless a newer one is in
@@ -96,10 +107,11 @@ impl<E: Environment> Feeds<E> {
         self.propose(removals(feed, numbers), Reach::AppliedHere).await.map(drop)
     }
 
-    /// Proposes messages at once, in the order of the calls.
+    /// Proposes messages at once, in the order of the calls. The answer waits until they are routed, so
+    /// a member can't outrun the workers.
     #[must_use]
     pub fn publish(&self, publications: &[Publication]) -> Publishing {
-        if self.store.is_disk_low() && !publications.is_empty() {
+        if !self.take_room(publications) {
             return Box::pin(std::future::ready(Err(FeedError::DiskFull)));
         }
         let operations = publications.iter().map(|publication| FeedOperation::Publish {
@@ -108,7 +120,39 @@ impl<E: Environment> Feeds<E> {
             message: MessageForm::of(&publication.message),
         });
         let proposed = self.propose(operations.collect(), Reach::AppliedHere);
-        Box::pin(async move { Ok(proposed.await?.into_iter().map(accepted).collect()) })
+        let is_routed = publications.iter().any(|publication| publication.feed.is_none());
+        let events = self.meta.session_events();
+        Box::pin(async move {
+            let outcomes = proposed.await?;
+            if is_routed {
+                events.routed().await;
+            }
+            Ok(outcomes.into_iter().map(accepted).collect())
+        })
+    }
+
+    /// Whether the disk has room for these messages, if need be in the reserve.
+    fn take_room(&self, publications: &[Publication]) -> bool {
+        if self.refill_reserve() {
+            return true;
+        }
+        let take = |left: usize, Publication { feed, stamp, message }: &Publication| {
+            // It drains no queue here, and can wait at the far side.
+            let is_arrival = feed.is_none() && stamp.from_bridge;
+            let bytes = message.bytes() + stamp.note.as_ref().map_or(0, String::len) + STAMP_BYTES;
+            left.checked_sub(bytes).filter(|_| !is_arrival)
+        };
+        let take_all = |left| publications.iter().try_fold(left, take);
+        self.reserve.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_all).is_ok()
+    }
+
+    /// False while the disk is nearly full.
+    fn refill_reserve(&self) -> bool {
+        let has_room = !self.store.is_disk_low();
+        if has_room {
+            self.reserve.store(RESERVE_BYTES, Ordering::Relaxed);
+        }
+        has_room
     }
 
     /// Queues operations at once. One that is too long for the log has the outcome `Malformed`.

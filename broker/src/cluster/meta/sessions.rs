@@ -11,7 +11,7 @@ use broker_core::durable_sessions::{
 };
 use broker_core::types::{ClientId, Millis, NodeId};
 use bytes::Bytes;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use super::proposals::{ProposalQueue, ProposeError};
 use crate::cluster::environment::Environment;
@@ -33,6 +33,19 @@ struct Batches {
     last: u64,
     /// Those without an answer.
     open: BTreeSet<u64>,
+}
+
+/// Settles a batch when it is answered, or when nobody waits any more. Until then the state keeps the
+/// outcomes of all later batches.
+struct OpenBatch {
+    batches: Arc<Mutex<Batches>>,
+    seq: u64,
+}
+
+impl Drop for OpenBatch {
+    fn drop(&mut self) {
+        lock(&self.batches).open.remove(&self.seq);
+    }
 }
 
 /// Committed operations.
@@ -77,10 +90,10 @@ impl<E: Environment> SessionProposer<E> {
         // Under the lock: what has the lower number is in the queue first.
         let proposed = self.queue.propose_when(&Command::Sessions(batch), can_wait);
         drop(batches);
-        let batches = Arc::clone(&self.batches);
+        let open = OpenBatch { batches: Arc::clone(&self.batches), seq };
         async move {
             let proposed = proposed.await;
-            lock(&batches).open.remove(&seq);
+            drop(open);
             let proposed = proposed?;
             match proposed.outcome {
                 Outcome::Sessions { outcomes } => {
@@ -110,6 +123,8 @@ pub struct SessionNews {
     pub ready: BTreeMap<u8, BTreeSet<ClientId>>,
     /// Messages for those who are not in the state.
     pub live: Vec<LiveMessage>,
+    /// To be dropped when a worker has routed these and all earlier messages.
+    pub routed: Vec<oneshot::Sender<()>>,
     /// Messages that nobody got.
     pub drops: Drops,
     /// A snapshot has replaced the state: every session may have something to send.
@@ -132,6 +147,14 @@ impl SessionEvents {
     pub(super) fn live(&self, message: LiveMessage) {
         lock(&self.waiting).live.push(message);
         self.wake.notify_one();
+    }
+
+    /// Waits until a worker has routed the messages of all entries that are applied here.
+    pub(in crate::cluster) async fn routed(&self) {
+        let (sender, dropped) = oneshot::channel();
+        lock(&self.waiting).routed.push(sender);
+        self.wake.notify_one();
+        let _ = dropped.await;
     }
 
     pub(super) fn dropped(&self, more: Drops) {
