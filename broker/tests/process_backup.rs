@@ -9,6 +9,9 @@ use std::sync::{Arc, Mutex};
 
 use broker_admin_api::{BrokerState, ErrorBody, Reason, Restored, Role, path};
 use broker_core::durable_sessions::shard_of;
+use broker_integration::RuleRecord;
+use broker_policy::{Policy, Record};
+use serde_json::{Value, json};
 
 use support::broker::Broker;
 use support::client::{CONNACK, Client, connect};
@@ -263,4 +266,42 @@ fn questions_for_the_status_never_block_a_restore() {
         });
         assert_eq!(broker.status().raft.role, Role::Leader);
     }
+}
+
+/// Adds or replaces an ordered rule with one action.
+fn set_rule(broker: &Broker, before: &Policy, action: &Value) -> Policy {
+    let sql = r#"SELECT * FROM "in""#;
+    let spec = json!({"name": "r", "sql": sql, "ordered": true, "actions": [action]});
+    let record = Record::of(&RuleRecord(serde_json::from_value(spec).unwrap())).unwrap();
+    let change = before.change(vec![record], Vec::new()).unwrap();
+    let body = serde_json::to_string(&change).unwrap();
+    eventually("the rule is set", || {
+        broker.call("POST", path::POLICY_CHANGES, &body);
+        (broker.status().policy.applied_revision == change.to.to_string()).then_some(())
+    });
+    before.apply(&change).unwrap()
+}
+
+#[test]
+fn the_queue_of_a_rule_outlives_a_restore_and_reaches_brokers_that_join() {
+    let has_queued = |broker: &Broker, count| {
+        let queue = || broker.status().integrations.first()?.queue;
+        eventually("the messages wait", || queue().filter(|queue| queue.messages == count));
+    };
+    let before = Broker::founded();
+    eventually("the level rises", || (before.status().cluster_feature_level >= 5).then_some(()));
+    let policy = support::node::policy(&["pump"]);
+    let policy = set_rule(&before, &policy, &json!({"sink": {"name": "missing"}}));
+    has_queued(&before, 0);
+    let mut pump = before.plain("pump");
+    (0..40).for_each(|n| assert_eq!(pump.publish_acknowledged("in", &[n]), 0));
+    let backup = backup(&before);
+    drop(before);
+    let next = Broker::cluster_founded_by(3, |first| drop(restored(first, path::RESTORE, &backup)));
+    next.iter().for_each(|broker| has_queued(broker, 40));
+    let mut reader = next[2].plain("reader");
+    reader.subscribe("out", 0);
+    set_rule(&next[1], &policy, &json!({"republish": {"topic": "out", "payload": "${payload}"}}));
+    (0..40).for_each(|n| assert_eq!(reader.message().1, [n]));
+    has_queued(&next[0], 0);
 }
