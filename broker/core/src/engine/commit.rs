@@ -56,6 +56,7 @@ impl Deliveries<'_> {
 }
 
 impl Connections {
+    #[inline]
     fn next_due_ack(&mut self, id: ConnectionId) -> Option<PendingAck> {
         let connection = self.get_mut(id)?;
         let acks = connection.pending_acks.as_mut()?;

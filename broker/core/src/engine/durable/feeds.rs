@@ -147,6 +147,7 @@ impl DurablePart {
 
 impl Proposals<'_> {
     /// The stamp of a message that a session publishes now.
+    #[inline(never)]
     pub(in crate::engine) fn stamp_of(&self, now: Millis, slot: SessionSlot) -> Stamp {
         let Some(session) = self.sessions.get(slot) else { return Stamp::of(now, "", None) };
         let connection = session.connection.and_then(|slot| self.connections.at(slot));
@@ -184,6 +185,7 @@ impl Proposals<'_> {
     }
 
     /// Offers a session's message of QoS 0.
+    #[inline(never)]
     pub(super) fn offer_from(&mut self, now: Millis, publish: &Publish<'_>, slot: SessionSlot) {
         self.offer(publish, self.stamp_of(now, slot));
         self.slow_if_ahead(slot);

@@ -52,6 +52,7 @@ impl Engine {
 
 impl Deliveries<'_> {
     /// This session does not get a message.
+    #[cold]
     pub(in crate::engine) fn emit_undelivered(
         &mut self,
         now: Millis,
@@ -65,6 +66,7 @@ impl Deliveries<'_> {
     }
 
     /// A message has expired in the queue of a session in memory.
+    #[cold]
     pub(in crate::engine) fn emit_expired(
         &mut self,
         now: Millis,
@@ -79,6 +81,7 @@ impl Deliveries<'_> {
     }
 
     /// The same for a durable session.
+    #[cold]
     pub(in crate::engine) fn emit_expired_stored(
         &mut self,
         now: Millis,
@@ -91,6 +94,7 @@ impl Deliveries<'_> {
     }
 
     /// A session in memory expires with its queue. Messages of groups go to other members.
+    #[cold]
     pub(in crate::engine) fn emit_expired_queue(&mut self, now: Millis, slot: SessionSlot) {
         let is_wanted = self.durable.wants(Event::DeliveryDropped);
         let Some(session) = self.sessions.get(slot).filter(|_| is_wanted) else { return };
