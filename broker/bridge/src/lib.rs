@@ -15,6 +15,7 @@ use broker_config::BridgeSpec;
 use broker_core::feed::{Publication, Queued};
 use broker_core::types::Millis;
 
+pub use relay::loops::{PATH, carried_hops, with_hops};
 pub use relay::topics::local_filters;
 pub use run::run;
 pub use status::{Report, Status};

@@ -27,6 +27,8 @@ pub(crate) struct Limits {
     pub(crate) version: ProtocolVersion,
     pub(crate) qos_max: QoS,
     pub(crate) retains: bool,
+    /// Whether the next connection gets the unacknowledged messages again.
+    pub(crate) keeps_session: bool,
     pub(crate) packet_bytes_max: usize,
     pub(crate) keep_alive_seconds: u16,
     window: u16,
@@ -61,6 +63,8 @@ impl Limits {
             retains: remote.outgoing_retain
                 && told.retain_available != Some(false)
                 && remote.profile != BridgeProfile::AzureIotHub,
+            keeps_session: !remote.clean_start
+                && told.session_expiry_seconds.or(remote.session_expiry_seconds) != Some(0),
             packet_bytes_max: least(bytes, [told.packet_bytes_max, remote.packet_bytes_max])
                 as usize,
             keep_alive_seconds: told

@@ -61,6 +61,11 @@ impl<M: FeedMember> Drop for Runner<'_, M> {
 impl<'a, M: FeedMember> Runner<'a, M> {
     async fn connect_until_stopped(&mut self) -> Result<(), FeedError> {
         let Bridge { spec, now, site, .. } = self.bridge;
+        if spec.remote.suspended {
+            tracing::info!(bridge = spec.name, "the bridge is suspended");
+            self.relay.failed("the bridge is suspended");
+            return self.beside(std::future::pending::<()>()).await.map(drop);
+        }
         let (mut dialler, mut failures) = (Dialler::new(self.bridge), 0);
         while let Some(dialled) = self.beside(dialler.dial()).await? {
             let problem = match dialled {
@@ -93,8 +98,9 @@ impl<'a, M: FeedMember> Runner<'a, M> {
     ) -> Result<Option<String>, FeedError> {
         self.relay.connected((self.bridge.now)(), link.far);
         let obsolete = dialler.obsolete(link.lifetime);
+        let is_done = |runner: &Self| runner.stop.is_none() || runner.relay.wants_repeats();
         let mut outcome = tokio::select! {
-            outcome = self.exchange(&mut link, |runner| runner.stop.is_none()) => outcome?,
+            outcome = self.exchange(&mut link, is_done) => outcome?,
             () = obsolete => Ok(()),
         };
         if outcome.is_ok() {

@@ -4,17 +4,29 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use broker_admin_api::IntegrationState::Running;
+use broker_integration::BridgeRecord;
+use broker_policy::Record;
+use mqtt_client::QoS;
+use serde_json::json;
 use test_servers::Proxy;
 
 use crate::rig::*;
 use crate::support::alone::Alone;
+use crate::support::broker::Broker;
+use crate::support::disk::SmallDisk;
 use crate::support::durable::{Publisher, Role, Subscriber, check_complete, until_received};
 use crate::support::eventually;
+use crate::support::metrics::number;
+use crate::support::node::policy;
 
 /// The messages of one step of a test. An unlimited publisher would outrun QoS 2.
 const BURST: u64 = 300;
 const TOPICS: &str =
     "{direction = 'out', filter = 'out', qos = 2}, {direction = 'in', filter = 'in', qos = 2}";
+
+/// A broker and a user name.
+type Login = (SocketAddr, Option<&'static str>);
 
 struct Flow {
     topic: &'static str,
@@ -26,14 +38,18 @@ struct Flow {
 
 impl Flow {
     fn start(from: SocketAddr, to: SocketAddr, topic: &'static str, qos: u8) -> Self {
+        drop(Watcher::new(to, "ready"));
+        Self::between((from, None), (to, None), topic, qos)
+    }
+
+    fn between(from: Login, to: Login, topic: &'static str, qos: u8) -> Self {
         let stops: [Arc<AtomicBool>; 2] = Default::default();
-        let role = |client_id, place, stop| Role {
+        let role = |client_id, (place, username), stop| Role {
             client_id,
-            username: None,
+            username,
             places: Arc::new(Mutex::new(vec![place])),
             stop: Arc::clone(stop),
         };
-        drop(Watcher::new(to, "ready"));
         let subscriber = Subscriber::start(role("checker", to, &stops[1]), topic);
         let last = Arc::<AtomicU64>::default();
         let publisher =
@@ -134,4 +150,69 @@ fn messages_wait_on_disk_while_mosquitto_is_out_of_reach() {
         link.heal();
     }
     flow.finish();
+}
+
+#[test]
+fn another_broker_of_the_cluster_takes_the_bridge_over() {
+    let Some(far) = RealMosquitto::start("") else { return };
+    let brokers = Broker::cluster(3);
+    eventually("the level is raised", || {
+        brokers.iter().all(|it| it.status().cluster_feature_level >= 5).then_some(())
+    });
+    let spec = json!({
+        "name": "link", "notifications": "both", "notification_topic": "state",
+        "remote": {"address": format!("mqtt://{}", far.address)},
+        "topics": [{"filter": "out", "qos": 2}, {"filter": "in", "direction": "in"}],
+    });
+    let record = Record::of(&BridgeRecord(serde_json::from_value(spec).unwrap())).unwrap();
+    let before = policy(&["pump"]);
+    let after = before.apply(&before.change(vec![record], Vec::new()).unwrap()).unwrap();
+    brokers[0].change_policy(&before, &after);
+    until_state(far.address, "state", "1");
+    let runs = |broker: &Broker| {
+        broker
+            .status()
+            .integrations
+            .iter()
+            .any(|it| it.state == Running && it.connected == Some(true))
+    };
+    let first = eventually("a broker has the bridge", || brokers.iter().position(runs));
+    let here = (brokers[(first + 1) % 3].process.listener("plain"), Some("pump"));
+    let there = (far.address, None);
+    let flows = [Flow::between(here, there, "out", 2), Flow::between(there, here, "in", 1)];
+    flows.iter().for_each(Flow::until_more_cross);
+    brokers[first].process.signal("KILL");
+    flows.iter().for_each(Flow::until_more_are_published);
+    finish(flows);
+}
+
+#[test]
+fn the_queue_drains_on_a_full_disk_while_incoming_messages_wait() {
+    let Some(far) = RealMosquitto::start("") else { return };
+    let (link, mut near) = (Proxy::start(&far.address.to_string()), Alone::new(""));
+    let Some(disk) = SmallDisk::mount(&near.folder.path().join("data")) else { return };
+    let remote = format!("address = 'mqtt://{}'\ninflight_max = 1", link.address());
+    start_with_bridge(&mut near, TOPICS, &remote);
+    until_state(near.address, "state", "1");
+    link.cut();
+    until_state(near.address, "state", "0");
+    // These fill the bridge's memory, and the far side's acknowledgements come behind them.
+    let payloads = Vec::from_iter((10..34).map(|n| n.to_string().repeat(200_000)));
+    let mut incoming = Vec::from_iter(payloads.iter().map(|payload| message("in", payload)));
+    incoming.iter_mut().step_by(2).for_each(|message| message.qos = QoS::AtLeastOnce);
+    publish(far.address, &incoming);
+    publish(near.address, &[message("out", "1"), message("out", "2")]);
+    let (mut here, mut there) =
+        (Watcher::new(near.address, "in"), Watcher::new(far.address, "out"));
+    disk.fill();
+    eventually("the disk is full", || {
+        publish(near.address, &[message("out", "more")]);
+        (number(near.metrics, "disk_low") == 1).then_some(())
+    });
+    link.heal();
+    assert_eq!(there.until("out 2"), ["out 1"]);
+    disk.empty();
+    for payload in &payloads {
+        while !here.next().text.ends_with(payload) {}
+    }
 }

@@ -7,5 +7,6 @@ mod faults;
 mod mosquitto;
 mod rig;
 mod rings;
+mod settings;
 #[path = "../support/mod.rs"]
 mod support;

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::Publish;
 use mqtt_client::QoS;
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use test_servers::Proxy;
 
 use crate::rig::*;
@@ -197,4 +198,25 @@ fn tls_checks_the_name_of_the_host() {
     let remote = format!("address = 'mqtts://127.0.0.2:{port}'\ntls.ca_file = '{files}/root.crt'");
     start_with_bridge(&mut misled, BOTH, &remote);
     until_logged(&misled, "not valid for name");
+}
+
+#[test]
+fn a_certificate_that_only_openssl_takes_gets_advice() {
+    let authority = IsCa::Ca(BasicConstraints::Unconstrained);
+    for (is_ca, advice) in [(authority, "CA:FALSE"), (IsCa::ExplicitNoCa, "names no host")] {
+        let (mut near, port) = (Alone::new(""), free_port());
+        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+        params.is_ca = is_ca;
+        let file = format!("{}/own.pem", near.folder.path().display());
+        std::fs::write(
+            &file,
+            [params.self_signed(&key).unwrap().pem(), key.serialize_pem()].concat(),
+        )
+        .unwrap();
+        let listener = format!("listener {port} 127.0.0.1\ncertfile {file}\nkeyfile {file}");
+        let Some(_far) = RealMosquitto::start(&listener) else { return };
+        let remote = format!("address = 'mqtts://127.0.0.1:{port}'\ntls.ca_file = '{file}'");
+        start_with_bridge(&mut near, BOTH, &remote);
+        until_logged(&near, advice);
+    }
 }

@@ -47,3 +47,25 @@ fn a_ring_of_mqtt_3_ends_after_some_rounds() {
     let both = copies("both", "3.1.1");
     assert!(both.iter().all(|copies| (8..=12).contains(copies)), "{both:?}");
 }
+
+#[test]
+fn a_loop_through_the_rules_of_two_brokers_ends_in_a_dead_letter() {
+    let [mut near, mut far] = [("in", "out"), ("out", "in")].map(|(from, to)| {
+        let broker = Alone::new("");
+        let path = broker.folder.path().join("broker.toml");
+        let rule = format!(
+            "[[rule]]\nname = 'turn'\nsql = 'SELECT int(payload) + 1 AS n FROM \"{from}\"'\n\
+             actions = [{{republish = {{topic = '{to}', qos = 1, payload = '${{n}}'}}}}]\n"
+        );
+        std::fs::write(&path, std::fs::read_to_string(&path).unwrap() + rule.as_str()).unwrap();
+        broker
+    });
+    far.start();
+    let topics = "{direction = 'out', filter = 'out'}, {direction = 'in', filter = 'in'}";
+    let remote = format!("address = 'mqtt://{}'\nprotocol = '5.0'", far.address);
+    start_with_bridge(&mut near, topics, &remote);
+    until_state(near.address, "state", "1");
+    let mut letters = Watcher::new(near.address, "dead-letter/#");
+    publish(near.address, &[message("in", "0")]);
+    assert_eq!(letters.next().text, "dead-letter/turn 8");
+}

@@ -41,10 +41,12 @@ pub(super) async fn open(
     let socket = tcp(remote, address).await?;
     socket.set_nodelay(true)?;
     let stream: Box<dyn Stream> = if address.is_tls {
-        let mut config = client_config_with(&remote.tls, remote.ca_dir.as_deref()).await?;
+        let config = client_config_with(&remote.tls, remote.ca_dir.as_deref()).await;
+        let mut config = config.map_err(|failure| explained(failure, "the bridge's"))?;
         config.alpn_protocols.extend(alpn(remote, address).map(Vec::from));
         let name = address.host.to_owned().try_into()?;
-        Box::new(TlsConnector::from(Arc::new(config)).connect(name, socket).await?)
+        let stream = TlsConnector::from(Arc::new(config)).connect(name, socket).await;
+        Box::new(stream.map_err(|error| explained(error.into(), "the far side's"))?)
     } else {
         Box::new(socket)
     };
@@ -58,6 +60,19 @@ pub(super) async fn open(
         (None, path) => path.into(),
     };
     Ok(Box::new(WebSocket::open(stream, host, &path).await?))
+}
+
+/// Says what to do about certificates that OpenSSL takes and rustls refuses.
+fn explained(failure: Failure, whose: &str) -> Failure {
+    let known = [
+        ("UnsupportedCertVersion", "is of X.509 version 1: reissue it with a subjectAltName"),
+        ("CaUsedAsEndEntity", "is an authority's: reissue it with basicConstraints CA:FALSE"),
+        ("not valid for any names", "names no host: reissue it with a subjectAltName"),
+    ];
+    match known.iter().find(|(sign, _)| failure.text().contains(sign)) {
+        Some((_, advice)) => Failure::Source(format!("{whose} certificate {advice}")),
+        None => failure.at("TLS"),
+    }
 }
 
 /// AWS IoT Core tells MQTT from HTTP by ALPN, except on MQTT's own port.

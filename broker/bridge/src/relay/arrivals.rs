@@ -48,11 +48,18 @@ pub(super) struct Arrivals {
     pub(super) paused_until: Millis,
     /// Why the last batch failed.
     pub(super) failure: Option<FeedError>,
+    /// Whether this connection's further messages stay unacknowledged in the far side's session.
+    pub(super) is_deferring: bool,
 }
 
 impl Arrivals {
+    /// A full disk doubles the room, because the usual room may be taken before the failure is known.
     pub(super) fn has_room(&self) -> bool {
-        self.bytes < HELD_BYTES_MAX
+        self.bytes < HELD_BYTES_MAX * if self.is_disk_full() { 2 } else { 1 }
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.failure == Some(FeedError::DiskFull)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -81,6 +88,7 @@ impl Arrivals {
 
     /// The next connection may use the same identifiers for other messages.
     pub(super) fn forget_connection(&mut self) {
+        self.is_deferring = false;
         for entry in &mut self.entries {
             if let Receipt::Far(_) = entry.receipt {
                 entry.receipt = Receipt::Nobody;
@@ -104,12 +112,19 @@ impl Relay<'_> {
         let message = Message::new(publish, expiry.map_or(Millis::NEVER, |s| now.plus_seconds(s)))?;
         let receipt =
             Ack::for_publish(publish.qos, publish.packet_id).map_or(Receipt::Nobody, Receipt::Far);
+        // The acknowledgements behind a stuck message must be read, because they free the disk.
         let is_stuck = self.arrivals.failure.is_some() && self.arrivals.bytes > HELD_BYTES_MAX / 2;
+        if publish.qos != QoS::AtMostOnce {
+            self.arrivals.is_deferring |=
+                is_stuck && self.arrivals.is_disk_full() && self.far.limits.keeps_session;
+            if self.arrivals.is_deferring {
+                return Ok(());
+            }
+        }
         if !self.inbox.receive(publish.qos, publish.packet_id) && publish.dup {
             // Its PUBREC waits behind the first copy.
             self.arrivals.push(Work::Done, receipt);
         } else if is_stuck && publish.qos == QoS::AtMostOnce {
-            // The acknowledgements behind it must be read, because they free the disk.
             self.counts.skipped += 1;
         } else {
             self.deliver(now, receipt, self.stamped(now, message));

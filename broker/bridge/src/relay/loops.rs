@@ -13,7 +13,7 @@ use broker_core::types::Millis;
 use super::Halt;
 
 /// The User Property with a checksum of the payload, and the places that the message has left.
-const PATH: &str = "dunlin-path";
+pub const PATH: &str = "dunlin-path";
 /// Most bridges that a message crosses. It ends a ring whose prefixes grow with each round.
 const CROSSINGS_MAX: usize = 8;
 /// How often a message of MQTT 3 comes back before it counts as a loop.
@@ -30,12 +30,33 @@ pub(crate) fn place(site: u64, topic: &str) -> u64 {
     })
 }
 
+fn checksum(payload: &[u8]) -> String {
+    format!("{:08x}", crc32fast::hash(payload))
+}
+
+/// The path without its checksum. An application may copy the properties of a request to its answer.
+/// The other payload then starts a new path.
+fn steps<'a>(publish: &Publish<'a>) -> &'a str {
+    let path = publish.properties.user_properties.iter().find(|(name, _)| *name == PATH);
+    path.and_then(|(_, value)| value.strip_prefix(&checksum(publish.payload))).unwrap_or_default()
+}
+
+/// Adds the hop count of a rule's message to its path, or starts a path with it.
+#[must_use]
+pub fn with_hops(payload: &[u8], path: Option<String>, hops: u8) -> String {
+    format!("{},h{hops}", path.unwrap_or_else(|| checksum(payload)))
+}
+
+/// The hops that a message made before it crossed a bridge; 0 if its path names none.
+#[must_use]
+pub fn carried_hops(publish: &Publish<'_>) -> u8 {
+    let counts = steps(publish).split(',').filter_map(|step| step.strip_prefix('h')?.parse().ok());
+    counts.max().unwrap_or(0)
+}
+
 /// The path of a message after it has crossed from one [`place`] to another.
 pub(super) fn cross(publish: &Publish<'_>, from: u64, to: u64) -> Result<String, Halt> {
-    // An application may copy the properties of a request to its answer. That starts a new path.
-    let mut path = format!("{:08x}", crc32fast::hash(publish.payload));
-    let mut paths = publish.properties.user_properties.iter().filter(|(name, _)| *name == PATH);
-    let before = paths.find_map(|(_, value)| value.strip_prefix(&path)).unwrap_or_default();
+    let (mut path, before) = (checksum(publish.payload), steps(publish));
     let places = || before.split(',').filter_map(|place| u64::from_str_radix(place, 16).ok());
     if places().any(|place| place == from || place == to) {
         return Err(Halt::Skip);

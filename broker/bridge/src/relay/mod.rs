@@ -220,6 +220,11 @@ impl<'a> Relay<'a> {
         !self.outbox.awaits_answer() && self.arrivals.is_empty()
     }
 
+    /// Whether only a new connection brings the messages that a full disk had no room for.
+    pub(crate) fn wants_repeats(&self) -> bool {
+        self.arrivals.is_deferring && self.arrivals.failure.is_none()
+    }
+
     /// Takes messages from the feed.
     pub(crate) fn take(&mut self, now: Millis, messages: Vec<Queued>) {
         for queued in messages {

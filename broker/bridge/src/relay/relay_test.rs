@@ -260,3 +260,14 @@ fn equal_messages_in_a_pair_or_a_chain_are_no_ring() {
         }
     }
 }
+
+#[test]
+fn the_profiles_limit_the_window_and_the_rate() {
+    use broker_config::BridgeProfile::{AwsIotCore, AzureIotHub};
+    for (profile, window, gaps) in [(AwsIotCore, 100, [10, 250]), (AzureIotHub, 16, [10, 10])] {
+        let limits =
+            Limits::assumed(&broker_config::BridgeRemote { profile, ..Default::default() });
+        assert_eq!(limits.window(limits.qos(2)), window);
+        assert_eq!([1, 128_000].map(|bytes| profile::gap(profile, bytes)), gaps);
+    }
+}

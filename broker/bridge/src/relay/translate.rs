@@ -71,6 +71,10 @@ impl Relay<'_> {
             let here = place(self.bridge.site, original.topic);
             path = Some(loops::cross(&original, here, place(self.far.site, topic))?);
         }
+        let stamp = &item.queued.stamp;
+        if stamp.hops > 0 && !stamp.from_bridge && !item.is_notification {
+            path = Some(loops::with_hops(original.payload, path, stamp.hops));
+        }
         let pairs = loops::with_path(&original, path.as_deref().filter(|_| limits.version.is_v5()));
         let azure_topic;
         let mut publish = Publish { topic, packet_id, qos: item.qos, ..original };

@@ -69,6 +69,9 @@ pub enum Notifications {
 #[serde(default, deny_unknown_fields)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a key of the file")]
 pub struct BridgeRemote {
+    /// Whether the bridge stays disconnected. It keeps its queue, and needs no other key here.
+    #[serde(skip_serializing_if = "is_default")]
+    pub suspended: bool,
     /// 1 to 16 URLs that [`BridgeAddress::parse`] reads. The next one is tried when one fails.
     #[serde(alias = "address", deserialize_with = "super::words")]
     pub addresses: Vec<String>,
@@ -124,6 +127,7 @@ pub struct BridgeRemote {
 impl Default for BridgeRemote {
     fn default() -> Self {
         Self {
+            suspended: false,
             addresses: Vec::new(),
             round_robin: false,
             bind_address: None,

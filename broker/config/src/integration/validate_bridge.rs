@@ -29,8 +29,10 @@ impl BridgeSpec {
         let table = self.table();
         table.name(&self.name)?;
         table.queue(&self.queue, &self.dead_letter_topic())?;
-        table.inner("remote").remote(&self.remote)?;
-        table.inner("remote").profile(&self.remote)?;
+        if !self.remote.suspended {
+            table.inner("remote").remote(&self.remote)?;
+            table.inner("remote").profile(&self.remote)?;
+        }
         if let Some(topic) = &self.notification_topic {
             table.topic("notification_topic", topic)?;
         }

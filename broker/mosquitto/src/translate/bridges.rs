@@ -1,12 +1,12 @@
 //! `connection` sections, with Mosquitto's defaults. Pure.
 //!
-//! A malformed section is a fault, so a reload keeps the running bridge and its queue. A section
-//! that needs a missing feature is left out with a warning, and the broker starts.
+//! A section that Mosquitto refuses is a fault. Any other section that can't run is suspended with
+//! a warning, so the broker starts and the queue stays.
 
 use std::path::PathBuf;
 
 use broker_config::{
-    BridgeAddress, BridgeRemote, BridgeSpec, BridgeTopic, Direction, Notifications,
+    BridgeAddress, BridgeProfile, BridgeRemote, BridgeSpec, BridgeTopic, Direction, Notifications,
     ProtocolVersion, QueueSpec, RemoteTls, Secret, TlsMode, WhenFull,
 };
 
@@ -19,6 +19,8 @@ use crate::text::{UNREADABLE, UNREADABLE_ADVICE};
 
 /// The queue of a broker without persistence must fit a small machine's memory.
 const TRANSIENT_QUEUE_BYTES: u64 = 64 << 20;
+/// Azure IoT Hub closes a connection with more unacknowledged messages.
+const AZURE_INFLIGHT_MAX: u16 = 16;
 /// Directives whose whole text goes to the far side or names a file.
 const TEXTS: [&str; 11] = [
     "remote_clientid",
@@ -34,6 +36,16 @@ const TEXTS: [&str; 11] = [
     "bridge_keyfile",
 ];
 
+/// Why a section does not run.
+enum Unusable {
+    Fault(Fault),
+    Suspended(Position, String),
+}
+
+fn suspend(at: &Position, why: &str) -> Unusable {
+    Unusable::Suspended(at.clone(), why.to_owned())
+}
+
 impl Translator<'_> {
     pub(super) fn bridges(
         &mut self,
@@ -42,17 +54,27 @@ impl Translator<'_> {
     ) -> Vec<BridgeSpec> {
         let mut specs = Vec::new();
         for bridge in &config.bridges {
-            let notes = if let Some((at, why)) = obstacle(&bridge.settings) {
-                vec![(at, format!("this bridge is not started: {why}"))]
-            } else {
-                match spec(bridge, &config.global, is_persistent) {
-                    Ok(spec) => specs.push(spec),
-                    Err(fault) => self.faults.push(fault),
-                }
-                differences(bridge)
+            let suspended = BridgeSpec {
+                // The name is a part of the dead-letter topic.
+                name: bridge.name.replace('+', "%2B").replace('#', "%23"),
+                notifications: Notifications::Off,
+                remote: BridgeRemote { suspended: true, ..BridgeRemote::default() },
+                queue: queue(&config.global, is_persistent),
+                ..BridgeSpec::default()
             };
-            for (at, note) in notes {
-                self.warn(Some(at), format!("connection {}: {note}", bridge.name));
+            let about = |note| format!("connection {}: {note}", bridge.name);
+            match spec(bridge, &config.global, suspended.clone()) {
+                Ok(spec) => {
+                    specs.push(spec);
+                    for (at, note) in differences(bridge) {
+                        self.warn(Some(at), about(note));
+                    }
+                }
+                Err(Unusable::Suspended(at, why)) => {
+                    specs.push(suspended);
+                    self.warn(Some(&at), about(format!("this bridge is not started: {why}")));
+                }
+                Err(Unusable::Fault(fault)) => self.faults.push(fault),
             }
         }
         specs
@@ -73,9 +95,15 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split_ascii_whitespace().take_while(|word| !word.starts_with('#'))
 }
 
-fn wrong(name: &'static str, setting: &Setting, expected: &str) -> Fault {
+/// The leading digits of a word, or else 0. Mosquitto reads numbers like that.
+fn number(word: &str) -> u32 {
+    let digits = word.trim_start_matches('+').chars().map_while(|c| c.to_digit(10));
+    digits.fold(0, |number, digit| number.saturating_mul(10).saturating_add(digit))
+}
+
+fn wrong(name: &'static str, setting: &Setting, expected: &str) -> Unusable {
     let (at, value) = (setting.at.clone(), setting.text.clone());
-    Fault::Value { at, name, value, expected: expected.to_owned() }
+    Unusable::Fault(Fault::Value { at, name, value, expected: expected.to_owned() })
 }
 
 fn has_tls(own: &Settings) -> bool {
@@ -137,34 +165,57 @@ fn differences(bridge: &Bridge) -> Vec<(&Position, String)> {
     notes
 }
 
-fn spec(bridge: &Bridge, global: &Settings, is_persistent: bool) -> Result<BridgeSpec, Fault> {
+fn spec(bridge: &Bridge, global: &Settings, base: BridgeSpec) -> Result<BridgeSpec, Unusable> {
     let own = &bridge.settings;
+    if let Some((at, why)) = obstacle(own) {
+        return Err(suspend(at, why));
+    }
     let mut spec = BridgeSpec {
-        // The name is a part of the dead-letter topic.
-        name: bridge.name.replace('+', "%2B").replace('#', "%23"),
         notifications: match (own.bool("notifications"), own.bool("notifications_local_only")) {
             (Some(false), _) => Notifications::Off,
             (_, Some(true)) => Notifications::Local,
             _ => Notifications::Both,
         },
         notification_topic: own.text("notification_topic").map(str::to_owned),
-        remote: remote(bridge, global)?,
-        queue: queue(global, is_persistent),
-        ..BridgeSpec::default()
+        remote: within_cloud_limits(remote(bridge, global)?),
+        ..base
     };
     let lines = own.all("topic");
     for line in lines {
         let expected = "PATTERN [in|out|both [QOS [LOCAL-PREFIX [REMOTE-PREFIX]]]]";
         spec.topics.push(topic(&line.text).ok_or_else(|| wrong("topic", line, expected))?);
     }
-    let Err(error) = spec.validate() else { return Ok(spec) };
+    let Err(error) = spec.validate() else {
+        // Mosquitto maps a topic by the first matching line that has a prefix.
+        spec.topics.sort_by_key(|t| t.local_prefix.is_empty() && t.remote_prefix.is_empty());
+        return Ok(spec);
+    };
     let of_topic = error.key.strip_prefix("topics[").and_then(|rest| {
         let (index, key) = rest.split_once("].")?;
         Some((&lines.get(index.parse::<usize>().ok()?)?.at, key))
     });
     let (at, key) = of_topic.unwrap_or((&bridge.at, &error.key));
+    if !matches!(key, "qos" | "local_prefix" | "remote_prefix") {
+        return Err(suspend(at, &format!("{key}: {}", error.advice)));
+    }
     let problem = format!("connection {}, {key}: {}", bridge.name, error.advice);
-    Err(Fault::Line { at: at.clone(), problem })
+    Err(Unusable::Fault(Fault::Line { at: at.clone(), problem }))
+}
+
+/// The file can't name a profile, and a backlog at full speed would exceed a service's limits.
+fn within_cloud_limits(mut remote: BridgeRemote) -> BridgeRemote {
+    let first = remote.addresses.first().and_then(|url| BridgeAddress::parse(url));
+    let host = first.map(|address| address.host.to_ascii_lowercase()).unwrap_or_default();
+    if host.contains(".iot.")
+        && host.contains(".amazonaws.com")
+        && remote.protocol() != ProtocolVersion::V31
+    {
+        remote.profile = BridgeProfile::AwsIotCore;
+    } else if host.ends_with(".azure-devices.net") {
+        // The profile would rewrite the topics, which the file has already mapped.
+        remote.inflight_max.get_or_insert(AZURE_INFLIGHT_MAX);
+    }
+    remote
 }
 
 /// Mosquitto's default of 1,000 messages loses data in a short outage, so only a stated limit counts.
@@ -182,13 +233,14 @@ fn queue(global: &Settings, is_persistent: bool) -> QueueSpec {
     }
 }
 
-fn remote(bridge: &Bridge, global: &Settings) -> Result<BridgeRemote, Fault> {
+fn remote(bridge: &Bridge, global: &Settings) -> Result<BridgeRemote, Unusable> {
     let own = &bridge.settings;
     let text = |names: &[&str]| first(own, names).map(|setting| setting.text.clone());
     let for_tls = |name| text(&[name]).filter(|_| has_tls(own));
     let file = |name| for_tls(name).map(PathBuf::from);
     let bind_address = own.get("bridge_bind_address").map(|line| {
-        line.text.parse().map_err(|_| wrong("bridge_bind_address", line, "an IP address"))
+        let address = words(&line.text).next().and_then(|word| word.parse().ok());
+        address.ok_or_else(|| suspend(&line.at, "bridge_bind_address needs an IP address"))
     });
     let (reconnect_min_milliseconds, reconnect_max_milliseconds) = pauses(own)?;
     let is_insecure = own.bool("bridge_insecure") == Some(true);
@@ -234,32 +286,34 @@ fn remote(bridge: &Bridge, global: &Settings) -> Result<BridgeRemote, Fault> {
 }
 
 /// The port follows the last colon, also in an IPv6 address. It is 1883 by default, also with TLS.
-fn addresses(bridge: &Bridge) -> Result<Vec<String>, Fault> {
-    let line = first(&bridge.settings, &["address", "addresses"]);
+fn addresses(bridge: &Bridge) -> Result<Vec<String>, Unusable> {
+    let advice = "write `address HOST:PORT`";
+    let Some(line) = first(&bridge.settings, &["address", "addresses"]) else {
+        let problem = format!("connection {}: {advice}", bridge.name);
+        return Err(Unusable::Fault(Fault::Line { at: bridge.at.clone(), problem }));
+    };
     let scheme = if has_tls(&bridge.settings) { "mqtts" } else { "mqtt" };
     let url = |word: &str| {
         let (host, port) =
             word.rsplit_once(':').filter(|_| !word.ends_with(']')).unwrap_or((word, "1883"));
+        let port = number(port);
         let url = match host.contains(':') && !host.starts_with('[') {
             true => format!("{scheme}://[{host}]:{port}"),
             false => format!("{scheme}://{host}:{port}"),
         };
         BridgeAddress::parse(&url).is_some().then_some(url)
     };
-    // The fault doesn't quote the line, because a URL there might hold a password.
-    line.and_then(|line| words(&line.text).map(url).collect()).ok_or_else(|| Fault::Line {
-        at: line.map_or(&bridge.at, |line| &line.at).clone(),
-        problem: format!("connection {}: write `address HOST:PORT`", bridge.name),
-    })
+    // The warning doesn't quote the line, because a URL there might hold a password.
+    words(&line.text).map(url).collect::<Option<_>>().ok_or_else(|| suspend(&line.at, advice))
 }
 
 /// `restart_timeout`, as the first and the longest pause in milliseconds.
-fn pauses(own: &Settings) -> Result<(u32, u32), Fault> {
+fn pauses(own: &Settings) -> Result<(u32, u32), Unusable> {
     let Some(line) = own.get("restart_timeout") else { return Ok((5_000, 30_000)) };
-    let milliseconds = |word: &str| Some(word.parse::<u32>().ok()?.clamp(1, 86_400) * 1_000);
-    match words(&line.text).map(milliseconds).collect::<Option<Vec<_>>>().as_deref() {
-        Some(&[constant]) => Ok((constant, constant)),
-        Some(&[base, cap, ..]) if base <= cap => Ok((base, cap)),
+    let milliseconds = |word| number(word).clamp(1, 86_400) * 1_000;
+    match words(&line.text).map(milliseconds).collect::<Vec<_>>()[..] {
+        [constant] => Ok((constant, constant)),
+        [base, cap, ..] if base <= cap => Ok((base, cap)),
         _ => Err(wrong(
             "restart_timeout",
             line,
@@ -270,10 +324,8 @@ fn pauses(own: &Settings) -> Result<(u32, u32), Fault> {
 
 /// A pattern with spaces is in double quotes, and `""` is an empty word.
 fn topic(text: &str) -> Option<BridgeTopic> {
-    let (filter, rest) = match text.strip_prefix('"') {
-        Some(quoted) => quoted.split_once('"')?,
-        None => text.split_once([' ', '\t']).unwrap_or((text, "")),
-    };
+    let quoted = text.strip_prefix('"').and_then(|rest| rest.split_once('"'));
+    let (filter, rest) = quoted.or_else(|| text.split_once([' ', '\t'])).unwrap_or((text, ""));
     let mut words = words(rest);
     let direction = match words.next().unwrap_or("out").to_ascii_lowercase().as_str() {
         "out" => Direction::Out,
@@ -281,9 +333,8 @@ fn topic(text: &str) -> Option<BridgeTopic> {
         "both" => Direction::Both,
         _ => return None,
     };
-    // Mosquitto reads `""` in this place as 0.
     let mut next = || words.next().filter(|word| *word != "\"\"");
-    let qos = next().unwrap_or("0").parse().ok()?;
+    let qos = next().map_or(0, number).try_into().ok()?;
     let [local_prefix, remote_prefix] = [next(), next()].map(|word| word.unwrap_or("").to_owned());
     Some(BridgeTopic { direction, filter: filter.to_owned(), qos, local_prefix, remote_prefix })
 }

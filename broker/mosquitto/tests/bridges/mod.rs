@@ -1,7 +1,7 @@
 //! `connection` sections.
 
 use broker_config::Direction::{Both, In, Out};
-use broker_config::{BridgeSpec, Notifications, TlsMode};
+use broker_config::{BridgeProfile, BridgeSpec, Notifications, TlsMode};
 use broker_mosquitto::{Translation, translate};
 
 use crate::{One, options};
@@ -59,13 +59,15 @@ fn old_names_and_stated_limits_apply() {
 }
 
 #[test]
-fn a_difference_is_a_warning_and_an_unsafe_bridge_is_left_out() {
-    for (line, bridges, part) in [
+fn a_difference_is_a_warning_and_an_unsafe_bridge_is_suspended() {
+    for (line, running, part) in [
         ("bridge_psk hunter2", 0, "not started: pre-shared keys"),
         ("bridge_require_ocsp true", 0, "not started: OCSP"),
         ("remote_password hunter2\u{fffd}\nusername u", 0, "not started"),
         ("remote_password hunter2", 0, "add remote_username"),
         ("bridge_certfile c\nbridge_cafile a", 0, "give both"),
+        ("bridge_bind_address eth0", 0, "needs an IP address"),
+        ("topic a/#/b", 0, "not started: filter"),
         ("start_type lazy", 1, "always connects"),
         ("cleansession true", 1, "outgoing messages wait"),
         ("bridge_certfile c", 1, "has no TLS"),
@@ -77,7 +79,7 @@ fn a_difference_is_a_warning_and_an_unsafe_bridge_is_left_out() {
             warning.starts_with("m:4:") && warning.contains(part) && !warning.contains("hunter2"),
             "{warning}"
         );
-        assert_eq!(config.bridges.len(), bridges, "{line}");
+        assert_eq!(u8::from(!config.bridges[0].remote.suspended), running, "{line}");
     }
 }
 
@@ -85,8 +87,6 @@ fn a_difference_is_a_warning_and_an_unsafe_bridge_is_left_out() {
 fn a_malformed_section_is_a_fault_with_its_line() {
     for (lines, start) in [
         ("topic #", "m:1: connection up: write `address HOST:PORT`"),
-        ("address mqtt://u:hunter2@h:1", "m:2: connection up: write `address"),
-        ("address h:70000", "m:2: connection up: write `address"),
         ("address h\ntopic # sideways", "m:3: topic \"# sideways\": PATTERN"),
         ("address h\ntopic a\ntopic # in 3", "m:4: connection up, qos: use a number from 0 to 2"),
         ("address h\ntopic # in 1 l", "m:3: connection up, local_prefix: end it with /"),
@@ -94,5 +94,41 @@ fn a_malformed_section_is_a_fault_with_its_line() {
     ] {
         let fault = read(lines).unwrap_err();
         assert!(fault.starts_with(start) && !fault.contains("hunter2"), "{fault}");
+    }
+}
+
+#[test]
+fn the_broker_starts_with_odd_lines_that_mosquitto_takes() {
+    for (odd, plain) in [
+        (":1/mqtt", ":1"),
+        (":1, i:2", ":1 i:2"),
+        ("\nrestart_timeout 5s 9s stable", "\nrestart_timeout 5 9"),
+        ("\nrestart_timeout -1", "\nrestart_timeout 1"),
+        ("\ntopic # both l/ r/", "\ntopic # both 0 r/"),
+        ("\nbridge_bind_address ::1 # own", "\nbridge_bind_address ::1"),
+    ] {
+        assert_eq!(bridge(&format!("address h{odd}")), bridge(&format!("address h{plain}")));
+    }
+    for lines in ["address mqtt://u:hunter2@h:1", "address h\nnotification_topic a/#"] {
+        let translation = read(lines).unwrap();
+        assert!(translation.config.bridges[0].remote.suspended);
+        assert!(!format!("{translation:?}").contains("hunter2"));
+    }
+}
+
+#[test]
+fn a_line_with_a_prefix_maps_before_one_without() {
+    assert_eq!(bridge("address h\ntopic #\ntopic a out 0 \"\" r/").topics[0].remote_prefix, "r/");
+}
+
+#[test]
+fn the_host_of_a_cloud_service_brings_its_limits() {
+    for (host, expected) in [
+        ("a-ats.iot.eu-west-1.amazonaws.com", (BridgeProfile::AwsIotCore, None)),
+        ("a.compute.amazonaws.com", (BridgeProfile::Generic, None)),
+        ("a.azure-devices.net", (BridgeProfile::Generic, Some(16))),
+    ] {
+        let remote = bridge(&format!("address {host}:8883")).remote;
+        assert_eq!((remote.profile, remote.inflight_max), expected);
     }
 }

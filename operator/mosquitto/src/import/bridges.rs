@@ -32,7 +32,8 @@ pub(super) fn add(
     files: &mut dyn Files,
     report: &mut Report,
 ) {
-    for bridge in &survey.translation.config.bridges {
+    // A warning of the translation reports each suspended bridge.
+    for bridge in survey.translation.config.bridges.iter().filter(|it| !it.remote.suspended) {
         match add_one(manifests, bridge, files) {
             Ok(()) => describe(bridge, report),
             Err(why) => {
@@ -88,6 +89,7 @@ fn spec(bridge: &BridgeSpec, cluster: &str, secret: Option<&String>) -> Value {
             "fallbackAddresses": remote.addresses.get(1..),
             "roundRobin": remote.round_robin,
             "protocol": variant(remote.protocol()),
+            "profile": variant(remote.profile),
             "clientID": remote.client_id,
             "credentialsSecretRef": secret.map(|name| json!({"name": name})),
             "tls": {"mode": variant(remote.tls.mode)},

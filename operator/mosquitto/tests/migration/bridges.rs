@@ -17,8 +17,8 @@ fn a_connection_becomes_a_bridge_with_its_credentials_in_a_secret() {
     assert!(!there.report.list(Gap, 9).contains("bridges"), "{}", there.report.render(9));
     let spec = &there.manifests.integrations[0].to_json()["spec"];
     let topics = json!([
-        {"direction": "Out", "filter": "#", "qos": 0},
         {"direction": "In", "filter": "", "qos": 2, "localPrefix": "here", "remotePrefix": "there"},
+        {"direction": "Out", "filter": "#", "qos": 0},
     ]);
     assert_eq!((&spec["topics"], &spec["notifications"]), (&topics, &json!("None")));
     let remote =
