@@ -69,6 +69,7 @@ verify: ## read-only checks: format, lints, docs, layers, conformance, licences,
 	@./xtask/verify-tools.sh $(VERIFY_WITHOUT)
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	$(CARGO) check --workspace --no-default-features
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --quiet
 	$(CARGO) xtask tidy
 	$(CARGO) xtask conformance
