@@ -148,24 +148,37 @@ impl Evaluator {
                 (template, Some(Key::new(IntegrationKind::Bridge, name).feed()))
             }
         };
-        if cause.hops >= HOPS_MAX {
+        // A replay has a note, and starts its count again.
+        let publish = queued.message.publish().filter(|_| cause.note.is_none());
+        let carried = publish.as_ref().map_or(0, broker_bridge::carried_hops);
+        let hops = cause.hops.max(carried);
+        if hops >= HOPS_MAX {
             return Err(format!(
                 "the message has made {HOPS_MAX} hops, so the rules form a loop: publish to a topic \
                  that FROM doesn't match"
             ));
         }
         let note = feed.as_ref().map(|_| broker_bridge::DIRECT.to_owned());
-        let stamp = Stamp { note, ..self.letters.key.stamp_after(cause) };
-        let message = message_of(template, row, &queued.message)?;
+        let stamp = Stamp { note, hops: hops + 1, ..self.letters.key.stamp_after(cause) };
+        let message =
+            message_of(template, row, &queued.message, (carried > 0).then_some(stamp.hops))?;
         let bytes = message.bytes();
         outputs.publications.push((origin, Publication { feed, stamp, message }));
         Ok(bytes)
     }
 }
 
-fn message_of(template: &PublishTemplate, row: &Row, cause: &Message) -> Result<Message, String> {
+/// `hops` goes into the path, since another broker's bridge may fetch the message without its stamp.
+fn message_of(
+    template: &PublishTemplate,
+    row: &Row,
+    cause: &Message,
+    hops: Option<u8>,
+) -> Result<Message, String> {
     let rendered = template.render(row).map_err(|error| error.to_string())?;
     let pairs = rendered.user_properties.iter().map(|(name, value)| (&**name, value.as_str()));
+    let path = hops.map(|hops| broker_bridge::with_hops(&rendered.payload, None, hops));
+    let pairs = path.iter().map(|path| (broker_bridge::PATH, path.as_str())).chain(pairs);
     let pairs: Vec<_> = pairs.chain(cause.publish().as_ref().and_then(loop_guard)).collect();
     let user_properties = UserProperties::from_pairs(&pairs);
     let publish = Publish {
