@@ -179,6 +179,7 @@ impl Metrics {
                 ("succeeded", sum(|r| r.tls_handshakes)),
                 ("resumed", sum(|r| r.tls_resumptions)),
                 ("failed", sum(|r| r.tls_handshakes_failed)),
+                ("abandoned", sum(|r| r.tls_handshakes_abandoned)),
             ],
         )?;
         page.family(

@@ -228,6 +228,11 @@ struct Counted {
 }
 
 impl ConnectionPermit {
+    /// What it is counted by.
+    pub(crate) const fn admission(&self) -> &Arc<Admission> {
+        &self.admission
+    }
+
     /// What its CONNECT is to be refused with.
     #[must_use]
     pub const fn refusal(&self) -> Option<ReasonCode> {

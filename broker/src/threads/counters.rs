@@ -16,6 +16,7 @@ pub struct WorkerCounters {
     sockets: AtomicU64,
     tls_handshakes: AtomicU64,
     tls_handshakes_failed: AtomicU64,
+    tls_handshakes_abandoned: AtomicU64,
     tls_resumptions: AtomicU64,
     handshakes_timed_out: AtomicU64,
     origins_refused: AtomicU64,
@@ -39,6 +40,8 @@ pub struct WorkerReading {
     pub tls_handshakes: u64,
     /// TLS handshakes that failed or took too long.
     pub tls_handshakes_failed: u64,
+    /// TLS handshakes whose client left while it waited for the broker, or found no room to wait.
+    pub tls_handshakes_abandoned: u64,
     /// Of the successful ones, those that resumed an earlier TLS session.
     pub tls_resumptions: u64,
     /// Handshakes, of whatever layer, that took longer than the connect timeout.
@@ -74,6 +77,7 @@ impl WorkerCounters {
             sockets: get(&self.sockets),
             tls_handshakes: get(&self.tls_handshakes),
             tls_handshakes_failed: get(&self.tls_handshakes_failed),
+            tls_handshakes_abandoned: get(&self.tls_handshakes_abandoned),
             tls_resumptions: get(&self.tls_resumptions),
             handshakes_timed_out: get(&self.handshakes_timed_out),
             origins_refused: get(&self.origins_refused),
@@ -92,7 +96,8 @@ impl WorkerCounters {
         self.sockets.load(Ordering::Relaxed)
     }
 
-    /// TLS handshakes whose next step waits for the worker's thread now.
+    /// TLS handshakes whose next step waits for the worker's thread now; of the new ones of one
+    /// address only a few count.
     #[must_use]
     pub fn handshakes_waiting(&self) -> u64 {
         self.handshakes_waiting.load(Ordering::Relaxed)
@@ -117,6 +122,10 @@ impl WorkerCounters {
 
     pub(crate) fn handshake_failed(&self) {
         self.tls_handshakes_failed.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn handshake_abandoned(&self) {
+        self.tls_handshakes_abandoned.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn handshake_timed_out(&self) {

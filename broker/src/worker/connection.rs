@@ -13,6 +13,7 @@ use super::socket::{Phase, Socket};
 use super::state::Worker;
 use super::tasks::contained;
 use super::transport::{Stream, Transport};
+use super::turns::{ClientTime, is_abandoned};
 use crate::threads::{AcceptedSocket, ConnectionPermit, ConnectionSlot, ListenerId};
 use crate::tls::tell_refused;
 
@@ -45,14 +46,15 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
     let (spawner, worker) = (worker, Rc::clone(worker));
     spawner.spawn("handshake", async move {
         let listener = &worker.shared.listeners[usize::from(id.0)];
-        let handshake = contained(shake_hands(&worker, stream, id, listener, &mut place));
+        let time = ClientTime::new(accepted);
+        let handshake = contained(shake_hands(&worker, stream, id, listener, &mut place, &time));
         let timeout = Duration::from_millis(worker.shared.engine.connect_timeout_millis);
-        match tokio::time::timeout(timeout.saturating_sub(accepted.elapsed()), handshake).await {
-            Ok(Ok((transport, origin, certificate))) => {
+        match time.within(timeout, handshake).await {
+            Some(Ok((transport, origin, certificate))) => {
                 let (listener, refusal) = (id.0, place.refusal());
                 let origin = ConnectionOrigin { listener, refusal, ..origin };
                 // What is left of the time is CONNECT's.
-                let since = worker.shared.clock.at(accepted);
+                let since = worker.shared.clock.at(accepted + time.waited());
                 let connection = worker.engine.borrow_mut().connection_opened(since, origin);
                 open(&worker, connection, id, transport, slot, place);
                 // CONNECT may have come already, but it is answered at the end of the pass.
@@ -60,12 +62,16 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
                     socket.certificate.set(certificate);
                 }
             }
-            Ok(Err(error)) => {
+            Some(Err(error)) if is_abandoned(&error, &time) => {
+                worker.handle.counters.handshake_abandoned();
+                tracing::debug!(?address, listener = listener.name, %error, "handshake abandoned");
+            }
+            Some(Err(error)) => {
                 let address = place.proxied().or(address);
                 worker.handle.counters.handshake_failed();
                 tell_refused(&listener.name, address, &error);
             }
-            Err(_) => {
+            None => {
                 let address = place.proxied().or(address);
                 worker.handle.counters.handshake_failed();
                 worker.handle.counters.handshake_timed_out();

@@ -1,16 +1,4 @@
-//! Handshakes: a proxy's header, TLS and WebSocket; of TLS's a few steps at a time.
-//!
-//! A step costs up to a millisecond of arithmetic. In a storm of connects they would otherwise
-//! fill the thread and starve the clients who are in. So after some steps sockets, messages of other
-//! threads and timers have their turn, and then the next steps, first come, first served. Waiting for
-//! a client costs nothing, so one that dawdles takes nobody's place.
-
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
-use std::future::{Future, poll_fn};
-use std::pin::pin;
-use std::rc::Rc;
-use std::task::{Poll, Waker};
+//! Handshakes: a proxy's header, TLS and WebSocket. Those of TLS take [turns](super::turns).
 
 use broker_config::{Listener, Protocol};
 use broker_core::engine::{ConnectionOrigin, Profile};
@@ -21,82 +9,17 @@ use tokio_tungstenite::tungstenite::http::header::{ORIGIN, SEC_WEBSOCKET_PROTOCO
 use tokio_tungstenite::tungstenite::http::{HeaderValue, StatusCode};
 
 use super::proxy_protocol::read_header;
-use super::signal::Signal;
 use super::state::Worker;
 use super::transport::{Stream, Transport, WebSocket};
+use super::turns::{ClientTime, Newcomer};
 use crate::threads::{ConnectionPermit, ListenerId};
 use crate::tls::{NothingCame, OutsideCertificate, username, valid_from};
 
-/// Handshake steps in one turn: what a message of a client who is in waits for at most.
-const STEPS_PER_TURN: u32 = 4;
+/// The first byte of a TLS handshake. Source: RFC 8446 section 5.1.
+const HANDSHAKE_RECORD: u8 = 22;
 
 /// WebSocket subprotocols, the one that is preferred first.
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
-
-/// What is left for this turn, and who waits for the next one.
-#[derive(Debug)]
-pub(super) struct Handshakes {
-    steps_left: Cell<u32>,
-    waiting: RefCell<VecDeque<Waker>>,
-    /// Somebody waits.
-    is_waited_for: Signal,
-}
-
-impl Default for Handshakes {
-    fn default() -> Self {
-        Self {
-            steps_left: Cell::new(STEPS_PER_TURN),
-            waiting: RefCell::default(),
-            is_waited_for: Signal::default(),
-        }
-    }
-}
-
-impl Handshakes {
-    /// Handshakes whose next step is this thread's to take.
-    fn waiting(&self) -> usize {
-        self.waiting.borrow().len()
-    }
-
-    /// Begins a new turn: as many go on as there are steps, those first who have waited longest.
-    fn begin_turn(&self) {
-        self.steps_left.set(STEPS_PER_TURN);
-        let mut waiting = self.waiting.borrow_mut();
-        let count = waiting.len().min(STEPS_PER_TURN as usize);
-        waiting.drain(..count).for_each(Waker::wake);
-    }
-
-    /// Drives `handshake`, a step at a time; `step_taken` sees to it that the pass ends.
-    async fn drive<T>(&self, handshake: impl Future<Output = T>, step_taken: impl Fn()) -> T {
-        let mut handshake = pin!(handshake);
-        poll_fn(|context| {
-            step_taken();
-            let Some(left) = self.steps_left.get().checked_sub(1) else {
-                self.waiting.borrow_mut().push_back(context.waker().clone());
-                self.is_waited_for.set();
-                return Poll::Pending;
-            };
-            self.steps_left.set(left);
-            handshake.as_mut().poll(context)
-        })
-        .await
-    }
-}
-
-/// Gives the handshakes that wait their turns, for as long as it is polled.
-pub(super) async fn run(worker: Rc<Worker>) {
-    let handshakes = &worker.handshakes;
-    loop {
-        handshakes.is_waited_for.wait().await;
-        while handshakes.waiting() > 0 {
-            worker.handle.counters.set_handshakes_waiting(handshakes.waiting());
-            // Back when nothing else is ready, and the system has been asked what is new.
-            tokio::task::yield_now().await;
-            handshakes.begin_turn();
-        }
-        worker.handle.counters.set_handshakes_waiting(0);
-    }
-}
 
 /// Shakes hands with a client that has just connected: the proxy's header, TLS and WebSocket, as
 /// far as the listener has them. Gives what the client's certificate says of it.
@@ -109,6 +32,7 @@ pub(super) async fn shake_hands(
     id: ListenerId,
     listener: &Listener,
     place: &mut ConnectionPermit,
+    time: &ClientTime,
 ) -> std::io::Result<(Transport, ConnectionOrigin, Option<Box<OutsideCertificate>>)> {
     // Nothing is set up for a client that says nothing.
     first_byte(&stream).await?;
@@ -125,11 +49,14 @@ pub(super) async fn shake_hands(
         let (stream, websocket) = upgrade(worker, stream, listener).await?;
         return Ok((Transport::new(stream, None, websocket), ConnectionOrigin::default(), None));
     }
+    let address = place.proxied().or_else(|| stream.address());
+    let who = Newcomer { address: address.map(|address| address.ip()), time };
+    worker.handshakes.begin(&who, place.admission(), left_after_hello(&stream)).await?;
     let asks = listener.client_certificates;
     let config = worker.shared.tls.listener(id.0, asks);
     let config = config.ok_or_else(|| std::io::Error::other("no trust anchors for clients"))?;
     let accept = TlsAcceptor::from(config).accept(stream);
-    let tls = worker.handshakes.drive(accept, || worker.flush.set()).await?;
+    let tls = worker.handshakes.drive(&who, accept, || worker.flush.set()).await?;
     let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
     let issuers = worker.shared.tls.issuers(id.0, chain)?;
     let resumed = tls.get_ref().1.handshake_kind() == Some(rustls::HandshakeKind::Resumed);
@@ -156,6 +83,19 @@ async fn first_byte(stream: &Stream) -> std::io::Result<()> {
             Ok(0) | Err(_) => Err(std::io::Error::other(NothingCame)),
         },
     }
+}
+
+/// Ready when a client has begun a TLS handshake and then closed, so that it can't finish it. One that has
+/// sent something else gets its turn, and the log says what was wrong.
+async fn left_after_hello(stream: &Stream) {
+    if let Stream::Tcp(tcp) = stream {
+        stream.closed().await;
+        let mut first = [0];
+        if !matches!(tcp.peek(&mut first).await, Ok(1..)) || first == [HANDSHAKE_RECORD] {
+            return;
+        }
+    }
+    std::future::pending().await
 }
 
 /// Answers a WebSocket's opening handshake, where the listener is for them.
@@ -215,36 +155,4 @@ fn choose_subprotocol(
     };
     response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(chosen));
     Ok(response)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_turn_takes_a_bounded_number_of_steps_and_the_next_one_goes_on_with_who_waited_longest() {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let local = tokio::task::LocalSet::new();
-        local.block_on(&runtime, async {
-            let handshakes = Rc::new(Handshakes::default());
-            let done = Rc::new(RefCell::new(Vec::new()));
-            let count = STEPS_PER_TURN * 2 + 1;
-            for number in 0..count {
-                let (handshakes, done) = (handshakes.clone(), done.clone());
-                tokio::task::spawn_local(async move {
-                    handshakes.drive(std::future::ready(()), || {}).await;
-                    done.borrow_mut().push(number);
-                });
-            }
-            for expected in [STEPS_PER_TURN, STEPS_PER_TURN * 2, count] {
-                while done.borrow().len() < expected as usize {
-                    tokio::task::yield_now().await;
-                }
-                tokio::task::yield_now().await;
-                assert_eq!(*done.borrow(), (0..expected).collect::<Vec<_>>());
-                assert_eq!(handshakes.waiting(), (count - expected) as usize);
-                handshakes.begin_turn();
-            }
-        });
-    }
 }

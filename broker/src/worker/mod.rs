@@ -27,6 +27,7 @@ mod state;
 mod tasks;
 mod timer;
 mod transport;
+mod turns;
 
 #[cfg(test)]
 mod authentication_test;
@@ -124,7 +125,7 @@ async fn run(
     worker.spawn_service("readers", readers::run(Rc::clone(&worker)));
     worker.spawn_service("flush", flush::run(Rc::clone(&worker)));
     worker.spawn_service("timer", timer::run(Rc::clone(&worker)));
-    worker.spawn_service("handshakes", handshake::run(Rc::clone(&worker)));
+    worker.spawn_service("handshakes", turns::run(Rc::clone(&worker)));
     worker.spawn_outboxes();
     tokio::select! {
         biased;

@@ -13,13 +13,13 @@ use super::WorkerShared;
 use super::authentication::Proofs;
 use super::drain::Pace;
 use super::enforce::Enforcing;
-use super::handshake::Handshakes;
 use super::outbox::Outbox;
 use super::readers::Woken;
 use super::signal::Signal;
 use super::socket::{Phase, Scratch, Socket};
 use super::tasks::Failure;
 use super::timer::Timer;
+use super::turns::Handshakes;
 use crate::threads::{InterestUpdateId, ListenerId, ToHub, ToWorker, WorkerHandle, WorkerId};
 
 /// One worker.

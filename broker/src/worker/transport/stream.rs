@@ -32,7 +32,7 @@ impl TryFrom<ClientSocket> for Stream {
 
 impl Stream {
     /// Where the other side is; `None` of a Unix socket, and where it is gone.
-    pub(super) fn address(&self) -> Option<SocketAddr> {
+    pub(in crate::worker) fn address(&self) -> Option<SocketAddr> {
         match self {
             Self::Tcp(tcp) => tcp.peer_addr().ok(),
             Self::Unix(_) => None,
@@ -68,6 +68,19 @@ impl Stream {
             Self::Tcp(tcp) => tcp.readable().await,
             Self::Unix(unix) => unix.readable().await,
         }
+    }
+
+    /// Waits until a client over TCP has closed its side, also while its bytes are unread. Only Linux
+    /// tells that; elsewhere it waits for ever.
+    pub(in crate::worker) async fn closed(&self) {
+        // Urgent data is not watched for, so the close is all that this interest hears of.
+        #[cfg(target_os = "linux")]
+        if let Self::Tcp(tcp) = self
+            && tcp.ready(tokio::io::Interest::PRIORITY).await.is_ok_and(|is| is.is_read_closed())
+        {
+            return;
+        }
+        std::future::pending().await
     }
 
     /// Has the kernel drop what the client has not taken when it takes nothing for so long. A Unix

@@ -1,0 +1,194 @@
+//! The order in which waiting handshakes go on. Pure.
+//!
+//! Those that have begun come first: work is in them, and their client's time runs. New ones go in
+//! rounds. A round has one handshake of each address, in the order of their arrival. So clients with
+//! addresses of their own are served as they came, and a crowd behind one address holds up nobody else.
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
+use std::net::{IpAddr, Ipv6Addr};
+
+/// Waiting handshakes of one worker, beyond which an address that has its share gets no more places.
+pub(super) const WAITING_MAX: usize = 16_384;
+
+/// New handshakes of one address that count as load. With more, one address could stop the listeners
+/// from accepting others. The shares of 32 workers are half of what stops them.
+pub(super) const SHARE: usize = 4;
+
+/// The round of handshakes that have begun.
+const BEGUN: u64 = 0;
+
+/// Where a client is: an IPv4 address, or the /64 of an IPv6 address, which one host may have for itself.
+/// `None`: on a Unix socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Site(Option<IpAddr>);
+
+impl Site {
+    pub(super) fn of(address: Option<IpAddr>) -> Self {
+        Self(address.map(|address| match address.to_canonical() {
+            IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() & (u128::MAX << 64)).into(),
+            v4 => v4,
+        }))
+    }
+}
+
+/// A place in the queue; lower ones go first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    round: u64,
+    arrival: u64,
+}
+
+/// The new handshakes of one site that wait.
+#[derive(Debug, Default)]
+struct Waiting {
+    count: usize,
+    last_round: u64,
+}
+
+/// Those who wait, each with a `T`.
+#[derive(Debug)]
+pub(super) struct Queue<T> {
+    places: BTreeMap<Place, (Option<Site>, T)>,
+    sites: HashMap<Site, Waiting>,
+    /// Of the new handshake that went on last.
+    round: u64,
+    arrivals: u64,
+    load: usize,
+}
+
+impl<T> Default for Queue<T> {
+    fn default() -> Self {
+        Self { places: BTreeMap::new(), sites: HashMap::new(), round: BEGUN, arrivals: 0, load: 0 }
+    }
+}
+
+impl<T> Queue<T> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.places.is_empty()
+    }
+
+    /// How many wait, with at most [`SHARE`] new ones of each site.
+    pub(super) const fn load(&self) -> usize {
+        self.load
+    }
+
+    /// Whether a handshake that has begun waits.
+    pub(super) fn has_begun(&self) -> bool {
+        self.places.first_key_value().is_some_and(|(place, _)| place.round == BEGUN)
+    }
+
+    /// Adds a new handshake of a site or, without a site, one that has begun. `None`: there is no room.
+    pub(super) fn push(&mut self, site: Option<Site>, value: T) -> Option<Place> {
+        let (mut round, mut is_load) = (BEGUN, true);
+        if let Some(site) = site {
+            let waiting = self.sites.entry(site).or_default();
+            is_load = waiting.count < SHARE;
+            if !is_load && self.places.len() >= WAITING_MAX {
+                return None;
+            }
+            round = waiting.last_round.max(self.round) + 1;
+            *waiting = Waiting { count: waiting.count + 1, last_round: round };
+        }
+        self.load += usize::from(is_load);
+        self.arrivals += 1;
+        let place = Place { round, arrival: self.arrivals };
+        self.places.insert(place, (site, value));
+        Some(place)
+    }
+
+    /// Takes out who is next; a new handshake only if `may_begin`.
+    pub(super) fn pop(&mut self, may_begin: bool) -> Option<T> {
+        let place = *self.places.first_key_value()?.0;
+        if place.round != BEGUN && !may_begin {
+            return None;
+        }
+        self.round = self.round.max(place.round);
+        self.remove(place)
+    }
+
+    /// `None`: it is taken out already.
+    pub(super) fn get_mut(&mut self, place: Place) -> Option<&mut T> {
+        self.places.get_mut(&place).map(|(_, value)| value)
+    }
+
+    pub(super) fn remove(&mut self, place: Place) -> Option<T> {
+        let (site, value) = self.places.remove(&place)?;
+        let mut was_load = true;
+        if let Some(site) = site
+            && let Entry::Occupied(mut waiting) = self.sites.entry(site)
+        {
+            waiting.get_mut().count -= 1;
+            was_load = waiting.get().count < SHARE;
+            if waiting.get().count == 0 {
+                waiting.remove();
+            }
+        }
+        self.load -= usize::from(was_load);
+        if self.places.is_empty() {
+            // A storm leaves no memory behind.
+            self.sites.shrink_to(SHARE);
+        }
+        Some(value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn site(address: &str) -> Option<Site> {
+        Some(Site::of(Some(address.parse().unwrap())))
+    }
+
+    fn all<T>(queue: &mut Queue<T>) -> Vec<T> {
+        std::iter::from_fn(|| queue.pop(true)).collect()
+    }
+
+    #[test]
+    fn begun_handshakes_go_first_and_new_ones_as_they_came() {
+        let mut queue = Queue::default();
+        for (site, name) in
+            [(site("10.0.0.2"), "a"), (None, "b"), (site("10.0.0.1"), "c"), (None, "d")]
+        {
+            queue.push(site, name);
+        }
+        assert_eq!([(); 3].map(|()| queue.pop(false)), [Some("b"), Some("d"), None]);
+        assert_eq!(all(&mut queue), ["a", "c"]);
+        assert_eq!(queue.load(), 0);
+    }
+
+    #[test]
+    fn a_crowd_behind_one_address_holds_up_nobody_and_is_not_starved() {
+        let mut queue = Queue::default();
+        for number in 0..1_000 {
+            queue.push(site("10.0.0.1"), number);
+        }
+        assert_eq!(queue.load(), SHARE, "the listeners go on accepting");
+        assert_eq!(queue.pop(true), Some(0));
+        for number in 1..100 {
+            queue.push(site(&format!("10.0.1.{number}")), -number);
+            assert_eq!([queue.pop(true), queue.pop(true)], [Some(number), Some(-number)]);
+        }
+        assert_eq!(all(&mut queue), (100..1_000).collect::<Vec<_>>());
+        assert!(queue.load() == 0 && queue.sites.is_empty());
+    }
+
+    #[test]
+    fn a_full_queue_turns_away_only_an_address_that_has_its_share() {
+        let mut queue = Queue::default();
+        let places: Vec<_> = std::iter::from_fn(|| queue.push(site("10.0.0.1"), ())).collect();
+        assert_eq!(places.len(), WAITING_MAX);
+        assert!(queue.push(site("10.0.0.2"), ()).is_some() && queue.push(None, ()).is_some());
+        places.into_iter().for_each(|place| queue.remove(place).unwrap());
+        assert_eq!(queue.load(), 2);
+    }
+
+    #[test]
+    fn one_host_is_one_site_whatever_addresses_it_takes() {
+        assert_eq!(site("2001:db8::1"), site("2001:db8::ffff:2"));
+        assert_ne!(site("2001:db8::1"), site("2001:db8:0:1::1"));
+        assert_eq!(site("::ffff:10.0.0.1"), site("10.0.0.1"));
+        assert_ne!(site("::ffff:10.0.0.1"), site("::ffff:10.0.0.2"));
+    }
+}
