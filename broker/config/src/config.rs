@@ -129,6 +129,8 @@ pub struct TlsPaths {
     pub tls13_only: bool,
     /// Clients' certificates are taken whatever their dates.
     pub client_dates_ignored: bool,
+    /// More chains, for MQTT clients that ask for certain server names.
+    pub named_certificates: Vec<crate::NamedCertificate>,
 }
 
 /// PEM files that only a member of a cluster has.

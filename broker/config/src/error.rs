@@ -77,6 +77,9 @@ pub enum ConfigError {
     /// What a listener has for itself.
     #[error(transparent)]
     Listener(#[from] ListenerError),
+    /// A name that a certificate is shown for.
+    #[error(transparent)]
+    ServerName(#[from] crate::ServerNameError),
     /// A name that is no DNS label.
     #[error("{key} is {value:?}: use 1 to 63 lower-case letters, digits and \"-\" between them")]
     Name {

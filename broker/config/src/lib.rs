@@ -15,6 +15,7 @@ mod integration;
 mod limits;
 mod listener;
 mod name;
+mod named_certificate;
 mod parse;
 mod raw;
 mod raw_discovery;
@@ -66,6 +67,7 @@ pub use listener::{
     ListenerMqtt, ListenerPolicy, Protocol, ProtocolVersion,
 };
 pub use name::{ORDINAL_PLACEHOLDER, nearest, ordinal_of};
+pub use named_certificate::{NamedCertificate, ServerNameError};
 pub use parse::OVERRIDES;
 pub use raw::{
     RawAdmin, RawCluster, RawConfig, RawLimits, RawMqtt, RawPeers, RawPolicy, RawRetained,

@@ -191,6 +191,9 @@ pub struct RawTls {
     /// that can't be given new ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub client_dates_ignored: bool,
+    /// More chains, for MQTT clients that ask for certain server names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub named_certificates: Vec<crate::NamedCertificate>,
 }
 
 /// `[policy]` and `[listeners.policy]`: files that HUP reads again.

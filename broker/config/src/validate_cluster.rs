@@ -83,7 +83,7 @@ fn pem(key: &str, path: Option<PathBuf>) -> Result<PathBuf, ConfigError> {
 /// The files of the listeners; `None` when none is named and none is needed.
 pub(crate) fn tls(raw: RawTls, is_needed: bool) -> Result<Option<TlsPaths>, ConfigError> {
     let is_named = raw.server_certificate.is_some() || raw.server_key.is_some();
-    if !is_needed && !is_named {
+    if !is_needed && !is_named && raw.named_certificates.is_empty() {
         return Ok(None);
     }
     tls_at("tls", raw).map(Some)
@@ -108,6 +108,7 @@ pub(crate) fn tls_at(key: &str, raw: RawTls) -> Result<TlsPaths, ConfigError> {
         server_issuers: raw.server_issuers,
         tls13_only: raw.tls13_only,
         client_dates_ignored: raw.client_dates_ignored,
+        named_certificates: crate::named_certificate::validate(key, raw.named_certificates)?,
     })
 }
 

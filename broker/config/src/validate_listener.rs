@@ -227,6 +227,7 @@ fn own_tls(raw: &RawListener) -> Result<Option<TlsPaths>, ConfigError> {
         server_issuers: tls.server_issuers.clone(),
         tls13_only: tls.tls13_only,
         client_dates_ignored: tls.client_dates_ignored,
+        named_certificates: tls.named_certificates.clone(),
         ..RawTls::default()
     };
     validate_cluster::tls_at(&format!("listeners[{name}].tls"), paths).map(Some)

@@ -189,7 +189,8 @@ fn tell_unreadable(config: &Config, user: &str) {
 fn read_again(config: &Config) -> Vec<&PathBuf> {
     fn of_tls(files: &TlsPaths) -> impl Iterator<Item = &PathBuf> {
         let own = [&files.server_certificate, &files.server_key].into_iter();
-        own.chain(&files.client_ca).chain(&files.client_crl)
+        let named = files.named_certificates.iter().flat_map(|n| [&n.certificate, &n.key]);
+        own.chain(&files.client_ca).chain(&files.client_crl).chain(named)
     }
     let own = config.listeners.iter().filter_map(|listener| listener.policy.as_ref());
     let policies = config.policy.iter().chain(own.map(|own| &own.paths));

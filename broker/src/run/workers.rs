@@ -46,6 +46,7 @@ pub(super) fn shared(
         .map(Arc::new)
         .map_err(|source| StartError::Thread { name: "password", source })?;
     let logins = Arc::new(Logins::start(config, clock, &passwords, meta.feature_level())?);
+    tls.share_tickets(meta.secret());
     // A statement of its own: while it is borrowed the state machine can't announce another policy,
     // and `retained` would wait for the state machine: for ever.
     let policy = meta.policy().borrow().policy.clone();

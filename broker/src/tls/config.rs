@@ -1,17 +1,18 @@
-//! rustls configurations from certificates, keys and anchors. Pure, but for the key of tickets.
+//! rustls configurations from certificates, keys and anchors. Pure.
 
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, ProducesTickets};
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::sign::CertifiedKey;
 use rustls::{Error, InconsistentKeys, ServerConfig, SupportedProtocolVersion};
 
-use super::error::TlsError;
 use super::facts::Facts;
 use super::key::{USABLE, unusable_key};
+use super::shown::Shown;
+use super::tickets::{Audience, Ticketer};
 
 /// Session tickets sent after a full handshake: a device reconnects once at a time.
 const TICKETS_PER_HANDSHAKE: usize = 1;
@@ -21,19 +22,12 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// A new key for session tickets; it changes itself every six hours.
-pub(super) fn new_ticketer() -> Result<Arc<dyn ProducesTickets>, TlsError> {
-    rustls::crypto::ring::Ticketer::new().map_err(|e| TlsError::Tickets { reason: e.to_string() })
-}
-
 /// What a server shows, and whom it asks.
 pub(super) struct ServerParts<'a> {
-    pub(super) identity: &'a CertifiedKey,
+    pub(super) shown: &'a Shown,
     /// `None`: it asks for no certificate.
     pub(super) verifier: Option<Arc<dyn ClientCertVerifier>>,
-    /// Key of session tickets. A ticket carries the client's certificate past verification, so
-    /// it must not be shared between servers that ask differently or trust others.
-    pub(super) ticketer: Arc<dyn ProducesTickets>,
+    pub(super) audience: Audience,
     pub(super) alpn: &'a [&'a [u8]],
     pub(super) versions: &'a [&'static SupportedProtocolVersion],
 }
@@ -43,13 +37,14 @@ pub(super) fn server_config(parts: ServerParts<'_>) -> Result<Arc<ServerConfig>,
     let builder = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(parts.versions)
         .map_err(|e| e.to_string())?;
-    let builder = match parts.verifier {
+    let ServerParts { shown, verifier, audience, .. } = parts;
+    let builder = match verifier.clone() {
         None => builder.with_no_client_auth(),
         Some(verifier) => builder.with_client_cert_verifier(verifier),
     };
-    let identity = SingleCertAndKey::from(parts.identity.clone());
-    let mut config = builder.with_cert_resolver(Arc::new(identity));
-    config.ticketer = parts.ticketer;
+    let mut config = builder.with_cert_resolver(shown.resolver(audience != Audience::Admin));
+    config.time_provider = Arc::clone(&shown.surroundings.clock);
+    config.ticketer = Arc::new(Ticketer { keys: Arc::clone(&shown.tickets), audience, verifier });
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = TICKETS_PER_HANDSHAKE;
     config.alpn_protocols = parts.alpn.iter().map(|name| name.to_vec()).collect();
@@ -86,6 +81,8 @@ pub(super) fn certified_key(
              behind it",
             at + 1
         )),
-        None => Err("the key is that of another certificate".to_owned()),
+        None => Err("the key is that of another certificate: write the certificate together with the key that \
+             it was issued for"
+            .to_owned()),
     }
 }

@@ -42,6 +42,14 @@ pub enum TlsError {
         /// What rustls said.
         reason: String,
     },
+    /// A certificate can be read, but those who are shown it would refuse it.
+    #[error("the certificate in {} {reason}", path.display())]
+    Unfit {
+        /// The file.
+        path: PathBuf,
+        /// Why, and what to do.
+        reason: String,
+    },
     /// The trust anchors make no verifier.
     #[error("{} can't be used to verify certificates: {reason}", path.display())]
     Anchor {

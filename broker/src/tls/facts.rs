@@ -58,14 +58,6 @@ impl Facts {
         self.subject == self.issuer
     }
 
-    /// Why it does not hold now, in words that follow its name.
-    pub(super) fn out_of_date(&self, now: i64) -> Option<String> {
-        if self.not_after < now {
-            return Some(format!("is out of date since {}", date(self.not_after)));
-        }
-        (self.not_before > now).then(|| format!("is valid from {} on", date(self.not_before)))
-    }
-
     pub(super) fn is_valid_at(&self, seconds: i64) -> bool {
         (self.not_before..=self.not_after).contains(&seconds)
     }

@@ -82,7 +82,8 @@ impl TlsFiles {
 pub(super) fn paths_of(files: &TlsPaths) -> impl Iterator<Item = &PathBuf> {
     let own = [&files.server_certificate, &files.server_key].into_iter();
     let trusted = files.client_ca.iter().chain(&files.client_ca_folder).chain(&files.client_crl);
-    own.chain(trusted).chain(&files.server_issuers)
+    let named = files.named_certificates.iter().flat_map(|named| [&named.certificate, &named.key]);
+    own.chain(trusted).chain(&files.server_issuers).chain(named)
 }
 
 /// Reads a PEM file, which may hold a key.

@@ -39,6 +39,7 @@ impl Files {
             server_issuers: Vec::new(),
             tls13_only: false,
             client_dates_ignored: false,
+            named_certificates: Vec::new(),
         }
     }
 
@@ -169,7 +170,9 @@ fn a_chain_is_completed_from_files_and_folders_without_the_root() {
     let shown = |certificate: &str, issuers: &[&str]| {
         let issuers = issuers.iter().map(|name| files.path(name)).collect();
         let paths = TlsPaths { server_issuers: issuers, ..files.paths(certificate, "server.key") };
-        super::read::read_identity(&paths).unwrap().cert
+        let reading = super::shown::Reading::new(&paths, jiff::Timestamp::now().as_second());
+        let pair = reading.pair(&paths.server_certificate, &paths.server_key, None).unwrap();
+        pair.certified.cert.clone()
     };
     for issuers in [&["all.crt"][..], &["folder"], &["one.crt", "two.crt"]] {
         for certificate in ["server.crt", "half.crt"] {

@@ -20,8 +20,13 @@ mod peer;
 mod pem;
 mod read;
 mod refusal;
+mod resolver;
+mod shown;
 mod signature;
+mod standing;
 mod store;
+mod surroundings;
+mod tickets;
 mod watch;
 
 #[cfg(test)]

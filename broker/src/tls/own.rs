@@ -9,8 +9,10 @@ use broker_config::TlsPaths;
 use super::error::TlsError;
 use super::files::{FilesMark, paths_of};
 use super::outside::OutsideCa;
-use super::read::{ListenerTls, Serves, Ticketers, Trust, read_server};
+use super::read::{ListenerTls, Serves, read_server};
+use super::shown::Shown;
 use super::store::report;
+use super::surroundings::Surroundings;
 use crate::sync::lock;
 
 /// What is in use of them.
@@ -25,31 +27,27 @@ pub(super) struct OwnTls {
 struct State {
     mark: FilesMark,
     error: Option<ReloadError>,
-    trust: Trust,
-    ticketers: Arc<Ticketers>,
+    shown: Shown,
 }
 
 impl OwnTls {
-    /// `is_alone`: the broker is no member of a cluster.
     pub(super) fn load(
         listener: u8,
         files: TlsPaths,
-        is_alone: bool,
+        surroundings: &Surroundings,
         outside: &[Arc<OutsideCa>],
     ) -> Result<Self, TlsError> {
         let mark = FilesMark::of(paths_of(&files));
-        let server = read_server(&files, serves(is_alone), outside, None)?;
+        let is_alone = surroundings.is_alone;
+        let (shown, error) = Shown::load(&files, surroundings)?;
+        let server = read_server(&files, serves(is_alone), outside, &shown)?;
+        let error = error.map(|error| report("listener", &error));
         Ok(Self {
             listener,
             files,
             is_alone,
             in_use: ArcSwap::from_pointee(server.listeners),
-            state: Mutex::new(State {
-                mark,
-                error: None,
-                trust: server.trust,
-                ticketers: server.ticketers,
-            }),
+            state: Mutex::new(State { mark, error, shown }),
         })
     }
 
@@ -61,10 +59,11 @@ impl OwnTls {
         lock(&self.state).error.clone()
     }
 
-    /// How the files are now, and whether they are others than were last read.
+    /// How the files are now, and whether they are to be read again.
     pub(super) fn look(&self) -> (FilesMark, bool) {
         let mark = FilesMark::of(paths_of(&self.files));
-        let is_new = mark != lock(&self.state).mark;
+        let state = lock(&self.state);
+        let is_new = mark != state.mark || state.shown.is_due();
         (mark, is_new)
     }
 
@@ -72,24 +71,22 @@ impl OwnTls {
     pub(super) fn reload(&self, force: bool, outside: &[Arc<OutsideCa>]) {
         let mark = FilesMark::of(paths_of(&self.files));
         let mut state = lock(&self.state);
-        if !force && mark == state.mark {
+        if !force && mark == state.mark && !state.shown.is_due() {
             return;
         }
         state.mark = mark;
-        let before = Some((&state.ticketers, &state.trust));
-        match read_server(&self.files, serves(self.is_alone), outside, before) {
-            Ok(server) => {
-                tracing::info!(
-                    listener = self.listener,
-                    fingerprint = server.served.fingerprint,
-                    not_after = server.served.not_after,
-                    "a listener's own certificate and trust anchors are in use"
-                );
-                self.in_use.store(Arc::new(server.listeners));
-                (state.trust, state.ticketers) = (server.trust, server.ticketers);
-                state.error = None;
-            }
-            Err(error) => state.error = Some(report("listener", &error)),
+        let shown = state.shown.reload(&self.files);
+        let trusted = read_server(&self.files, serves(self.is_alone), outside, &state.shown);
+        let trusted = trusted.map(|server| self.in_use.store(Arc::new(server.listeners)));
+        let errors = [shown, trusted].map(|read| read.err().map(|e| report("listener", &e)));
+        state.error = errors.into_iter().flatten().next();
+        if state.error.is_none() {
+            tracing::info!(
+                listener = self.listener,
+                fingerprint = state.shown.served().fingerprint,
+                not_after = state.shown.served().not_after,
+                "a listener's own certificate and trust anchors are in use"
+            );
         }
     }
 }

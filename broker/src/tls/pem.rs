@@ -64,7 +64,7 @@ fn with_settings(
 ) -> Result<Vec<(CertificateDer<'static>, bool)>, TlsError> {
     let text = with_usual_labels(pem);
     let ders: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    let ders = ders.map_err(|error| unusable(path, what, error.to_string()))?;
+    let ders = ders.map_err(|error| unusable(path, what, broken(&error)))?;
     match ders.is_empty() {
         true => Err(unusable(path, what, instead(path, what, pem))),
         false => Ok(ders.into_iter().map(without_settings).collect()),
@@ -115,7 +115,7 @@ pub(super) fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'stat
     }
     PrivateKeyDer::from_pem_slice(pem).map_err(|error| match error {
         rustls::pki_types::pem::Error::NoItemsFound => unusable(path, KEY, instead(path, KEY, pem)),
-        other => unusable(path, KEY, other.to_string()),
+        other => unusable(path, KEY, broken(&other)),
     })
 }
 
@@ -145,6 +145,19 @@ fn unusable(path: &Path, what: &'static str, reason: String) -> TlsError {
     TlsError::Pem { path: path.to_owned(), what, reason }
 }
 
+/// What is wrong with a PEM text that the parser gives up on, and what to do.
+fn broken(error: &rustls::pki_types::pem::Error) -> String {
+    use rustls::pki_types::pem::Error::{IllegalSectionStart, MissingSectionEnd};
+    match error {
+        MissingSectionEnd { .. } | IllegalSectionStart { .. } => {
+            "it is half written, as a -----BEGIN or -----END line is cut off or missing: write the \
+             whole file again"
+                .to_owned()
+        }
+        other => format!("it is damaged ({other}): write the whole file again"),
+    }
+}
+
 fn contains(pem: &[u8], text: &str) -> bool {
     pem.windows(text.len()).any(|part| part == text.as_bytes())
 }
@@ -159,7 +172,7 @@ fn beside(path: &Path, kind: &str) -> String {
 /// What a file has that does not have `what`, and what to do.
 fn instead(path: &Path, what: &'static str, pem: &[u8]) -> String {
     if pem.trim_ascii().is_empty() {
-        return "it is empty".to_owned();
+        return "it is empty: write the whole file again".to_owned();
     }
     let labels = labels(pem);
     let has = |kind: &str| labels.iter().any(|label| label.ends_with(kind));

@@ -2,22 +2,17 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use broker_admin_api::ServedCertificate;
 use broker_config::{ClientCertificates, PeerTlsPaths, TlsPaths};
 use broker_policy::Digest;
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
-use rustls::server::ProducesTickets;
-use rustls::sign::CertifiedKey;
 
 use super::authorities::Authorities;
-use super::chain::complete;
 use super::clients::Trusted;
-use super::config::{ServerParts, certified_key, new_ticketer, server_config};
+use super::config::{ServerParts, server_config};
 use super::error::TlsError;
-use super::facts::Facts;
 use super::files::read;
 use super::identity::not_after;
 use super::key::unusable_key;
@@ -25,7 +20,9 @@ use super::outside::OutsideCa;
 use super::peer::{PeerTls, PeerTlsError};
 use super::pem::{anchors, authorities, certificates, private_key, revocation_lists};
 use super::refusal::name_of;
-use crate::telemetry::Chain;
+use super::shown::Shown;
+use super::standing::Standing;
+use super::tickets::Audience;
 
 /// The configuration of MQTT listeners, one for each way to ask for client certificates.
 #[derive(Debug, Default)]
@@ -67,33 +64,12 @@ impl ListenerTls {
     }
 }
 
-/// Keys of session tickets, one for each configuration that must not take another's tickets.
-pub(super) struct Ticketers {
-    none: Arc<dyn ProducesTickets>,
-    optional: Arc<dyn ProducesTickets>,
-    required: Arc<dyn ProducesTickets>,
-    admin: Arc<dyn ProducesTickets>,
-}
-
-impl Ticketers {
-    fn new() -> Result<Self, TlsError> {
-        Ok(Self {
-            none: new_ticketer()?,
-            optional: new_ticketer()?,
-            required: new_ticketer()?,
-            admin: new_ticketer()?,
-        })
-    }
-}
-
-/// One consistent reading of the server files.
+/// One consistent reading of the files that say whom a server trusts.
 pub(super) struct ServerSide {
     pub(super) listeners: ListenerTls,
     /// `None`: there is no admin API.
     pub(super) admin: Option<Arc<ServerConfig>>,
-    pub(super) served: ServedCertificate,
     pub(super) trust: Trust,
-    pub(super) ticketers: Arc<Ticketers>,
 }
 
 /// One consistent reading of the peer files.
@@ -101,9 +77,13 @@ pub(super) struct PeerSide {
     pub(super) tls: PeerTls,
     pub(super) served: ServedCertificate,
     pub(super) trust_digest: String,
+    pub(super) standing: Standing,
 }
 
-fn served(path: &Path, leaf: &CertificateDer<'_>) -> Result<ServedCertificate, TlsError> {
+pub(super) fn served(
+    path: &Path,
+    leaf: &CertificateDer<'_>,
+) -> Result<ServedCertificate, TlsError> {
     let not_after = not_after(leaf).ok_or_else(|| TlsError::Pem {
         path: path.to_owned(),
         what: "certificate",
@@ -116,7 +96,6 @@ fn served(path: &Path, leaf: &CertificateDer<'_>) -> Result<ServedCertificate, T
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Trust {
     pub(super) client: Option<String>,
-    revoked: Option<String>,
     pub(super) admin: Option<String>,
 }
 
@@ -130,15 +109,13 @@ pub(super) enum Serves<'a> {
     Member { admin_ca: Option<&'a PathBuf> },
 }
 
-/// Reads the files of listeners. `before`: of the reading before; tickets outlive a reload only where
-/// nobody new is distrusted.
+/// Reads whom listeners trust, and builds their configurations, which show the chains of `shown`.
 pub(super) fn read_server(
     files: &TlsPaths,
     serves: Serves<'_>,
     outside: &[Arc<OutsideCa>],
-    before: Option<(&Arc<Ticketers>, &Trust)>,
+    shown: &Shown,
 ) -> Result<ServerSide, TlsError> {
-    let identity = read_identity(files)?;
     let clients = read_clients(files)?;
     let revoked = files.client_crl.as_ref().map(|path| Ok((path, read(path)?))).transpose()?;
     let admin = match serves {
@@ -147,25 +124,19 @@ pub(super) fn read_server(
     };
     let trust = Trust {
         client: clients.as_ref().map(|clients| Digest::of(&clients.text).to_string()),
-        revoked: revoked.as_ref().map(|(_, pem)| Digest::of(pem).to_string()),
         admin: admin.as_ref().map(|(_, pem)| Digest::of(pem).to_string()),
-    };
-    let ticketers = match before {
-        Some((ticketers, before)) if *before == trust => Arc::clone(ticketers),
-        _ => Arc::new(Ticketers::new()?),
     };
     let lists = match &revoked {
         None => Vec::new(),
         Some((path, pem)) => revocation_lists(path, pem)?,
     };
-    let build = |verifier, ticketer, alpn: &[&[u8]]| {
-        let ticketer = Arc::clone(ticketer);
+    let build = |verifier, audience, alpn: &[&[u8]]| {
         let is_for_mqtt = alpn.is_empty();
         let versions = match files.tls13_only && is_for_mqtt {
             true => &[&rustls::version::TLS13][..],
             false => rustls::DEFAULT_VERSIONS,
         };
-        let parts = ServerParts { identity: &identity, verifier, ticketer, alpn, versions };
+        let parts = ServerParts { shown, verifier, audience, alpn, versions };
         server_config(parts).map_err(|reason| pair_error(files, reason))
     };
     let asking = match clients {
@@ -175,10 +146,10 @@ pub(super) fn read_server(
             let trusted = own.transpose()?.unwrap_or_default();
             let trusted = trusted.whatever_their_dates(files.client_dates_ignored);
             let asking =
-                |asks, ticketer| build(Some(trusted.verifier(asks, outside)), ticketer, &[]);
+                |asks, audience| build(Some(trusted.verifier(asks, outside)), audience, &[]);
             Some(Asking {
-                optional: asking(ClientCertificates::Optional, &ticketers.optional)?,
-                required: asking(ClientCertificates::Required, &ticketers.required)?,
+                optional: asking(ClientCertificates::Optional, Audience::AsksOptionally)?,
+                required: asking(ClientCertificates::Required, Audience::Requires)?,
                 trusted,
             })
         }
@@ -190,15 +161,13 @@ pub(super) fn read_server(
             let trusted =
                 trusted.map_err(|reason| TlsError::Anchor { path: path.clone(), reason })?;
             let verifier = trusted.verifier(ClientCertificates::Optional, &[]);
-            Some(build(Some(verifier), &ticketers.admin, &[b"http/1.1"])?)
+            Some(build(Some(verifier), Audience::Admin, &[b"http/1.1"])?)
         }
     };
     Ok(ServerSide {
-        listeners: ListenerTls { none: Some(build(None, &ticketers.none, &[])?), asking },
+        listeners: ListenerTls { none: Some(build(None, Audience::AsksNobody, &[])?), asking },
         admin,
-        served: served(&files.server_certificate, &identity.cert[0])?,
         trust,
-        ticketers,
     })
 }
 
@@ -208,27 +177,6 @@ fn pair_error(files: &TlsPaths, reason: String) -> TlsError {
         key: files.server_key.clone(),
         reason,
     }
-}
-
-/// What a listener shows, with the intermediates that its own file leaves out.
-pub(super) fn read_identity(files: &TlsPaths) -> Result<CertifiedKey, TlsError> {
-    let mut chain = certificates(&files.server_certificate, &read(&files.server_certificate)?)?;
-    let key = private_key(&files.server_key, &read(&files.server_key)?)?;
-    let mut issuers = Authorities::default();
-    for path in &files.server_issuers {
-        if let Err(error) = issuers.add(path) {
-            let error = Chain(&error).to_string();
-            tracing::warn!(error, "nothing of it can complete the chain that a listener shows");
-        }
-    }
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let now = i64::try_from(now).unwrap_or(i64::MAX);
-    complete(&mut chain, &issuers.certificates, now);
-    if let Some(reason) = Facts::of(&chain[0]).and_then(|facts| facts.out_of_date(now)) {
-        let file = files.server_certificate.display();
-        tracing::warn!(%file, "a listener's certificate {reason}: clients refuse it until it is renewed");
-    }
-    certified_key(chain, key).map_err(|reason| pair_error(files, reason))
 }
 
 /// The authorities of clients' certificates.
@@ -268,13 +216,16 @@ pub(super) fn read_peer(paths: &PeerTlsPaths) -> Result<PeerSide, TlsError> {
     let key = private_key(&paths.key, &key_pem)?;
     let trusted = anchors(&paths.ca, &trust_pem)?;
     let served = served(&paths.certificate, &chain[0])?;
+    let standing = Standing::of_peer(&chain, &authorities(&paths.ca, &trust_pem)?, &paths.ca);
     let tls = PeerTls::new(chain, key, trusted).map_err(|error| match error {
         PeerTlsError::Pair { reason } => TlsError::Pair {
             certificate: paths.certificate.clone(),
             key: paths.key.clone(),
-            reason,
+            reason: format!(
+                "{reason}: write the certificate together with the key that it was issued for"
+            ),
         },
         PeerTlsError::Anchors { reason } => TlsError::Anchor { path: paths.ca.clone(), reason },
     })?;
-    Ok(PeerSide { tls, served, trust_digest: Digest::of(&trust_pem).to_string() })
+    Ok(PeerSide { tls, served, trust_digest: Digest::of(&trust_pem).to_string(), standing })
 }

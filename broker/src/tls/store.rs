@@ -6,15 +6,20 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use broker_admin_api::{CertificateStatus, ReloadError};
 use broker_config::ClientCertificates;
+use broker_core::cluster_state::SharedSecret;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
+use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 
 use super::error::TlsError;
 use super::files::{FilesMark, TlsFiles};
 use super::outside::{Issuers, OutsideCa};
 use super::own::OwnTls;
 use super::peer::PeerTls;
-use super::read::{ListenerTls, Ticketers, Trust, read_peer, read_server};
+use super::read::{ListenerTls, read_peer, read_server};
+use super::shown::Shown;
+use super::standing::Standing;
+use super::surroundings::Surroundings;
 use crate::sync::lock;
 use crate::telemetry::Chain;
 
@@ -28,6 +33,7 @@ pub struct TlsStore {
     outside: Vec<Arc<OutsideCa>>,
     admin: ArcSwapOption<ServerConfig>,
     peer: Option<Arc<ArcSwap<PeerTls>>>,
+    surroundings: Surroundings,
     state: Mutex<State>,
 }
 
@@ -38,7 +44,23 @@ struct State {
     server_mark: FilesMark,
     peer_mark: FilesMark,
     /// `None`: no listener has TLS of these files.
-    ticketers: Option<(Arc<Ticketers>, Trust)>,
+    shown: Option<Shown>,
+    /// Of the peer certificate in use.
+    peer_standing: Option<Standing>,
+    /// Of one that was refused. Time may change the verdict.
+    peer_refused: Option<Standing>,
+}
+
+impl State {
+    /// Whether a server's certificate that was refused would be taken now.
+    fn is_server_due(&self) -> bool {
+        self.shown.as_ref().is_some_and(Shown::is_due)
+    }
+
+    fn is_peer_due(&self, now: i64) -> bool {
+        let both = self.peer_refused.as_ref().zip(self.peer_standing.as_ref());
+        both.is_some_and(|(new, old)| new.replaces(old, now))
+    }
 }
 
 /// States of all files, to be compared with later ones.
@@ -61,38 +83,51 @@ impl TlsStore {
     /// # Errors
     /// The first file that is missing, unreadable or does not fit the others.
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
+        Self::load_with_clock(files, Arc::new(DefaultTimeProvider))
+    }
+
+    /// Reads all files. Handshakes of clients, their tickets and reloads go by `clock`.
+    ///
+    /// # Errors
+    /// As [`TlsStore::load`].
+    pub fn load_with_clock(
+        files: TlsFiles,
+        clock: Arc<dyn TimeProvider>,
+    ) -> Result<Self, TlsError> {
         // Marks are taken before reading: a change in between is seen as one, never missed.
         let (server_mark, peer_mark) = (files.server_mark(), files.peer_mark());
         let is_alone = files.cluster.is_none();
         let outside = files.outside.iter().map(|files| OutsideCa::load(files.clone(), is_alone));
         let outside = outside.collect::<Result<Vec<_>, _>>()?;
-        let server = match &files.server {
+        let surroundings = Surroundings { clock, is_alone, secret: Arc::default() };
+        let shown = files.server.as_ref().map(|server| Shown::load(server, &surroundings));
+        let (shown, server_error) = shown.transpose()?.unzip();
+        let server = match files.server.as_ref().zip(shown.as_ref()) {
             None => None,
-            Some(server) => Some(read_server(server, files.serves(), &outside, None)?),
+            Some((server, shown)) => Some(read_server(server, files.serves(), &outside, shown)?),
         };
         let peer = match &files.cluster {
             None => None,
             Some(cluster) => Some(read_peer(&cluster.peer)?),
         };
+        let peer_standing = peer.as_ref().map(|peer| peer.standing.clone());
         let (peer, peer_status) = peer.map(|p| (p.tls, (p.served, p.trust_digest))).unzip();
         let (peer_served, peer_trust_digest) = peer_status.unzip();
-        let (listeners, admin, mut status, ticketers) = match server {
-            None => (ListenerTls::default(), None, CertificateStatus::default(), None),
+        let (listeners, admin, mut status) = match server {
+            None => (ListenerTls::default(), None, CertificateStatus::default()),
             Some(server) => {
                 let status = CertificateStatus {
-                    server: Some(server.served),
+                    server: shown.as_ref().map(|shown| shown.served().clone()),
                     client_trust_digest: server.trust.client.clone(),
                     admin_trust_digest: server.trust.admin.clone(),
                     ..CertificateStatus::default()
                 };
-                let ticketers = Some((server.ticketers, server.trust));
-                (server.listeners, server.admin, status, ticketers)
+                (server.listeners, server.admin, status)
             }
         };
         (status.peer, status.peer_trust_digest) = (peer_served, peer_trust_digest);
-        let own = files.own.iter();
-        let own =
-            own.map(|(listener, paths)| OwnTls::load(*listener, paths.clone(), is_alone, &outside));
+        let own = files.own.iter().cloned();
+        let own = own.map(|(number, paths)| OwnTls::load(number, paths, &surroundings, &outside));
         let own = own.collect::<Result<_, _>>()?;
         Ok(Self {
             files,
@@ -101,15 +136,24 @@ impl TlsStore {
             listeners: ArcSwap::from_pointee(listeners),
             admin: ArcSwapOption::new(admin),
             peer: peer.map(|peer| Arc::new(ArcSwap::from_pointee(peer))),
+            surroundings,
             state: Mutex::new(State {
                 status,
-                server_error: None,
+                server_error: server_error.flatten().map(|error| report("server", &error)),
                 peer_error: None,
                 server_mark,
                 peer_mark,
-                ticketers,
+                shown,
+                peer_standing,
+                peer_refused: None,
             }),
         })
+    }
+
+    /// Lets clients resume their sessions at every broker that has this secret and the same server
+    /// key. Until the secret is set, a ticket holds for this process alone. The first call counts.
+    pub fn share_tickets(&self, secret: SharedSecret) {
+        self.surroundings.secret.get_or_init(|| secret);
     }
 
     /// The configurations of MQTT listeners without files of their own.
@@ -182,15 +226,16 @@ impl TlsStore {
 
     /// Reads again what has changed since it was last read; everything when `force` is set. What
     /// can't be used is logged and reported by [`TlsStore::status`]; what was in use stays.
+    /// A certificate that was refused for its dates is read again when its time has come.
     pub fn reload(&self, force: bool) {
         let mut state = self.state();
         let mark = self.files.server_mark();
-        if force || mark != state.server_mark {
+        if force || mark != state.server_mark || state.is_server_due() {
             state.server_mark = mark;
             self.reload_server(&mut state);
         }
         let mark = self.files.peer_mark();
-        if force || mark != state.peer_mark {
+        if force || mark != state.peer_mark || state.is_peer_due(self.surroundings.now()) {
             state.peer_mark = mark;
             self.reload_peer(&mut state);
         }
@@ -212,34 +257,45 @@ impl TlsStore {
             self.own.iter().map(OwnTls::look).chain(outside).unzip();
         let (server, peer) = (self.files.server_mark(), self.files.peer_mark());
         let is_new = server != state.server_mark || peer != state.peer_mark;
-        (is_new || are_new.contains(&true)).then_some(Marks { server, peer, own })
+        let is_due = state.is_server_due() || state.is_peer_due(self.surroundings.now());
+        (is_new || is_due || are_new.contains(&true)).then_some(Marks { server, peer, own })
     }
 
     fn reload_server(&self, state: &mut State) {
-        let Some(files) = &self.files.server else { return };
-        let before = state.ticketers.as_ref().map(|(ticketers, trust)| (ticketers, trust));
-        match read_server(files, self.files.serves(), &self.outside, before) {
-            Ok(server) => {
-                tracing::info!(
-                    fingerprint = server.served.fingerprint,
-                    not_after = server.served.not_after,
-                    "server certificate and trust anchors are in use"
-                );
-                self.listeners.store(Arc::new(server.listeners));
-                self.admin.store(server.admin);
-                state.status.server = Some(server.served);
-                state.status.client_trust_digest = server.trust.client.clone();
-                state.status.admin_trust_digest = server.trust.admin.clone();
-                state.ticketers = Some((server.ticketers, server.trust));
-                state.server_error = None;
-            }
-            Err(error) => state.server_error = Some(report("server", &error)),
+        let (Some(files), Some(shown)) = (&self.files.server, &mut state.shown) else { return };
+        let reloaded = shown.reload(files);
+        state.status.server = Some(shown.served().clone());
+        let trusted = read_server(files, self.files.serves(), &self.outside, shown).map(|server| {
+            self.listeners.store(Arc::new(server.listeners));
+            self.admin.store(server.admin);
+            state.status.client_trust_digest = server.trust.client.clone();
+            state.status.admin_trust_digest = server.trust.admin.clone();
+        });
+        let errors = [reloaded, trusted].map(|read| read.err().map(|e| report("server", &e)));
+        state.server_error = errors.into_iter().flatten().next();
+        if state.server_error.is_none() {
+            tracing::info!(
+                fingerprint = shown.served().fingerprint,
+                not_after = shown.served().not_after,
+                "server certificate and trust anchors are in use"
+            );
         }
     }
 
     fn reload_peer(&self, state: &mut State) {
         let (Some(cluster), Some(in_use)) = (&self.files.cluster, &self.peer) else { return };
-        match read_peer(&cluster.peer) {
+        state.peer_refused = None;
+        let read = read_peer(&cluster.peer).and_then(|peer| {
+            let (path, now) = (&cluster.peer.certificate, self.surroundings.now());
+            if let Some(old) = &state.peer_standing
+                && let Err(error) = peer.standing.check(path, old, now)
+            {
+                state.peer_refused = Some(peer.standing);
+                return Err(error);
+            }
+            Ok(peer)
+        });
+        match read {
             Ok(peer) => {
                 tracing::info!(
                     fingerprint = peer.served.fingerprint,
@@ -249,6 +305,7 @@ impl TlsStore {
                 in_use.store(Arc::new(peer.tls));
                 state.status.peer = Some(peer.served);
                 state.status.peer_trust_digest = Some(peer.trust_digest);
+                state.peer_standing = Some(peer.standing);
                 state.peer_error = None;
             }
             Err(error) => state.peer_error = Some(report("peer", &error)),
@@ -261,8 +318,11 @@ impl TlsStore {
 }
 
 pub(super) fn report(side: &'static str, error: &TlsError) -> ReloadError {
-    let message = Chain(error).to_string();
+    let mut message = Chain(error).to_string();
+    if matches!(error, TlsError::Read { .. }) {
+        message.push_str(": put the file there, and let the broker's user read it");
+    }
     tracing::error!(side, error = message, "new TLS files are refused, the old ones stay in use");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    ReloadError { message: error.to_string(), at: i64::try_from(now.as_secs()).unwrap_or(i64::MAX) }
+    ReloadError { message, at: i64::try_from(now.as_secs()).unwrap_or(i64::MAX) }
 }

@@ -78,6 +78,7 @@ impl Folder {
             server_issuers: Vec::new(),
             tls13_only: false,
             client_dates_ignored: false,
+            named_certificates: Vec::new(),
         };
         let cluster = ClusterTlsPaths {
             admin_ca: self.path("admin-ca.crt"),
@@ -136,12 +137,11 @@ fn replaced_files_are_used_after_a_reload() {
 fn a_certificate_without_its_key_is_reported_and_the_old_pair_stays() {
     let folder = Folder::new();
     let store = folder.load();
-    let (before, config) = (fingerprint(&store), any(&store));
+    let before = fingerprint(&store);
     let new = server_leaf(&folder.authority);
     folder.write("tls.crt", new.pair.certificate.as_bytes());
     store.reload(false);
     assert_eq!(fingerprint(&store), before);
-    assert!(std::sync::Arc::ptr_eq(&any(&store), &config));
     let error = store.status().last_reload_error.unwrap();
     assert!(error.message.contains("tls.crt") && error.message.contains("tls.key"), "{error:?}");
     folder.write("tls.key", new.pair.key.as_bytes());
@@ -208,24 +208,6 @@ fn a_link_that_is_swapped_is_a_change() {
     link(&new, "..data");
     store.reload(false);
     assert_ne!(fingerprint(&store), before);
-}
-
-#[test]
-fn tickets_outlive_a_new_certificate_but_not_a_new_trust_anchor() {
-    let folder = Folder::new();
-    let store = folder.load();
-    let optional = |store: &TlsStore| {
-        let listeners = store.listeners();
-        std::sync::Arc::clone(listeners.for_listener(ClientCertificates::Optional).unwrap())
-    };
-    let ticket = optional(&store).ticketer.encrypt(b"who it was").unwrap();
-    assert!(any(&store).ticketer.decrypt(&ticket).is_none(), "taken by another kind of listener");
-    folder.write_server(&server_leaf(&folder.authority));
-    store.reload(false);
-    assert!(optional(&store).ticketer.decrypt(&ticket).is_some());
-    folder.write("client-ca.crt", authority().trust_anchor_pem(Purpose::Client).as_bytes());
-    store.reload(false);
-    assert!(optional(&store).ticketer.decrypt(&ticket).is_none());
 }
 
 #[test]

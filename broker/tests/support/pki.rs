@@ -90,6 +90,7 @@ impl Pki {
             server_issuers: Vec::new(),
             tls13_only: false,
             client_dates_ignored: false,
+            named_certificates: Vec::new(),
         }
     }
 

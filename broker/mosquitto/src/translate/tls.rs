@@ -67,6 +67,7 @@ pub(super) fn own_files(listener: &Listener) -> Option<RawListenerTls> {
         tls13_only: settings.text("tls_version") == Some("tlsv1.3"),
         client_dates_ignored: asks
             && settings.bool("disable_client_cert_date_checks") == Some(true),
+        named_certificates: Vec::new(),
     })
 }
 

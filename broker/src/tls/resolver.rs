@@ -1,0 +1,64 @@
+//! Which chain a server shows, by the name that the client asks for (SNI). Pure.
+//!
+//! Every certificate that MQTT listeners and the admin API show comes from here.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+
+/// The chains of one set of files.
+#[derive(Debug)]
+pub(super) struct Chains {
+    /// For clients that ask for no name, or for one that is not in `by_name`.
+    main: Arc<CertifiedKey>,
+    /// By names in lower case; a wildcard is written `*.example.com`.
+    by_name: HashMap<String, Arc<CertifiedKey>>,
+}
+
+impl Chains {
+    /// Of two chains with one name, the first is shown.
+    pub(super) fn new<'a>(
+        main: Arc<CertifiedKey>,
+        named: impl Iterator<Item = (&'a [String], &'a Arc<CertifiedKey>)>,
+    ) -> Self {
+        let mut by_name = HashMap::new();
+        for (names, chain) in named {
+            for name in names {
+                by_name.entry(name.clone()).or_insert_with(|| Arc::clone(chain));
+            }
+        }
+        Self { main, by_name }
+    }
+
+    /// An exact name wins over a wildcard. rustls gives the name in lower case.
+    fn choose(&self, name: Option<&str>) -> &Arc<CertifiedKey> {
+        let named = name.filter(|_| !self.by_name.is_empty()).and_then(|name| {
+            let name = name.strip_suffix('.').unwrap_or(name);
+            self.by_name.get(name).or_else(|| self.by_name.get(&wildcard_of(name)?))
+        });
+        named.unwrap_or(&self.main)
+    }
+}
+
+/// The wildcard that covers a name. It stands for one label. Source: RFC 6125 section 6.4.3.
+pub(super) fn wildcard_of(name: &str) -> Option<String> {
+    name.split_once('.').map(|(_, parent)| format!("*.{parent}"))
+}
+
+/// Gives each handshake one of the chains that are in use at that moment.
+#[derive(Debug)]
+pub(super) struct Resolver {
+    pub(super) chains: Arc<ArcSwap<Chains>>,
+    /// The admin API shows the main chain, whatever its caller asks for.
+    pub(super) goes_by_name: bool,
+}
+
+impl ResolvesServerCert for Resolver {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let name = hello.server_name().filter(|_| self.goes_by_name);
+        Some(Arc::clone(self.chains.load().choose(name)))
+    }
+}

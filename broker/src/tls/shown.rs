@@ -1,0 +1,219 @@
+//! The certificates that a set of listeners shows. IO: files only.
+//!
+//! Each is read by itself, so a bad one keeps neither the others nor new trust anchors out.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use broker_admin_api::ServedCertificate;
+use broker_config::{NamedCertificate, TlsPaths};
+use rustls::pki_types::CertificateDer;
+use rustls::sign::CertifiedKey;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
+use x509_parser::prelude::FromDer as _;
+
+use super::authorities::Authorities;
+use super::chain::complete;
+use super::config::certified_key;
+use super::error::TlsError;
+use super::files::read;
+use super::pem::{certificates, private_key};
+use super::read::served;
+use super::resolver::{Chains, Resolver, wildcard_of};
+use super::standing::Standing;
+use super::surroundings::Surroundings;
+use super::tickets::{KeyShare, TicketKeys};
+use crate::telemetry::Chain;
+
+/// A chain and its key, as they were read.
+pub(super) struct Pair {
+    pub(super) certified: Arc<CertifiedKey>,
+    served: ServedCertificate,
+    standing: Standing,
+    share: KeyShare,
+    /// The server names that it is shown for; the main one has none.
+    names: Vec<String>,
+}
+
+/// What is in use of the certificates of one [`TlsPaths`].
+pub(super) struct Shown {
+    main: Pair,
+    /// In the order of the configuration. `None`: its files were never usable.
+    named: Vec<Option<Pair>>,
+    /// Each refused chain, and the one that it was to replace. Time may change the verdict.
+    refused: Vec<(Standing, Standing)>,
+    chains: Arc<ArcSwap<Chains>>,
+    pub(super) tickets: Arc<TicketKeys>,
+    pub(super) surroundings: Surroundings,
+}
+
+impl Shown {
+    /// Takes certificates whatever their dates and purposes, with a warning. A member of a cluster starts
+    /// without a named certificate, because its Secret may come later; the error is given beside it.
+    ///
+    /// # Errors
+    /// A file can't be read, or a certificate and its key don't belong together.
+    pub(super) fn load(
+        files: &TlsPaths,
+        surroundings: &Surroundings,
+    ) -> Result<(Self, Option<TlsError>), TlsError> {
+        let reading = Reading::new(files, surroundings.now());
+        let main = reading.pair(&files.server_certificate, &files.server_key, None)?;
+        reading.warn(&files.server_certificate, &main);
+        let (mut named, mut first_error) = (Vec::new(), None);
+        for entry in &files.named_certificates {
+            match reading.named(entry, None) {
+                Ok(pair) => {
+                    reading.warn(&entry.certificate, &pair);
+                    named.push(Some(pair));
+                }
+                Err(error) if surroundings.is_alone => return Err(error),
+                Err(error) => {
+                    first_error.get_or_insert(error);
+                    named.push(None);
+                }
+            }
+        }
+        let this = Self {
+            chains: Arc::new(ArcSwap::from_pointee(chains(&main, &named))),
+            tickets: Arc::new(TicketKeys::new(main.share.clone(), surroundings.clone())?),
+            main,
+            named,
+            refused: Vec::new(),
+            surroundings: surroundings.clone(),
+        };
+        Ok((this, first_error))
+    }
+
+    /// Reads all again, and shows those that are fit from now on.
+    ///
+    /// # Errors
+    /// The first certificate that is refused. What it was to replace stays in use.
+    pub(super) fn reload(&mut self, files: &TlsPaths) -> Result<(), TlsError> {
+        let mut reading = Reading::new(files, self.surroundings.now());
+        let (path, old) = (&files.server_certificate, Some(&self.main));
+        let new = reading.pair(path, &files.server_key, old);
+        let new = new.and_then(|new| reading.judge(path, new, old));
+        let mut outcome = new.map(|new| self.main = new);
+        for (entry, slot) in files.named_certificates.iter().zip(&mut self.named) {
+            let new = reading.named(entry, slot.as_ref());
+            let new = new.and_then(|new| reading.judge(&entry.certificate, new, slot.as_ref()));
+            outcome = outcome.and(new.map(|new| *slot = Some(new)));
+        }
+        self.refused = reading.refused;
+        self.tickets.follow(&self.main.share);
+        self.chains.store(Arc::new(chains(&self.main, &self.named)));
+        outcome
+    }
+
+    /// Whether a certificate that was refused would be taken now.
+    pub(super) fn is_due(&self) -> bool {
+        self.refused.iter().any(|(new, old)| new.replaces(old, self.surroundings.now()))
+    }
+
+    /// The main certificate.
+    pub(super) const fn served(&self) -> &ServedCertificate {
+        &self.main.served
+    }
+
+    /// What a server takes its chain from; it follows every reload.
+    pub(super) fn resolver(&self, goes_by_name: bool) -> Arc<Resolver> {
+        Arc::new(Resolver { chains: Arc::clone(&self.chains), goes_by_name })
+    }
+}
+
+fn chains(main: &Pair, named: &[Option<Pair>]) -> Chains {
+    let named = named.iter().flatten().map(|pair| (&pair.names[..], &pair.certified));
+    Chains::new(Arc::clone(&main.certified), named)
+}
+
+/// One reading of the certificates of a set of files.
+pub(super) struct Reading {
+    /// Intermediates that a certificate's own file may leave out.
+    issuers: Vec<CertificateDer<'static>>,
+    now: i64,
+    refused: Vec<(Standing, Standing)>,
+}
+
+impl Reading {
+    pub(super) fn new(files: &TlsPaths, now: i64) -> Self {
+        let mut issuers = Authorities::default();
+        for path in &files.server_issuers {
+            if let Err(error) = issuers.add(path) {
+                let error = Chain(&error).to_string();
+                tracing::warn!(error, "nothing of it can complete the chain that a listener shows");
+            }
+        }
+        Self { issuers: issuers.certificates, now, refused: Vec::new() }
+    }
+
+    /// Reads a chain and its key. `old`: what it is to replace.
+    pub(super) fn pair(
+        &self,
+        certificate: &Path,
+        key: &Path,
+        old: Option<&Pair>,
+    ) -> Result<Pair, TlsError> {
+        let mut chain = certificates(certificate, &read(certificate)?)?;
+        let key_der = private_key(key, &read(key)?)?;
+        complete(&mut chain, &self.issuers, self.now);
+        let in_use = old.map_or(&[][..], |old| &old.certified.cert[..]);
+        let (standing, share) = (Standing::of_server(&chain, in_use), KeyShare::of(&key_der));
+        let certified = certified_key(chain, key_der).map_err(|reason| TlsError::Pair {
+            certificate: certificate.to_owned(),
+            key: key.to_owned(),
+            reason,
+        })?;
+        let served = served(certificate, &certified.cert[0])?;
+        Ok(Pair { certified: Arc::new(certified), served, standing, share, names: Vec::new() })
+    }
+
+    fn named(&self, entry: &NamedCertificate, old: Option<&Pair>) -> Result<Pair, TlsError> {
+        let pair = self.pair(&entry.certificate, &entry.key, old)?;
+        let own = dns_names(&pair.certified.cert[0]);
+        for name in &entry.server_names {
+            if !own.contains(name) && wildcard_of(name).is_none_or(|any| !own.contains(&any)) {
+                let file = entry.certificate.display();
+                tracing::warn!(%file, name, "a certificate is shown for a name that it does not have");
+            }
+        }
+        let names = if entry.server_names.is_empty() { own } else { entry.server_names.clone() };
+        if names.is_empty() {
+            let reason = "has no DNS name: say in server_names which names it is for".to_owned();
+            return Err(TlsError::Unfit { path: entry.certificate.clone(), reason });
+        }
+        Ok(Pair { names, ..pair })
+    }
+
+    /// Gives `new` back if it is to replace `old`.
+    fn judge(&mut self, path: &Path, new: Pair, old: Option<&Pair>) -> Result<Pair, TlsError> {
+        if let Some(old) = old
+            && let Err(error) = new.standing.check(path, &old.standing, self.now)
+        {
+            self.refused.push((new.standing, old.standing.clone()));
+            return Err(error);
+        }
+        self.warn(path, &new);
+        Ok(new)
+    }
+
+    fn warn(&self, path: &Path, taken: &Pair) {
+        if let Some(reason) = taken.standing.fault(self.now) {
+            let file = path.display();
+            tracing::warn!(%file, "clients refuse a listener's certificate, which {reason}");
+        }
+    }
+}
+
+/// In lower case.
+fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
+    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return Vec::new() };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return Vec::new() };
+    let names = names.value.general_names.iter().filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+        _ => None,
+    });
+    names.collect()
+}

@@ -1,0 +1,227 @@
+//! Whether a new chain replaces the one in use. Pure: time is passed in, as Unix seconds.
+//!
+//! A reload must not make things worse: a chain that the other side would refuse never replaces one
+//! that it accepts. Where both are refused, the new one is taken unless it is the worse of the two.
+
+use std::path::Path;
+
+use rustls::pki_types::CertificateDer;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::prelude::FromDer as _;
+
+use super::error::TlsError;
+use super::facts::{Facts, date};
+use super::refusal::name_of;
+use super::signature::is_signed_by;
+
+/// How far the broker's clock may be behind the clients', in seconds.
+const CLOCK_BEHIND_MAX: i64 = 3_600;
+
+/// What decides whether the other side accepts a chain.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Standing {
+    /// When the certificate and its intermediate are both valid.
+    from: i64,
+    until: i64,
+    /// The name of the intermediate, where it ends before the certificate.
+    ends_with: Option<String>,
+    /// What no clock mends, and what to do.
+    flaw: Option<String>,
+    /// Clients that have the intermediate themselves accept it despite the flaw.
+    suits_some: bool,
+}
+
+impl Standing {
+    /// Of a listener's chain. `in_use`: the chain that it is to replace, or none.
+    pub(super) fn of_server(chain: &[CertificateDer<'_>], in_use: &[CertificateDer<'_>]) -> Self {
+        match wrong_purpose(chain, false) {
+            Some(flaw) => Self::of(chain, Some(flaw)),
+            None => Self { suits_some: true, ..Self::of(chain, lacks_intermediate(chain, in_use)) },
+        }
+    }
+
+    /// Of a broker's chain towards its peers, who trust the `anchors` in the file `ca`.
+    pub(super) fn of_peer(
+        chain: &[CertificateDer<'_>],
+        anchors: &[CertificateDer<'_>],
+        ca: &Path,
+    ) -> Self {
+        let is_issued = |certificate: &CertificateDer<'_>| {
+            Facts::of(certificate).is_none_or(|facts| {
+                issuers(&facts, anchors).any(|(_, anchor)| is_signed_by(certificate, &anchor.key))
+            })
+        };
+        let untrusted = (!chain.iter().any(is_issued)).then(|| {
+            format!(
+                "leads to no authority in {}: add its intermediate behind it, or its authority to \
+                 that file",
+                ca.display()
+            )
+        });
+        Self::of(chain, wrong_purpose(chain, true).or(untrusted))
+    }
+
+    /// Certificates above the first intermediate don't count: clients often have another path from there.
+    fn of(chain: &[CertificateDer<'_>], flaw: Option<String>) -> Self {
+        let mut this =
+            Self { from: i64::MIN, until: i64::MAX, ends_with: None, flaw, suits_some: false };
+        let Some(leaf) = chain.first().and_then(Facts::of) else { return this };
+        (this.from, this.until) = (leaf.not_before, leaf.not_after);
+        let above = issuers(&leaf, &chain[1..]).filter(|(_, issuer)| !issuer.is_self_issued());
+        if let Some((der, issuer)) = above.max_by_key(|(_, issuer)| issuer.not_after) {
+            this.from = this.from.max(issuer.not_before);
+            if issuer.not_after < this.until {
+                (this.until, this.ends_with) = (issuer.not_after, Some(name_of(der)));
+            }
+        }
+        this
+    }
+
+    /// Why the other side refuses it now and what to do, in words that follow "the certificate".
+    pub(super) fn fault(&self, now: i64) -> Option<String> {
+        if self.flaw.is_some() || self.is_good(now) {
+            return self.flaw.clone();
+        }
+        let clock = format!("this broker's clock says {}", date(now));
+        let until = date(self.until);
+        Some(match &self.ends_with {
+            _ if now <= self.until => format!(
+                "is valid from {} on, and {clock}: wait until then, or set the clock",
+                date(self.from)
+            ),
+            None => format!("is out of date since {until}, and {clock}: renew it"),
+            Some(name) => format!(
+                "has an intermediate, {name}, that is out of date since {until}, and {clock}: put a \
+                 current one behind it"
+            ),
+        })
+    }
+
+    fn is_good(&self, now: i64) -> bool {
+        self.flaw.is_none() && (self.from..=self.until).contains(&now)
+    }
+
+    /// Whether it is to be shown now in place of `old`.
+    pub(super) fn replaces(&self, old: &Self, now: i64) -> bool {
+        if self.is_good(now) {
+            return true;
+        }
+        if self.flaw.is_some() {
+            let outlasts = old.until < now && now <= self.until;
+            return old.flaw.is_some() || (self.suits_some && outlasts);
+        }
+        if now > self.until {
+            return old.until <= self.until || (old.flaw.is_some() && !old.suits_some);
+        }
+        // If this clock is behind, clients already refuse the old one and accept the new one.
+        let latest = now.saturating_add(CLOCK_BEHIND_MAX);
+        !old.is_good(now) || (old.until < latest && self.from <= latest)
+    }
+
+    /// Compares it, read from the file `path`, with the chain in use.
+    ///
+    /// # Errors
+    /// The chain in use is to stay.
+    pub(super) fn check(&self, path: &Path, old: &Self, now: i64) -> Result<(), TlsError> {
+        match self.fault(now).filter(|_| !self.replaces(old, now)) {
+            Some(reason) => Err(TlsError::Unfit { path: path.to_owned(), reason }),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Those of `among` that have the name of a certificate's issuer.
+fn issuers<'a, 'b>(
+    of: &'a Facts,
+    among: &'a [CertificateDer<'b>],
+) -> impl Iterator<Item = (&'a CertificateDer<'b>, Facts)> {
+    let all = among.iter().filter_map(|der| Some((der, Facts::of(der)?)));
+    all.filter(move |(_, issuer)| issuer.subject == of.issuer)
+}
+
+/// A peer's certificate is a client's too.
+fn wrong_purpose(chain: &[CertificateDer<'_>], is_client_too: bool) -> Option<String> {
+    let (_, leaf) = X509Certificate::from_der(chain.first()?).ok()?;
+    let usage = leaf.key_usage().ok().flatten().map(|usage| usage.value);
+    let extended = leaf.extended_key_usage().ok().flatten().map(|usage| usage.value);
+    let may_prove = usage.is_none_or(|u| u.digital_signature() || u.key_encipherment());
+    let may_serve = extended.is_none_or(|u| u.server_auth && (u.client_auth || !is_client_too));
+    let (whom, purposes) = match is_client_too {
+        true => ("links between brokers", "serverAuth and clientAuth"),
+        false => ("servers", "serverAuth"),
+    };
+    (!may_prove || !may_serve).then(|| {
+        format!(
+            "is not for {whom}: issue one whose key usage has digitalSignature and whose extended \
+             key usage has {purposes}"
+        )
+    })
+}
+
+/// A certificate that stands alone in its file may be a root's. It lacks an intermediate where other
+/// certificates follow it, or where the chain in use has one for it.
+fn lacks_intermediate(
+    chain: &[CertificateDer<'_>],
+    in_use: &[CertificateDer<'_>],
+) -> Option<String> {
+    let (leaf, behind) = chain.split_first()?;
+    let facts = Facts::of(leaf).filter(|facts| !facts.is_self_issued())?;
+    if issuers(&facts, behind).next().is_some() {
+        return None;
+    }
+    let is_known = issuers(&facts, in_use).any(|(_, issuer)| !issuer.is_self_issued());
+    (is_known || !behind.is_empty()).then(|| {
+        "is not followed by the intermediate that issued it, so clients can't reach their root: put \
+         that intermediate behind it"
+            .to_owned()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 1_000_000;
+    const HOUR: i64 = 3_600;
+
+    fn valid(from: i64, until: i64) -> Standing {
+        Standing {
+            from: NOW + from,
+            until: NOW + until,
+            ends_with: None,
+            flaw: None,
+            suits_some: false,
+        }
+    }
+
+    #[test]
+    fn a_reload_never_makes_things_worse() {
+        let good = || valid(-HOUR, 9 * HOUR);
+        let flawed = || Standing { flaw: Some("is not for servers".to_owned()), ..good() };
+        let short = || Standing { suits_some: true, ..flawed() };
+        let expired = |hours: i64| valid(-99 * HOUR, -hours * HOUR);
+        let early = |seconds| valid(seconds, 99 * HOUR);
+        for (case, new, old, replaces) in [
+            ("good for good", good(), good(), true),
+            ("expired for good", expired(1), good(), false),
+            ("expired for longer expired", expired(1), expired(2), true),
+            ("expired for itself", expired(1), expired(1), true),
+            ("longer expired for expired", expired(2), expired(1), false),
+            ("expired for early", expired(1), early(HOUR), false),
+            ("expired for flawed", expired(1), flawed(), true),
+            ("flawed for good", flawed(), good(), false),
+            ("flawed for flawed", flawed(), flawed(), true),
+            ("flawed for expired", flawed(), expired(1), false),
+            ("no intermediate for good", short(), good(), false),
+            ("no intermediate for expired", short(), expired(1), true),
+            ("expired for no intermediate", expired(1), short(), false),
+            ("early for good", early(1), good(), false),
+            ("early for expired", early(9 * HOUR), expired(1), true),
+            ("early for early, by a clock that is years off", early(9 * HOUR), early(1), true),
+            ("an hour early, and the old one ends within it", early(HOUR), valid(-9, 60), true),
+            ("more than an hour early", early(HOUR + 1), valid(-9, 60), false),
+        ] {
+            assert_eq!(new.replaces(&old, NOW), replaces, "{case}");
+        }
+    }
+}

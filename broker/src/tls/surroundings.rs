@@ -1,0 +1,30 @@
+//! What the TLS of a broker depends on beside its files.
+
+use std::sync::{Arc, OnceLock};
+
+use broker_core::cluster_state::{ClusterSecret, SharedSecret};
+use rustls::time_provider::TimeProvider;
+
+/// The same for all listeners of a broker.
+#[derive(Debug, Clone)]
+pub(super) struct Surroundings {
+    /// Certificates and session tickets are judged by it.
+    pub(super) clock: Arc<dyn TimeProvider>,
+    /// The broker is no member of a cluster.
+    pub(super) is_alone: bool,
+    /// Set once the replicated state is open, which is after the files are read.
+    pub(super) secret: Arc<OnceLock<SharedSecret>>,
+}
+
+impl Surroundings {
+    /// Unix seconds.
+    pub(super) fn now(&self) -> i64 {
+        let seconds = self.clock.current_time().map_or(0, |time| time.as_secs());
+        i64::try_from(seconds).unwrap_or(i64::MAX)
+    }
+
+    /// `None` until the cluster has agreed on one.
+    pub(super) fn cluster_secret(&self) -> Option<&ClusterSecret> {
+        self.secret.get()?.get()
+    }
+}

@@ -1,0 +1,150 @@
+//! Session tickets: a client resumes at any broker of its cluster, and after a restart.
+//!
+//! A ticket saves the server's signature, the client's, and the bytes of both chains. It does not save
+//! the verification of the client's chain: that is done again, by the rules of the moment. A ticket
+//! that fails is ignored, so the client goes on with a full handshake and can show a newer certificate.
+
+mod seal;
+mod session;
+
+use std::fmt;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use ring::rand::SystemRandom;
+use rustls::ProtocolVersion;
+use rustls::server::ProducesTickets;
+use rustls::server::danger::ClientCertVerifier;
+use zeroize::Zeroizing;
+
+pub(super) use self::seal::KeyShare;
+use self::seal::{LIFETIME, SHARED, open, seal};
+use self::session::Session;
+use super::error::TlsError;
+use super::surroundings::Surroundings;
+
+/// The first byte of a ticket that only this process can open.
+const LOCAL: u8 = 0;
+
+/// How long tickets outlive the server's key, in seconds.
+const REPLACED_KEY_LIFETIME: i64 = 24 * 3_600;
+
+/// The keys of the tickets of one set of files.
+pub(super) struct TicketKeys {
+    shares: ArcSwap<Shares>,
+    /// A random key in memory, which changes itself every six hours.
+    local: Arc<dyn ProducesTickets>,
+    surroundings: Surroundings,
+}
+
+struct Shares {
+    current: KeyShare,
+    /// Of the server's key before, with the Unix second until which it opens tickets.
+    replaced: Option<(KeyShare, i64)>,
+}
+
+impl TicketKeys {
+    pub(super) fn new(current: KeyShare, surroundings: Surroundings) -> Result<Self, TlsError> {
+        let local = rustls::crypto::ring::Ticketer::new();
+        let local = local.map_err(|error| TlsError::Tickets { reason: error.to_string() })?;
+        let shares = ArcSwap::from_pointee(Shares { current, replaced: None });
+        Ok(Self { shares, local, surroundings })
+    }
+
+    /// Seals with the share of this key from now on.
+    pub(super) fn follow(&self, current: &KeyShare) {
+        let before = self.shares.load().current.clone();
+        if before != *current {
+            let until = self.surroundings.now().saturating_add(REPLACED_KEY_LIFETIME);
+            let shares = Shares { current: current.clone(), replaced: Some((before, until)) };
+            self.shares.store(Arc::new(shares));
+        }
+    }
+
+    fn seal(&self, plain: &[u8], may_share: bool) -> Option<Vec<u8>> {
+        let Some(secret) = self.surroundings.cluster_secret().filter(|_| may_share) else {
+            return Some([&[LOCAL][..], &self.local.encrypt(plain)?].concat());
+        };
+        let salt = ring::rand::generate(&SystemRandom::new()).ok()?.expose();
+        seal(secret, &self.shares.load().current, self.surroundings.now(), salt, plain)
+    }
+
+    fn open(&self, ticket: &[u8]) -> Option<Vec<u8>> {
+        match ticket.split_first()? {
+            (&LOCAL, rest) => self.local.decrypt(rest),
+            (&SHARED, _) => {
+                let (secret, now) = (self.surroundings.cluster_secret()?, self.surroundings.now());
+                let shares = self.shares.load();
+                open(secret, &shares.current, now, ticket).or_else(|| {
+                    let (share, _) = shares.replaced.as_ref().filter(|(_, until)| now <= *until)?;
+                    open(secret, share, now, ticket)
+                })
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The kind of server that a ticket is for. No other kind takes it: a client that was never asked for
+/// its certificate must not resume where it would be. The numbers are in tickets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    AsksNobody = 0,
+    AsksOptionally = 1,
+    Requires = 2,
+    Admin = 3,
+}
+
+/// Issues and takes the tickets of one configuration.
+pub(super) struct Ticketer {
+    pub(super) keys: Arc<TicketKeys>,
+    pub(super) audience: Audience,
+    /// That of full handshakes.
+    pub(super) verifier: Option<Arc<dyn ClientCertVerifier>>,
+}
+
+impl fmt::Debug for Ticketer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ticketer").field("audience", &self.audience).finish_non_exhaustive()
+    }
+}
+
+impl Ticketer {
+    /// Whether a full handshake would take the session's certificate, or its lack of one, now.
+    fn admits(&self, session: &Session<'_>) -> bool {
+        let Some(verifier) = &self.verifier else { return session.chain.is_empty() };
+        let Some((leaf, sent)) = session.chain.split_first() else {
+            return !verifier.client_auth_mandatory();
+        };
+        let now = self.keys.surroundings.clock.current_time();
+        now.is_some_and(|now| verifier.verify_client_cert(leaf, sent, now).is_ok())
+    }
+}
+
+impl ProducesTickets for Ticketer {
+    fn enabled(&self) -> bool {
+        true
+    }
+
+    fn lifetime(&self) -> u32 {
+        LIFETIME
+    }
+
+    fn encrypt(&self, session: &[u8]) -> Option<Vec<u8>> {
+        // A ticket of TLS 1.2 opens its whole recorded session. A broker that stands alone has its data
+        // and its key on one disk, often for years, so the key of such tickets stays in memory.
+        let is_tls13 = Session::read(session)?.version == ProtocolVersion::TLSv1_3;
+        let may_share = is_tls13 || !self.keys.surroundings.is_alone;
+        let plain = Zeroizing::new([&[self.audience as u8][..], session].concat());
+        self.keys.seal(&plain, may_share && self.audience != Audience::Admin)
+    }
+
+    fn decrypt(&self, ticket: &[u8]) -> Option<Vec<u8>> {
+        if self.audience == Audience::Admin && ticket.first() != Some(&LOCAL) {
+            return None;
+        }
+        let plain = Zeroizing::new(self.keys.open(ticket)?);
+        let session = plain.strip_prefix(&[self.audience as u8])?;
+        self.admits(&Session::read(session)?).then(|| session.to_vec())
+    }
+}

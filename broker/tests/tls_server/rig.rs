@@ -1,0 +1,256 @@
+//! Certificates with any dates, a store on a clock that the test sets, and handshakes in memory.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use broker::tls::{TlsError, TlsFiles, TlsStore};
+use broker_config::{ClientCertificates, ClusterTlsPaths, Config, PeerTlsPaths, TlsPaths};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    date_time_ymd,
+};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::time_provider::TimeProvider;
+use rustls::{
+    ClientConfig, ClientConnection, HandshakeKind, RootCertStore, ServerConfig, ServerConnection,
+    SupportedProtocolVersion,
+};
+
+pub(crate) const HOUR: i64 = 3_600;
+pub(crate) const DAY: i64 = 24 * HOUR;
+
+/// From long before every test until long after it.
+pub(crate) const ALWAYS: (i64, i64) = (-9_000 * DAY, 9_000 * DAY);
+
+/// Times are seconds from the beginning of 2030.
+fn unix(seconds: i64) -> Duration {
+    Duration::from_secs((date_time_ymd(2030, 1, 1).unix_timestamp() + seconds).try_into().unwrap())
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Clock(AtomicI64);
+
+impl Clock {
+    pub(crate) fn set(&self, seconds: i64) {
+        self.0.store(seconds, Ordering::Relaxed);
+    }
+}
+
+impl TimeProvider for Clock {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(UnixTime::since_unix_epoch(unix(self.0.load(Ordering::Relaxed))))
+    }
+}
+
+pub(crate) fn params(names: &[&str], (from, until): (i64, i64)) -> CertificateParams {
+    let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+    let mut params = CertificateParams::new(names).unwrap();
+    params.not_before = date_time_ymd(1970, 1, 1) + unix(from);
+    params.not_after = date_time_ymd(1970, 1, 1) + unix(until);
+    params
+}
+
+pub(crate) fn only_for(purpose: ExtendedKeyUsagePurpose) -> CertificateParams {
+    let mut params = params(&["localhost"], ALWAYS);
+    params.extended_key_usages = vec![purpose];
+    params
+}
+
+/// A certificate and its key, as PEM.
+pub(crate) struct Leaf {
+    pub(crate) alone: String,
+    /// With its intermediate, if it has one.
+    pub(crate) chain: String,
+    pub(crate) key: String,
+}
+
+pub(crate) struct Ca {
+    name: String,
+    pub(crate) pem: String,
+    is_root: bool,
+    pub(crate) issuer: Issuer<'static, KeyPair>,
+}
+
+fn authority(name: &str, dates: (i64, i64)) -> CertificateParams {
+    let mut params = params(&[], dates);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(DnType::CommonName, name);
+    params
+}
+
+impl Ca {
+    pub(crate) fn root(name: &str) -> Self {
+        let (params, key) = (authority(name, ALWAYS), KeyPair::generate().unwrap());
+        let pem = params.self_signed(&key).unwrap().pem();
+        Self { name: name.to_owned(), pem, is_root: true, issuer: Issuer::new(params, key) }
+    }
+
+    pub(crate) fn intermediate(&self, name: &str, dates: (i64, i64)) -> Self {
+        let (params, key) = (authority(name, dates), KeyPair::generate().unwrap());
+        let pem = params.signed_by(&key, &self.issuer).unwrap().pem();
+        Self { name: name.to_owned(), pem, is_root: false, issuer: Issuer::new(params, key) }
+    }
+
+    /// Another certificate for `other`, with its name and key.
+    pub(crate) fn reissue(&self, other: &Self) -> String {
+        let params = authority(&other.name, (ALWAYS.0, ALWAYS.1 + DAY));
+        params.signed_by(other.issuer.key(), &self.issuer).unwrap().pem()
+    }
+
+    pub(crate) fn issue(&self, params: &CertificateParams) -> Leaf {
+        let key = KeyPair::generate().unwrap();
+        let alone = params.signed_by(&key, &self.issuer).unwrap().pem();
+        let chain = format!("{alone}{}", if self.is_root { "" } else { &self.pem });
+        Leaf { alone, chain, key: key.serialize_pem() }
+    }
+
+    pub(crate) fn localhost(&self, dates: (i64, i64)) -> Leaf {
+        self.issue(&params(&["localhost"], dates))
+    }
+
+    /// A client that trusts this root alone. Its clock stands at 0.
+    pub(crate) fn client(
+        &self,
+        version: &'static SupportedProtocolVersion,
+        shows: Option<&Leaf>,
+    ) -> Arc<ClientConfig> {
+        let mut roots = RootCertStore::empty();
+        roots.add(der(&self.pem)).unwrap();
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = ClientConfig::builder_with_details(provider, Arc::new(Clock::default()));
+        let builder = builder.with_protocol_versions(&[version]).unwrap();
+        let builder = builder.with_root_certificates(roots);
+        let Some(leaf) = shows else { return Arc::new(builder.with_no_client_auth()) };
+        let key = PrivateKeyDer::from_pem_slice(leaf.key.as_bytes()).unwrap();
+        Arc::new(builder.with_client_auth_cert(vec![der(&leaf.alone)], key).unwrap())
+    }
+}
+
+pub(crate) fn der(pem: &str) -> CertificateDer<'static> {
+    CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()
+}
+
+/// The files of a broker, all fit to begin with.
+pub(crate) struct Files {
+    folder: tempfile::TempDir,
+    pub(crate) root: Ca,
+    /// The intermediate of the server's certificate and the peer's.
+    pub(crate) servers: Ca,
+    pub(crate) clock: Arc<Clock>,
+}
+
+impl Files {
+    pub(crate) fn new() -> Self {
+        let root = Ca::root("root");
+        let servers = root.intermediate("servers", ALWAYS);
+        let folder = tempfile::tempdir().unwrap();
+        let this = Self { folder, root, servers, clock: Arc::default() };
+        this.put("tls", &this.servers.localhost(ALWAYS));
+        this.put("peer", &this.servers.localhost(ALWAYS));
+        for name in ["client-ca.crt", "admin-ca.crt", "peer-ca.crt"] {
+            this.write(name, &this.root.pem);
+        }
+        this
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    pub(crate) fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.path(name), text).unwrap();
+    }
+
+    pub(crate) fn put(&self, stem: &str, leaf: &Leaf) {
+        self.write(&format!("{stem}.crt"), &leaf.chain);
+        self.write(&format!("{stem}.key"), &leaf.key);
+    }
+
+    /// A broker.toml with more `lines` behind the keys of the table `table`. `@` stands for the folder.
+    pub(crate) fn config(&self, table: &str, lines: &str) -> Result<Config, String> {
+        let text = format!(
+            "data_dir = '@/data'\n[policy]\n[[listeners]]\nname = 'secure'\nport = 8883\n[{table}]\n\
+             server_certificate = '@/tls.crt'\nserver_key = '@/tls.key'\n\
+             client_ca = '@/client-ca.crt'\n{lines}"
+        );
+        let text = text.replace('@', self.folder.path().to_str().unwrap());
+        Config::parse(&text).map_err(|error| error.to_string())
+    }
+
+    fn paths(&self, lines: &str) -> TlsPaths {
+        self.config("tls", lines).unwrap().tls.unwrap()
+    }
+
+    pub(crate) fn load(&self, files: TlsFiles) -> Result<TlsStore, TlsError> {
+        TlsStore::load_with_clock(files, self.clock.clone())
+    }
+
+    /// The store of a broker that stands alone.
+    pub(crate) fn alone(&self, lines: &str) -> Result<TlsStore, TlsError> {
+        self.load(TlsFiles::new(Some(&self.paths(lines)), None, "alone").unwrap())
+    }
+
+    /// The store of a member of a cluster.
+    pub(crate) fn member(&self, lines: &str) -> TlsStore {
+        let peer = PeerTlsPaths {
+            certificate: self.path("peer.crt"),
+            key: self.path("peer.key"),
+            ca: self.path("peer-ca.crt"),
+        };
+        let cluster = ClusterTlsPaths { admin_ca: self.path("admin-ca.crt"), peer };
+        let files = TlsFiles::new(Some(&self.paths(lines)), Some(&cluster), "fleet-0");
+        self.load(files.unwrap()).unwrap()
+    }
+}
+
+pub(crate) fn listener(store: &TlsStore) -> Arc<ServerConfig> {
+    store.listener(0, ClientCertificates::None).unwrap()
+}
+
+/// Reads all files again; the error that the status has then.
+pub(crate) fn reload(store: &TlsStore) -> Option<String> {
+    store.reload(true);
+    store.status().last_reload_error.map(|error| error.message)
+}
+
+/// What a handshake came to.
+#[derive(Debug)]
+pub(crate) struct Shaken {
+    pub(crate) is_resumed: bool,
+    pub(crate) shown: CertificateDer<'static>,
+    pub(crate) knows_client: bool,
+}
+
+pub(crate) fn shake(
+    server: Arc<ServerConfig>,
+    client: &Arc<ClientConfig>,
+    name: &'static str,
+) -> Result<Shaken, rustls::Error> {
+    let name = ServerName::try_from(name).unwrap();
+    let mut client = ClientConnection::new(Arc::clone(client), name)?;
+    let mut server = ServerConnection::new(server)?;
+    while client.wants_write() || server.wants_write() {
+        let (mut there, mut back) = (Vec::new(), Vec::new());
+        client.write_tls(&mut there).unwrap();
+        let mut rest = &there[..];
+        while !rest.is_empty() {
+            server.read_tls(&mut rest).unwrap();
+            server.process_new_packets()?;
+        }
+        server.write_tls(&mut back).unwrap();
+        let mut rest = &back[..];
+        while !rest.is_empty() {
+            client.read_tls(&mut rest).unwrap();
+            client.process_new_packets()?;
+        }
+    }
+    assert!(!client.is_handshaking() && !server.is_handshaking());
+    Ok(Shaken {
+        is_resumed: server.handshake_kind() == Some(HandshakeKind::Resumed),
+        shown: client.peer_certificates().unwrap()[0].clone().into_owned(),
+        knows_client: server.peer_certificates().is_some(),
+    })
+}

@@ -1,0 +1,72 @@
+//! Clients that wait for their handshake. A hold on the admission stands for a broker that is busy.
+
+use std::net::TcpStream;
+
+use rustls::pki_types::ServerName;
+use rustls::{ClientConnection, StreamOwned};
+
+use crate::support::client::{Client, connect_tcp};
+use crate::support::eventually;
+use crate::support::node::{Node, Options};
+
+/// Connections that the one worker has, and that have said nothing.
+fn accepted(node: &Node, count: u64) -> Vec<TcpStream> {
+    let before = node.worker_readings()[0].sockets;
+    let all = (0..count).map(|_| connect_tcp(node.secure).unwrap()).collect();
+    let is_done = || node.worker_readings()[0].sockets == before + count;
+    eventually("they are accepted", || is_done().then_some(()));
+    all
+}
+
+/// Sends the first message of a handshake.
+fn hello(node: &Node, mut tcp: TcpStream) -> Client {
+    let name = ServerName::try_from("localhost").unwrap();
+    let mut tls = ClientConnection::new(node.pki.device(), name).unwrap();
+    tls.write_tls(&mut tcp).unwrap();
+    Client::Secure(Box::new(StreamOwned::new(tls, tcp)))
+}
+
+fn node(connect_timeout_millis: u64) -> Node {
+    let mut options = Options { workers: 1, ..Options::default() };
+    options.engine.connect_timeout_millis = connect_timeout_millis;
+    Node::start(options)
+}
+
+#[test]
+fn a_client_that_waits_longer_than_the_connect_timeout_for_the_broker_comes_in() {
+    let node = node(5_000);
+    let mut both = accepted(&node, 2);
+    let (mut silent, first) = (Client::Plain(both.pop().unwrap()), both.pop().unwrap());
+    let hold = node.admission.hold();
+    let waiting = hello(&node, first);
+    // The time of this one began later, and is over.
+    silent.until_closed();
+    assert_eq!(node.worker_readings()[0].tls_handshakes, 0);
+    drop(hold);
+    waiting.log_in("patient").ping();
+    assert_eq!(node.worker_readings()[0].handshakes_timed_out, 1);
+}
+
+#[test]
+fn clients_that_leave_the_queue_free_their_places_at_once_and_have_not_failed() {
+    const CROWD: u64 = 400;
+    let node = node(600_000);
+    let mut inside = Client::secure(node.secure, &node.pki.device()).log_in("inside");
+    let failed = node.worker_readings()[0].tls_handshakes_failed;
+    let crowd = accepted(&node, CROWD);
+    let hold = node.admission.hold();
+    let mut crowd: Vec<_> = crowd.into_iter().map(|tcp| hello(&node, tcp)).collect();
+    inside.ping();
+    crowd.truncate(10);
+    eventually("those who left are gone", || {
+        let reading = node.worker_readings()[0];
+        (reading.tls_handshakes_abandoned == CROWD - 10 && reading.sockets == 11).then_some(())
+    });
+    drop(hold);
+    for (number, client) in crowd.into_iter().enumerate() {
+        client.log_in(&format!("stayed-{number}")).ping();
+    }
+    let reading = node.worker_readings()[0];
+    assert_eq!((reading.tls_handshakes, reading.tls_handshakes_failed), (11, failed));
+    inside.ping();
+}
