@@ -5,6 +5,7 @@ pub mod args;
 mod audit;
 pub mod cluster;
 mod control;
+pub mod enrolment;
 pub mod hub;
 pub mod identity;
 pub mod integration;

@@ -46,6 +46,8 @@ pub struct Config {
     pub tls: Option<TlsPaths>,
     /// The commands that clients may publish below `$CONTROL`; `None`: none.
     pub control: Option<crate::Control>,
+    /// The endpoint at which devices get their certificates; `None`: there is none.
+    pub enrolment: Option<crate::Enrolment>,
     /// Where clients connect; at least one, names unique.
     pub listeners: Vec<Listener>,
     /// Sources of identity, asked in this order after the broker's own users.

@@ -8,6 +8,7 @@ mod authentication;
 mod config;
 mod control;
 mod discovery;
+mod enrolment;
 mod error;
 mod features;
 mod go_auth;
@@ -51,6 +52,9 @@ pub use config::{
 };
 pub use control::{Control, ControlError};
 pub use discovery::{Discovery, EtcdPeers, KubernetesPeers, Server, StaticPeer};
+pub use enrolment::{
+    Enrolment, EnrolmentLimits, TokenFileError, TokenLine, TokenSecret, token_lines,
+};
 pub use error::{ConfigError, ParseError};
 pub use features::{AutoSubscription, Delayed, DurabilityRule, Redirect, Rewrite, RewriteAction};
 pub use go_auth::GoAuthPolicy;

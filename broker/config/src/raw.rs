@@ -64,6 +64,9 @@ pub struct RawConfig {
     /// The commands that clients may publish below `$CONTROL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub control: Option<crate::Control>,
+    /// The endpoint at which devices get their certificates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enrolment: Option<crate::Enrolment>,
     /// Where clients connect.
     pub listeners: Vec<RawListener>,
     /// Sources of identity, asked in this order after the broker's own users.

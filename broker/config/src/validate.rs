@@ -49,7 +49,8 @@ impl TryFrom<RawConfig> for Config {
         let listeners = listeners(&raw)?;
         distinct_addresses(&raw, &listeners)?;
         let uses_tls = |l: &Listener| l.protocol.is_tls() && l.tls.is_none();
-        let is_tls_needed = raw.cluster.is_some() || listeners.iter().any(uses_tls);
+        let is_tls_needed =
+            raw.cluster.is_some() || raw.enrolment.is_some() || listeners.iter().any(uses_tls);
         let is_policy_needed = listeners.iter().any(|listener| listener.policy.is_none());
         let cluster = cluster(&raw)?;
         if cluster.is_some() && mqtt.packet_bytes_max > CLUSTER_PACKET_BYTES_MAX {
@@ -61,6 +62,7 @@ impl TryFrom<RawConfig> for Config {
         Ok(Self {
             integrations: (&raw).try_into()?,
             control: crate::control::control(&raw)?,
+            enrolment: crate::enrolment::enrolment(&raw)?,
             metrics: metrics(raw.metrics.as_ref(), cluster.is_some())?,
             policy: policy(raw.policy, cluster.is_some(), is_policy_needed)?,
             tls: tls(raw.tls.unwrap_or_default(), is_tls_needed)?,
@@ -210,6 +212,7 @@ fn distinct_addresses(raw: &RawConfig, listeners: &[Listener]) -> Result<(), Con
     let peers = raw.peers.iter().map(|peers| ("peers.listen".to_owned(), peers.listen));
     let rest = peers
         .chain(raw.admin.iter().map(|admin| ("admin.listen".to_owned(), admin.listen)))
+        .chain(raw.enrolment.iter().map(|own| ("enrolment.listen".to_owned(), own.listen)))
         .chain(raw.metrics.iter().map(|own| ("metrics.address".to_owned(), own.address)))
         .chain(listeners.iter().filter_map(|listener| match listener.bind {
             Bind::Tcp(address) => Some((format!("listener {:?}", listener.name), address)),

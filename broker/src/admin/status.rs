@@ -41,7 +41,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         sessions: readings().map(|engine| engine.sessions).sum(),
         drain: super::drain::read(context),
         config_digest: context.facts.config_digest.clone(),
-        certificates: context.tls.status(),
+        certificates: certificates(context),
         peers: peers(context, &meta),
         started_at: context.facts.started_at,
         uptime_seconds: context.facts.started.elapsed().as_secs(),
@@ -151,4 +151,12 @@ fn peers(context: &AdminContext, meta: &MetaStatus) -> Vec<PeerLink> {
         });
     }
     peers
+}
+
+/// The certificates in use. The files of enrolment are reported with theirs.
+fn certificates(context: &AdminContext) -> broker_admin_api::CertificateStatus {
+    let mut status = context.tls.status();
+    let of_enrolment = || crate::enrolment::report()?.reload_error;
+    status.last_reload_error = status.last_reload_error.or_else(of_enrolment);
+    status
 }

@@ -163,7 +163,8 @@ fn bind(place: &Bind) -> io::Result<(Socket, Bind)> {
     }
 }
 
-fn bind_tcp(address: SocketAddr) -> io::Result<(Socket, Bind)> {
+/// A bound socket that does not listen yet, and its address.
+pub(crate) fn bind_tcp(address: SocketAddr) -> io::Result<(Socket, Bind)> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
         // The unspecified address stands for IPv4 too, whatever the system's default is.

@@ -9,5 +9,6 @@ mod bound;
 mod rate;
 
 pub use accept::run;
+pub(crate) use bound::bind_tcp;
 pub use bound::{BindError, BoundListener};
 pub use rate::TokenBucket;

@@ -5,6 +5,7 @@
 //! or a topic.
 
 mod cluster;
+mod enrolment;
 mod hub;
 mod identity;
 mod integration;
@@ -90,6 +91,7 @@ impl Metrics {
         self.certificates(&mut page)?;
         self.identity(&mut page)?;
         self.integrations(&mut page)?;
+        enrolment::write(&mut page)?;
         Ok(page)
     }
 

@@ -73,6 +73,12 @@ pub enum StartError {
         /// Why.
         source: TlsError,
     },
+    /// A file of enrolment can't be used.
+    #[error("load the files of [enrolment]")]
+    Enrolment {
+        /// Why.
+        source: crate::enrolment::EnrolmentFileError,
+    },
     /// A listener's port can't be had.
     #[error("open a listener")]
     Listener {

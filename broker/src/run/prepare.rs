@@ -15,6 +15,7 @@ use super::pid_file::PidFile;
 use super::policy_files::PolicyFiles;
 use super::rights::Rights;
 use super::{Facts, LoadedConfig, StartError, Watch, config, earlier_data, memory, mend};
+use crate::enrolment::Endpoint;
 use crate::identity::Identity;
 use crate::listener::{BindError, BoundListener};
 use crate::storage::{DataDirectory, DataDirectoryError};
@@ -42,6 +43,7 @@ pub(super) struct Prepared {
     /// Each with the addresses beside its own.
     pub(super) listeners: Vec<(BoundListener, Vec<BoundListener>)>,
     pub(super) pid_file: Option<PidFile>,
+    pub(super) enrolment: Option<Endpoint>,
 }
 
 /// Reads and opens it all, and gives up the superuser's rights.
@@ -91,6 +93,7 @@ pub(super) async fn prepare(
         };
         listeners.push(patiently(bind).await?);
     }
+    let enrolment = patiently(|| Endpoint::open(&config)).await?;
     let mut pid_file = None;
     if let Some(user) = rights.user() {
         pid_file = config.pid_file.clone().and_then(|path| PidFile::open(path, rights));
@@ -99,7 +102,18 @@ pub(super) async fn prepare(
         tell_unreadable(&config, user);
     }
     let database = loaded.database;
-    Ok(Prepared { config, facts, watch, policy, directory, database, tls, listeners, pid_file })
+    Ok(Prepared {
+        config,
+        facts,
+        watch,
+        policy,
+        directory,
+        database,
+        tls,
+        listeners,
+        pid_file,
+        enrolment,
+    })
 }
 
 /// Tries again for a while where another process holds what is wanted.
@@ -125,6 +139,7 @@ fn is_held(error: &StartError) -> bool {
     match error {
         StartError::DataDirectory { source } => matches!(source, DataDirectoryError::InUse { .. }),
         StartError::Listener { source } => source.source.kind() == std::io::ErrorKind::AddrInUse,
+        StartError::Bind { source, .. } => source.kind() == ErrorKind::AddrInUse,
         _ => false,
     }
 }
@@ -198,7 +213,16 @@ fn read_again(config: &Config) -> Vec<&PathBuf> {
         .flat_map(|paths| paths.password_file.iter().chain(&paths.acl_file).chain(&paths.document));
     let tls = config.listeners.iter().filter_map(|listener| listener.tls.as_ref());
     let tls = config.tls.iter().chain(tls).flat_map(of_tls);
-    let mut all: Vec<_> = policies.chain(tls).collect();
+    let enrolment = config.enrolment.iter().flat_map(|files| {
+        let more = [
+            &files.previous_ca_file,
+            &files.token_file,
+            &files.factory_ca_file,
+            &files.factory_crl_file,
+        ];
+        [&files.ca_certificate, &files.ca_key].into_iter().chain(more.into_iter().flatten())
+    });
+    let mut all: Vec<_> = policies.chain(tls).chain(enrolment).collect();
     all.sort();
     all.dedup();
     all

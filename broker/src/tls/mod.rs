@@ -9,6 +9,7 @@ mod chain;
 mod client;
 mod clients;
 mod config;
+pub(crate) mod enrolment;
 mod error;
 mod facts;
 mod files;

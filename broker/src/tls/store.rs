@@ -197,6 +197,11 @@ impl TlsStore {
         Ok(Issuers { is_own, outside })
     }
 
+    /// Whether any listener would take the chain for that of one of the broker's own users.
+    pub(crate) fn names_own_user(&self, chain: &[CertificateDer<'_>]) -> bool {
+        self.listeners().trusts(chain) || self.own.iter().any(|own| own.in_use().trusts(chain))
+    }
+
     /// The configuration of the admin API, to be taken at each accept: a client certificate is
     /// asked for, not required, so that probes and scrapers come in without. `None`: the broker
     /// stands alone and has no admin API.

@@ -40,6 +40,7 @@ pub(crate) fn config(pki: &Pki) -> RawConfig {
     let local = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
     RawConfig {
         control: None,
+        enrolment: None,
         data_dir: pki.folder.join("data"),
         workers: 2,
         pid_file: None,

@@ -1058,6 +1058,164 @@ spec:
                     type: "object"
                   maxItems: 100
                   type: "array"
+                enrolment:
+                  description: "Devices get their certificates from the brokers, by EST (RFC 7030). Its Secrets need the label\n`mqtt.dunlin.io/watch=true`."
+                  properties:
+                    caSecretRef:
+                      description: "A CA that is used for enrolment alone: `tls.crt`, `tls.key`, and optionally earlier CAs in\n`previous.crt`. The brokers get its key. Default: the operator makes `<cluster>-enrolment-ca`."
+                      properties:
+                        name:
+                          description: "The name of the Secret."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "name"
+                      type: "object"
+                    factoryCaSecretRef:
+                      description: "The CAs of factory certificates in PEM; default key: `ca.crt`. A device with such a\ncertificate may ask for its own common name."
+                      properties:
+                        "key":
+                          description: "The key within the Secret."
+                          maxLength: 253
+                          type: "string"
+                        name:
+                          description: "The name of the Secret."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "name"
+                      type: "object"
+                    factoryCrlSecretRef:
+                      description: "Their revocation lists in PEM; default key: `ca.crl`."
+                      properties:
+                        "key":
+                          description: "The key within the Secret."
+                          maxLength: 253
+                          type: "string"
+                        name:
+                          description: "The name of the Secret."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "name"
+                      type: "object"
+                    groups:
+                      description: "Groups that every enrolled device has."
+                      items:
+                        maxLength: 256
+                        minLength: 1
+                        type: "string"
+                        x-kubernetes-validations:
+                          -
+                            message: "a group's name must not contain control characters"
+                            rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
+                      maxItems: 32
+                      type: "array"
+                    lifetime:
+                      default: "2160h"
+                      description: "How long a device's certificate is valid."
+                      maxLength: 32
+                      minLength: 1
+                      type: "string"
+                      x-kubernetes-validations:
+                        -
+                          message: "must be a duration from 1h to 87600h (ten years), as in 2160h"
+                          rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && duration(self) <= duration('87600h')"
+                    limits:
+                      default: {}
+                      description: "How often devices may ask."
+                      properties:
+                        connections:
+                          description: "Connections that are served at the same time; default: 128."
+                          maximum: 256.0
+                          minimum: 1.0
+                          type: "integer"
+                        failuresPerAddressPerMinute:
+                          description: "Wrong tokens from one address in a minute; default: 10."
+                          maximum: 100000.0
+                          minimum: 1.0
+                          type: "integer"
+                        perNamePerHour:
+                          description: "Certificates for one name in an hour; default: 6."
+                          maximum: 100000.0
+                          minimum: 1.0
+                          type: "integer"
+                        perSecond:
+                          description: "Certificates for all names in a second; default: 50."
+                          maximum: 10000.0
+                          minimum: 1.0
+                          type: "integer"
+                      type: "object"
+                    names:
+                      description: "The names that are issued, with `*` for any text; default: all."
+                      items:
+                        maxLength: 64
+                        minLength: 1
+                        type: "string"
+                      maxItems: 64
+                      type: "array"
+                    port:
+                      default: 8444
+                      description: "The HTTPS port."
+                      format: "int32"
+                      type: "integer"
+                    service:
+                      default:
+                        type: "ClusterIP"
+                      description: "The Service `<cluster>-enrolment` in front of it."
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            maxLength: 4096
+                            type: "string"
+                          description: "Annotations of the Service, for a load balancer's controller."
+                          maxProperties: 32
+                          type: "object"
+                        nodePort:
+                          description: "The port on each Kubernetes node; default: one that Kubernetes chooses."
+                          format: "int32"
+                          maximum: 65535.0
+                          minimum: 1.0
+                          type: "integer"
+                        type:
+                          default: "ClusterIP"
+                          description: "The Service's type."
+                          enum:
+                            - "ClusterIP"
+                            - "NodePort"
+                            - "LoadBalancer"
+                          type: "string"
+                      type: "object"
+                      x-kubernetes-validations:
+                        -
+                          message: "nodePort needs service.type NodePort or LoadBalancer"
+                          rule: "!has(self.nodePort) || self.type != 'ClusterIP'"
+                    tokensSecretRef:
+                      description: "The tokens that devices may show, one `TOKEN [name=PATTERN] [expires=TIME]` a line; default\nkey: `tokens`."
+                      properties:
+                        "key":
+                          description: "The key within the Secret."
+                          maxLength: 253
+                          type: "string"
+                        name:
+                          description: "The name of the Secret."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "name"
+                      type: "object"
+                  type: "object"
+                  x-kubernetes-validations:
+                    -
+                      message: "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API)"
+                      rule: "self.port >= 1024 && self.port <= 65535 && !(self.port in [7883, 8443])"
+                    -
+                      message: "factoryCrlSecretRef needs factoryCaSecretRef: name the CA that signs the lists"
+                      rule: "!has(self.factoryCrlSecretRef) || has(self.factoryCaSecretRef)"
                 foundedFrom:
                   default: "New"
                   description: "The cluster's first state. `New`: empty. `backup: {name: nightly, at: latest}`: an archive of\nan MqttBackup. `Backup`: the brokers wait for `kubectl mqtt restore`. It never replaces the\ndata of a founded cluster."
@@ -1821,6 +1979,9 @@ spec:
                 -
                   message: "each listener needs a port of its own: change one of those that are equal"
                   rule: "self.listeners.all(l, self.listeners.exists_one(m, m.port == l.port))"
+                -
+                  message: "enrolment needs a port and a Service of its own: change enrolment.port, or the listener with that port or the name enrolment"
+                  rule: "!has(self.enrolment) || self.listeners.all(l, l.port != self.enrolment.port && l.name != 'enrolment')"
                 -
                   message: "a source in authentication names a listener that doesn't exist: use the names in spec.listeners"
                   rule: "!has(self.authentication) || self.authentication.all(s, !has(s.listeners) || s.listeners.all(n, self.listeners.exists(l, l.name == n)))"

@@ -46,6 +46,15 @@ pub enum PkiError {
         /// What the certificate would be for.
         purpose: String,
     },
+    /// The stored enrolment CA can't be used. It is never replaced by itself.
+    #[error(
+        "the stored enrolment CA can't be used: {problem}; restore tls.crt and tls.key from a \
+         backup, or delete the Secret to have a new CA made (every device then enrols again)"
+    )]
+    EnrolmentCaBroken {
+        /// What is wrong with it.
+        problem: String,
+    },
     /// A name can't stand in a certificate.
     #[error("{name:?} can't be a name in a certificate; use a DNS name or an IP address")]
     InvalidName {

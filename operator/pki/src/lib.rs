@@ -19,6 +19,7 @@
 mod adopt;
 mod authority;
 mod certificate;
+mod enrolment;
 mod ensure;
 mod error;
 mod given;
@@ -30,6 +31,7 @@ mod renewal;
 pub use adopt::{ForeignRoot, adopt_root};
 pub use authority::{Authority, AuthorityRequest, ensure_authority};
 pub use certificate::{CertificateFacts, KeyPairPem};
+pub use enrolment::ensure_enrolment_ca;
 pub use ensure::{Ensured, IssueReason, SecretData};
 pub use error::PkiError;
 pub use given::given_authority;

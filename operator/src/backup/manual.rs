@@ -80,7 +80,12 @@ async fn identities(platform: &Platform, cluster: &MqttCluster) -> Result<Identi
     };
     let id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_deref());
     let users = users.iter().map(|(user, secret)| (user, secret.clone()));
-    Ok(Identities::collect(full_name(cluster), id.unwrap_or_default(), authority, users))
+    let all = Identities::collect(full_name(cluster), id.unwrap_or_default(), authority, users);
+    if cluster.spec.enrolment.as_ref().is_none_or(|spec| spec.ca_secret_ref.is_some()) {
+        return Ok(all);
+    }
+    let secret = ClusterNames::new(name).enrolment_ca_secret();
+    Ok(all.with_enrolment_ca(Some(platform.secret(&namespace, &secret).await?)))
 }
 
 /// Writes an archive of `cluster` to a new file of mode 0600, and reads it back. It holds keys.

@@ -15,6 +15,7 @@ mod backups;
 mod capacity;
 mod certificates;
 mod ending;
+mod enrolment;
 mod identity;
 mod idle;
 mod imported;

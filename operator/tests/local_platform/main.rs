@@ -6,6 +6,7 @@ mod support;
 
 mod broken_programs;
 mod capacity;
+mod enrolment;
 mod inspection;
 mod integrations;
 mod lifecycle;

@@ -202,6 +202,7 @@ impl Translator<'_> {
             cluster: None,
             peers: None,
             admin: None,
+            enrolment: None,
             metrics: None,
             tls,
             policy,

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 pub mod authentication;
 mod discovery;
 mod durability;
+mod enrolment;
 mod founded_from;
 mod limits;
 mod listener;
@@ -20,6 +21,7 @@ mod workload;
 
 pub use discovery::Discovery;
 pub use durability::{Durability, DurabilityRule};
+pub use enrolment::{Enrolment, EnrolmentLimits};
 pub use founded_from::{BackupSource, FoundedFrom};
 pub use limits::{PartitionPolicy, Retained, Sessions};
 pub use listener::{
@@ -90,6 +92,8 @@ use crate::schema;
      "message": "a durabilityRule with quorum needs at least 3 replicas and 3 voters: raise them, or use local"},
     {"rule": "self.listeners.all(l, self.listeners.exists_one(m, m.port == l.port))",
      "message": "each listener needs a port of its own: change one of those that are equal"},
+    {"rule": "!has(self.enrolment) || self.listeners.all(l, l.port != self.enrolment.port && l.name != 'enrolment')",
+     "message": "enrolment needs a port and a Service of its own: change enrolment.port, or the listener with that port or the name enrolment"},
     {"rule": "!has(self.authentication) || self.authentication.all(s, !has(s.listeners) || \
      s.listeners.all(n, self.listeners.exists(l, l.name == n)))",
      "message": "a source in authentication names a listener that doesn't exist: use the names in spec.listeners"},
@@ -144,6 +148,10 @@ pub struct MqttClusterSpec {
      "message": "each source needs a name of its own: change one of those that are equal"},
 ]))]
     pub authentication: Vec<authentication::IdentitySource>,
+    /// Devices get their certificates from the brokers, by EST (RFC 7030). Its Secrets need the label
+    /// `mqtt.dunlin.io/watch=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enrolment: Option<Enrolment>,
     /// Certificates.
     #[serde(default)]
     pub tls: Tls,

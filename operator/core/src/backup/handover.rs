@@ -66,13 +66,14 @@ impl Handover {
     ) -> Option<Self> {
         let mut next = self.clone();
         let since = *next.restored_at.get_or_insert(now);
-        let Identities { users, authority, .. } = &mut next.identities;
+        let Identities { users, authority, enrolment, .. } = &mut next.identities;
         for user in claimed {
             users.remove(&user.username());
         }
         if users.is_empty() || !cluster.awaits_backup || now.duration_since(since) >= CLAIM_WITHIN {
             users.clear();
             authority.clear();
+            enrolment.clear();
         }
         (next != *self).then_some(next)
     }

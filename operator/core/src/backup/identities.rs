@@ -35,6 +35,9 @@ pub struct Identities {
     /// Its clusterID.
     pub cluster_id: String,
     pub(super) authority: Entries,
+    /// The enrolment CA that the operator made.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) enrolment: Entries,
     /// By username: the MqttUsers of a second cluster in one namespace have other object names.
     pub(super) users: BTreeMap<String, Entries>,
 }
@@ -59,7 +62,22 @@ impl Identities {
         users.sort_by_key(|&(user, _)| (&user.metadata.creation_timestamp, &user.metadata.name));
         let users = users.into_iter().rev().map(|(user, data)| (user.username(), kept(user, data)));
         let (cluster_id, authority) = (cluster_id.to_owned(), entries(authority));
-        Self { cluster, cluster_id, authority, users: users.collect() }
+        Self { cluster, cluster_id, authority, enrolment: Entries::new(), users: users.collect() }
+    }
+
+    /// Adds the Secret of the enrolment CA, if the cluster has one.
+    #[must_use]
+    pub fn with_enrolment_ca(self, secret: Option<SecretData>) -> Self {
+        Self { enrolment: entries(secret.unwrap_or_default()), ..self }
+    }
+
+    /// The enrolment CA of a restored cluster. The archived one replaces an `existing` one, unless
+    /// that is its renewal.
+    #[must_use]
+    pub fn enrolment_ca(&self, existing: Option<SecretData>) -> Option<SecretData> {
+        let Some(key) = self.enrolment.get("tls.key") else { return existing };
+        let is_same = |own: &SecretData| own.get("tls.key") == Some(&key.0);
+        existing.filter(is_same).or_else(|| Some(data(&self.enrolment)))
     }
 
     /// The content of the authority's Secret.

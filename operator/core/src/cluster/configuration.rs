@@ -101,7 +101,8 @@ pub struct Configuration {
 /// [`ProblemReason::InvalidConfiguration`] when `brokerConfig` holds what it may not, or the
 /// broker would refuse the whole.
 pub fn render(cluster: &ValidatedCluster, placement: &Placement) -> Result<Configuration, Problem> {
-    let raw = merged(raw(cluster, placement), &cluster.broker_config)?;
+    let mut raw = merged(raw(cluster, placement), &cluster.broker_config)?;
+    super::enrolment::configure(&mut raw, cluster, placement);
     Config::try_from(raw.clone())
         .map_err(|error| Problem::new(ProblemReason::InvalidConfiguration, error.to_string()))?;
     let text = raw.render();
@@ -176,6 +177,7 @@ fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
         auto_subscriptions: Vec::new(),
         authentication: authentication::sources(cluster, &mut files),
         control: authentication::control(cluster, &mut files),
+        enrolment: None,
         delayed: Default::default(),
         log: RawLog::default(),
     }

@@ -9,6 +9,11 @@ impl ValidatedCluster {
     ///
     /// The rest of the spec stays, so one edit can upgrade the brokers and add such a field.
     pub fn hold_back(&mut self, history: &History) -> Option<Problem> {
+        let enrolment = self.hold_back_enrolment(history);
+        self.hold_back_level_4(history).or(enrolment)
+    }
+
+    fn hold_back_level_4(&mut self, history: &History) -> Option<Problem> {
         let fields = [
             ("spec.authentication", !self.authentication.is_empty()),
             ("the dynamic security API", self.policy.has_dynamic_security()),

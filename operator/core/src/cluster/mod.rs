@@ -7,6 +7,7 @@ pub mod accepted;
 pub(crate) mod authentication;
 pub mod build;
 pub mod configuration;
+mod enrolment;
 mod findings;
 mod held_back;
 mod identity;
@@ -28,6 +29,7 @@ mod status_test;
 #[cfg(test)]
 mod volumes_test;
 
+pub use enrolment::ENROLMENT;
 pub use identity::new_cluster_id;
 pub use names::ClusterNames;
 pub use problem::{Problem, ProblemReason};

@@ -38,10 +38,11 @@ const PARTLY_OPEN: [(&str, &[&str]); 3] = [
 ];
 
 /// Keys that a field of the spec stands for.
-const FIELDS: [(&str, &str); 14] = [
+const FIELDS: [(&str, &str); 15] = [
     ("authentication", "spec.authentication"),
     ("control", "spec.policy.dynamicSecurityAdministrators"),
     ("durability", "spec.durability"),
+    ("enrolment", "spec.enrolment"),
     ("partition_policy", "spec.partitionPolicy"),
     ("listeners", "spec.listeners"),
     ("peers", "spec.discovery"),

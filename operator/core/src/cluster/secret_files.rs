@@ -10,7 +10,7 @@ use operator_api::{MqttCluster, SecretKeyRef};
 use sha2::{Digest, Sha256};
 
 use super::names::WATCH_LABEL;
-use super::{Problem, ProblemReason, ValidatedCluster, authentication};
+use super::{Problem, ProblemReason, ValidatedCluster, authentication, enrolment};
 use crate::condition::is_true;
 use crate::user::SecretData;
 
@@ -23,6 +23,10 @@ pub(crate) enum Content {
     Pem(&'static str),
     /// Anything. This text replaces a missing entry.
     Optional(&'static str),
+    /// A token file of enrolment.
+    Tokens,
+    /// Earlier enrolment CAs, if there are any. The copy begins with the present one.
+    EnrolmentCas,
 }
 
 /// One entry of a user's Secret.
@@ -57,10 +61,18 @@ impl Entry {
             );
             return Err(Problem::new(ProblemReason::SecretMissing, message));
         };
+        let incomplete = |lack: String| {
+            let message = format!("{field}: the Secret {secret:?} needs {lack}");
+            Problem::new(ProblemReason::SecretIncomplete, message)
+        };
         let is_pem =
             |value, label| String::from_utf8_lossy(value).contains(&format!("{label}-----"));
         let value = data.get(key).filter(|value| !value.trim_ascii().is_empty());
         let lack = match (value, self.content) {
+            (_, Content::Tokens) => return enrolment::tokens(data, key).map_err(incomplete),
+            (_, Content::EnrolmentCas) => {
+                return enrolment::trusted_cas(data, key).map_err(incomplete);
+            }
             (None, Content::Optional(text)) => return Ok(text.into()),
             (None, _) => "a value".to_owned(),
             (Some(value), Content::Pem(label)) if !is_pem(value, label) => {
@@ -68,8 +80,7 @@ impl Entry {
             }
             (Some(value), _) => return Ok(value.clone()),
         };
-        let message = format!("{field}: the Secret {secret:?} needs {lack} under the key {key:?}");
-        Err(Problem::new(ProblemReason::SecretIncomplete, message))
+        Err(incomplete(format!("{lack} under the key {key:?}")))
     }
 }
 
@@ -81,6 +92,8 @@ pub struct SecretFiles {
     prefix: Option<&'static str>,
     /// The part of the spec that is being read.
     pub(super) field: String,
+    /// A Secret that the operator makes, so nobody is asked for it.
+    pub(super) made_by_operator: Option<String>,
     entries: Vec<Entry>,
 }
 
@@ -110,6 +123,7 @@ impl SecretFiles {
         let mut files = Self::default();
         authentication::sources(cluster, &mut files);
         authentication::control(cluster, &mut files);
+        enrolment::note_files(cluster, &mut files);
         files
     }
 
@@ -138,7 +152,9 @@ impl SecretFiles {
     /// # Errors
     /// Each missing Secret, and each missing or broken entry.
     pub fn check(&self, secret: impl Fn(&str) -> Option<SecretData>) -> Result<(), Vec<Problem>> {
-        let read = self.entries.iter().map(|entry| entry.read(secret(&entry.secret).as_ref()));
+        let given =
+            self.entries.iter().filter(|e| Some(&e.secret) != self.made_by_operator.as_ref());
+        let read = given.map(|entry| entry.read(secret(&entry.secret).as_ref()));
         let mut problems: Vec<Problem> = read.filter_map(Result::err).collect();
         problems.sort();
         problems.dedup();

@@ -74,11 +74,12 @@ pub struct StatusInput<'a> {
 /// Where clients connect inside Kubernetes.
 #[must_use]
 pub fn kubernetes_endpoints(cluster: &ValidatedCluster) -> Vec<Endpoint> {
-    let endpoint = |listener| Endpoint {
-        listener: operator_api::cluster::Listener::clone(listener).name,
+    let endpoint = |listener: &operator_api::cluster::Listener| Endpoint {
+        listener: listener.name.clone(),
         address: cluster.listener_address(listener),
     };
-    cluster.listeners.iter().map(endpoint).collect()
+    let ports = cluster.public_ports();
+    ports.iter().map(endpoint).collect()
 }
 
 /// The status of a cluster.

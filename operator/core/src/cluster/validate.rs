@@ -73,6 +73,8 @@ pub struct ValidatedCluster {
     pub listeners: Vec<Listener>,
     /// The sources of identity, in order.
     pub authentication: Vec<IdentitySource>,
+    /// The endpoint at which devices get their certificates.
+    pub enrolment: Option<operator_api::cluster::Enrolment>,
     /// The token that Prometheus shows; `None` if the metrics are open.
     pub metrics_token: Option<SecretKeyRef>,
     /// A CA that was brought along: the Secret with it.
@@ -187,6 +189,7 @@ pub fn validate(
     problems.extend(check_account(cluster));
     let validated = typed(cluster, facts, &mut problems);
     problems.extend(authentication::check(&validated));
+    problems.extend(super::enrolment::check(&validated));
     if let Err(problem) = configuration::render(&validated, &Placement::kubernetes(&validated)) {
         problems.push(problem);
     }
@@ -229,6 +232,7 @@ fn typed(
         },
         listeners: spec.listeners.clone(),
         authentication: spec.authentication.clone(),
+        enrolment: spec.enrolment.clone(),
         metrics_token: spec.monitoring.token_secret_ref.clone(),
         authority_secret: spec.tls.authority.secret_name.clone(),
         server_names: server_names(cluster, &names, &namespace, facts),
@@ -288,7 +292,8 @@ fn server_names(
     let mut all = cluster.spec.tls.subject_alt_names.clone();
     // What a person reaches by `kubectl port-forward`.
     all.push("localhost".to_owned());
-    for service in listeners {
+    let enrolment = cluster.spec.enrolment.iter().map(|_| names.listener_service(super::ENROLMENT));
+    for service in listeners.chain(enrolment) {
         all.push(format!("{service}.{namespace}"));
         all.push(format!("{service}.{namespace}.svc"));
         if !facts.cluster_domain.is_empty() {

@@ -181,6 +181,8 @@ fn identities(scope: &Scope, key: &ClusterKey, prepared: &Prepared) -> Result<Id
     });
     let (id, authority) = (&prepared.cluster.cluster_id, prepared.authority.secret_data());
     let all = Identities::collect(key.to_string(), id, authority.clone(), users);
+    let all =
+        all.with_enrolment_ca(super::super::cluster::enrolment::stored(scope, &prepared.cluster));
     // While its Secret is damaged, the authority has no keys.
     all.has_authority(&authority).then_some(all).ok_or_else(status::no_authority)
 }

@@ -136,6 +136,23 @@ pub(in super::super) fn authority(
     }
 }
 
+/// The same for the enrolment CA.
+pub(in super::super) fn enrolment_ca(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    existing: Option<SecretData>,
+) -> Option<SecretData> {
+    let object =
+        scope.caches.clusters.get(&ObjectRef::new(&cluster.name).within(&cluster.namespace));
+    let is_founded = object.is_none_or(|object| object.status.as_ref().is_some_and(|s| s.founded));
+    match find(scope, cluster) {
+        Some(handover) if cluster.awaits_backup && !is_founded => {
+            handover.identities.enrolment_ca(existing)
+        }
+        _ => existing,
+    }
+}
+
 /// The handover that users take their credentials from. It counts once its CA is in use. So
 /// restored certificates stay valid, and a Secret without the CA's key sets no password.
 pub(in super::super) fn for_users(scope: &Scope, prepared: &Prepared) -> Option<Arc<Handover>> {

@@ -25,9 +25,14 @@ pub(super) async fn ensure(
     key: &ClusterKey,
     object: &MqttCluster,
     cluster: &ValidatedCluster,
+    enrolment_ca: Option<&SecretData>,
 ) -> Result<(), Error> {
-    let files = SecretFiles::of(cluster);
-    let copy = |before| files.copy(object, before, |name| given_secret(scope, key, name));
+    let (files, own) = (SecretFiles::of(cluster), cluster.own_enrolment_ca());
+    let secret = |name: &str| match own.as_deref() == Some(name) {
+        true => enrolment_ca.cloned(),
+        false => given_secret(scope, key, name),
+    };
+    let copy = |before| files.copy(object, before, secret);
     update(scope, key, cluster, cluster.names.copies_secret(), files.is_empty(), copy).await
 }
 

@@ -51,6 +51,11 @@ impl KeptAuthority {
         Ok(Self { secret, owners })
     }
 
+    /// Another Secret that outlives its cluster by further `owners`.
+    pub(super) fn owned_by(secret: Option<Secret>, owners: Vec<OwnerReference>) -> Self {
+        Self { secret, owners }
+    }
+
     /// Writes it where it differs.
     ///
     /// # Errors

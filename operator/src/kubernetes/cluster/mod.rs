@@ -27,6 +27,7 @@ pub(super) mod brokers;
 mod certificates;
 mod copies;
 mod dereference;
+pub(super) mod enrolment;
 mod identity;
 mod in_force;
 mod kept_authority;
@@ -180,8 +181,11 @@ async fn apply_objects(
     let rendered = render(cluster, &Placement::kubernetes(cluster)).map_err(|problem| {
         Error::Configuration { cluster: cluster.name.clone(), problem: problem.message }
     });
+    let enrolment_ca = enrolment::ensure(scope, key, cluster).await;
+    let made = enrolment_ca.as_ref().ok().and_then(Option::as_ref);
     // The copies come before the configuration that names them.
-    let configuration = match copies::ensure(scope, key, object, cluster).await.and(rendered) {
+    let copied = copies::ensure(scope, key, object, cluster, made).await;
+    let configuration = match copied.and(rendered) {
         Ok(configuration) => configuration,
         Err(error) => {
             let mut outcome = apply::Outcome::new();
@@ -206,6 +210,7 @@ async fn apply_objects(
         existing_volume_size: dereference::volume_size(scope, cluster),
     };
     let mut outcome = apply::apply(scope, cluster, build::build(cluster, &facts)).await;
+    outcome.problems.extend(enrolment_ca.err());
     outcome.problems.extend(copies::ensure_for_integrations(scope, key, cluster).await.err());
     volumes::bring_up_to_date(scope, key, cluster, authority, brokers, &mut outcome).await;
     outcome

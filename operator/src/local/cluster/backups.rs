@@ -119,7 +119,8 @@ impl ClusterTask {
         });
         let authority = certificates.authority.secret_data();
         let identities =
-            Identities::collect(series.cluster.clone(), &cluster.cluster_id, authority, users);
+            Identities::collect(series.cluster.clone(), &cluster.cluster_id, authority, users)
+                .with_enrolment_ca(self.stored_enrolment_ca(cluster));
         let predecessor =
             self.founding.handover.as_ref().map(|from| from.identities.cluster_id.clone());
         let task = BackUp {

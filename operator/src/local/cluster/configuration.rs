@@ -75,7 +75,7 @@ pub(super) fn assign_ports(
             continue;
         }
         let mut assigned = BrokerPorts { peer, ..BrokerPorts::default() };
-        for (at, listener) in cluster.listeners.iter().enumerate() {
+        for (at, listener) in cluster.public_ports().iter().enumerate() {
             let own = u16::try_from(listener.port).unwrap_or(0);
             let wanted = request.listener_port_base.filter(|_| at == 0).unwrap_or(own);
             let remembered = before.listeners.get(&listener.name).copied();

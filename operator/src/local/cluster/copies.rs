@@ -1,9 +1,12 @@
 //! Copies the entries that brokers read from the manifests' Secrets into the state folder. IO.
 
+use jiff::Timestamp;
 use operator_api::MqttCluster;
 use operator_core::cluster::{SecretFiles, ValidatedCluster};
 use operator_core::user::SecretData;
+use operator_pki::ensure_enrolment_ca;
 
+use super::super::state::StateError;
 use super::ClusterTask;
 use crate::error_chain::chain;
 
@@ -17,9 +20,43 @@ impl ClusterTask {
     pub(super) fn copy_secrets(&self, cluster: &ValidatedCluster) {
         let mut object = MqttCluster::clone(&self.desired.cluster);
         object.status.clone_from(&self.statuses.cluster);
-        self.update_copies(&cluster.names.copies_secret(), |before| {
-            SecretFiles::of(cluster).copy(&object, before, |name| self.given_secret(name))
+        let own = cluster.own_enrolment_ca();
+        let made = own.as_ref().and_then(|name| {
+            let made = self.ensure_enrolment_ca(cluster);
+            made.inspect_err(|problem| self.say(&format!("{name}: {problem}"))).ok()
         });
+        let secret = |name: &str| match own.as_deref() == Some(name) {
+            true => made.clone(),
+            false => self.given_secret(name),
+        };
+        self.update_copies(&cluster.names.copies_secret(), |before| {
+            SecretFiles::of(cluster).copy(&object, before, secret)
+        });
+    }
+
+    /// Makes or renews the enrolment CA.
+    fn ensure_enrolment_ca(&self, cluster: &ValidatedCluster) -> Result<SecretData, String> {
+        let existing = self.stored_enrolment_ca(cluster);
+        let ensured = ensure_enrolment_ca(existing.as_ref(), &cluster.name, Timestamp::now())
+            .map_err(|error| chain(&error))?;
+        if let Some(reason) = ensured.reason() {
+            self.store_enrolment_ca(cluster, ensured.value()).map_err(|error| chain(&error))?;
+            self.say(&format!("{}: {reason}", cluster.names.enrolment_ca_secret()));
+        }
+        Ok(ensured.into_value())
+    }
+
+    pub(super) fn stored_enrolment_ca(&self, cluster: &ValidatedCluster) -> Option<SecretData> {
+        self.platform.store.secret(&self.namespace, &cluster.names.enrolment_ca_secret())
+    }
+
+    pub(super) fn store_enrolment_ca(
+        &self,
+        cluster: &ValidatedCluster,
+        ca: &SecretData,
+    ) -> Result<(), StateError> {
+        let name = cluster.names.enrolment_ca_secret();
+        self.platform.store.write_secret(&self.namespace, &name, ca).map(drop)
     }
 
     /// Replaces the entries of a Secret with copies.

@@ -107,6 +107,13 @@ impl ClusterTask {
                 return false;
             }
         }
+        if let Some(open) = open.as_ref().filter(|_| !is_founded && cluster.awaits_backup)
+            && let Some(ca) = open.identities.enrolment_ca(None)
+            && let Err(error) = self.store_enrolment_ca(cluster, &ca)
+        {
+            self.tell_restore(error.into());
+            return false;
+        }
         self.rights.credentials.restore(open);
         self.certificates_at = None;
         self.founding = Founding { handover, packed, ..Founding::default() };

@@ -109,7 +109,7 @@ impl ClusterTask {
 
     fn endpoints(&self, cluster: &ValidatedCluster) -> Vec<Endpoint> {
         let mut endpoints = Vec::new();
-        for listener in &cluster.listeners {
+        for listener in &cluster.public_ports() {
             for broker in self.brokers.configured() {
                 let Some(port) = broker.ports.listeners.get(&listener.name) else { continue };
                 endpoints.push(Endpoint {

@@ -37,14 +37,15 @@ struct Pair<'a> {
 impl Summary<'_> {
     pub(super) fn text(&self) -> String {
         let mut text = String::new();
-        for listener in &self.cluster.listeners {
+        for (at, listener) in self.cluster.public_ports().iter().enumerate() {
             let addresses: Vec<String> = self
                 .brokers
                 .iter()
                 .filter_map(|broker| broker.ports.listeners.get(&listener.name))
                 .map(|port| self.client_address.with_port(*port))
                 .collect();
-            let scheme = listener.protocol.scheme();
+            let is_mqtt = at < self.cluster.listeners.len();
+            let scheme = if is_mqtt { listener.protocol.scheme() } else { "https" };
             self.row(&mut text, &format!("{} ({scheme})", listener.name), &addresses.join("  "));
         }
         self.row(&mut text, "CA certificate", &self.ca());

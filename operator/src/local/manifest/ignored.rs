@@ -3,12 +3,13 @@
 use serde_json::Value;
 
 /// Fields of an MqttCluster that have no meaning here.
-const CLUSTER_FIELDS: [&str; 10] = [
+const CLUSTER_FIELDS: [&str; 11] = [
     "image",
     "resources",
     "storage.size",
     "storage.className",
     "discovery",
+    "enrolment.service",
     "monitoring.podMonitor",
     "monitoring.dashboards",
     "monitoring.alerts",

@@ -73,7 +73,7 @@ pub fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> ClusterResources
         config_map: config_map::build(cluster, facts),
         headless_service: service::build_headless(cluster),
         listener_services: cluster
-            .listeners
+            .public_ports()
             .iter()
             .map(|listener| service::build_for_listener(cluster, listener))
             .collect(),

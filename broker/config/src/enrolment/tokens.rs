@@ -1,0 +1,101 @@
+//! The token file of enrolment. Pure.
+//!
+//! A line is `TOKEN [name=PATTERN] [expires=TIME]`. `sha256:` and 64 hex digits may stand for the
+//! token. `#` begins a comment. Errors never quote a line, because it holds a secret.
+
+use std::collections::HashMap;
+
+/// A shorter token could be guessed.
+const TOKEN_CHARACTERS_MIN: usize = 16;
+
+/// A token as the file has it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum TokenSecret<'a> {
+    /// The token itself.
+    Plain(&'a str),
+    /// Its SHA-256.
+    Sha256([u8; 32]),
+}
+
+/// One token and what it allows.
+#[derive(Clone, Copy)]
+pub struct TokenLine<'a> {
+    /// The line's number, from 1. It names the token in logs.
+    pub number: usize,
+    /// The token.
+    pub secret: TokenSecret<'a>,
+    /// The names that it may ask for; `*` stands for any text.
+    pub names: &'a str,
+    /// The first Unix second at which it is no longer valid.
+    pub expires_at: Option<i64>,
+}
+
+/// A line of the token file is wrong.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {advice}")]
+pub struct TokenFileError {
+    /// The line, from 1.
+    pub line: usize,
+    /// What to change.
+    pub advice: String,
+}
+
+/// Reads a token file.
+///
+/// # Errors
+/// The first line that is wrong.
+pub fn token_lines(text: &str) -> Result<Vec<TokenLine<'_>>, TokenFileError> {
+    let (mut lines, mut seen) = (Vec::new(), HashMap::new());
+    for (number, text) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+        let wrong = |advice: String| TokenFileError { line: number, advice };
+        let mut words = text.split_whitespace().take_while(|word| !word.starts_with('#'));
+        let Some(token) = words.next() else { continue };
+        let line = line(number, token, words).map_err(|advice| wrong(advice.to_owned()))?;
+        if let Some(first) = seen.insert(line.secret, number) {
+            return Err(wrong(format!("line {first} has the same token: remove one of them")));
+        }
+        lines.push(line);
+    }
+    Ok(lines)
+}
+
+fn line<'a>(
+    number: usize,
+    token: &'a str,
+    options: impl Iterator<Item = &'a str>,
+) -> Result<TokenLine<'a>, &'static str> {
+    let secret = secret(token)?;
+    let (mut names, mut expires_at) = (None, None);
+    for option in options {
+        match option.split_once('=') {
+            Some(("name", pattern)) if names.is_none() && !pattern.is_empty() => {
+                names = Some(pattern);
+            }
+            Some(("expires", time)) if expires_at.is_none() => {
+                let advice = "write the time with its zone, as in expires=2030-01-31T00:00:00Z";
+                let time: jiff::Timestamp = time.parse().map_err(|_| advice)?;
+                expires_at = Some(time.as_second());
+            }
+            _ => return Err("only one name=PATTERN and one expires=TIME may follow the token"),
+        }
+    }
+    Ok(TokenLine { number, secret, names: names.unwrap_or("*"), expires_at })
+}
+
+fn secret(token: &str) -> Result<TokenSecret<'_>, &'static str> {
+    if token.starts_with("name=") || token.starts_with("expires=") {
+        return Err("the token is missing: write it first");
+    }
+    let Some(hex) = token.strip_prefix("sha256:") else {
+        let is_usable =
+            token.len() >= TOKEN_CHARACTERS_MIN && token.bytes().all(|b| b.is_ascii_graphic());
+        let advice = "a token has at least 16 ASCII characters: `openssl rand -hex 16` makes one";
+        return is_usable.then_some(TokenSecret::Plain(token)).ok_or(advice);
+    };
+    let digits: Option<Vec<u32>> = hex.chars().map(|digit| digit.to_digit(16)).collect();
+    let digits = digits.filter(|digits| digits.len() == 64);
+    let digits = digits.ok_or("write 64 hex digits after sha256:")?;
+    Ok(TokenSecret::Sha256(std::array::from_fn(|at| {
+        (digits[2 * at] * 16 + digits[2 * at + 1]) as u8
+    })))
+}

@@ -1,0 +1,180 @@
+//! Answers one request: verifies, asks the registrar, signs and logs. IO: the clock and the log.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use broker_config::Enrolment;
+use rustls::pki_types::CertificateDer;
+
+use super::authority::Authority;
+use super::files::{Files, Watched};
+use super::pkcs7::certs_only;
+use super::refusal::Refusal;
+use super::registrar::{Applicant, Grant, Now, Operation, Registrar, Shown};
+use super::report;
+use super::request::Request;
+use super::tokens::Tokens;
+use crate::telemetry::LineLimit;
+use crate::threads::Gate;
+use crate::tls::enrolment::{Anchors, out_of_date};
+use crate::tls::{TlsStore, common_name};
+
+static REFUSALS: LineLimit = LineLimit::new("more enrolments were refused");
+
+const NO_FILES: Refusal = Refusal::Unavailable("a file of its enrolment is missing or broken");
+
+/// The other end of a connection.
+pub(super) struct Peer {
+    pub(super) address: IpAddr,
+    /// Its certificate and intermediates. The handshake has proved the key, and nothing else.
+    pub(super) chain: Vec<CertificateDer<'static>>,
+}
+
+/// All that an answer depends on.
+pub(super) struct Desk {
+    config: Enrolment,
+    files: Files,
+    registrar: Registrar,
+    tls: Arc<TlsStore>,
+    gate: Gate,
+    started: Instant,
+}
+
+pub(super) fn unix_now() -> i64 {
+    jiff::Timestamp::now().as_second()
+}
+
+impl Desk {
+    pub(super) fn new(config: Enrolment, files: Files, tls: Arc<TlsStore>, gate: Gate) -> Self {
+        let registrar = Registrar::new(config.names.clone(), &config.limits);
+        let desk = Self { config, files, registrar, tls, gate, started: Instant::now() };
+        desk.publish();
+        desk
+    }
+
+    /// Reads the files that have changed.
+    pub(super) fn reload(&mut self) {
+        self.files.reload(&self.config, unix_now());
+        self.publish();
+    }
+
+    fn publish(&self) {
+        let end = self.files.authority.value.as_ref().map_or(0, |authority| authority.not_after);
+        report::update(|report| {
+            report.ca_not_after = u64::try_from(end).unwrap_or(0);
+            report.remembered = self.registrar.remembered() as u64;
+            report.reload_error = self.files.error();
+        });
+    }
+
+    /// The body of the answer to `cacerts`.
+    pub(super) fn ca_certificates(&self) -> Result<String, Refusal> {
+        Ok(certs_only(&self.files.authority.value.as_ref().ok_or(NO_FILES)?.chain))
+    }
+
+    /// The body of the answer to `simpleenroll` or `simplereenroll`.
+    pub(super) fn enrol(
+        &mut self,
+        operation: Operation,
+        peer: &Peer,
+        token: Option<&[u8]>,
+        body: &[u8],
+    ) -> Result<String, Refusal> {
+        let now = Now { unix: unix_now(), steady: self.started.elapsed() };
+        // A broker that has not caught up may not know of a revocation.
+        if !self.gate.is_open() {
+            return Err(Refusal::Unavailable("it is starting, stopping or without a quorum"));
+        }
+        let authority = self.files.authority.value.as_ref().ok_or(NO_FILES)?;
+        if authority.not_after <= now.unix {
+            return Err(Refusal::Unavailable("its enrolment CA has expired"));
+        }
+        let certificate = self.verify(authority, &peer.chain, now.unix)?;
+        let none = Tokens::default();
+        let tokens = match (&self.files.tokens.value, &certificate) {
+            (Some(tokens), _) => tokens,
+            (None, Shown::Nothing | Shown::Refused(_)) if token.is_some() => return Err(NO_FILES),
+            (None, _) => &none,
+        };
+        let applicant = Applicant { address: peer.address, token, certificate };
+        let grant = self.registrar.authenticate(operation, applicant, tokens, now)?;
+        let Request { name, key } = Request::read(body)?;
+        self.registrar.allow(&grant, &name, now)?;
+        let issued = authority.issue(&name, &key, self.config.lifetime_seconds, now.unix);
+        let issued = issued.map_err(|_| Refusal::Unavailable("its enrolment CA can't sign"))?;
+        let chain = [std::slice::from_ref(&issued.certificate), &authority.chain].concat();
+        if self.tls.names_own_user(&chain) {
+            return Err(Refusal::Unavailable(
+                "a listener's client_ca trusts the enrolment CA, so a device could become any \
+                 user. Give enrolment a CA of its own",
+            ));
+        }
+        let (by, token_line) = match grant {
+            Grant::Token { line, .. } => ("token", Some(line)),
+            Grant::Factory(_) => ("factory", None),
+            Grant::Renewal(_) => ("renewal", None),
+        };
+        report::update(|report| match grant {
+            Grant::Renewal(_) => report.renewed += 1,
+            _ => report.enrolled += 1,
+        });
+        tracing::info!(
+            name = &*name,
+            serial = issued.serial,
+            not_after = issued.not_after,
+            by,
+            token_line,
+            address = %peer.address,
+            "a device has enrolled"
+        );
+        Ok(certs_only(&[issued.certificate]))
+    }
+
+    fn verify(
+        &self,
+        authority: &Authority,
+        chain: &[CertificateDer<'static>],
+        now: i64,
+    ) -> Result<Shown, Refusal> {
+        let Some(leaf) = chain.first() else { return Ok(Shown::Nothing) };
+        let Files { previous, factory, .. } = &self.files;
+        let accepts = |file: &Watched<Option<Anchors>>| {
+            file.value.iter().flatten().any(|anchors| anchors.accept(chain))
+        };
+        let refused = |reason: &str| Ok(Shown::Refused(reason.to_owned()));
+        let kind: fn(Arc<str>) -> Shown = if authority.anchors.accept(chain) || accepts(previous) {
+            Shown::Enrolled
+        } else if accepts(factory) {
+            Shown::Factory
+        } else if let Some(reason) = out_of_date(leaf, now) {
+            return refused(&reason);
+        } else if previous.value.is_none() || factory.value.is_none() {
+            return Err(NO_FILES);
+        } else {
+            return refused("is not from a CA that is trusted here, or is revoked");
+        };
+        match common_name(leaf) {
+            Some(name) => Ok(kind(name)),
+            None => refused("has no single common name"),
+        }
+    }
+}
+
+/// Counts and logs a refused request for a certificate.
+pub(super) fn note_refusal(peer: &Peer, refusal: &Refusal) {
+    // Many clients first ask without their token, and wait for the challenge.
+    if *refusal == Refusal::NoCredentials {
+        return;
+    }
+    report::update(|report| match refusal {
+        Refusal::NameLimit(_) | Refusal::AddressLimit(_) | Refusal::Busy(_) => report.limited += 1,
+        Refusal::Unavailable(_) => report.unavailable += 1,
+        _ => report.refused += 1,
+    });
+    if REFUSALS.allows_one() {
+        let certificate = peer.chain.first().and_then(common_name);
+        let (address, certificate) = (peer.address, certificate.as_deref());
+        tracing::warn!(%address, certificate, reason = %refusal, "an enrolment is refused");
+    }
+}

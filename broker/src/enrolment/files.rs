@@ -1,0 +1,169 @@
+//! The files of enrolment, read again when they change. A broken file leaves the last good one in
+//! force. IO: files only.
+
+use std::path::{Path, PathBuf};
+
+use broker_admin_api::ReloadError;
+use broker_config::Enrolment;
+use zeroize::Zeroizing;
+
+use super::authority::Authority;
+use super::tokens::Tokens;
+use crate::telemetry::Chain;
+use crate::text_file::read_text;
+use crate::tls::TlsError;
+use crate::tls::enrolment::{Anchors, Mark, read_pair};
+
+/// A file of `[enrolment]` can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum EnrolmentFileError {
+    /// A PEM file.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The CA can't sign.
+    #[error("the enrolment CA in {} {reason}", path.display())]
+    Authority {
+        /// Its certificate.
+        path: PathBuf,
+        /// Why, and what to do.
+        reason: String,
+    },
+    /// The token file.
+    #[error("the token file {}: {reason}", path.display())]
+    Tokens {
+        /// The file.
+        path: PathBuf,
+        /// Why, and what to do.
+        reason: String,
+    },
+}
+
+/// Reads some files at a Unix second.
+type Read<T> = fn(&Enrolment, i64) -> Result<T, EnrolmentFileError>;
+
+/// What some files hold.
+pub(super) struct Watched<T> {
+    /// `None`: the files were never usable.
+    pub(super) value: Option<T>,
+    paths: Vec<PathBuf>,
+    read: Read<T>,
+    /// The files at the last reading, and at the last look.
+    marks: (Mark, Mark),
+    error: Option<ReloadError>,
+}
+
+impl<T> Watched<T> {
+    fn new<'a>(paths: impl IntoIterator<Item = &'a PathBuf>, read: Read<T>) -> Self {
+        let paths: Vec<PathBuf> = paths.into_iter().cloned().collect();
+        let mark = Mark::of(&paths);
+        Self { value: None, paths, read, marks: (mark.clone(), mark), error: None }
+    }
+}
+
+/// The part of [`Watched`] that is the same for every content.
+trait Reload {
+    fn read(&mut self, config: &Enrolment, now: i64) -> Result<(), EnrolmentFileError>;
+    /// Whether the files have changed and then stood still: a pair is written one after the other.
+    fn is_due(&mut self) -> bool;
+    fn error(&self) -> Option<&ReloadError>;
+}
+
+impl<T> Reload for Watched<T> {
+    fn read(&mut self, config: &Enrolment, now: i64) -> Result<(), EnrolmentFileError> {
+        self.marks.0 = self.marks.1.clone();
+        let read = (self.read)(config, now).map(|value| self.value = Some(value));
+        let error = read.as_ref().err();
+        self.error = error.map(|error| ReloadError { message: Chain(error).to_string(), at: now });
+        read
+    }
+
+    fn is_due(&mut self) -> bool {
+        let before = std::mem::replace(&mut self.marks.1, Mark::of(&self.paths));
+        before == self.marks.1 && before != self.marks.0
+    }
+
+    fn error(&self) -> Option<&ReloadError> {
+        self.error.as_ref()
+    }
+}
+
+/// All files. A value is `Some(None)` where the configuration names no file.
+pub(super) struct Files {
+    pub(super) authority: Watched<Authority>,
+    pub(super) previous: Watched<Option<Anchors>>,
+    pub(super) factory: Watched<Option<Anchors>>,
+    pub(super) tokens: Watched<Tokens>,
+}
+
+impl Files {
+    /// A member of a cluster starts without the files, because their Secret may come later.
+    pub(super) fn load(
+        config: &Enrolment,
+        is_alone: bool,
+        now: i64,
+    ) -> Result<Self, EnrolmentFileError> {
+        let factory = config.factory_ca_file.iter().chain(&config.factory_crl_file);
+        let mut files = Self {
+            authority: Watched::new([&config.ca_certificate, &config.ca_key], authority),
+            previous: Watched::new(&config.previous_ca_file, |config, _| {
+                anchors(config.previous_ca_file.as_deref(), None)
+            }),
+            factory: Watched::new(factory, |config, _| {
+                anchors(config.factory_ca_file.as_deref(), config.factory_crl_file.as_deref())
+            }),
+            tokens: Watched::new(&config.token_file, |config, _| tokens(config)),
+        };
+        for watched in files.all() {
+            match watched.read(config, now) {
+                Ok(()) => {}
+                Err(error) if is_alone => return Err(error),
+                Err(error) => tell(&error),
+            }
+        }
+        Ok(files)
+    }
+
+    /// Reads what has changed.
+    pub(super) fn reload(&mut self, config: &Enrolment, now: i64) {
+        for watched in self.all() {
+            if watched.is_due() {
+                match watched.read(config, now) {
+                    Ok(()) => tracing::info!("changed files of enrolment are in use"),
+                    Err(error) => tell(&error),
+                }
+            }
+        }
+    }
+
+    /// Why the newest files are not in force.
+    pub(super) fn error(&self) -> Option<ReloadError> {
+        let anchors = || self.factory.error().or_else(|| self.previous.error());
+        self.authority.error().or_else(|| self.tokens.error()).or_else(anchors).cloned()
+    }
+
+    fn all(&mut self) -> [&mut dyn Reload; 4] {
+        [&mut self.authority, &mut self.previous, &mut self.factory, &mut self.tokens]
+    }
+}
+
+fn tell(error: &EnrolmentFileError) {
+    let error = Chain(error).to_string();
+    tracing::error!(error, "a file of enrolment is refused, the old one stays in use");
+}
+
+fn authority(config: &Enrolment, now: i64) -> Result<Authority, EnrolmentFileError> {
+    let path = &config.ca_certificate;
+    Authority::new(read_pair(path, &config.ca_key)?, now)
+        .map_err(|reason| EnrolmentFileError::Authority { path: path.clone(), reason })
+}
+
+fn anchors(ca: Option<&Path>, crl: Option<&Path>) -> Result<Option<Anchors>, EnrolmentFileError> {
+    Ok(ca.map(|ca| Anchors::read(ca, crl)).transpose()?)
+}
+
+fn tokens(config: &Enrolment) -> Result<Tokens, EnrolmentFileError> {
+    let Some(path) = &config.token_file else { return Ok(Tokens::default()) };
+    let text = read_text(path).map(Zeroizing::new);
+    text.and_then(|text| Tokens::parse(&text).map_err(|error| error.to_string()))
+        .map_err(|reason| EnrolmentFileError::Tokens { path: path.clone(), reason })
+}

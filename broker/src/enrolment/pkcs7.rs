@@ -1,0 +1,51 @@
+//! The answers of EST: certificates in a CMS message without signers. Pure.
+//!
+//! Spec: RFC 7030 section 4.1.3, RFC 5652 section 5.1.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rustls::pki_types::CertificateDer;
+
+const INTEGER: u8 = 0x02;
+const OBJECT_IDENTIFIER: u8 = 0x06;
+const SEQUENCE: u8 = 0x30;
+const SET: u8 = 0x31;
+const CONTEXT_0: u8 = 0xA0;
+
+/// 1.2.840.113549.1.7.1.
+const DATA: [u8; 9] = [0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 0x01, 0x07, 0x01];
+/// 1.2.840.113549.1.7.2.
+const SIGNED_DATA: [u8; 9] = [0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 0x01, 0x07, 0x02];
+
+/// The bytes of a line of 64 characters. OpenSSL reads no long lines by default.
+const LINE_BYTES: usize = 48;
+
+/// The message in base64.
+pub(super) fn certs_only(certificates: &[CertificateDer<'_>]) -> String {
+    let certificates: Vec<&[u8]> = certificates.iter().map(|der| &der[..]).collect();
+    let signed_data = [
+        element(INTEGER, &[1]),
+        element(SET, &[]),
+        element(SEQUENCE, &element(OBJECT_IDENTIFIER, &DATA)),
+        element(CONTEXT_0, &certificates.concat()),
+        element(SET, &[]),
+    ];
+    let content = element(CONTEXT_0, &element(SEQUENCE, &signed_data.concat()));
+    let message = element(SEQUENCE, &[element(OBJECT_IDENTIFIER, &SIGNED_DATA), content].concat());
+    message.chunks(LINE_BYTES).map(|line| STANDARD.encode(line) + "\n").collect()
+}
+
+/// One element of DER.
+fn element(tag: u8, content: &[u8]) -> Vec<u8> {
+    let mut der = vec![tag];
+    if content.len() < 0x80 {
+        der.push(content.len() as u8);
+    } else {
+        let length = content.len().to_be_bytes();
+        let length = &length[content.len().leading_zeros() as usize / 8..];
+        der.push(0x80 | length.len() as u8);
+        der.extend_from_slice(length);
+    }
+    der.extend_from_slice(content);
+    der
+}

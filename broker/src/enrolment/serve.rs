@@ -1,0 +1,186 @@
+//! The port of enrolment and its thread. IO.
+//!
+//! Handshakes and signatures run on that one thread, so they take at most one core and delay no worker.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use broker_config::{Config, Enrolment};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_rustls::TlsAcceptor;
+
+use super::desk::{Desk, Peer, unix_now};
+use super::files::Files;
+use super::http::answer;
+use crate::listener::bind_tcp;
+use crate::run::StartError;
+use crate::sync::lock;
+use crate::threads::Gate;
+use crate::tls::enrolment::server_config;
+use crate::tls::{TlsStore, WATCH_INTERVAL};
+
+/// Longest life of a connection, which carries one request.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// While all places are taken, a connection of this age loses its place to a new one.
+const CROWDED_TIMEOUT: Duration = Duration::from_secs(5);
+/// Connections that wait in the kernel for a place.
+const BACKLOG: i32 = 1024;
+/// Longest head of a request.
+const HEAD_BYTES_MAX: usize = 16 * 1024;
+/// Pause after the system had no file descriptor left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The bound port and the files, before the thread runs.
+pub(crate) struct Endpoint {
+    config: Enrolment,
+    is_tls13_only: bool,
+    files: Files,
+    socket: std::net::TcpListener,
+}
+
+impl Endpoint {
+    /// Reads the files and binds the port; `None`: enrolment is off.
+    pub(crate) fn open(broker: &Config) -> Result<Option<Self>, StartError> {
+        let Some(config) = broker.enrolment.clone() else { return Ok(None) };
+        let files = Files::load(&config, broker.cluster.is_none(), unix_now())
+            .map_err(|source| StartError::Enrolment { source })?;
+        let address = config.listen;
+        let socket = bind_tcp(address)
+            .and_then(|(socket, _)| socket.listen(BACKLOG).map(|()| socket.into()))
+            .map_err(|source| StartError::Bind { what: "enrolment.listen", address, source })?;
+        let is_tls13_only = broker.tls.as_ref().is_some_and(|tls| tls.tls13_only);
+        Ok(Some(Self { config, is_tls13_only, files, socket }))
+    }
+
+    /// Starts the thread. It and a task of `tasks` end together.
+    pub(crate) fn start(
+        self,
+        tasks: &mut JoinSet<()>,
+        tls: &Arc<TlsStore>,
+        gate: &Gate,
+    ) -> Result<(), StartError> {
+        let failed = |source| StartError::Thread { name: "enrolment", source };
+        let address = self.socket.local_addr().map_err(failed)?;
+        let places = Places::new(self.config.limits.connections);
+        let desk = Mutex::new(Desk::new(self.config, self.files, Arc::clone(tls), gate.clone()));
+        let shared = Shared { desk, tls: Arc::clone(tls), is_tls13_only: self.is_tls13_only };
+        let (mut running, ended) = oneshot::channel::<Infallible>();
+        let socket = self.socket;
+        let run = move || -> io::Result<()> {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(async {
+                let (listener, shared) = (TcpListener::from_std(socket)?, Arc::new(shared));
+                tokio::select! {
+                    () = accept(listener, &shared, places) => {}
+                    () = watch(&shared.desk) => {}
+                    () = running.closed() => {}
+                }
+                Ok(())
+            })
+        };
+        let thread = std::thread::Builder::new().name("enrolment".into()).spawn(move || {
+            if let Err(error) = run() {
+                tracing::error!(%error, "enrolment can't be served");
+            }
+        });
+        thread.map_err(failed)?;
+        tasks.spawn(async move {
+            let _ = ended.await;
+        });
+        tracing::info!(%address, "enrolment is served");
+        Ok(())
+    }
+}
+
+/// What the connections share.
+struct Shared {
+    desk: Mutex<Desk>,
+    tls: Arc<TlsStore>,
+    is_tls13_only: bool,
+}
+
+async fn watch(desk: &Mutex<Desk>) {
+    loop {
+        tokio::time::sleep(WATCH_INTERVAL).await;
+        lock(desk).reload();
+    }
+}
+
+/// The places of connections. A crowd waits its turn, and a client that stalls loses its place.
+struct Places {
+    free: Arc<Semaphore>,
+    /// Oldest first.
+    taken: VecDeque<(Instant, AbortHandle)>,
+}
+
+impl Places {
+    fn new(count: u32) -> Self {
+        Self { free: Arc::new(Semaphore::new(count as usize)), taken: VecDeque::new() }
+    }
+
+    async fn take(&mut self) -> Option<OwnedSemaphorePermit> {
+        self.taken.retain(|(_, task)| !task.is_finished());
+        let mut place = std::pin::pin!(Arc::clone(&self.free).acquire_owned());
+        if let Some((since, oldest)) = self.taken.front()
+            && self.free.available_permits() == 0
+        {
+            match timeout_at(*since + CROWDED_TIMEOUT, &mut place).await {
+                Ok(place) => return place.ok(),
+                Err(_) => oldest.abort(),
+            }
+        }
+        place.await.ok()
+    }
+}
+
+async fn accept(listener: TcpListener, shared: &Arc<Shared>, mut places: Places) {
+    loop {
+        let socket = match listener.accept().await {
+            Ok((socket, _)) => socket,
+            Err(error) => {
+                tracing::warn!(%error, "the port of enrolment can't accept");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        let (place, shared) = (places.take().await, Arc::clone(shared));
+        let task = tokio::spawn(async move {
+            let _place = place;
+            if let Ok(Err(error)) = timeout(CONNECTION_TIMEOUT, connection(socket, shared)).await {
+                tracing::debug!(%error, "a connection to the port of enrolment ended");
+            }
+        });
+        places.taken.push_back((Instant::now(), task.abort_handle()));
+    }
+}
+
+async fn connection(socket: TcpStream, shared: Arc<Shared>) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    let address = socket.peer_addr()?.ip().to_canonical();
+    let config = server_config(&shared.tls, shared.is_tls13_only);
+    let config = config.ok_or_else(|| io::Error::other("there is no server certificate"))?;
+    let stream = TlsAcceptor::from(config).accept(socket).await?;
+    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+    let peer = Arc::new(Peer { address, chain });
+    let service = service_fn(move |request| {
+        let (shared, peer) = (Arc::clone(&shared), Arc::clone(&peer));
+        async move { Ok::<_, Infallible>(answer(&shared.desk, &peer, request).await) }
+    });
+    // Small clients compare the names of headers exactly.
+    let served = http1::Builder::new()
+        .keep_alive(false)
+        .title_case_headers(true)
+        .header_read_timeout(None)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
+    served.await.map_err(io::Error::other)
+}

@@ -1,0 +1,151 @@
+//! What enrolment needs of TLS: its endpoint's configuration, and readers of its files. IO: files only.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use broker_config::ClientCertificates;
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::NoServerSessionStorage;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::sign::CertifiedKey;
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
+    SignatureScheme,
+};
+
+use super::authorities::Authorities;
+use super::clients::Trusted;
+use super::config::{certified_key, provider};
+use super::error::TlsError;
+use super::facts::Facts;
+use super::files::{FilesMark, read};
+use super::pem::{certificates, private_key, revocation_lists};
+use super::signature::{is_signed_by, verify_handshake};
+use super::store::TlsStore;
+
+/// The configuration of the endpoint, with the certificate that the listeners show now.
+pub(crate) fn server_config(store: &TlsStore, is_tls13_only: bool) -> Option<Arc<ServerConfig>> {
+    let listeners = store.listeners();
+    let resolver = Arc::clone(&listeners.for_listener(ClientCertificates::None)?.cert_resolver);
+    let versions = match is_tls13_only {
+        true => &[&rustls::version::TLS13][..],
+        false => rustls::DEFAULT_VERSIONS,
+    };
+    let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(versions);
+    let builder = builder.ok()?.with_client_cert_verifier(Arc::new(HoldsItsKey));
+    let mut config = builder.with_cert_resolver(resolver);
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Some(Arc::new(config))
+}
+
+/// Verifies only that a client has the key of its certificate. The request's handler judges the
+/// chain: it can explain a refusal, and a device with an expired certificate can still use a token.
+#[derive(Debug)]
+struct HoldsItsKey;
+
+fn key_of(certificate: &CertificateDer<'_>) -> Result<Vec<u8>, Error> {
+    Ok(Facts::of(certificate).ok_or(CertificateError::BadEncoding)?.key)
+}
+
+impl ClientCertVerifier for HoldsItsKey {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_handshake(message, &key_of(certificate)?, signed, false)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_handshake(message, &key_of(certificate)?, signed, true)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        provider().signature_verification_algorithms.supported_schemes()
+    }
+}
+
+/// CAs whose client certificates are trusted.
+pub(crate) struct Anchors(Trusted);
+
+impl Anchors {
+    /// The CAs of a file, with their revocation lists.
+    pub(crate) fn read(ca_file: &Path, crl_file: Option<&Path>) -> Result<Self, TlsError> {
+        let mut authorities = Authorities::default();
+        authorities.add(ca_file)?;
+        let lists = crl_file.map(|path| revocation_lists(path, &read(path)?)).transpose()?;
+        let trusted = Trusted::listed(&authorities.certificates, lists.unwrap_or_default());
+        trusted.map(Self).map_err(|reason| TlsError::Anchor { path: ca_file.to_owned(), reason })
+    }
+
+    /// One CA. The error is rustls' own text.
+    pub(crate) fn of(certificate: &CertificateDer<'static>) -> Result<Self, String> {
+        Trusted::strict(std::slice::from_ref(certificate), Vec::new()).map(Self)
+    }
+
+    /// Whether a client's certificate, followed by its intermediates, is trusted now.
+    pub(crate) fn accept(&self, chain: &[CertificateDer<'_>]) -> bool {
+        self.0.accepts(chain)
+    }
+}
+
+/// A chain and the key of its first certificate.
+pub(crate) fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
+    let chain = certificates(certificate, &read(certificate)?)?;
+    certified_key(chain, private_key(key, &read(key)?)?).map_err(|reason| TlsError::Pair {
+        certificate: certificate.to_owned(),
+        key: key.to_owned(),
+        reason,
+    })
+}
+
+/// Why a certificate is not valid at this Unix second, in words that follow its name.
+pub(crate) fn out_of_date(certificate: &CertificateDer<'_>, now: i64) -> Option<String> {
+    Facts::of(certificate)?.out_of_date(now)
+}
+
+/// Whether a certificate may sign others.
+pub(crate) fn is_authority(certificate: &CertificateDer<'_>) -> bool {
+    Facts::of(certificate).is_some_and(|facts| facts.is_authority())
+}
+
+/// Whether a certificate request is signed by `key`, with a key and an algorithm that are safe.
+pub(crate) fn proves_possession(request: &[u8], key: &[u8]) -> bool {
+    is_signed_by(request, key)
+}
+
+/// The state of some files.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Mark(FilesMark);
+
+impl Mark {
+    /// Looks at the files now.
+    pub(crate) fn of(paths: &[PathBuf]) -> Self {
+        Self(FilesMark::of(paths))
+    }
+}

@@ -1,0 +1,139 @@
+//! Devices that enrol, log in and renew; and those that may not.
+
+use std::net::TcpStream;
+
+use broker_config::EnrolmentLimits;
+
+use crate::support::eventually;
+use crate::{Folder, Site, TOKEN, WITH_TOKEN, showing};
+
+#[test]
+fn a_device_enrols_with_a_token_logs_in_and_renews() {
+    let Some(site) = Site::new() else { return };
+    let answer = site.curl("cacerts", "");
+    assert!(answer.head.contains("Content-Type: application/pkcs7-mime"), "{answer:?}");
+    site.store("fetched");
+    assert!(site.folder.read("fetched.crt").contains(&site.folder.read("enrolment.crt")));
+    site.curl("csrattrs", "").is(204, "");
+
+    site.folder.run("request first d-1; request second d-1; request other d-2");
+    let challenge = site.enrol("first", "");
+    challenge.is(401, "send a token");
+    assert!(challenge.head.contains("Basic realm="), "{challenge:?}");
+    site.enrol("first", WITH_TOKEN).is(200, "");
+    site.folder.run("openssl verify -purpose sslclient -CAfile fetched.crt first.crt");
+    let line = site.broker.process.log("a device has enrolled");
+    let serial = site.folder.run("openssl x509 -in first.crt -noout -serial").to_lowercase();
+    assert_eq!(serial.trim(), format!("serial={}", line["serial"].as_str().unwrap()));
+    assert!(line["name"] == "d-1" && line["by"] == "token" && line["token_line"] == 1, "{line}");
+    let mut client = site.log_in("first").unwrap();
+    assert!(client.publish_acknowledged("pumps/d-1", b"x") < 0x80);
+    assert!(client.publish_acknowledged("pumps/d-2", b"x") >= 0x80);
+
+    site.reenrol("second", WITH_TOKEN).is(403, "needs the certificate");
+    site.reenrol("other", &showing("first")).is(403, "only for its own name");
+    site.reenrol("second", &showing("first")).is(200, "");
+    site.reenrol("second", &format!("--tls-max 1.2 {}", showing("second"))).is(200, "");
+    site.log_in("second").unwrap().ping();
+    let counts = ["enrolled", "renewed", "refused"].map(|result| site.requests(result));
+    assert_eq!(counts, [1, 2, 2]);
+    assert!(site.broker.process.lines().iter().all(|line| !line.to_string().contains(TOKEN)));
+}
+
+#[test]
+fn a_factory_certificate_gets_its_own_name_and_nothing_else() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run(
+        "request made d-1; sign made factory; ca stranger; request foreign d-1; \
+         sign foreign stranger; request own d-1; request other d-2",
+    );
+    site.enrol("other", &showing("made")).is(403, "use the common name \"d-1\"");
+    site.enrol("own", &showing("foreign")).is(403, "not from a CA that is trusted");
+    site.reenrol("own", &showing("foreign")).is(403, "not from a CA that is trusted");
+    site.reenrol("own", &showing("made")).is(403, "needs the certificate");
+    site.enrol("own", &showing("made")).is(200, "");
+    site.log_in("own").unwrap().ping();
+}
+
+#[test]
+fn an_expired_certificate_renews_nothing_and_does_not_stand_in_the_way_of_a_token() {
+    let Some(site) = Site::new() else { return };
+    let key = rcgen::KeyPair::from_pem(&site.folder.read("enrolment.key")).unwrap();
+    let issuer = rcgen::Issuer::from_ca_cert_pem(&site.folder.read("enrolment.crt"), key).unwrap();
+    let (mut params, key) =
+        (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+    params.distinguished_name.push(rcgen::DnType::CommonName, "d-1");
+    params.not_after = rcgen::date_time_ymd(2020, 1, 1);
+    let certificate = params.signed_by(&key, &issuer).unwrap();
+    std::fs::write(site.folder.path("old.crt"), certificate.pem()).unwrap();
+    std::fs::write(site.folder.path("old.key"), key.serialize_pem()).unwrap();
+    site.folder.run("request new d-1");
+    site.reenrol("new", &showing("old")).is(403, "is out of date since");
+    site.enrol("new", &format!("{WITH_TOKEN} {}", showing("old"))).is(200, "");
+}
+
+#[test]
+fn only_the_key_and_the_name_are_taken_from_a_request() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run(
+        "request greedy d-1/O=admins $EC -addext basicConstraints=CA:TRUE \
+         -addext subjectAltName=DNS:localhost -addext extendedKeyUsage=serverAuth",
+    );
+    site.enrol("greedy", &format!("-H 'Authorization: Bearer {TOKEN}'")).is(200, "");
+    let text = site.folder.run("openssl x509 -in greedy.crt -noout -text");
+    assert!(text.contains("CA:FALSE") && text.contains("Client Authentication"), "{text}");
+    for unwanted in ["admins", "localhost", "Server Authentication"] {
+        assert!(!text.contains(unwanted), "{text}");
+    }
+}
+
+#[test]
+fn an_enrolled_device_never_becomes_an_own_user() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run("request namesake pump");
+    site.enrol("namesake", WITH_TOKEN).is(200, "");
+    assert_eq!(site.log_in("namesake").err(), Some(0x87));
+
+    let folder = Folder::new().unwrap();
+    let ca = folder.path("enrolment.crt");
+    let site = Site::with(folder, |raw| raw.tls.as_mut().unwrap().client_ca = Some(ca.clone()));
+    site.folder.run("request namesake pump");
+    site.enrol("namesake", WITH_TOKEN).is(503, "Give enrolment a CA of its own");
+}
+
+#[test]
+fn limits_answer_429_with_the_time_to_wait() {
+    let Some(folder) = Folder::new() else { return };
+    let site = Site::with(folder, |raw| {
+        let enrolment = raw.enrolment.as_mut().unwrap();
+        enrolment.names = vec!["d-*".into()];
+        enrolment.limits = EnrolmentLimits {
+            per_name_per_hour: 1,
+            failures_per_address_per_minute: 1,
+            ..EnrolmentLimits::default()
+        };
+    });
+    site.folder.run("request one d-1; request made d-2; sign made factory; request odd valve");
+    site.enrol("odd", WITH_TOKEN).is(403, "not issued here");
+    site.enrol("one", WITH_TOKEN).is(200, "");
+    let again = site.enrol("one", WITH_TOKEN);
+    again.is(429, "too many certificates");
+    assert!(again.head.contains("Retry-After: 3"), "{again:?}");
+
+    site.enrol("one", "-u :a-mistyped-token").is(401, "not known");
+    let blocked = eventually("the address is limited", || {
+        Some(site.enrol("one", "-u :a-mistyped-token")).filter(|answer| answer.status != 401)
+    });
+    blocked.is(429, "too many wrong tokens");
+    assert!(blocked.head.contains("Retry-After: "), "{blocked:?}");
+    site.enrol("made", &showing("made")).is(200, "");
+    assert_eq!(site.requests("limited"), 2);
+}
+
+#[test]
+fn a_silent_connection_loses_its_place_to_a_device() {
+    let Some(folder) = Folder::new() else { return };
+    let site = Site::with(folder, |raw| raw.enrolment.as_mut().unwrap().limits.connections = 1);
+    let _silent = TcpStream::connect(&site.address).unwrap();
+    site.curl("cacerts", "").is(200, "");
+}

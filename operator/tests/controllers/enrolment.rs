@@ -1,0 +1,135 @@
+//! `spec.enrolment`: its CA, its copies and its port.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
+use operator_pki::{CertificateFacts, ensure_enrolment_ca};
+use serde_json::{Value, json};
+
+use super::world::{Running, World};
+
+const CA: &str = "fleet-enrolment-ca";
+const SERVICE: &str = "/api/v1/namespaces/iot/services/fleet-enrolment";
+
+async fn ready(level: u32) -> (World, Running) {
+    let world = World::new();
+    world.brokers.set_feature_level(level);
+    world.apply_quickstart();
+    let running = world.start();
+    world.until("everything is ready", World::is_all_ready).await;
+    (world, running)
+}
+
+fn enrol(world: &World, version: &str, enrolment: Value) {
+    let rollout = json!({"minimumStable": "0s"});
+    world.apply_cluster(json!({"version": version, "rollout": rollout, "enrolment": enrolment}));
+}
+
+fn put_secret(world: &World, name: &str, entries: &[(&str, &str)]) {
+    world.server.put(&format!("/api/v1/namespaces/iot/secrets/{name}"), |secret| {
+        secret["apiVersion"] = json!("v1");
+        secret["kind"] = json!("Secret");
+        secret["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
+        secret["data"] = entries.iter().map(|(key, text)| (*key, STANDARD.encode(text))).collect();
+    });
+}
+
+fn text(base64: &Value) -> String {
+    String::from_utf8(STANDARD.decode(base64.as_str().expect("an entry")).unwrap()).unwrap()
+}
+
+/// The brokers' copy of an entry, by a part of its name.
+fn copy(world: &World, part: &str) -> Option<String> {
+    let secret = world.secret("fleet-secret-copies");
+    let found = secret["data"].as_object()?.iter().find(|(name, _)| name.contains(part));
+    found.map(|(_, value)| text(value))
+}
+
+fn is_configured(world: &World) -> bool {
+    let config = world.server.object("/api/v1/namespaces/iot/configmaps/fleet-config");
+    config.expect("a ConfigMap")["data"]["broker.toml"].to_string().contains("[enrolment]")
+}
+
+async fn until_said(world: &World, words: &str) {
+    let says = |world: &World| world.cluster()["status"]["conditions"].to_string().contains(words);
+    world.until(words, says).await;
+}
+
+#[tokio::test]
+async fn the_operator_makes_a_ca_opens_the_port_and_passes_on_good_tokens() {
+    let (world, running) = ready(5).await;
+    enrol(&world, "0.1.0", json!({"tokensSecretRef": {"name": "tokens"}, "groups": ["devices"]}));
+    until_said(&world, "SecretMissing").await;
+    put_secret(&world, "tokens", &[("tokens", "0123456789abcdef")]);
+    world.until("it is rolled out", |world| world.is_all_ready() && is_configured(world)).await;
+    let ca = world.secret(CA);
+    assert_eq!(copy(&world, "tls.key"), Some(text(&ca["data"]["tls.key"])));
+    let keeper = world.secret("fleet-ca")["metadata"]["uid"].to_string();
+    assert!(ca["metadata"]["ownerReferences"].to_string().contains(&keeper), "{ca}");
+    assert_eq!(world.server.object(SERVICE).expect("a Service")["spec"]["ports"][0]["port"], 8444);
+    let walls =
+        world.server.object("/apis/networking.k8s.io/v1/namespaces/iot/networkpolicies/fleet");
+    assert_eq!(walls.expect("a policy")["spec"]["ingress"][0]["ports"][1]["port"], 8444);
+    let server = text(&world.secret("fleet-server")["data"]["tls.crt"]);
+    let names = CertificateFacts::from_pem(server.as_bytes()).unwrap().names;
+    assert!(names.contains(&"fleet-enrolment.iot.svc".to_owned()), "{names:?}");
+
+    put_secret(&world, "tokens", &[("tokens", "0123456789abcdef\nshort")]);
+    until_said(&world, "line 2: a token has at least 16").await;
+    assert_eq!(copy(&world, "tokens.tokens").unwrap(), "0123456789abcdef");
+    put_secret(&world, "tokens", &[("tokens", "")]);
+    let is_empty = |world: &World| copy(world, "tokens.tokens").is_some_and(|it| it.is_empty());
+    world.until("all tokens are withdrawn", is_empty).await;
+
+    let key = world.damage(CA, "tls.key");
+    until_said(&world, "the stored enrolment CA can't be used").await;
+    assert_eq!(copy(&world, "tls.key"), Some(text(&key)));
+    world.restore(CA, "tls.key", &key);
+    world.until("all is well again", World::is_all_ready).await;
+    assert_eq!(world.deleted_pods().len(), 3);
+
+    world.apply_quickstart();
+    world.until("the Service is gone", |world| world.server.object(SERVICE).is_none()).await;
+    assert_eq!(world.secret(CA)["data"], ca["data"], "devices still hold its certificates");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn old_brokers_are_upgraded_first_and_a_given_ca_is_trusted_without_its_issuers() {
+    let (world, running) = ready(4).await;
+    let pem =
+        |name: &str| format!("-----BEGIN CERTIFICATE-----\n{name}\n-----END CERTIFICATE-----\n");
+    let (chain, previous) = (pem("devices") + &pem("company"), pem("earlier"));
+    let key = "-----BEGIN PRIVATE KEY-----";
+    put_secret(
+        &world,
+        "mine",
+        &[("tls.crt", &chain), ("tls.key", key), ("previous.crt", &previous)],
+    );
+    enrol(&world, "0.2.0", json!({"caSecretRef": {"name": "mine"}}));
+    until_said(&world, "need 5 for spec.enrolment").await;
+    world.until("the upgrade goes on", |world| world.deleted_pods().len() == 3).await;
+    assert!(!is_configured(&world));
+
+    world.brokers.set_feature_level(5);
+    world.touch();
+    world.until("it is rolled out", |world| world.is_all_ready() && is_configured(world)).await;
+    assert_eq!(copy(&world, "previous.crt"), Some(pem("devices") + &previous));
+    assert_eq!(world.secret(CA), Value::Null);
+    running.stop().await;
+}
+
+#[test]
+fn the_ca_is_renewed_with_its_key_and_its_name() {
+    let year = |years: u64| Timestamp::UNIX_EPOCH + Duration::from_hours(years * 365 * 24);
+    let made = ensure_enrolment_ca(None, "fleet", year(60)).unwrap().into_value();
+    let at = |years| ensure_enrolment_ca(Some(&made), "fleet", year(years)).unwrap().into_value();
+    assert_eq!(at(72), made);
+    let renewed = at(74);
+    let [old, new] =
+        [&made, &renewed].map(|ca| CertificateFacts::from_pem(&ca["tls.crt"]).unwrap());
+    assert_eq!((&renewed["tls.key"], &new.common_name), (&made["tls.key"], &old.common_name));
+    assert_eq!(new.not_after, year(94));
+}

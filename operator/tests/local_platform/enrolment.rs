@@ -1,0 +1,83 @@
+//! The commands of docs/enrolment.md against real brokers, before and after a restore.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::support::{Desk, left_out};
+
+const ACL: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata: {name: devices}, \
+    spec: {clusterRef: {name: fleet}, subjects: [{group: devices}], \
+    rules: [{effect: Allow, actions: [Publish], topics: ['devices/%u']}]}}";
+const TOKENS: &str = "{apiVersion: v1, kind: Secret, metadata: {name: tokens, \
+    labels: {mqtt.dunlin.io/watch: 'true'}}, stringData: {tokens: 0123456789abcdef}}";
+const SPEC: &str = "replicas: 1\n  enrolment: {tokensSecretRef: {name: tokens}, groups: [devices]}";
+
+fn desk(spec: &str) -> Option<Desk> {
+    let mut desk = Desk::with_brokers()?;
+    desk.write("tokens.yaml", TOKENS);
+    desk.write("devices.yaml", ACL);
+    desk.edit("cluster.yaml", "replicas: 3", spec);
+    desk.up();
+    Some(desk)
+}
+
+/// Runs the shell blocks of the page that contain `part`, until they succeed.
+fn device_runs(desk: &Desk, folder: &Path, part: &str) {
+    let page = include_str!("../../../docs/enrolment.md");
+    let blocks = page.split("```sh\n").skip(1).filter_map(|block| block.split_once("```"));
+    let script: String = blocks.map(|block| block.0).filter(|block| block.contains(part)).collect();
+    assert!(!script.is_empty(), "{part}");
+    let cluster = desk.object("mqc", "fleet");
+    let address = |name: &str| {
+        let mut endpoints = cluster["status"]["endpoints"].as_array().unwrap().iter();
+        endpoints.find(|one| one["listener"] == name).unwrap()["address"].as_str().unwrap()
+    };
+    let (host, port) = address("tls").rsplit_once(':').unwrap();
+    std::fs::write(folder.join("ca.crt"), desk.read("secrets/fleet-ca-bundle/ca.crt")).unwrap();
+    desk.until(part, || {
+        let output = Command::new("sh")
+            .args(["-ec", &script])
+            .current_dir(folder)
+            .env("EST", format!("https://{}/.well-known/est", address("enrolment")))
+            .envs([
+                ("TOKEN", "0123456789abcdef"),
+                ("HOST", host),
+                ("PORT", port),
+                ("no_proxy", "*"),
+            ])
+            .output()
+            .unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        eprint!("{errors}");
+        output.status.success() && !errors.contains("Not authorized")
+    });
+}
+
+#[test]
+fn a_device_enrols_and_its_certificate_outlives_a_restore() {
+    let programs = ["openssl", "curl", "mosquitto_pub"];
+    if programs.iter().any(|program| Command::new(program).arg("--help").output().is_err()) {
+        return left_out("openssl, curl and mosquitto_pub are needed");
+    }
+    let Some(first) = desk(SPEC) else { return };
+    let device = tempfile::tempdir().unwrap();
+    first.is_ready_within("120s");
+    first.until_printed("enrolment (https)");
+    device_runs(&first, device.path(), "/simpleenroll");
+    device_runs(&first, device.path(), "mosquitto_pub");
+    let archive = device.path().join("fleet.backup").display().to_string();
+    let output = first.ctl(&format!("backup -f {archive}")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    drop(first);
+
+    let second = desk(&format!("{SPEC}\n  foundedFrom: Backup")).unwrap();
+    second.until("the backup is awaited", || {
+        second.object("mqc", "fleet").to_string().contains("BackupAwaited")
+    });
+    let output = second.ctl(&format!("restore -f {archive}")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    second.is_ready_within("120s");
+    device_runs(&second, device.path(), "mosquitto_pub");
+    device_runs(&second, device.path(), "/simplereenroll");
+    device_runs(&second, device.path(), "mosquitto_pub");
+}
