@@ -18,7 +18,7 @@ use super::authorities::Authorities;
 use super::clients::Trusted;
 use super::config::{certified_key, provider};
 use super::error::TlsError;
-use super::facts::Facts;
+use super::facts::{Facts, date};
 use super::files::{FilesMark, read};
 use super::pem::{certificates, private_key, revocation_lists};
 use super::signature::{is_signed_by, verify_handshake};
@@ -126,7 +126,11 @@ pub(crate) fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, 
 
 /// Why a certificate is not valid at this Unix second, in words that follow its name.
 pub(crate) fn out_of_date(certificate: &CertificateDer<'_>, now: i64) -> Option<String> {
-    Facts::of(certificate)?.out_of_date(now)
+    let facts = Facts::of(certificate)?;
+    if facts.not_after < now {
+        return Some(format!("is out of date since {}", date(facts.not_after)));
+    }
+    (facts.not_before > now).then(|| format!("is valid from {} on", date(facts.not_before)))
 }
 
 /// Whether a certificate may sign others.
