@@ -140,8 +140,9 @@ fn connect_of_another_protocol_is_refused_as_unsupported() {
     let unsupported = [
         (format!("{NAME} 03 02 003c 0000"), Some(3), Some(V311)),
         (format!("{NAME} 06 02 003c 0000"), Some(6), Some(V5)),
-        (format!("{NAME} 84 02 003c 0000"), Some(0x84), Some(V311)),
-        ("0006 4d5149736470 83 02 003c 0000".to_owned(), Some(0x83), Some(V311)),
+        // A bridge's flag on a level that does not fit the name.
+        (format!("{NAME} 83 02 003c 0000"), Some(0x83), Some(V311)),
+        ("0006 4d5149736470 84 02 003c 0000".to_owned(), Some(0x84), Some(V311)),
         ("0006 4d5149736470 04 02 003c 0000".to_owned(), Some(4), Some(V311)),
         ("0004 6d717474 04 02 003c 0000".to_owned(), None, None),
         ("0000 04 02 003c 0000".to_owned(), None, None),

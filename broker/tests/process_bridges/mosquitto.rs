@@ -60,16 +60,17 @@ fn mosquitto_connects_as_a_bridge() {
     for version in ["mqttv311", "mqttv50"] {
         let mut there = Alone::new("");
         there.start();
-        let mut ready = Watcher::new(there.address, "there/ready");
+        // Mosquitto publishes before its SUBACK, and a new subscription finds retained messages of
+        // its own client too. It subscribes to `ready` last, so that message ends the race.
+        publish(there.address, &[retained("ready", "1")]);
         let lines = format!(
             "connection up\nremote_clientid edge\naddress {}\n\
-             bridge_protocol_version {version}\ntopic # both 2 here/ there/",
+             bridge_protocol_version {version}\ntopic # both 2 here/ there/\ntopic ready in 2",
             there.address
         );
         let Some(here) = RealMosquitto::start(&lines) else { return };
         until_state(here.address, "$SYS/broker/connection/edge/state", "1");
-        publish(here.address, &[message("here/ready", "")]);
-        ready.next();
+        until_state(here.address, "ready", "1");
         crosses_once_each_way(here.address, there.address);
         keeps_retain(here.address, there.address);
     }

@@ -248,7 +248,9 @@ fn the_action_bridge_waits_for_the_other_broker() {
     });
     far.start();
     near.until("far", |status| status.connected == Some(true) && status.counts.delivered == 1);
-    assert_eq!(far.subscriber("plant/#").message(), ("plant/pump".to_owned(), b"x".into()));
+    // The hop count travels in a property between the topic and the payload.
+    let body = far.subscriber("plant/#").expect(PUBLISH).body;
+    assert!(body.starts_with(b"\0\x0aplant/pump") && body.ends_with(b",h1x"), "{body:?}");
 }
 
 #[test]

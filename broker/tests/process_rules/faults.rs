@@ -159,10 +159,11 @@ fn every_message_arrives_once_while_the_target_the_link_and_a_broker_fail() {
     load.during(|| proxy.cut());
     // Every member now holds a batch that it can't deliver.
     load.during(|| ());
-    let states =
-        [0, 1, 2].map(|at| until(&brokers[at], "ordered", |status| status.state <= Running).state);
-    assert_eq!(states.iter().filter(|state| **state == Standby).count(), 2);
-    let first = states.iter().position(|state| *state == Running).unwrap();
+    let first = eventually("one broker has the turn, and two stand by", || {
+        let states = [0, 1, 2].map(|at| until(&brokers[at], "ordered", |_| true).state);
+        let standing_by = states.iter().filter(|state| **state == Standby).count();
+        states.iter().position(|state| *state == Running).filter(|_| standing_by == 2)
+    });
     load.during(|| brokers[first].process.signal("KILL"));
     proxy.heal();
     load.check(&brokers[(first + 1) % 3], &postgres);
