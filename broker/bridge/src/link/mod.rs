@@ -126,6 +126,7 @@ impl<'a> Dialler<'a> {
             limits,
             // The same address may name another broker at another site.
             site: site.unwrap_or_else(|| place(self.bridge.site, address)),
+            is_dunlin: site.is_some(),
             session_present: ack.session_present,
             echoes: !limits.version.is_v5() && !is_private,
         }

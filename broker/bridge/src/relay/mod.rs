@@ -86,6 +86,8 @@ pub(crate) struct Far {
     pub(crate) limits: Limits,
     /// The identity that it announced, or else one made from its address.
     pub(crate) site: u64,
+    /// Whether it announced an identity, as only Dunlin does.
+    pub(crate) is_dunlin: bool,
     pub(crate) session_present: bool,
     /// Whether it sends the bridge's messages back without a path.
     pub(crate) echoes: bool,
@@ -131,7 +133,7 @@ impl<'a> Relay<'a> {
             remote_notification_topic: profile::remote_notification_topic(&bridge),
             outgoing: Mappings::outgoing(bridge.spec),
             incoming: Mappings::incoming(bridge.spec),
-            far: Far { limits, site: 0, session_present: false, echoes: false },
+            far: Far { limits, site: 0, is_dunlin: false, session_present: false, echoes: false },
             pulse: None,
             subscriptions: Subscriptions::default(),
             outbox: Outbox::default(),

@@ -109,12 +109,9 @@ impl Outbox {
     fn next(&mut self, limits: &profile::Limits, out: &mut Vec<u8>) -> Option<Outgoing> {
         let item = self.waiting.front_mut()?;
         item.qos = item.qos.min(limits.qos_max);
-        if item.qos == QoS::ExactlyOnce
-            && self.releasing == 0
-            && std::mem::take(&mut self.has_stale_ids)
-        {
-            self.free_ids.iter().for_each(|&id| Ack::new(AckKind::PubRel, id).encode(out));
-            self.releasing = self.free_ids.len();
+        if item.qos == QoS::ExactlyOnce && item.packet_id.is_none() && self.has_stale_ids {
+            self.release_stale_ids(out);
+            return None;
         }
         let is_careful = item.is_suspect()
             || self.refusal.is_some()
@@ -123,6 +120,18 @@ impl Outbox {
         let has_id = item.packet_id.is_some() || !self.free_ids.is_empty();
         let may_go = has_id && self.releasing == 0 && self.in_flight.len() < window;
         self.waiting.pop_front_if(|_| may_go)
+    }
+
+    /// Sends PUBREL for each identifier that no exchange of QoS 2 has. It waits for the open
+    /// exchanges first, since those of QoS 1 may be using stale identifiers.
+    fn release_stale_ids(&mut self, out: &mut Vec<u8>) {
+        if self.awaits_answer() {
+            return;
+        }
+        let of_qos_1 = self.waiting.iter_mut().filter(|item| item.qos != QoS::ExactlyOnce);
+        self.free_ids.extend(of_qos_1.filter_map(|item| item.packet_id.take()));
+        self.free_ids.iter().for_each(|&id| Ack::new(AckKind::PubRel, id).encode(out));
+        (self.releasing, self.has_stale_ids) = (self.free_ids.len(), false);
     }
 }
 
@@ -178,6 +187,8 @@ impl Relay<'_> {
         match ack.reason {
             reason if item.is_released || !reason.is_error() => return self.finish(item, Ok(())),
             ReasonCode::QuotaExceeded => {}
+            // Dunlin answers so while it has no quorum. Others may mean the message itself.
+            ReasonCode::ImplementationSpecificError if self.far.is_dunlin => {}
             ReasonCode::UnspecifiedError
             | ReasonCode::ImplementationSpecificError
             | ReasonCode::PacketIdentifierInUse => item.failures += 1,

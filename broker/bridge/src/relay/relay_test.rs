@@ -184,6 +184,31 @@ fn qos_2_frees_old_identifiers_first_and_starts_again_if_the_session_is_lost() {
 }
 
 #[test]
+fn qos_2_also_frees_the_identifier_that_qos_1_was_using() {
+    connected(|rig| {
+        rig.queue(1, "here/a", QoS::AtLeastOnce, None);
+        rig.queue(2, "here/b", QoS::ExactlyOnce, None);
+        assert_eq!(rig.written(), ["there/a"]);
+        rig.hear(&[0x40, 2, 0, 2]);
+        assert!(rig.written().contains(&"PubRel 2".to_owned()));
+    });
+}
+
+#[test]
+fn a_dunlin_cluster_without_a_quorum_makes_no_dead_letters() {
+    connected(|rig| {
+        rig.relay.far.is_dunlin = true;
+        rig.queue(1, "here/a", QoS::AtLeastOnce, None);
+        for id in 2..10 {
+            assert_eq!(rig.written(), ["there/a"]);
+            rig.hear(&[0x40, 3, 0, id, 0x83]);
+            rig.now = rig.now.plus(RETRY_MILLISECONDS);
+        }
+        assert!(rig.relay.next_batch(rig.now).is_none());
+    });
+}
+
+#[test]
 fn notes_choose_the_way_and_expired_messages_are_counted() {
     connected(|rig| {
         rig.queue(1, "here/old", QoS::AtMostOnce, None);
