@@ -16,6 +16,7 @@ pub mod process;
 pub mod queued;
 pub mod returning;
 pub mod stamp;
+pub mod storm;
 pub mod stream;
 pub mod subscribe;
 pub mod tally;

@@ -26,6 +26,7 @@ enum Command {
     Compare(mqtt_bench::compare::CompareArgs),
     Cluster(mqtt_bench::cluster::ClusterArgs),
     Identity(mqtt_bench::identity::IdentityArgs),
+    Storm(mqtt_bench::storm::StormArgs),
     Integrations(mqtt_bench::integrations::IntegrationsArgs),
     Capacity(mqtt_bench::capacity::CapacityArgs),
 }
@@ -41,6 +42,7 @@ fn main() -> ExitCode {
         Command::Compare(args) => mqtt_bench::compare::main(&args),
         Command::Cluster(args) => mqtt_bench::cluster::main(&args),
         Command::Identity(args) => mqtt_bench::identity::main(&args),
+        Command::Storm(args) => mqtt_bench::storm::main(&args),
         Command::Integrations(args) => mqtt_bench::integrations::main(&args),
         Command::Capacity(args) => mqtt_bench::capacity::main(&args),
     };

@@ -17,6 +17,14 @@ pub enum Stream {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
+impl Stream {
+    /// Whether its TLS session is an earlier one, resumed.
+    pub(crate) fn is_resumed(&self) -> bool {
+        let Self::Tls(stream) = self else { return false };
+        stream.get_ref().1.handshake_kind() == Some(rustls::HandshakeKind::Resumed)
+    }
+}
+
 impl AsyncRead for Stream {
     #[inline]
     fn poll_read(

@@ -19,7 +19,9 @@ use crate::stream::Stream;
 /// A connection that is not accepted by then has failed.
 const CONNECT_WITHIN: Duration = Duration::from_secs(20);
 /// Connections from one source address: each needs a port of its own, and the system's range has about 28,000.
-const PER_SOURCE: usize = 20_000;
+pub(crate) const PER_SOURCE: usize = 20_000;
+/// Session tickets that a device has room for.
+const TICKETS_KEPT: usize = 16;
 
 /// A connection of the generator.
 pub type Connection = mqtt_client::Connection<Stream>;
@@ -179,6 +181,13 @@ impl Tls {
         Ok(Self { connector: TlsConnector::from(Arc::new(config)), name })
     }
 
+    /// The same for another device, which keeps its session tickets to itself.
+    pub(crate) fn with_own_tickets(&self) -> Self {
+        let mut config = ClientConfig::clone(self.connector.config());
+        config.resumption = rustls::client::Resumption::in_memory_sessions(TICKETS_KEPT);
+        Self { connector: TlsConnector::from(Arc::new(config)), name: self.name.clone() }
+    }
+
     /// Makes every handshake a full one, like a device's first.
     pub(crate) fn without_resumption(self) -> Self {
         let mut config = ClientConfig::clone(self.connector.config());
@@ -225,6 +234,11 @@ impl Target {
     /// # Errors
     /// What the system or TLS said.
     pub async fn open(&self, n: usize) -> Result<Connection> {
+        Ok(Connection::new(self.open_stream(n).await?, self.version.into()))
+    }
+
+    /// The socket of [`Target::open`].
+    pub(crate) async fn open_stream(&self, n: usize) -> Result<Stream> {
         let socket = match self.address {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
             SocketAddr::V6(_) => TcpSocket::new_v6()?,
@@ -234,14 +248,13 @@ impl Target {
         }
         let stream = socket.connect(self.address).await?;
         stream.set_nodelay(true)?;
-        let stream = match &self.tls {
+        Ok(match &self.tls {
             None => Stream::Plain(stream),
             Some(tls) => {
                 let stream = tls.connector.connect(tls.name.clone(), stream).await;
                 Stream::Tls(Box::new(stream.context("TLS handshake")?))
             }
-        };
-        Ok(Connection::new(stream, self.version.into()))
+        })
     }
 }
 

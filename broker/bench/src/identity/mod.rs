@@ -4,7 +4,7 @@ mod control;
 mod logins;
 mod publish;
 mod sources;
-mod storm;
+pub(crate) mod storm;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -87,7 +87,10 @@ async fn connect(target: Target, number: u32, failures: &Cell<u64>) -> Result<Co
 }
 
 /// Runs `storm` while a connected client on another thread sends messages to itself.
-fn beside_echoes<T>(target: &Target, storm: impl FnOnce() -> Result<T>) -> Result<(T, Latency)> {
+pub(crate) fn beside_echoes<T>(
+    target: &Target,
+    storm: impl FnOnce() -> Result<T>,
+) -> Result<(T, Latency)> {
     let (runtime, is_over) = (runtime()?, AtomicBool::new(false));
     let mut client = runtime.block_on(Requester::connect(target, TOPIC))?;
     std::thread::scope(|scope| {

@@ -1,0 +1,100 @@
+//! A fleet that comes back over TLS at one moment, to this broker and to Mosquitto in turn.
+
+mod round;
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use clap::value_parser;
+use operator_pki::LeafRequest;
+
+use crate::brokers::Files;
+use crate::compare::alike::start_one;
+use crate::compare::broker::path_with_sbin;
+use crate::output::print_head;
+use crate::process::{allow_connections, binaries};
+use crate::target::{Target, Tls, Version};
+use round::{COLUMNS, Round};
+
+/// Connects a fleet over TLS at one moment, to this broker and to Mosquitto, and prints a table.
+///
+/// Each fleet comes twice: with full handshakes, and then with its session tickets. Both brokers start on loopback from the
+/// same mosquitto.conf, with the same certificate. A client that is connected already sends messages to itself meanwhile.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Examples:
+  mqtt-bench storm
+  mqtt-bench storm --devices 1000 --seconds 60")]
+pub struct StormArgs {
+    /// The folder with mqtt-broker; default: that of this program.
+    #[arg(long, value_name = "FOLDER")]
+    binaries: Option<PathBuf>,
+    /// Mosquitto's program. If it is not installed, it is left out.
+    #[arg(long, default_value = "mosquitto", value_name = "FILE")]
+    mosquitto: PathBuf,
+    /// Devices in the storm.
+    #[arg(long, short = 'n', default_value_t = 10_000, value_parser = value_parser!(u32).range(1..))]
+    devices: u32,
+    /// A storm ends after this time, whoever is not connected yet.
+    #[arg(long, default_value_t = 20, value_parser = value_parser!(u64).range(1..=3_600))]
+    seconds: u64,
+}
+
+/// `mqtt-bench storm`.
+///
+/// # Errors
+/// In words, with what to change.
+pub fn main(args: &StormArgs) -> Result<()> {
+    // The brokers inherit the limit, and Dunlin keeps 512 files for itself.
+    allow_connections(args.devices as usize + 1_024)?;
+    let folder = tempfile::tempdir().context("make a folder for the brokers")?;
+    let files = Files::issue(folder.path(), 0, vec!["localhost".to_owned()])?;
+    files.write_leaf("device", &LeafRequest::client("device", Duration::from_secs(86_400)))?;
+    let mut programs = vec![("Dunlin", binaries(args.binaries.as_deref())?.join("mqtt-broker"))];
+    match is_installed(&args.mosquitto) {
+        true => programs.push(("Mosquitto", args.mosquitto.clone())),
+        false => println!("Mosquitto is left out: install it, or name it with --mosquitto.\n"),
+    }
+    let title = format!("{} devices connect at once over TLS 1.3, with P-256 keys.", args.devices);
+    print_head(&title, &COLUMNS);
+    let mut rounds = 0;
+    for (fleet, has_certificates) in [("anonymous", false), ("certificates", true)] {
+        let (lines, tls) = setting(folder.path(), has_certificates)?;
+        let place = folder.path().join(fleet);
+        std::fs::create_dir(&place)?;
+        for (name, program) in &programs {
+            let broker = start_one(Version::V5, name, program, &place, &lines)?;
+            let with = |tls| Target { tls: Some(tls), ..broker.target.clone() };
+            let devices: Vec<_> = (0..args.devices).map(|_| with(tls.with_own_tickets())).collect();
+            for handshake in ["full", "by ticket"] {
+                rounds += 1;
+                let within = Duration::from_secs(args.seconds);
+                let round = Round { number: rounds, devices: &devices, pid: broker.pid, within };
+                let report = round.run(&with(tls.clone())).with_context(|| name.to_string())?;
+                println!("| {fleet}, {handshake} | {name} | {report} |");
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The lines of mosquitto.conf, and the devices' side of them.
+fn setting(folder: &Path, has_certificates: bool) -> Result<(String, Tls)> {
+    let at = folder.display();
+    let mut lines = format!(
+        "certfile {at}/server.crt\nkeyfile {at}/server.key\nallow_anonymous true\nset_tcp_nodelay true\n"
+    );
+    if has_certificates {
+        lines.push_str(&format!("cafile {at}/ca.crt\nrequire_certificate true\n"));
+    }
+    let (chain, key) = (folder.join("device.crt"), folder.join("device.key"));
+    let pair = has_certificates.then_some((chain.as_path(), key.as_path()));
+    // Devices trust the intermediate in the server's file, which saves the generator a signature each.
+    Ok((lines, Tls::read(&folder.join("server.crt"), pair, "localhost")?))
+}
+
+fn is_installed(mosquitto: &Path) -> bool {
+    let mut help = Command::new(mosquitto);
+    help.arg("-h").env("PATH", path_with_sbin()).stdout(Stdio::null()).status().is_ok()
+}
