@@ -1910,8 +1910,58 @@ spec:
                           required:
                             - "name"
                           type: "object"
+                        rotation:
+                          description: "Replaces CAs without cutting anybody off."
+                          properties:
+                            admin:
+                              description: "Raise it to replace the CA of the certificates for the admin API."
+                              format: "int32"
+                              minimum: 0.0
+                              type: "integer"
+                            client:
+                              description: "Raise it to replace the CA of devices' certificates."
+                              format: "int32"
+                              minimum: 0.0
+                              type: "integer"
+                            peer:
+                              description: "Raise it to replace the CA of the certificates between brokers."
+                              format: "int32"
+                              minimum: 0.0
+                              type: "integer"
+                            retire:
+                              description: "The ids of old CAs that leave now. A root takes its intermediates with it. Devices that\ndepend on one of them can't connect any more."
+                              items:
+                                maxLength: 32
+                                minLength: 1
+                                type: "string"
+                                x-kubernetes-validations:
+                                  -
+                                    message: "must be an id from status.authority, as in root-3fa2b1c4d5e6f708"
+                                    rule: "self.matches('^(root|server|peer|client|admin)-[0-9a-f]{16}$')"
+                              maxItems: 64
+                              type: "array"
+                            root:
+                              description: "Raise it to replace the root and all intermediates."
+                              format: "int32"
+                              minimum: 0.0
+                              type: "integer"
+                            server:
+                              description: "Raise it to replace the CA of the brokers' certificate for clients."
+                              format: "int32"
+                              minimum: 0.0
+                              type: "integer"
+                            trustedRoot:
+                              description: "The id of the next root, once all devices trust it. A rotation to or from a root that you\nbrought waits for this."
+                              maxLength: 32
+                              minLength: 1
+                              type: "string"
+                              x-kubernetes-validations:
+                                -
+                                  message: "must be an id from status.authority, as in root-3fa2b1c4d5e6f708"
+                                  rule: "self.matches('^(root|server|peer|client|admin)-[0-9a-f]{16}$')"
+                          type: "object"
                         secretName:
-                          description: "A Secret laid out as the operator's own `<cluster>-ca`: `root.crt`, and `<purpose>.crt` and\n`<purpose>.key` for server, peer, client and admin. It needs the label\n`mqtt.dunlin.io/watch=true`."
+                          description: "A Secret with one CA (`tls.crt`, `tls.key`, `ca.crt`), below which the operator makes its\nintermediates; or with `root.crt`, and `<purpose>.crt` and `<purpose>.key` for server, peer,\nclient and admin. It needs the label `mqtt.dunlin.io/watch=true`."
                           maxLength: 253
                           minLength: 1
                           type: "string"
@@ -1988,6 +2038,45 @@ spec:
             status:
               description: "What is true of a cluster now."
               properties:
+                authority:
+                  description: "The cluster's CAs and their rotation; absent while it has the operator's first ones."
+                  properties:
+                    certificates:
+                      description: "The roots and intermediates in use."
+                      items:
+                        description: "A root or an intermediate."
+                        properties:
+                          "id":
+                            default: ""
+                            description: "What names it in `spec.tls.authority.rotation`, as `root-3fa2b1c4d5e6f708`."
+                            type: "string"
+                          rotation:
+                            description: "The counter that it was made for. A higher one replaces it."
+                            format: "int64"
+                            type: "integer"
+                          state:
+                            default: ""
+                            description: "Next, Current, Retiring, or CrossSigning: an old root that has left the bundle, and whose\ndevices still connect."
+                            type: "string"
+                          until:
+                            description: "When an old one leaves by itself."
+                            format: "date-time"
+                            type: "string"
+                        type: "object"
+                      type: "array"
+                    message:
+                      description: "What the phase waits for."
+                      type: "string"
+                    phase:
+                      default: ""
+                      description: "Stable, Trusting, Issuing or Retiring."
+                      type: "string"
+                    waitingFor:
+                      description: "The brokers that it waits for."
+                      items:
+                        type: "string"
+                      type: "array"
+                  type: "object"
                 brokers:
                   description: "The brokers, by ordinal."
                   items:

@@ -14,6 +14,7 @@ pub mod migrate;
 pub mod plan;
 pub mod policy_sync;
 mod random;
+mod rotation;
 mod shell;
 pub mod telemetry;
 #[cfg(any(test, feature = "test-support"))]

@@ -50,7 +50,7 @@ pub(crate) fn issue_password(
         user: request.user,
         cluster_id: request.cluster_id,
         uri: request.uri,
-        ca: request.authority.root_pem(),
+        ca: &request.authority.root_bundle_pem(),
         existing: request.existing,
         chosen,
         random: random::bytes(),

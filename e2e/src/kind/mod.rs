@@ -15,6 +15,7 @@ mod policy;
 mod removal;
 mod replacement;
 mod roles;
+mod rotation;
 mod scale;
 mod sources;
 mod traffic;
@@ -87,6 +88,7 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     r.scenario("a lost disk joins, never bootstraps", minutes(8), fault).await;
     let fault = faults::under_traffic(c, faults::restart_operator(c));
     r.scenario("an operator restart disturbs nobody", minutes(6), fault).await;
+    r.scenario("a rotation of the root under traffic", minutes(8), rotation::run(c)).await;
     let name = "integrations lose nothing with a new password and a deleted pod";
     r.scenario(name, minutes(8), integrations::lose_nothing(c)).await;
     let name = "brokers find each other by endpoint slices (discovery)";

@@ -90,6 +90,11 @@ impl Traffic {
         self.seen.acknowledged.load(Ordering::Relaxed)
     }
 
+    /// How often a connection of the QoS 1 devices has ended, or failed to begin.
+    pub(super) fn reconnects(&self) -> u64 {
+        self.seen.reconnects.load(Ordering::Relaxed)
+    }
+
     /// Waits until messages that are published from now on arrive.
     pub(super) async fn flowing(&self, within: Duration) -> Result<()> {
         let mark = self.acknowledged();

@@ -186,6 +186,17 @@ pub(crate) fn subject_alt_names(_: &mut SchemaGenerator) -> Schema {
     list(item, 64)
 }
 
+/// The id of a CA, as a cluster's status shows it.
+pub(crate) fn ca_id(_: &mut SchemaGenerator) -> Schema {
+    let rule = "self.matches('^(root|server|peer|client|admin)-[0-9a-f]{16}$')";
+    string(1, 32, &[(rule, "must be an id from status.authority, as in root-3fa2b1c4d5e6f708")])
+}
+
+/// The ids of some CAs.
+pub(crate) fn ca_ids(generator: &mut SchemaGenerator) -> Schema {
+    list(ca_id(generator), 64)
+}
+
 /// A name of an MQTT user.
 pub(crate) fn username(_: &mut SchemaGenerator) -> Schema {
     string(

@@ -1,10 +1,10 @@
 //! An authority below a root that devices trust already.
 
 use jiff::Timestamp;
-use rcgen::Issuer;
 
-use crate::authority::{generate, sign_intermediate};
+use crate::authority::generate;
 use crate::certificate::{first_certificate, is_signed_by, parse, read_pair};
+use crate::signing::Signer;
 use crate::{PkiError, Purpose, SecretData, given_authority};
 
 /// A root that somebody else made.
@@ -38,7 +38,7 @@ pub fn adopt_root(
     if !limits.is_some_and(|limits| limits.ca && limits.path_len_constraint != Some(0)) {
         return Err("the certificate may not sign intermediates".to_owned());
     }
-    let issuer = Issuer::from_ca_cert_der(&der, key).map_err(|error| error.to_string())?;
+    let signer = Signer { certificate: pem.certificate.clone(), key };
     let words = |error: PkiError| error.to_string();
     let mut data = SecretData::from([("root.crt".to_owned(), root.certificate.to_vec())]);
     for purpose in Purpose::ALL {
@@ -47,10 +47,7 @@ pub fn adopt_root(
         } else {
             let key = generate("intermediate key").map_err(words)?;
             let name = format!("{cluster_name} {purpose} CA");
-            (
-                sign_intermediate(&name, purpose, &key, &issuer, now).map_err(words)?,
-                key.serialize_pem(),
-            )
+            (signer.intermediate(&name, purpose, &key, now).map_err(words)?, key.serialize_pem())
         };
         data.insert(format!("{purpose}.crt"), certificate.into_bytes());
         data.insert(format!("{purpose}.key"), key.into_bytes());

@@ -1,25 +1,17 @@
-//! The root and the four intermediates of a cluster: made once, kept, renewed with their own keys.
+//! The authority of a cluster: the CAs that issue, and during a rotation the next and the old ones.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
-};
-use zeroize::Zeroizing;
+use rcgen::{Issuer, KeyPair};
 
-use crate::certificate::{self, CertificateFacts, KeyPairPem};
+use crate::certificate::KeyPairPem;
 use crate::ensure::{Ensured, IssueReason, SecretData};
 use crate::error::PkiError;
+use crate::hierarchy::{Ca, Counters, Hierarchy, Names, ROOT, each_certificate, id, not_after};
+use crate::layout::{self, Keys};
 use crate::purpose::Purpose;
-
-const DAY: Duration = Duration::from_secs(86_400);
-/// How long a root lives. Devices hold it, so it outlives them.
-const ROOT_LIFETIME: Duration = DAY.saturating_mul(20 * 365);
-/// How long an intermediate lives.
-const INTERMEDIATE_LIFETIME: Duration = DAY.saturating_mul(5 * 365);
+use crate::retired::Retired;
 
 /// What is wanted of an authority.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,119 +26,185 @@ pub struct AuthorityRequest {
 /// key ([`Authority::without_keys`]) keeps the leaves that are there and issues none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Authority {
-    root_certificate: String,
-    root_key: Option<Zeroizing<String>>,
-    intermediates: BTreeMap<Purpose, Intermediate>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Intermediate {
-    WithKey(KeyPairPem),
-    WithoutKey(String),
-}
-
-impl Intermediate {
-    fn certificate(&self) -> &str {
-        match self {
-            Self::WithKey(pair) => &pair.certificate,
-            Self::WithoutKey(certificate) => certificate,
-        }
-    }
+    /// The CAs that issue.
+    pub(crate) current: Hierarchy,
+    /// Those that are trusted and issue nothing yet. It may share CAs with `current`.
+    pub(crate) next: Option<Hierarchy>,
+    /// Those that are trusted and issue nothing any more, oldest first.
+    pub(crate) retired: Vec<Retired>,
+    /// Rises with each change that is stored; 0 for an own authority that was never rotated.
+    pub(crate) revision: u64,
 }
 
 impl Authority {
-    /// The root certificate, PEM: what a device needs to check a broker (`ca.crt`).
+    pub(crate) fn of(current: Hierarchy) -> Self {
+        Self { current, next: None, retired: Vec::new(), revision: 0 }
+    }
+
+    /// The root of the CAs that issue, PEM. Verifiers get [`Authority::root_bundle_pem`].
     #[must_use]
     pub fn root_pem(&self) -> &str {
-        &self.root_certificate
+        &self.current.root.certificate
     }
 
-    /// The intermediate certificate of `purpose`, PEM: the only trust anchor of the side that
-    /// checks leaves of this purpose.
+    /// The intermediate that issues leaves of `purpose`, PEM. Verifiers get
+    /// [`Authority::trust_bundle_pem`].
     #[must_use]
     pub fn trust_anchor_pem(&self, purpose: Purpose) -> &str {
-        self.intermediate(purpose).certificate()
+        &self.current.intermediate(purpose).certificate
     }
 
-    /// The root and every intermediate, PEM, without keys: `root.crt` and `<purpose>.crt` for each
-    /// purpose, as [`Authority::without_keys`] takes them. Nothing in it is secret.
+    /// What a device needs to check a broker (`ca.crt`): the old, current and next roots, PEM.
+    #[must_use]
+    pub fn root_bundle_pem(&self) -> String {
+        self.bundle(ROOT, |hierarchy| &hierarchy.root)
+    }
+
+    /// The trust anchors of the side that checks leaves of `purpose`: the old, current and next
+    /// intermediates, PEM.
+    #[must_use]
+    pub fn trust_bundle_pem(&self, purpose: Purpose) -> String {
+        self.bundle(purpose.as_str(), |hierarchy| hierarchy.intermediate(purpose))
+    }
+
+    /// Oldest first, so that no bundle changes when the next CAs begin to issue.
+    fn bundle(&self, role: &str, of: impl Fn(&Hierarchy) -> &Ca) -> String {
+        let old = self.retired.iter().filter(|old| old.role() == role && !old.record.is_cross_only);
+        let new = std::iter::once(&self.current).chain(&self.next).map(of);
+        let mut all: Vec<&str> =
+            old.map(|old| &old.ca).chain(new).map(|ca| &*ca.certificate).collect();
+        if all.len() > 1 {
+            let mut seen = BTreeSet::new();
+            all.retain(|pem| seen.insert(id(role, pem)));
+        }
+        joined(all)
+    }
+
+    /// What follows a leaf of `purpose` in its file, PEM. Only the brokers' certificate for clients
+    /// is checked up to a root, so only it carries the whole path, and the paths to old roots.
+    #[must_use]
+    pub fn chain_pem(&self, purpose: Purpose) -> String {
+        let mut chain = vec![self.trust_anchor_pem(purpose)];
+        if purpose == Purpose::Server {
+            chain.push(self.upper_chain_pem());
+            chain.extend(self.retired.iter().rev().filter_map(|old| old.cross.as_deref()));
+        }
+        joined(chain)
+    }
+
+    /// The certificates between the intermediates and the root, PEM; empty if the root signed them.
+    #[must_use]
+    pub fn upper_chain_pem(&self) -> &str {
+        &self.current.chain
+    }
+
+    /// The client intermediates whose leaves may be in use, with their keys: the one that issues,
+    /// then the retiring ones. Empty for an authority without keys.
+    #[must_use]
+    pub fn client_authorities(&self) -> Vec<KeyPairPem> {
+        let old = self.retired.iter().filter(|old| old.role() == Purpose::Client.as_str());
+        let all = std::iter::once(self.current.intermediate(Purpose::Client));
+        let pair = |ca: &Ca| {
+            Some(KeyPairPem { certificate: ca.certificate.clone(), key: ca.key.clone()? })
+        };
+        all.chain(old.map(|old| &old.ca)).filter_map(pair).collect()
+    }
+
+    /// Changes whenever the Secrets of users must.
+    #[must_use]
+    pub fn mark_for_users(&self) -> String {
+        self.root_bundle_pem() + self.trust_anchor_pem(Purpose::Client)
+    }
+
+    /// Whether it is the operator's own, and no rotation was ever asked for.
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
+        self.revision == 0 && self.current.counters == Counters::default()
+    }
+
+    /// Whether the user brought the intermediates, so that others may issue with them too.
+    #[must_use]
+    pub fn has_foreign_intermediates(&self) -> bool {
+        self.current.root.key.is_none() && self.current.signer.is_none()
+    }
+
+    /// The CAs that issue, PEM, without keys: `root.crt`, `<purpose>.crt` for each purpose, and
+    /// `chain.crt` if anything stands between them. Nothing in it is secret.
     #[must_use]
     pub fn certificates(&self) -> BTreeMap<String, String> {
-        let root = [(ROOT_ENTRY.to_owned(), self.root_certificate.clone())];
-        let intermediates = self.intermediates.iter().map(|(purpose, intermediate)| {
-            (format!("{purpose}.crt"), intermediate.certificate().to_owned())
-        });
-        root.into_iter().chain(intermediates).collect()
+        let all =
+            self.current.all().map(|(role, ca)| (format!("{role}.crt"), ca.certificate.clone()));
+        let chain = Some(&self.current.chain).filter(|chain| !chain.is_empty());
+        all.chain(chain.map(|chain| (layout::CHAIN.to_owned(), chain.clone()))).collect()
     }
 
     /// What is left of an authority whose keys can't be used, from what
-    /// [`Authority::certificates`] gave: leaves that it signed are recognised and kept, none is
-    /// issued.
+    /// [`Authority::certificates`] gave, or from the entries of its Secret: leaves that it signed
+    /// are recognised and kept, none is issued.
     ///
     /// # Errors
     /// [`PkiError::AuthorityBroken`] when an entry is missing, damaged or does not match the others.
     pub fn without_keys(certificates: &BTreeMap<String, String>) -> Result<Self, PkiError> {
-        let entry = |name: &str| certificates.get(name).map(String::as_bytes);
-        let root_certificate = read_root(entry(ROOT_ENTRY))?;
-        let mut intermediates = BTreeMap::new();
-        for purpose in Purpose::ALL {
-            let certificate = entry(&format!("{purpose}.crt"));
-            let certificate = read_intermediate(purpose, certificate, &root_certificate)?;
-            intermediates.insert(purpose, Intermediate::WithoutKey(certificate));
+        let data =
+            certificates.iter().map(|(name, text)| (name.clone(), text.clone().into_bytes()));
+        layout::read(&data.collect(), Keys::Ignored)
+    }
+
+    /// All but its keys as one text, for [`Authority::from_public_record`]; `None` where the root
+    /// and the four intermediates say all.
+    #[must_use]
+    pub fn public_record(&self) -> Option<String> {
+        if self.next.is_none() && self.retired.is_empty() && self.current.chain.is_empty() {
+            return None;
         }
-        Ok(Self { root_certificate, root_key: None, intermediates })
+        let data = self.secret_data();
+        let public = data.iter().filter(|(name, _)| !name.ends_with(".key"));
+        let texts: BTreeMap<_, _> =
+            public.map(|(name, content)| (name, String::from_utf8_lossy(content))).collect();
+        serde_json::to_string(&texts).ok()
+    }
+
+    /// As [`Authority::without_keys`]; `None` if the record is damaged.
+    #[must_use]
+    pub fn from_public_record(record: &str) -> Option<Self> {
+        Self::without_keys(&serde_json::from_str(record).ok()?).ok()
     }
 
     /// What the authority's Secret holds: `root.crt`, `root.key`, and `<purpose>.crt`,
-    /// `<purpose>.key` for each purpose.
+    /// `<purpose>.key` for each purpose. A rotation adds entries.
     #[must_use]
     pub fn secret_data(&self) -> SecretData {
-        let mut data = SecretData::new();
-        data.insert("root.crt".to_owned(), self.root_certificate.clone().into_bytes());
-        if let Some(key) = &self.root_key {
-            data.insert("root.key".to_owned(), key.as_bytes().to_vec());
-        }
-        for (purpose, intermediate) in &self.intermediates {
-            let certificate = intermediate.certificate().as_bytes().to_vec();
-            data.insert(format!("{purpose}.crt"), certificate);
-            if let Intermediate::WithKey(pair) = intermediate {
-                data.insert(format!("{purpose}.key"), pair.key.as_bytes().to_vec());
-            }
-        }
-        data
+        layout::write(self)
     }
 
-    /// When the first of the root and the intermediates ends.
+    /// When the first of the CAs that issue, or of those above them, ends.
     #[must_use]
     pub fn not_after(&self) -> Timestamp {
-        self.intermediates
-            .values()
-            .map(Intermediate::certificate)
-            .chain([self.root_certificate.as_str()])
-            .filter_map(|pem| CertificateFacts::from_pem(pem.as_bytes()).ok())
-            .map(|facts| facts.not_after)
-            .min()
-            .unwrap_or(Timestamp::MIN)
-    }
-
-    fn intermediate(&self, purpose: Purpose) -> &Intermediate {
-        self.intermediates.get(&purpose).expect("invariant: an authority has every intermediate")
-    }
-
-    fn pair(&self, purpose: Purpose) -> Result<&KeyPairPem, PkiError> {
-        match self.intermediate(purpose) {
-            Intermediate::WithKey(pair) => Ok(pair),
-            Intermediate::WithoutKey(_) => {
-                Err(PkiError::KeyMissing { purpose: purpose.to_string() })
-            }
-        }
+        let chain = each_certificate(&self.current.chain);
+        let all = self.current.all().map(|(_, ca)| &ca.certificate).chain(&chain);
+        all.map(|pem| not_after(pem)).min().unwrap_or(Timestamp::MIN)
     }
 
     pub(crate) fn issuer(&self, purpose: Purpose) -> Result<Issuer<'static, KeyPair>, PkiError> {
-        let pair = self.pair(purpose)?;
-        issuer(&pair.certificate, &pair.key)
+        let Ca { certificate, key } = self.current.intermediate(purpose);
+        let key =
+            key.as_ref().ok_or_else(|| PkiError::KeyMissing { purpose: purpose.to_string() })?;
+        KeyPair::from_pem(key)
+            .and_then(|key| Issuer::from_ca_cert_pem(certificate, key))
             .map_err(|source| PkiError::Issue { what: format!("{purpose} certificate"), source })
     }
+}
+
+/// PEM texts one after the other. The files of a given authority may lack their last line break.
+fn joined(texts: Vec<&str>) -> String {
+    let mut all = String::new();
+    for text in texts.into_iter().filter(|text| !text.is_empty()) {
+        if !all.is_empty() && !all.ends_with('\n') {
+            all.push('\n');
+        }
+        all.push_str(text);
+    }
+    all
 }
 
 /// Makes the authority when `existing` is `None`, and otherwise checks and keeps it.
@@ -164,193 +222,20 @@ pub fn ensure_authority(
     now: Timestamp,
 ) -> Result<Ensured<Authority>, PkiError> {
     let Some(data) = existing else {
-        let value = make(wanted, now)?;
-        return Ok(Ensured::Issued { value, reason: IssueReason::Missing });
+        let made = Hierarchy::make(Names::First(&wanted.cluster_name), Counters::default(), now)?;
+        return Ok(Ensured::Issued { value: Authority::of(made), reason: IssueReason::Missing });
     };
-    let authority = read(data)?;
-    renew(authority, now)
-}
-
-fn make(wanted: &AuthorityRequest, now: Timestamp) -> Result<Authority, PkiError> {
-    let root_key = generate("root key")?;
-    let params = root_params(&wanted.cluster_name, now)?;
-    let root = params
-        .self_signed(&root_key)
-        .map_err(|source| PkiError::Issue { what: "root certificate".to_owned(), source })?;
-    let key = Zeroizing::new(root_key.serialize_pem());
-    let root_issuer = Issuer::new(params, root_key);
-    let mut intermediates = BTreeMap::new();
-    for purpose in Purpose::ALL {
-        let pair = generate("intermediate key")?;
-        let name = format!("{} {purpose} CA", wanted.cluster_name);
-        let certificate = sign_intermediate(&name, purpose, &pair, &root_issuer, now)?;
-        let key = Zeroizing::new(pair.serialize_pem());
-        intermediates.insert(purpose, Intermediate::WithKey(KeyPairPem { certificate, key }));
-    }
-    Ok(Authority { root_certificate: root.pem(), root_key: Some(key), intermediates })
-}
-
-pub(crate) fn read(data: &SecretData) -> Result<Authority, PkiError> {
-    let entry = |name: &str| data.get(name).map(Vec::as_slice);
-    let root_certificate = read_root(entry(ROOT_ENTRY))?;
-    let root_key = match entry("root.key") {
-        None => None,
-        Some(key) => {
-            let (pair, _) = certificate::read_pair(root_certificate.as_bytes(), key)
-                .map_err(|problem| broken("root.key", problem))?;
-            Some(pair.key)
-        }
-    };
-    let mut intermediates = BTreeMap::new();
-    for purpose in Purpose::ALL {
-        let certificate = entry(&format!("{purpose}.crt"));
-        let certificate = read_intermediate(purpose, certificate, &root_certificate)?;
-        let name = format!("{purpose}.key");
-        let key = entry(&name).ok_or_else(|| broken(&name, MISSING))?;
-        let (pair, _) = certificate::read_pair(certificate.as_bytes(), key)
-            .map_err(|problem| broken(&name, problem))?;
-        intermediates.insert(purpose, Intermediate::WithKey(pair));
-    }
-    Ok(Authority { root_certificate, root_key, intermediates })
-}
-
-const ROOT_ENTRY: &str = "root.crt";
-const MISSING: &str = "it is missing";
-
-fn broken(entry: &str, problem: impl Into<String>) -> PkiError {
-    PkiError::AuthorityBroken { entry: entry.to_owned(), problem: problem.into() }
-}
-
-/// A certificate that may sign others, as text.
-fn read_certificate(name: &str, content: Option<&[u8]>) -> Result<String, PkiError> {
-    let content = content.ok_or_else(|| broken(name, MISSING))?;
-    if !certificate::is_authority(content).map_err(|problem| broken(name, problem))? {
-        return Err(broken(name, "the certificate is not one of an authority"));
-    }
-    String::from_utf8(content.to_vec()).map_err(|_| broken(name, "it is not text"))
-}
-
-fn read_root(content: Option<&[u8]>) -> Result<String, PkiError> {
-    read_certificate(ROOT_ENTRY, content)
-}
-
-fn read_intermediate(
-    purpose: Purpose,
-    content: Option<&[u8]>,
-    root: &str,
-) -> Result<String, PkiError> {
-    let name = format!("{purpose}.crt");
-    let certificate = read_certificate(&name, content)?;
-    let is_signed = certificate::is_signed_by(certificate.as_bytes(), root.as_bytes());
-    if !is_signed.map_err(|problem| broken(&name, problem))? {
-        return Err(broken(&name, "root.crt did not sign it"));
-    }
-    Ok(certificate)
-}
-
-/// Signs anew what is due, with the keys and names that are there.
-fn renew(mut authority: Authority, now: Timestamp) -> Result<Ensured<Authority>, PkiError> {
-    let mut renewed = None;
-    if let Some(key) = authority.root_key.clone() {
-        let facts = facts(&authority.root_certificate, "root.crt")?;
-        if now >= facts.renew_at() {
-            let cluster_name = facts.common_name.trim_end_matches(ROOT_SUFFIX).to_owned();
-            let pair = key_pair(&key)?;
-            let root = root_params(&cluster_name, now)?.self_signed(&pair).map_err(|source| {
-                PkiError::Issue { what: "root certificate".to_owned(), source }
-            })?;
-            authority.root_certificate = root.pem();
-            renewed = Some(IssueReason::RenewalDue { not_after: facts.not_after });
-        }
-    }
-    for purpose in Purpose::ALL {
-        let facts = facts(authority.trust_anchor_pem(purpose), &format!("{purpose}.crt"))?;
-        if now < facts.renew_at() {
-            continue;
-        }
-        let Some(root_key) = authority.root_key.as_ref() else {
-            if now < facts.not_after {
-                continue; // Still valid: its owner has until then to bring a new one.
-            }
-            return Err(PkiError::RootKeyMissing {
-                intermediate: purpose.to_string(),
-                not_after: facts.not_after,
-            });
-        };
-        let root = issuer(&authority.root_certificate, root_key).map_err(|source| {
-            PkiError::Issue { what: format!("{purpose} intermediate"), source }
-        })?;
-        let key = authority.pair(purpose)?.key.clone();
-        let pair = key_pair(&key)?;
-        let certificate = sign_intermediate(&facts.common_name, purpose, &pair, &root, now)?;
-        let renewed_pair = Intermediate::WithKey(KeyPairPem { certificate, key });
-        authority.intermediates.insert(purpose, renewed_pair);
-        renewed = Some(IssueReason::RenewalDue { not_after: facts.not_after });
-    }
-    Ok(match renewed {
+    let mut authority = read(data)?;
+    Ok(match authority.current.renew(now)? {
         None => Ensured::Unchanged(authority),
         Some(reason) => Ensured::Issued { value: authority, reason },
     })
 }
 
-const ROOT_SUFFIX: &str = " root CA";
-
-fn root_params(cluster_name: &str, now: Timestamp) -> Result<CertificateParams, PkiError> {
-    let name = format!("{cluster_name}{ROOT_SUFFIX}");
-    authority_params(&name, BasicConstraints::Unconstrained, now, ROOT_LIFETIME)
-}
-
-pub(crate) fn sign_intermediate(
-    name: &str,
-    purpose: Purpose,
-    key: &KeyPair,
-    root: &Issuer<'_, KeyPair>,
-    now: Timestamp,
-) -> Result<String, PkiError> {
-    let mut params =
-        authority_params(name, BasicConstraints::Constrained(0), now, INTERMEDIATE_LIFETIME)?;
-    params.extended_key_usages = purpose.extended_key_usages();
-    params.use_authority_key_identifier_extension = true;
-    params
-        .signed_by(key, root)
-        .map(|certificate| certificate.pem())
-        .map_err(|source| PkiError::Issue { what: format!("{purpose} intermediate"), source })
-}
-
-fn authority_params(
-    name: &str,
-    constraints: BasicConstraints,
-    now: Timestamp,
-    lifetime: Duration,
-) -> Result<CertificateParams, PkiError> {
-    let mut params = CertificateParams::default();
-    params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::OrganizationName, "Dunlin");
-    params.distinguished_name.push(DnType::CommonName, name);
-    params.is_ca = IsCa::Ca(constraints);
-    params.key_usages = vec![
-        KeyUsagePurpose::KeyCertSign,
-        KeyUsagePurpose::CrlSign,
-        KeyUsagePurpose::DigitalSignature,
-    ];
-    params.serial_number = Some(certificate::random_serial_number()?);
-    certificate::set_validity(&mut params, now, lifetime)?;
-    Ok(params)
-}
-
-fn issuer(certificate: &str, key: &str) -> Result<Issuer<'static, KeyPair>, rcgen::Error> {
-    Issuer::from_ca_cert_pem(certificate, KeyPair::from_pem(key)?)
-}
-
-fn key_pair(pem: &str) -> Result<KeyPair, PkiError> {
-    KeyPair::from_pem(pem).map_err(|source| PkiError::Issue { what: "key".to_owned(), source })
+pub(crate) fn read(data: &SecretData) -> Result<Authority, PkiError> {
+    layout::read(data, Keys::Needed)
 }
 
 pub(crate) fn generate(what: &str) -> Result<KeyPair, PkiError> {
     KeyPair::generate().map_err(|source| PkiError::Issue { what: what.to_owned(), source })
-}
-
-fn facts(pem: &str, entry: &str) -> Result<CertificateFacts, PkiError> {
-    CertificateFacts::from_pem(pem.as_bytes())
-        .map_err(|problem| PkiError::AuthorityBroken { entry: entry.to_owned(), problem })
 }

@@ -37,6 +37,14 @@ pub enum PkiError {
         /// When it ended.
         not_after: jiff::Timestamp,
     },
+    /// An authority that somebody else keeps can't be taken into use.
+    #[error("{entry} of the given certificate authority can't be used: {problem}")]
+    GivenAuthorityUnfit {
+        /// The entry of the Secret that is wrong, such as `tls.key`.
+        entry: String,
+        /// What is wrong with it, and what to do.
+        problem: String,
+    },
     /// A certificate is due, and the key that would sign it can't be used.
     #[error(
         "no {purpose} certificate can be issued while the certificate authority can't be used; \
@@ -84,4 +92,12 @@ pub enum PkiError {
         /// Why it failed.
         source: rcgen::Error,
     },
+}
+
+impl PkiError {
+    /// Whether it is about the Secret that a user gives, and not about one of the operator.
+    #[must_use]
+    pub fn is_of_given_authority(&self) -> bool {
+        matches!(self, Self::GivenAuthorityEnded { .. } | Self::GivenAuthorityUnfit { .. })
+    }
 }

@@ -1,26 +1,187 @@
-//! An authority that somebody else keeps: used as it is, never renewed. Pure.
+//! An authority that somebody else keeps: four intermediates, or one CA below which the operator
+//! makes them. Pure.
+
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
 use crate::authority::{self, Authority};
-use crate::certificate::CertificateFacts;
+use crate::brought::{self, Brought};
 use crate::ensure::SecretData;
 use crate::error::PkiError;
+use crate::fitness::{Place, unfit};
+use crate::hierarchy::{Ca, Counters, Hierarchy, Names, each_certificate, id, not_after};
+use crate::keep::Wish;
+use crate::layout::{self, Keys, Marks};
+use crate::purpose::Purpose;
 
-/// Reads an authority that is given: it is used as it is, whatever is due, since what was renewed
-/// here would be stored nowhere and be another one each time. Renewing it is its owner's affair.
+/// Reads a root with four intermediates, to issue with it as it is, whatever is due.
 ///
 /// # Errors
 /// [`PkiError::AuthorityBroken`] when an entry is missing, damaged or does not match the others,
 /// [`PkiError::GivenAuthorityEnded`] when one has ended.
 pub fn given_authority(data: &SecretData, now: Timestamp) -> Result<Authority, PkiError> {
     let authority = authority::read(data)?;
-    for (entry, pem) in authority.certificates() {
-        let facts = CertificateFacts::from_pem(pem.as_bytes())
-            .map_err(|problem| PkiError::AuthorityBroken { entry: entry.clone(), problem })?;
-        if now >= facts.not_after {
-            return Err(PkiError::GivenAuthorityEnded { entry, not_after: facts.not_after });
+    check_ends(&places(&authority.current), now)?;
+    Ok(authority)
+}
+
+/// Whether two Secrets, each given or kept, stem from the same CA of the user.
+#[must_use]
+pub fn have_one_source(one: &SecretData, other: &SecretData) -> bool {
+    let others = sources(other);
+    sources(one).iter().any(|source| others.contains(source))
+}
+
+fn sources(data: &SecretData) -> Vec<String> {
+    if !has_four(data) {
+        return Brought::read(data).iter().map(Brought::id).collect();
+    }
+    let Ok(authority) = layout::read(data, Keys::Ignored) else { return Vec::new() };
+    let source = |hierarchy: &Hierarchy| {
+        let client = &hierarchy.intermediate(Purpose::Client).certificate;
+        hierarchy.signer.clone().unwrap_or_else(|| id(Purpose::Client.as_str(), client))
+    };
+    std::iter::once(&authority.current).chain(&authority.next).map(source).collect()
+}
+
+fn has_four(data: &SecretData) -> bool {
+    let has_one = data.contains_key(brought::CERTIFICATE) || data.contains_key(brought::KEY);
+    Purpose::ALL.iter().any(|purpose| data.contains_key(&format!("{purpose}.crt")))
+        || !has_one && data.contains_key("root.crt")
+}
+
+/// What a user's Secret holds.
+pub(crate) enum Given {
+    Four(Box<Hierarchy>),
+    One(Box<Brought>),
+}
+
+impl Given {
+    /// # Errors
+    /// [`PkiError::GivenAuthorityUnfit`], [`PkiError::GivenAuthorityEnded`].
+    pub(crate) fn read(data: &SecretData, now: Timestamp) -> Result<Self, PkiError> {
+        let given = if has_four(data) {
+            let read = layout::read_hierarchy(data, "", Marks::default(), Keys::Needed);
+            let mut four = read.map_err(|error| match error {
+                PkiError::AuthorityBroken { entry, problem } => {
+                    unfit(&entry, problem + "; correct the Secret, all entries in one edit")
+                }
+                other => other,
+            })?;
+            // A root from outside signs nothing here, so its key is copied nowhere.
+            four.root.key = None;
+            Self::Four(Box::new(four))
+        } else {
+            Self::One(Box::new(Brought::read(data)?))
+        };
+        check_ends(&given.places(), now)?;
+        Ok(given)
+    }
+
+    fn places(&self) -> Vec<Place> {
+        match self {
+            Self::Four(four) => places(four),
+            Self::One(one) => one.places(),
         }
     }
-    Ok(authority)
+
+    /// Checks the certificates that are not `in_use` yet. A check never ends what works.
+    ///
+    /// # Errors
+    /// [`PkiError::GivenAuthorityUnfit`].
+    pub(crate) fn check(
+        &self,
+        in_use: Option<&Hierarchy>,
+        server_names: &[String],
+        now: Timestamp,
+    ) -> Result<(), PkiError> {
+        let known = in_use.map(places).unwrap_or_default();
+        let is_new = |place: &Place| {
+            let is_same = |known: &Place| known.pem == place.pem && known.purpose == place.purpose;
+            !known.iter().any(is_same)
+        };
+        let mut new = self.places().into_iter().filter(is_new);
+        new.try_for_each(|place| place.check(server_names, now))
+    }
+
+    /// The CAs that shall issue. What is `kept` of the same CA stays, so a CA that was reissued with
+    /// its key changes no intermediate and no leaf.
+    pub(crate) fn wanted(
+        &self,
+        kept: Option<&Authority>,
+        wish: &Wish<'_>,
+        now: Timestamp,
+    ) -> Result<Hierarchy, PkiError> {
+        let reached = kept.map_or_else(Counters::default, |kept| kept.current.counters);
+        let counters = wish.counters.at_least(reached);
+        let mut known = kept.into_iter().flat_map(|kept| kept.next.iter().chain([&kept.current]));
+        let one = match self {
+            Self::Four(four) => {
+                let same = known.find(|known| known.ids() == four.ids());
+                let counters = same.map_or(counters, |same| same.counters);
+                return Ok(Hierarchy { counters, ..Hierarchy::clone(four) });
+            }
+            Self::One(one) => one,
+        };
+        let (root, chain) = (Ca::without_key(one.root_pem().to_owned()), one.chain_pem());
+        let signer = Some(one.id());
+        let Some(same) = known.find(|known| known.signer == signer) else {
+            let mut made =
+                Hierarchy { root, chain, intermediates: BTreeMap::new(), signer, counters };
+            made.replace(&Purpose::ALL, &one.signer, Names::Later(wish.cluster_name), now)?;
+            return Ok(made);
+        };
+        let mut same = Hierarchy { root, chain, ..same.clone() };
+        same.renew_intermediates(Some(&one.signer), now)?;
+        if !wish.is_founded || kept.is_some_and(|kept| kept.next.is_some()) {
+            return Ok(same);
+        }
+        Ok(same.rotated(wish.counters, &one.signer, wish.cluster_name, now)?.unwrap_or(same))
+    }
+
+    /// Gives the CAs that issue the reissued certificates above them. A rotation that waits must
+    /// not let those end.
+    pub(crate) fn refresh(&self, current: &mut Hierarchy) {
+        if let Self::One(one) = self
+            && current.signer == Some(one.id())
+            && current.root_id() == id(crate::hierarchy::ROOT, one.root_pem())
+        {
+            current.root = Ca::without_key(one.root_pem().to_owned());
+            current.chain = one.chain_pem();
+        }
+    }
+}
+
+fn places(hierarchy: &Hierarchy) -> Vec<Place> {
+    let mut all: Vec<Place> = Purpose::ALL
+        .map(|purpose| Place {
+            entry: format!("{purpose}.crt"),
+            pem: hierarchy.intermediate(purpose).certificate.clone(),
+            purpose: Some(purpose),
+            tiers_below: 0,
+            is_above_server: purpose == Purpose::Server,
+        })
+        .into();
+    let chain = each_certificate(&hierarchy.chain).into_iter();
+    let chain = chain.map(|pem| (layout::CHAIN, pem, Some(Purpose::Peer)));
+    let above = chain.chain([("root.crt", hierarchy.root.certificate.clone(), None)]);
+    all.extend(above.enumerate().map(|(at, (entry, pem, purpose))| Place {
+        entry: entry.to_owned(),
+        pem,
+        purpose,
+        tiers_below: at + 1,
+        is_above_server: true,
+    }));
+    all
+}
+
+fn check_ends(places: &[Place], now: Timestamp) -> Result<(), PkiError> {
+    for place in places {
+        let not_after = not_after(&place.pem);
+        if now >= not_after {
+            return Err(PkiError::GivenAuthorityEnded { entry: place.entry.clone(), not_after });
+        }
+    }
+    Ok(())
 }

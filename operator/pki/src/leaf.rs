@@ -79,7 +79,7 @@ impl LeafRequest {
 pub struct Leaf {
     /// The leaf and its intermediate, and the leaf's key.
     pub pair: KeyPairPem,
-    /// What the holder trusts, PEM: for a peer the peer intermediate, otherwise the root.
+    /// What the holder trusts, PEM: for a peer the peer intermediates, otherwise the roots.
     pub ca: String,
     /// What the leaf says.
     pub facts: CertificateFacts,
@@ -149,6 +149,9 @@ fn stored(
     let facts = CertificateFacts::from_pem(crt).map_err(broken)?;
     let anchor = authority.trust_anchor_pem(wanted.purpose).as_bytes();
     if !certificate::is_signed_by(crt, anchor).map_err(broken)? {
+        if authority.has_retired_issuer_of(crt) {
+            return Err(IssueReason::Changed { what: "its authority was rotated".to_owned() });
+        }
         return Err(IssueReason::ForeignIssuer);
     }
     if let Some(what) = difference(&facts, wanted) {
@@ -157,7 +160,7 @@ fn stored(
     if now >= facts.renew_at() {
         return Err(IssueReason::RenewalDue { not_after: facts.not_after });
     }
-    Ok(Leaf { pair, ca: ca(authority, wanted.purpose).to_owned(), facts })
+    Ok(Leaf { pair, ca: ca(authority, wanted.purpose), facts })
 }
 
 /// What of the wanted names and lifetime the stored leaf does not have, in words.
@@ -207,11 +210,11 @@ fn with_current_chain(
     purpose: Purpose,
 ) -> Ensured<Leaf> {
     let first = first_block(&leaf.pair.certificate);
-    leaf.pair.certificate = format!("{first}{}", authority.trust_anchor_pem(purpose));
+    leaf.pair.certificate = format!("{first}{}", authority.chain_pem(purpose));
     if leaf.secret_data().iter().all(|(name, content)| data.get(name) == Some(content)) {
         return Ensured::Unchanged(leaf);
     }
-    let what = "the authority's certificate was renewed".to_owned();
+    let what = "the certificates of its authority changed".to_owned();
     Ensured::Issued { value: leaf, reason: IssueReason::Changed { what } }
 }
 
@@ -245,14 +248,14 @@ fn issue(authority: &Authority, wanted: &LeafRequest, now: Timestamp) -> Result<
     let certificate = params(wanted, now)?
         .signed_by(&key, &authority.issuer(wanted.purpose)?)
         .map_err(|source| PkiError::Issue { what: what(), source })?;
-    let chain = format!("{}{}", certificate.pem(), authority.trust_anchor_pem(wanted.purpose));
+    let chain = format!("{}{}", certificate.pem(), authority.chain_pem(wanted.purpose));
     let facts = CertificateFacts::from_pem(chain.as_bytes()).map_err(|_| PkiError::Issue {
         what: what(),
         source: rcgen::Error::CouldNotParseCertificate,
     })?;
     Ok(Leaf {
         pair: KeyPairPem { certificate: chain, key: Zeroizing::new(key.serialize_pem()) },
-        ca: ca(authority, wanted.purpose).to_owned(),
+        ca: ca(authority, wanted.purpose),
         facts,
     })
 }
@@ -270,9 +273,9 @@ fn alternative_name(name: &str) -> Result<rcgen::SanType, PkiError> {
     Ok(rcgen::SanType::DnsName(name.try_into().map_err(|_| invalid())?))
 }
 
-fn ca(authority: &Authority, purpose: Purpose) -> &str {
+fn ca(authority: &Authority, purpose: Purpose) -> String {
     match purpose {
-        Purpose::Peer => authority.trust_anchor_pem(Purpose::Peer),
-        Purpose::Server | Purpose::Client | Purpose::Admin => authority.root_pem(),
+        Purpose::Peer => authority.trust_bundle_pem(Purpose::Peer),
+        Purpose::Server | Purpose::Client | Purpose::Admin => authority.root_bundle_pem(),
     }
 }

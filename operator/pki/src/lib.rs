@@ -11,22 +11,32 @@
 //! | a broker, of an MQTT client | client intermediate | [`Purpose::Client`] |
 //! | the admin API, of the operator | admin intermediate | [`Purpose::Admin`] |
 //!
-//! The entry points are [`ensure_authority`] ([`given_authority`] for one that somebody else keeps) and [`ensure_leaf`]: what a Secret holds and what is
-//! wanted go in, what the Secret shall hold and why comes out. Time is passed in; the only impurity
+//! The entry points are [`keep_authority`], [`ensure_leaf`] and, once the brokers were asked,
+//! [`advance_rotation`]: what a Secret holds and what is wanted go in, what the Secret shall hold and
+//! why comes out. Time is passed in; the only impurity
 //! is the random numbers that new keys and serial numbers need. Nothing here reads or writes a
 //! Secret or a file.
 
 mod adopt;
 mod authority;
+mod brought;
 mod certificate;
+mod der;
 mod enrolment;
 mod ensure;
 mod error;
+mod fitness;
 mod given;
+mod hierarchy;
+mod keep;
+mod layout;
 mod leaf;
 mod personal;
 mod purpose;
 mod renewal;
+mod retired;
+mod rotation;
+mod signing;
 
 pub use adopt::{ForeignRoot, adopt_root};
 pub use authority::{Authority, AuthorityRequest, ensure_authority};
@@ -34,11 +44,16 @@ pub use certificate::{CertificateFacts, KeyPairPem};
 pub use enrolment::ensure_enrolment_ca;
 pub use ensure::{Ensured, IssueReason, SecretData};
 pub use error::PkiError;
-pub use given::given_authority;
+pub use given::{given_authority, have_one_source};
+pub use hierarchy::Counters;
+pub use keep::{Kept, Source, Stored, Wish, keep_authority};
+pub use layout::is_authority_entry;
 pub use leaf::{Leaf, LeafRequest, ensure_leaf};
 pub use personal::{Holder, SigningRequest, sign_personal};
 pub use purpose::Purpose;
 pub use renewal::renew_at;
+pub use retired::{Listed, Standing};
+pub use rotation::{Broker, Facts, News, Phase, Progress, Seen, advance_rotation, trust_digest};
 
 #[cfg(test)]
 mod authority_test;

@@ -54,7 +54,7 @@ pub struct Holder {
     pub lifetime: Duration,
 }
 
-/// Certifies the key of `request` for the admin API. Returns leaf, intermediate and root, PEM.
+/// Certifies the key of `request` for the admin API. Returns leaf, intermediate and roots, PEM.
 /// The request's own subject and extensions are ignored.
 ///
 /// # Errors
@@ -72,7 +72,8 @@ pub fn sign_personal(
     params.distinguished_name.push(DnType::OrganizationalUnitName, holder.unit.as_str());
     params.distinguished_name.push(DnType::OrganizationName, holder.organisation.as_str());
     let leaf = params.signed_by(&key, &authority.issuer(Purpose::Admin)?).map_err(failed)?.pem();
-    let chain = [&leaf, authority.trust_anchor_pem(Purpose::Admin), authority.root_pem()];
+    let roots = authority.root_bundle_pem();
+    let chain = [&leaf, authority.trust_anchor_pem(Purpose::Admin), &roots];
     // The files of a given authority may lack their last line break.
     Ok(chain.map(|pem| pem.trim_end().to_owned() + "\n").concat())
 }

@@ -65,11 +65,24 @@ fn files() -> ArchiveStore {
     ArchiveStore::Folder(PathBuf::new())
 }
 
+/// What the operator keeps of an authority from outside; empty if there is none.
+async fn in_force(platform: &Platform, cluster: &MqttCluster) -> Result<SecretData, Failure> {
+    let authority = &cluster.spec.tls.authority;
+    if authority.secret_name.is_none() && authority.issuer_ref.is_none() {
+        return Ok(SecretData::new());
+    }
+    let name = ClusterNames::new(cluster.name_any()).ca_in_force_secret();
+    platform.secret(&cluster.namespace().unwrap_or_default(), &name).await
+}
+
 async fn identities(platform: &Platform, cluster: &MqttCluster) -> Result<Identities, Failure> {
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     let given = cluster.spec.tls.authority.secret_name.clone();
     let secret = given.unwrap_or_else(|| ClusterNames::new(&*name).ca_secret());
-    let authority = platform.secret(&namespace, &secret).await?;
+    let mut authority = in_force(platform, cluster).await?;
+    if authority.is_empty() {
+        authority = platform.secret(&namespace, &secret).await?;
+    }
     if authority.is_empty() {
         let message = format!("the CA in Secret {secret} can't be read: see the cluster's status");
         return Err(Reason::ClusterNotReady.because(message));
@@ -198,26 +211,39 @@ pub async fn prepare_restore(
         Platform::Kubernetes(client) => remote::hand_over(client, cluster, &handover).await?,
         Platform::Local(state) => local::hand_over(state, cluster, &handover)?,
     }
-    if cluster.spec.tls.authority.secret_name.is_some() {
+    let (names, in_force) =
+        (ClusterNames::new(cluster.name_any()), in_force(platform, cluster).await?);
+    let secret = if in_force.is_empty() && cluster.spec.tls.authority.secret_name.is_none() {
+        names.ca_secret()
+    } else if operator_pki::have_one_source(&in_force, &handover.identities.authority()) {
+        names.ca_in_force_secret()
+    } else {
+        // The cluster keeps the CA that it was given.
         return Ok(());
-    }
-    until_authority_is_used(platform, cluster, &handover.identities).await
+    };
+    until_authority_is_used(platform, cluster, &secret, &handover.identities).await
 }
 
 async fn until_authority_is_used(
     platform: &Platform,
     cluster: &MqttCluster,
+    secret: &str,
     identities: &Identities,
 ) -> Result<(), Failure> {
     let namespace = cluster.namespace().unwrap_or_default();
     let (names, deadline) = (ClusterNames::new(cluster.name_any()), Instant::now() + REACTS_WITHIN);
     while Instant::now() < deadline {
-        let authority = platform.secret(&namespace, &names.ca_secret()).await?;
-        // The operator writes the bundle after all certificates.
+        let authority = platform.secret(&namespace, secret).await?;
+        // The operator writes its own certificate after the brokers', and the bundle last.
+        let admin = platform.secret(&namespace, &names.admin_secret()).await?;
         let bundle = platform.secret(&namespace, &names.ca_bundle_secret()).await?;
-        let is_whole = operator_pki::given_authority(&authority, Timestamp::now()).is_ok();
-        let is_restored = is_whole && identities.has_authority(&authority);
-        if is_restored && bundle.get("ca.crt") == authority.get("root.crt") {
+        let is_used =
+            operator_pki::given_authority(&authority, Timestamp::now()).is_ok_and(|whole| {
+                let issuer = whole.trust_anchor_pem(operator_pki::Purpose::Admin).as_bytes();
+                bundle.get("ca.crt") == Some(&whole.root_bundle_pem().into_bytes())
+                    && admin.get("tls.crt").is_some_and(|chain| chain.ends_with(issuer))
+            });
+        if is_used && identities.has_authority(&authority) {
             return Ok(());
         }
         sleep(LOOK).await;

@@ -49,7 +49,7 @@ pub enum Error {
     /// The authority that was brought along is gone.
     #[error(
         "the Secret {secret} of tls.authority.secretName is not there: create it again; until then \
-         no certificate is issued"
+         the CAs in force stay"
     )]
     AuthorityMissing {
         /// The Secret.

@@ -70,6 +70,20 @@ pub(super) async fn certificate_issued(
     publish(scope, &regarding, event).await;
 }
 
+/// A rotation took a step.
+pub(super) async fn rotation(scope: &Scope, cluster: &ValidatedCluster, news: &operator_pki::News) {
+    let regarding = ObjectReference {
+        uid: Some(cluster.uid.clone()),
+        ..reference::<MqttCluster>(&cluster.namespace, &cluster.name)
+    };
+    let note = news.to_string();
+    tracing::info!(namespace = cluster.namespace, name = cluster.name, "{note}");
+    let event = event(EventType::Normal, None, news.reason(), &note);
+    // The same step for other CAs is another Event.
+    let action = format!("Rotate {:.8}", super::apply::digest(&note.into()));
+    publish(scope, &regarding, Event { action, ..event }).await;
+}
+
 /// Names an object that is related to an Event.
 pub(super) fn reference<K>(namespace: &str, name: &str) -> ObjectReference
 where

@@ -31,10 +31,11 @@ pub(super) fn report(metrics: &Metrics, store: Store) {
     });
 }
 
-/// `None` for an authority from the manifests, which the store doesn't keep.
+/// The authority that the store keeps: what is in force of one from the manifests, or the own one.
 fn own_authority(store: &Store, cluster: &MqttCluster) -> Option<Authority> {
-    let name = ClusterNames::new(cluster.name_any()).ca_secret();
-    let entries = store.secret(&cluster.namespace()?, &name)?.into_iter();
+    let (names, namespace) = (ClusterNames::new(cluster.name_any()), cluster.namespace()?);
+    let in_force = store.secret(&namespace, &names.ca_in_force_secret());
+    let entries = in_force.or_else(|| store.secret(&namespace, &names.ca_secret()))?.into_iter();
     let texts = entries.filter_map(|(key, pem)| Some((key, String::from_utf8(pem).ok()?)));
     Authority::without_keys(&texts.collect()).ok()
 }

@@ -110,6 +110,10 @@ fn add_secrets(manifests: &mut Manifests, identities: Identities) -> Result<(), 
     }
     let given = cluster.spec.tls.authority.secret_name.clone();
     let authority = given.unwrap_or_else(|| ClusterNames::new(name).ca_secret());
+    // Below one CA that the user brings, only the archive has the intermediates.
+    if secrets.get(&authority).is_some_and(|given| !given.contains_key("root.crt")) {
+        secrets.insert(authority.clone(), identities.authority());
+    }
     secrets.entry(authority).or_insert_with(|| identities.authority());
     for user in users {
         if let Some(data) = identities.secret_of(user, None) {

@@ -25,6 +25,7 @@ mod peer_discovery;
 mod refusals;
 mod rights;
 mod rollout;
+mod rotation;
 mod volumes;
 mod world;
 

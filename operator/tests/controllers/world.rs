@@ -69,6 +69,12 @@ impl Running {
         count.map_or(0, |count| count.parse().expect("a count"))
     }
 
+    /// Ends it wherever it is, as a kill does.
+    pub(crate) async fn kill(self) {
+        self.task.abort();
+        let _ = self.task.await;
+    }
+
     /// Stops it and waits until it has.
     pub(crate) async fn stop(self) {
         self.stop.send(true).expect("it listens");

@@ -14,5 +14,6 @@ mod manifests;
 mod migration;
 mod outside_users;
 mod rollout;
+mod rotation;
 mod secrecy;
 mod trouble;

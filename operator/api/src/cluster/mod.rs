@@ -15,6 +15,7 @@ mod listener;
 mod monitoring;
 mod policy;
 mod rollout;
+mod rotation;
 mod status;
 mod tls;
 mod workload;
@@ -31,6 +32,7 @@ pub use listener::{
 pub use monitoring::{Monitoring, Presence};
 pub use policy::{Access, DefaultAccess, PolicySettings};
 pub use rollout::{MaintenanceWindow, OnFailure, Rollout};
+pub use rotation::{AuthorityReport, CaReport, Rotation};
 pub use status::{BrokerReport, Endpoint, MqttClusterStatus, PlannedStep, PolicyReport};
 pub use tls::{Authority, Tls};
 pub use workload::{DEFAULT_IMAGE_REPOSITORY, Image, PullPolicy, Resources, Storage, WhenDeleted};

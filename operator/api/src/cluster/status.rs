@@ -56,6 +56,9 @@ pub struct MqttClusterStatus {
     /// The Secret with `ca.crt`, which is all that a device needs to trust the brokers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_secret_name: Option<String>,
+    /// The cluster's CAs and their rotation; absent while it has the operator's first ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub authority: Option<super::AuthorityReport>,
     /// What will be done next, to which broker and why.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub plan: Vec<PlannedStep>,

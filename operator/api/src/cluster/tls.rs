@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Rotation;
 use crate::reference::IssuerRef;
 use crate::schema;
 
@@ -39,9 +40,12 @@ impl Default for Tls {
 ]))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Authority {
-    /// A Secret laid out as the operator's own `<cluster>-ca`: `root.crt`, and `<purpose>.crt` and
-    /// `<purpose>.key` for server, peer, client and admin. It needs the label
-    /// `mqtt.dunlin.io/watch=true`.
+    /// Replaces CAs without cutting anybody off.
+    #[serde(skip_serializing_if = "Rotation::is_unset")]
+    pub rotation: Rotation,
+    /// A Secret with one CA (`tls.crt`, `tls.key`, `ca.crt`), below which the operator makes its
+    /// intermediates; or with `root.crt`, and `<purpose>.crt` and `<purpose>.key` for server, peer,
+    /// client and admin. It needs the label `mqtt.dunlin.io/watch=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::name")]
     pub secret_name: Option<String>,

@@ -86,11 +86,12 @@ impl Identities {
         data(&self.authority)
     }
 
-    /// Whether `authority` has the same keys. Its certificates may have been renewed.
+    /// Whether `authority` has the same keys. Its certificates may have been renewed, and a
+    /// rotation may have retired the key since.
     #[must_use]
     pub fn has_authority(&self, authority: &SecretData) -> bool {
         let key = self.authority.get(AUTHORITY_KEY);
-        key.is_some_and(|key| Some(&key.0) == authority.get(AUTHORITY_KEY))
+        key.is_some_and(|key| authority.values().any(|entry| *entry == key.0))
     }
 
     /// The Secret that a user's credentials are issued from. The archived one replaces an

@@ -87,6 +87,12 @@ impl ClusterNames {
         format!("{}-ca", self.name)
     }
 
+    /// The Secret with what is in force of an authority from outside.
+    #[must_use]
+    pub fn ca_in_force_secret(&self) -> String {
+        format!("{}-ca-in-force", self.name)
+    }
+
     /// The Secret with `ca.crt` only, for devices.
     #[must_use]
     pub fn ca_bundle_secret(&self) -> String {

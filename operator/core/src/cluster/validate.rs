@@ -79,6 +79,8 @@ pub struct ValidatedCluster {
     pub metrics_token: Option<SecretKeyRef>,
     /// A CA that was brought along: the Secret with it.
     pub authority_secret: Option<String>,
+    /// Which CAs shall be replaced, and what the user says of them.
+    pub rotation: operator_api::cluster::Rotation,
     /// DNS names and addresses of the server certificate, sorted.
     pub server_names: Vec<String>,
     /// How long a leaf certificate lives.
@@ -180,8 +182,9 @@ pub fn validate(
             ProblemReason::SecretMissing,
             format!(
                 "the Secret {secret} of tls.authority.secretName is not there: create it with \
-                 root.crt and, for each purpose (server, peer, client, admin), <purpose>.crt and \
-                 <purpose>.key, and the label mqtt.dunlin.io/watch=true"
+                 the label mqtt.dunlin.io/watch=true, and with tls.crt, tls.key and ca.crt of one \
+                 CA, or with root.crt and, for each purpose (server, peer, client, admin), \
+                 <purpose>.crt and <purpose>.key"
             ),
         ));
     }
@@ -235,6 +238,7 @@ fn typed(
         enrolment: spec.enrolment.clone(),
         metrics_token: spec.monitoring.token_secret_ref.clone(),
         authority_secret: spec.tls.authority.secret_name.clone(),
+        rotation: spec.tls.authority.rotation.clone(),
         server_names: server_names(cluster, &names, &namespace, facts),
         leaf_lifetime: read.duration("tls.leafLifetime", &spec.tls.leaf_lifetime),
         durability: spec.effective_durability(),

@@ -170,9 +170,7 @@ fn tls_files(
     );
     out.files.insert(CERTIFICATE, leaf.pair.certificate.into());
     out.files.insert(KEY, leaf.pair.key.as_bytes().into());
-    out.files.insert(
-        CA,
-        [authority.root_pem(), authority.trust_anchor_pem(Purpose::Client)].join("\n").into(),
-    );
+    let roots = authority.root_bundle_pem() + authority.upper_chain_pem();
+    out.files.insert(CA, [roots, authority.trust_bundle_pem(Purpose::Client)].join("\n").into());
     Ok(())
 }

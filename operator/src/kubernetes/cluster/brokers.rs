@@ -159,7 +159,7 @@ mod tests {
         let wanted = LeafRequest::admin("mqtt-operator", std::time::Duration::from_hours(24));
         let leaf = ensure_leaf(None, &authority, &wanted, now).unwrap();
         let admin = Some(leaf.value().secret_data());
-        Certificates { authority: Some(authority), admin, problems: Vec::new() }
+        Certificates { authority: Some(authority), admin, leaves: None, problems: Vec::new() }
     }
 
     #[test]

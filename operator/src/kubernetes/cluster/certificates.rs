@@ -10,18 +10,13 @@ use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::build::{TrustAnchors, metadata};
 use operator_core::cluster::names::REPLICAS_MAX;
-use operator_pki::{
-    Authority, AuthorityRequest, Ensured, LeafRequest, SecretData, ensure_authority, ensure_leaf,
-    given_authority,
-};
+use operator_pki::{Authority, Ensured, LeafRequest, Purpose, SecretData, ensure_leaf};
 
 use super::super::apply::{apply, ensure_controlled_by};
-use super::super::backup::handover;
 use super::super::error::Error;
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
-use super::dereference;
-use super::kept_authority::KeptAuthority;
+use super::{dereference, rotation};
 
 /// The certificates of a cluster.
 pub(super) struct Certificates {
@@ -30,6 +25,9 @@ pub(super) struct Certificates {
     pub(super) authority: Option<Authority>,
     /// The operator's own certificate for the admin API; `None` when there is none.
     pub(super) admin: Option<SecretData>,
+    /// The certificates of the brokers and the operator, PEM; `None` unless every Secret is up to
+    /// date, and the authority can be written.
+    pub(super) leaves: Option<Vec<String>>,
     /// What is wrong; what is there already stays in use.
     pub(super) problems: Vec<Error>,
 }
@@ -42,20 +40,28 @@ pub(super) async fn ensure(
     now: Timestamp,
 ) -> Certificates {
     let mut problems = Vec::new();
-    let authority = match authority(scope, key, cluster, now).await {
-        Ok(authority) => Some(authority),
+    let mut of_given = None;
+    let authority = match rotation::keep(scope, key, cluster, now).await {
+        Ok((authority, problem)) => {
+            of_given = problem;
+            Some(authority)
+        }
         Err(problem) => {
             problems.push(problem);
             authority_in_force(scope, cluster)
         }
     };
     let Some(authority) = authority else {
-        return Certificates { authority: None, admin: None, problems };
+        return Certificates { authority: None, admin: None, leaves: None, problems };
     };
     let issuer = Issuer { scope, key, cluster, authority: &authority, now };
     let brokers = dereference::running(scope, key, cluster).max(cluster.replicas);
+    let mut stored = Vec::new();
     for (secret, request) in leaves(cluster, brokers) {
-        problems.extend(issuer.leaf(&secret, &request).await.err());
+        match issuer.leaf(&secret, &request).await {
+            Ok(data) => stored.push(data),
+            Err(problem) => problems.push(problem),
+        }
     }
     let request = LeafRequest::admin("mqtt-operator", cluster.leaf_lifetime);
     let secret = cluster.names.admin_secret();
@@ -66,11 +72,14 @@ pub(super) async fn ensure(
             existing(scope, key, cluster, &secret).await.ok().flatten()
         }
     };
-    let bundle = SecretData::from([("ca.crt".into(), authority.root_pem().as_bytes().to_vec())]);
+    let bundle = SecretData::from([("ca.crt".into(), authority.root_bundle_pem().into_bytes())]);
     let name = cluster.names.ca_bundle_secret();
     problems.extend(store(scope, key, cluster, name, "Opaque", &bundle).await.err());
+    let leaves = stored.iter().chain(&admin).map(crate::rotation::leaf_pem);
+    let leaves = problems.is_empty().then(|| leaves.collect());
+    problems.splice(0..0, of_given);
     problems.extend(forget_peers(scope, key, cluster, brokers).await.err());
-    Certificates { authority: Some(authority), admin, problems }
+    Certificates { authority: Some(authority), admin, leaves, problems }
 }
 
 /// The certificates that brokers show, with the Secrets that hold them.
@@ -85,32 +94,16 @@ fn leaves(cluster: &ValidatedCluster, brokers: u16) -> Vec<(String, LeafRequest)
     std::iter::once((names.server_secret(), server)).chain(peers).collect()
 }
 
-async fn authority(
-    scope: &Scope,
-    key: &ClusterKey,
-    cluster: &ValidatedCluster,
-    now: Timestamp,
-) -> Result<Authority, Error> {
-    if let Some(given) = &cluster.authority_secret {
-        let at = ObjectRef::new(given).within(&key.namespace);
-        let Some(secret) = scope.caches.given_secrets.get(&at) else {
-            return Err(Error::AuthorityMissing { secret: given.clone() });
-        };
-        // It is read and never written: renewing it is its owner's affair.
-        return given_authority(&data_of(&secret), now)
-            .map_err(|source| Error::Certificate { secret: given.clone(), source });
+/// What the brokers are told of their authority.
+pub(super) fn trust(authority: &Authority) -> TrustAnchors {
+    TrustAnchors {
+        root: authority.root_bundle_pem(),
+        client: authority.trust_bundle_pem(Purpose::Client),
+        admin: authority.trust_bundle_pem(Purpose::Admin),
+        peer: authority.trust_bundle_pem(Purpose::Peer),
+        server: authority.trust_bundle_pem(Purpose::Server),
+        record: authority.public_record(),
     }
-    let wanted = AuthorityRequest { cluster_name: cluster.name.clone() };
-    let name = cluster.names.ca_secret();
-    let kept = KeptAuthority::find(scope, key, cluster, &name).await?;
-    let existing = handover::authority(scope, cluster, kept.secret.as_ref().map(data_of));
-    let ensured = ensure_authority(existing.as_ref(), &wanted, now)
-        .map_err(|source| Error::Certificate { secret: name.clone(), source })?;
-    kept.store(scope, cluster, &name, &ensured.value().secret_data()).await?;
-    if let Ensured::Issued { reason, .. } = &ensured {
-        events::certificate_issued(scope, cluster, &name, reason).await;
-    }
-    Ok(ensured.into_value())
 }
 
 /// What the brokers were last told of their authority: it recognises what was issued and issues
@@ -122,6 +115,9 @@ fn authority_in_force(scope: &Scope, cluster: &ValidatedCluster) -> Option<Autho
         return None;
     }
     let trust = TrustAnchors::of(&config_map)?;
+    if let Some(record) = &trust.record {
+        return Authority::from_public_record(record);
+    }
     let certificates = [
         ("root.crt", trust.root),
         ("client.crt", trust.client),

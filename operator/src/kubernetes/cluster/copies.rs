@@ -46,19 +46,25 @@ pub(super) async fn ensure_for_integrations(
     let at = ObjectRef::new(&name).within(&key.namespace);
     update(scope, key, cluster, name, copies.is_empty(), |before| copies.update(before)).await?;
     if let Some(version) = scope.caches.own_secrets.version(&at) {
-        refresh_pods(scope, cluster, &version).await;
+        let pods = (0..REPLICAS_MAX).map(|ordinal| cluster.names.broker(ordinal)).collect();
+        refresh_pods(scope, cluster, pods, COPIES_ANNOTATION, &version).await;
     }
     Ok(())
 }
 
 /// The kubelet refreshes a pod's volumes about once a minute, and whenever the pod changes.
-async fn refresh_pods(scope: &Scope, cluster: &ValidatedCluster, version: &String) {
+pub(super) async fn refresh_pods(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    pods: Vec<String>,
+    annotation: &str,
+    version: &String,
+) {
     let api = scope.api::<Pod>(&cluster.namespace);
-    let patch = Patch::Merge(json!({"metadata": {"annotations": {COPIES_ANNOTATION: version}}}));
-    for ordinal in 0..REPLICAS_MAX {
-        let name = cluster.names.broker(ordinal);
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {annotation: version}}}));
+    for name in pods {
         let pod = scope.caches.pods.get(&ObjectRef::new(&name).within(&cluster.namespace));
-        if pod.is_none_or(|pod| pod.annotations().get(COPIES_ANNOTATION) == Some(version)) {
+        if pod.is_none_or(|pod| pod.annotations().get(annotation) == Some(version)) {
             continue;
         }
         match api.patch(&name, &PatchParams::default(), &patch).await {

@@ -1,16 +1,18 @@
-//! The Secret with a cluster's own authority. Where volumes are retained it stays with them, so that a cluster that is made
+//! The Secret with a cluster's authority. Where volumes are retained it stays with them, so that a cluster that is made
 //! again keeps the certificates of its devices; it goes with the last of them. IO.
 
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
+use kube::api::{Patch, PatchParams};
 use operator_api::cluster::WhenDeleted;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::volumes::{Claim, is_authority_of};
-use operator_pki::SecretData;
+use operator_pki::{SecretData, is_authority_entry};
+use serde_json::{Value, json};
 
 use super::super::apply::{apply, ensure_controlled_by};
-use super::super::error::Error;
+use super::super::error::{Error, kubernetes};
 use super::super::scope::{ClusterKey, Scope};
 use super::{certificates, volumes};
 
@@ -32,8 +34,17 @@ impl KeptAuthority {
         cluster: &ValidatedCluster,
         name: &str,
     ) -> Result<Self, Error> {
+        Self::of(scope, key, cluster, certificates::find(scope, key, name).await?)
+    }
+
+    /// As [`Self::find`], of a Secret that was read already.
+    pub(super) fn of(
+        scope: &Scope,
+        key: &ClusterKey,
+        cluster: &ValidatedCluster,
+        secret: Option<Secret>,
+    ) -> Result<Self, Error> {
         let claims = volumes::claims(scope, key);
-        let secret = certificates::find(scope, key, name).await?;
         if let Some(secret) = &secret
             && !is_left(secret, &claims)
         {
@@ -68,6 +79,7 @@ impl KeptAuthority {
         data: &SecretData,
     ) -> Result<(), Error> {
         let mut wanted = certificates::secret(cluster, name.to_owned(), "Opaque", data);
+        self.remove_entries(scope, &wanted, data).await?;
         let owners = wanted.owner_references_mut();
         owners.append(&mut self.owners);
         // In the order in which Kubernetes keeps them: any other would be written again and again.
@@ -82,6 +94,32 @@ impl KeptAuthority {
             live.metadata.owner_references.clone_from(&wanted.metadata.owner_references);
         }
         apply(scope, &wanted, self.secret.as_ref()).await.map(drop)
+    }
+
+    /// Removes what a rotation is done with, and writes the rest in the same request. Applying
+    /// would leave the entries of a Secret that somebody has restored from a copy.
+    async fn remove_entries(
+        &self,
+        scope: &Scope,
+        wanted: &Secret,
+        data: &SecretData,
+    ) -> Result<(), Error> {
+        let found = self.secret.iter().flat_map(|live| live.data.iter().flatten());
+        let mut gone: Vec<String> = found.map(|(entry, _)| entry.clone()).collect();
+        gone.retain(|entry| is_authority_entry(entry) && !data.contains_key(entry));
+        if gone.is_empty() {
+            return Ok(());
+        }
+        let mut change = json!({"data": wanted.data});
+        for entry in gone {
+            change["data"][entry] = Value::Null;
+        }
+        let (namespace, name) = (wanted.namespace().unwrap_or_default(), wanted.name_any());
+        let api = scope.api::<Secret>(&namespace);
+        let patched = api.patch(&name, &PatchParams::default(), &Patch::Merge(change)).await;
+        patched.map_err(kubernetes::<Secret>("patch", &namespace, &name))?;
+        scope.metrics.writes.with_label_values(&["Secret"]).inc();
+        Ok(())
     }
 }
 

@@ -10,11 +10,10 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
 use operator_api::{MqttCluster, MqttClusterStatus};
-use operator_core::cluster::build::{self, BuildFacts, TrustAnchors};
+use operator_core::cluster::build::{self, BuildFacts};
 use operator_core::cluster::configuration::{Placement, render};
 use operator_core::cluster::refused;
 use operator_core::membership;
-use operator_pki::Purpose;
 
 use super::apply::Applied;
 use super::backup::founding::Founding;
@@ -34,6 +33,7 @@ mod kept_authority;
 pub(super) mod observe;
 mod plan;
 mod report;
+mod rotation;
 mod volumes;
 
 use act::Acted;
@@ -100,7 +100,7 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
         report::write(scope, cluster, &before, &founding.explain(before.clone(), cluster)).await?;
         return Ok(Action::requeue(BUSY));
     }
-    let certificates = certificates::ensure(scope, &key, &in_force.cluster, now).await;
+    let mut certificates = certificates::ensure(scope, &key, &in_force.cluster, now).await;
     let prepared = match scope.brokers.prepare(&key, &in_force.cluster, &certificates) {
         Ok(prepared) => prepared,
         Err(problem) => {
@@ -114,13 +114,14 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
     };
     let brokers = observe::observe(scope, &key, &prepared).await;
     let applied = apply_objects(scope, &key, cluster, &prepared, &in_force, &brokers).await;
+    let rotation = rotation::advance(scope, &key, &prepared, &mut certificates, &brokers).await;
     scope.rights.wake_if_new(&key, &in_force.cluster);
     let plan = Plan::make(scope, &key, &in_force.cluster, &before, brokers, applied.is_set_applied);
     let Some(plan) = plan else { return Ok(Action::requeue(Duration::ZERO)) };
     let founded = before.founded || plan.membership == membership::Step::RecordFounded;
     let acted = act::act(scope, cluster, &prepared, &plan).await;
     let problems = report::Problems { in_force, certificates: certificates.problems, applied };
-    let base = MqttClusterStatus { founded, ..before.clone() };
+    let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };
     let after = founding.explain(problems.status(&plan, cluster, &base, now), cluster);
     report::write(scope, cluster, &before, &after).await?;
     let is_ready =
@@ -132,7 +133,7 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
         is_refused: problems.are_of_api_server(),
         is_settled: plan.is_settled(),
         is_written,
-        is_at_rest,
+        is_at_rest: is_at_rest && !rotation.is_busy,
     };
     Ok(Action::requeue(pass.pause(scope, &key.to_string())))
 }
@@ -194,18 +195,11 @@ async fn apply_objects(
         }
     };
     let authority = &prepared.authority;
-    let anchor = |purpose| authority.trust_anchor_pem(purpose).to_owned();
     let is_founded = object.status.as_ref().is_some_and(|status| status.founded);
     let facts = BuildFacts {
         replicas: dereference::replicas(scope, key, cluster, is_founded, brokers),
         configuration,
-        trust: TrustAnchors {
-            root: authority.root_pem().to_owned(),
-            client: anchor(Purpose::Client),
-            admin: anchor(Purpose::Admin),
-            peer: anchor(Purpose::Peer),
-            server: anchor(Purpose::Server),
-        },
+        trust: certificates::trust(authority),
         accepted: in_force.record.clone(),
         existing_volume_size: dereference::volume_size(scope, cluster),
     };

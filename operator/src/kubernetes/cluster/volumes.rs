@@ -60,10 +60,10 @@ pub(super) async fn bring_up_to_date(
     outcome: &mut Outcome,
 ) {
     let known = known(scope, cluster, brokers);
-    // One that was brought along is its owner's to keep.
+    // Intermediates that were brought along are their owner's to keep.
     let authority = match cluster.authority_secret {
-        None => fingerprint(authority.root_pem().as_bytes()),
-        Some(_) => None,
+        Some(_) if authority.has_foreign_intermediates() => None,
+        _ => fingerprint(authority.root_pem().as_bytes()),
     };
     for claim in claims(scope, key) {
         if claim.is_terminating {

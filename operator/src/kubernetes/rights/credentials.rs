@@ -156,7 +156,7 @@ impl AllCredentials {
         self.0.retain(|name, _| names.contains(name.as_str()));
         let common = Common {
             archive: handover.map(|handover| handover.archive.as_str().into()),
-            root: prepared.authority.root_pem().into(),
+            root: prepared.authority.mark_for_users().into(),
             password_uri: uri(&prepared.cluster, AuthenticationMethod::Password).into(),
             x509_uri: uri(&prepared.cluster, AuthenticationMethod::X509).into(),
         };

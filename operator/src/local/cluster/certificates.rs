@@ -4,16 +4,15 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use operator_core::cluster::ValidatedCluster;
-use operator_pki::{
-    Authority, AuthorityRequest, Ensured, LeafRequest, PkiError, Purpose, SecretData,
-    ensure_authority, ensure_leaf, given_authority,
-};
+use operator_pki::{Authority, LeafRequest, Purpose, SecretData, ensure_leaf};
 
 use super::super::address::ClientAddress;
 use super::super::state::{StateDir, StateError, write_private};
 use super::super::store::Store;
 use super::desired::GivenSecret;
+use super::rotation;
 use crate::error_chain::chain;
+use crate::rotation::leaf_pem;
 
 /// Names by which brokers on this machine are reached.
 const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
@@ -27,6 +26,12 @@ pub(super) struct Certificates {
     pub(super) admin: SecretData,
     /// What was issued, in words.
     pub(super) issued: Vec<String>,
+    /// The certificates of the brokers and the operator, PEM.
+    pub(super) leaves: Vec<String>,
+    /// The steps of a rotation that were taken, in words.
+    pub(super) steps: Vec<String>,
+    /// Why the user's Secret was not taken into use.
+    pub(super) problem: Option<String>,
 }
 
 /// What the certificates are made for.
@@ -43,6 +48,7 @@ pub(super) struct Request<'a> {
     /// The authority that the user brings.
     pub(super) given_authority: Option<&'a GivenSecret>,
     pub(super) brokers: u16,
+    pub(super) is_founded: bool,
 }
 
 /// Brings all certificates up to date; what is issued replaces what is there, which brokers notice by themselves.
@@ -51,7 +57,6 @@ pub(super) struct Request<'a> {
 /// In words, with what to change. What is there already stays in use.
 pub(super) fn ensure(request: &Request<'_>, now: Timestamp) -> Result<Certificates, String> {
     let mut issued = Vec::new();
-    let authority = authority(request, now, &mut issued)?;
     let (names, lifetime) = (&request.cluster.names, request.cluster.leaf_lifetime);
     let mut server_names: Vec<String> = LOCAL_NAMES.map(str::to_owned).to_vec();
     let client_host = request.client_address.host();
@@ -59,8 +64,12 @@ pub(super) fn ensure(request: &Request<'_>, now: Timestamp) -> Result<Certificat
         server_names.push(client_host);
     }
     server_names.extend_from_slice(request.names);
+    let (kept, problem) = rotation::keep(request, &server_names, now)?;
+    let authority = kept.authority;
+    issued.extend(kept.issued.map(|reason| format!("certificate authority: {reason}")));
     let server = LeafRequest::server(&request.cluster.name, server_names, lifetime);
-    leaf(request, &authority, &names.server_secret(), &server, now, &mut issued)?;
+    let server = leaf(request, &authority, &names.server_secret(), &server, now, &mut issued)?;
+    let mut leaves = vec![leaf_pem(&server)];
     for ordinal in 0..request.brokers {
         let wanted = LeafRequest::peer(
             &names.broker(ordinal),
@@ -68,11 +77,13 @@ pub(super) fn ensure(request: &Request<'_>, now: Timestamp) -> Result<Certificat
             Vec::new(),
             lifetime,
         );
-        leaf(request, &authority, &names.peer_secret(ordinal), &wanted, now, &mut issued)?;
+        let secret = names.peer_secret(ordinal);
+        leaves.push(leaf_pem(&leaf(request, &authority, &secret, &wanted, now, &mut issued)?));
     }
     let wanted = LeafRequest::admin("mqtt-operator", lifetime.max(Duration::from_secs(3_600)));
     let admin = leaf(request, &authority, &names.admin_secret(), &wanted, now, &mut issued)?;
-    let root = authority.root_pem().as_bytes().to_vec();
+    leaves.push(leaf_pem(&admin));
+    let root = authority.root_bundle_pem().into_bytes();
     let bundle = SecretData::from([("ca.crt".to_owned(), root)]);
     let namespace = &request.cluster.namespace;
     request
@@ -80,36 +91,8 @@ pub(super) fn ensure(request: &Request<'_>, now: Timestamp) -> Result<Certificat
         .write_secret(namespace, &names.ca_bundle_secret(), &bundle)
         .map_err(|error| chain(&error))?;
     trust(request, &authority).map_err(|error| chain(&error))?;
-    Ok(Certificates { authority, admin, issued })
-}
-
-fn authority(
-    request: &Request<'_>,
-    now: Timestamp,
-    issued: &mut Vec<String>,
-) -> Result<Authority, String> {
-    if let Some(given) = request.given_authority {
-        // It is read and never written: renewing it is its owner's affair.
-        return given_authority(&given.1, now).map_err(|error| chain(&error));
-    }
-    let wanted = AuthorityRequest { cluster_name: request.cluster.name.clone() };
-    let (namespace, name) = (&request.cluster.namespace, request.cluster.names.ca_secret());
-    let existing = request.store.secret(namespace, &name);
-    let ensured =
-        ensure_authority(existing.as_ref(), &wanted, now).map_err(|error| match error {
-            PkiError::AuthorityBroken { .. } => {
-                format!("{}: {error}", request.store.shown_secret_dir(namespace, &name))
-            }
-            error => chain(&error),
-        })?;
-    if let Ensured::Issued { value, reason } = &ensured {
-        request
-            .store
-            .write_secret(namespace, &name, &value.secret_data())
-            .map_err(|error| chain(&error))?;
-        issued.push(format!("certificate authority: {reason}"));
-    }
-    Ok(ensured.into_value())
+    let steps = kept.news.iter().map(ToString::to_string).collect();
+    Ok(Certificates { authority, admin, issued, leaves, steps, problem })
 }
 
 fn leaf(
@@ -137,9 +120,9 @@ fn trust(request: &Request<'_>, authority: &Authority) -> Result<(), StateError>
     let folder = request.state.path(trust_dir(request.scoped_name));
     for (file, purpose) in [("client-ca.crt", Purpose::Client), ("admin-ca.crt", Purpose::Admin)] {
         let path = folder.join(file);
-        let content = authority.trust_anchor_pem(purpose).as_bytes();
-        if std::fs::read(&path).ok().as_deref() != Some(content) {
-            write_private(&path, content)?;
+        let content = authority.trust_bundle_pem(purpose).into_bytes();
+        if std::fs::read(&path).ok().as_ref() != Some(&content) {
+            write_private(&path, &content)?;
         }
     }
     Ok(())

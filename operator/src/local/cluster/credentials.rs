@@ -47,6 +47,8 @@ pub(super) struct Request<'a> {
 #[derive(Debug, Default)]
 pub(super) struct AllCredentials {
     known: HashMap<String, Credentials>,
+    /// Of the authority that they were made with.
+    mark: String,
     /// The restore that is under way.
     pub(super) handover: Option<Arc<Handover>>,
 }
@@ -71,6 +73,8 @@ impl AllCredentials {
     ) -> bool {
         let mut kept = HashMap::with_capacity(users.len());
         let mut is_changed = self.known.len() != users.len();
+        let mark = request.authority.mark_for_users();
+        let is_same_authority = std::mem::replace(&mut self.mark, mark) == self.mark;
         for user in users {
             let name = user.name_any();
             let given = given(request, user);
@@ -79,7 +83,8 @@ impl AllCredentials {
                 None => request.uris.0,
             };
             let known = self.known.remove(&name).filter(|known| {
-                Arc::ptr_eq(&known.user, user)
+                is_same_authority
+                    && Arc::ptr_eq(&known.user, user)
                     && known.uri == uri
                     && known.given.as_ref().map(Arc::as_ptr) == given.as_ref().map(Arc::as_ptr)
                     && known.renew_at.is_none_or(|at| now < at)

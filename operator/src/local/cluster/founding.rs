@@ -97,11 +97,18 @@ impl ClusterTask {
         }
         let handover: Option<Arc<Handover>> = unpack(&packed).map(Arc::new);
         let open = handover.clone().filter(|handover| handover.is_open());
-        let takes_authority =
-            !is_founded && cluster.awaits_backup && cluster.authority_secret.is_none();
-        if let Some(open) = open.as_ref().filter(|_| takes_authority) {
-            let (name, authority) = (cluster.names.ca_secret(), open.identities.authority());
-            if let Err(error) = self.platform.store.write_secret(&self.namespace, &name, &authority)
+        if let Some(open) = open.as_ref().filter(|_| !is_founded && cluster.awaits_backup) {
+            let authority = open.identities.authority();
+            let name = match &cluster.authority_secret {
+                None => Some(cluster.names.ca_secret()),
+                Some(given) => self
+                    .given_secret(given)
+                    .filter(|given| operator_pki::have_one_source(given, &authority))
+                    .map(|_| cluster.names.ca_in_force_secret()),
+            };
+            if let Some(name) = name
+                && let Err(error) =
+                    self.platform.store.write_secret(&self.namespace, &name, &authority)
             {
                 self.tell_restore(error.into());
                 return false;

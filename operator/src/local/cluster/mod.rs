@@ -18,6 +18,7 @@ pub(crate) mod record;
 mod report;
 mod rights;
 mod rollout;
+mod rotation;
 mod summary;
 #[cfg(test)]
 mod summary_test;

@@ -58,7 +58,7 @@ impl ClusterTask {
             return Duration::ZERO;
         }
         self.shrink(&cluster, &found);
-        let acted = self.act(&admin, &cluster, &found).await;
+        let acted = self.rotate(&cluster, &found) | self.act(&admin, &cluster, &found).await;
         self.close_restore(is_enforced);
         self.back_up(&cluster);
         self.report(&cluster, &found, is_enforced);
@@ -216,10 +216,14 @@ impl ClusterTask {
             client_address: self.platform.client_address,
             given_authority: given.and_then(|name| self.desired.secrets.get(name)),
             brokers: record.replicas,
+            is_founded: record.founded,
         };
         match certificates::ensure(&request, now()) {
             Ok(made) => {
-                self.certificate_problems.clear();
+                let problems = Vec::from_iter(made.problem.clone());
+                let new = problems.iter().filter(|new| !self.certificate_problems.contains(new));
+                new.chain(&made.steps).for_each(|line| self.say(&format!("certificates: {line}")));
+                self.certificate_problems = problems;
                 self.tell_issued(&made.issued);
                 let is_admin_new =
                     self.certificates.as_ref().is_none_or(|before| before.admin != made.admin);
@@ -236,6 +240,8 @@ impl ClusterTask {
                     self.say(&format!("certificates: {problem}"));
                 }
                 self.certificate_problems = vec![problem];
+                // No rotation goes on while the Secrets are in doubt.
+                self.certificates.iter_mut().for_each(|made| made.leaves.clear());
                 self.keep_admin(cluster);
             }
         }

@@ -36,6 +36,7 @@ impl FakeBrokers {
             enforced: RecordSet::default(),
             connections: 0,
             drain: DrainStatus::default(),
+            certificates: Default::default(),
         };
         let brokers =
             names.iter().enumerate().map(|(at, name)| ((*name).to_owned(), broker(at))).collect();
@@ -136,6 +137,13 @@ impl FakeBrokers {
     pub fn set_connections(&self, name: &str, connections: u64) {
         if let Some(broker) = self.lock().brokers.get_mut(name) {
             broker.connections = connections;
+        }
+    }
+
+    /// What a broker reports that it serves and trusts.
+    pub fn set_certificates(&self, name: &str, certificates: broker_admin_api::CertificateStatus) {
+        if let Some(broker) = self.lock().brokers.get_mut(name) {
+            broker.certificates = certificates;
         }
     }
 

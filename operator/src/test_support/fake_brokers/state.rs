@@ -39,6 +39,7 @@ pub(super) struct Broker {
     pub(super) enforced: RecordSet,
     pub(super) connections: u64,
     pub(super) drain: DrainStatus,
+    pub(super) certificates: CertificateStatus,
 }
 
 impl State {
@@ -131,7 +132,7 @@ impl State {
             drain: broker.drain.clone(),
             connects: None,
             config_digest: String::new(),
-            certificates: CertificateStatus::default(),
+            certificates: broker.certificates.clone(),
             peers: self.links(name),
             started_at: 0,
             uptime_seconds: 1,

@@ -16,6 +16,7 @@ fn facts_of(cluster: &ValidatedCluster) -> BuildFacts {
             admin: "ADMIN".into(),
             peer: "PEER".into(),
             server: "SERVER".into(),
+            record: None,
         },
         accepted: "ACCEPTED".into(),
         existing_volume_size: None,

@@ -22,6 +22,9 @@ pub struct TrustAnchors {
     pub peer: String,
     /// The server intermediate: what stands between the root and the certificate shown to devices.
     pub server: String,
+    /// The whole authority without its keys, where the others don't say all: during a rotation,
+    /// when each of them is a bundle, and below an intermediate of the user.
+    pub record: Option<String>,
 }
 
 impl TrustAnchors {
@@ -35,6 +38,7 @@ impl TrustAnchors {
             admin: entry(ADMIN_CA)?,
             peer: entry(PEER_CA)?,
             server: entry(SERVER_CA)?,
+            record: entry(AUTHORITY),
         })
     }
 }
@@ -45,11 +49,12 @@ pub(super) const ADMIN_CA: &str = "admin-ca.crt";
 pub(super) const ROOT_CA: &str = "ca.crt";
 const PEER_CA: &str = "peer-ca.crt";
 const SERVER_CA: &str = "server-ca.crt";
+const AUTHORITY: &str = "authority.json";
 /// The entry with the spec that was last accepted ([`super::super::accepted`]).
 pub const ACCEPTED: &str = "accepted.json";
 
 pub(super) fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> ConfigMap {
-    let data = BTreeMap::from([
+    let mut data = BTreeMap::from([
         (BROKER_TOML.to_owned(), facts.configuration.text.clone()),
         (CLIENT_CA.to_owned(), facts.trust.client.clone()),
         (ADMIN_CA.to_owned(), facts.trust.admin.clone()),
@@ -58,6 +63,7 @@ pub(super) fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> ConfigMap
         (SERVER_CA.to_owned(), facts.trust.server.clone()),
         (ACCEPTED.to_owned(), facts.accepted.clone()),
     ]);
+    data.extend(facts.trust.record.clone().map(|record| (AUTHORITY.to_owned(), record)));
     ConfigMap {
         metadata: metadata(cluster, cluster.names.config_map()),
         data: Some(data),

@@ -1,0 +1,134 @@
+//! One CA that the user brings as cert-manager writes it: `tls.crt`, `tls.key` and `ca.crt`. Pure.
+
+use rcgen::PublicKeyData as _;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+
+use crate::certificate::{first_certificate, is_signed_by, parse};
+use crate::der::{any_key, certificate_pem};
+use crate::ensure::SecretData;
+use crate::error::PkiError;
+use crate::fitness::{Place, unfit};
+use crate::hierarchy::id;
+use crate::purpose::Purpose;
+use crate::signing::Signer;
+
+pub(crate) const CERTIFICATE: &str = "tls.crt";
+pub(crate) const KEY: &str = "tls.key";
+const ROOTS: &str = "ca.crt";
+/// The most certificates from the brought CA to its root. Verifiers limit the length of a path.
+const PATH_MAX: usize = 5;
+/// The most certificates that are read of an entry.
+const CERTIFICATES_MAX: usize = 256;
+
+/// A certificate, PEM, with the entry that holds it.
+type Found = (&'static str, String);
+
+/// A CA with its key and its path.
+pub(crate) struct Brought {
+    pub(crate) signer: Signer,
+    /// Itself and the CAs above it, without the root; empty if it is a root.
+    chain: Vec<Found>,
+    root: Found,
+}
+
+impl Brought {
+    /// The certificates may stand in any order, and in either entry.
+    ///
+    /// # Errors
+    /// [`PkiError::GivenAuthorityUnfit`].
+    pub(crate) fn read(data: &SecretData) -> Result<Self, PkiError> {
+        let missing = |entry: &str| {
+            unfit(entry, "it is missing or empty: the Secret needs tls.crt, tls.key and ca.crt")
+        };
+        let mut known = certificates(data, CERTIFICATE)?;
+        if known.is_empty() {
+            return Err(missing(CERTIFICATE));
+        }
+        let key = any_key(content(data, KEY).ok_or_else(|| missing(KEY))?).ok_or_else(|| {
+            let kinds = "ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits";
+            unfit(KEY, format!("it holds no key that can be read: use {kinds}, not encrypted"))
+        })?;
+        let public = key.subject_public_key_info();
+        let is_of_key = |found: &&Found| {
+            let der = first_certificate(found.1.as_bytes());
+            der.is_ok_and(|der| parse(&der).is_ok_and(|ca| ca.public_key().raw == public))
+        };
+        let mut top = known.iter().find(is_of_key).cloned().ok_or_else(|| {
+            unfit(KEY, "the key belongs to no certificate in tls.crt: write both entries together")
+        })?;
+        let signer = Signer { certificate: top.1.clone(), key };
+        // Those of ca.crt come first: it says which root devices trust.
+        known.splice(0..0, certificates(data, ROOTS)?);
+        let signs =
+            |issuer: &str, pem: &str| is_signed_by(pem.as_bytes(), issuer.as_bytes()) == Ok(true);
+        let mut chain = Vec::new();
+        while !signs(&top.1, &top.1) {
+            let issuer = known.iter().find(|issuer| signs(&issuer.1, &top.1));
+            let issuer = issuer.ok_or_else(|| no_issuer(&top.1))?.clone();
+            chain.push(std::mem::replace(&mut top, issuer));
+            if chain.len() >= PATH_MAX {
+                let problem = format!("more than {PATH_MAX} certificates lead to the root");
+                return Err(unfit(CERTIFICATE, problem + ": bring a CA nearer to it"));
+            }
+        }
+        Ok(Self { signer, chain, root: top })
+    }
+
+    /// What stays the same while it is reissued with its key.
+    pub(crate) fn id(&self) -> String {
+        id("signer", &self.signer.certificate)
+    }
+
+    pub(crate) fn root_pem(&self) -> &str {
+        &self.root.1
+    }
+
+    pub(crate) fn chain_pem(&self) -> String {
+        self.chain.iter().map(|(_, pem)| pem.as_str()).collect()
+    }
+
+    pub(crate) fn places(&self) -> Vec<Place> {
+        let path = self.chain.iter().chain([&self.root]).enumerate();
+        let place = |(at, (entry, pem)): (usize, &Found)| Place {
+            entry: (*entry).to_owned(),
+            pem: pem.clone(),
+            // Peers need both usages, so this stands for all four purposes.
+            purpose: (at < self.chain.len()).then_some(Purpose::Peer),
+            tiers_below: at + 1,
+            is_above_server: true,
+        };
+        path.map(place).collect()
+    }
+}
+
+fn no_issuer(pem: &str) -> PkiError {
+    let der = first_certificate(pem.as_bytes()).ok();
+    let issuer = der.as_ref().and_then(|der| Some(parse(der).ok()?.issuer().to_string()));
+    let problem = format!(
+        "the certificate of the issuer \"{}\" is missing: put the root into ca.crt, and the CAs \
+         below it into tls.crt",
+        issuer.unwrap_or_default()
+    );
+    unfit(ROOTS, problem)
+}
+
+/// An entry without a byte-order mark; `None` if it is missing or blank.
+fn content<'a>(data: &'a SecretData, entry: &str) -> Option<&'a [u8]> {
+    let content = data.get(entry)?;
+    let content = content.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(content);
+    (!content.trim_ascii().is_empty()).then_some(content)
+}
+
+/// The certificates of an entry, which is PEM or DER.
+fn certificates(data: &SecretData, entry: &'static str) -> Result<Vec<Found>, PkiError> {
+    let Some(content) = content(data, entry) else { return Ok(Vec::new()) };
+    let damaged = || unfit(entry, "it is damaged or cut short: write the whole certificate again");
+    let all = CertificateDer::pem_slice_iter(content).take(CERTIFICATES_MAX);
+    let mut all = all.collect::<Result<Vec<_>, _>>().map_err(|_| damaged())?;
+    if all.is_empty() {
+        all.push(CertificateDer::from(content.to_vec()));
+    }
+    let found = all.iter().map(|der| parse(der).map(|_| (entry, certificate_pem(der))));
+    found.collect::<Result<_, _>>().map_err(|_| damaged())
+}

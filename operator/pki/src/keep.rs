@@ -1,0 +1,235 @@
+//! Which authority is in force, and which one shall follow it. It needs no word of a broker.
+//!
+//! The operator's own authority lives in one Secret. With an authority from outside it keeps what
+//! is in force in another, so that a change of the user's Secret is a rotation and no swap.
+
+use jiff::Timestamp;
+
+use crate::authority::{Authority, read};
+use crate::certificate::is_signed_by;
+use crate::ensure::{IssueReason, SecretData};
+use crate::error::PkiError;
+use crate::given::Given;
+use crate::hierarchy::{Counters, Hierarchy, Names};
+use crate::purpose::Purpose;
+use crate::rotation::News;
+
+/// What the operator's Secrets hold; `None`: there is no such Secret.
+#[derive(Clone, Copy, Default)]
+pub struct Stored<'a> {
+    /// The operator's own authority.
+    pub own: Option<&'a SecretData>,
+    /// What is in force of an authority from outside.
+    pub in_force: Option<&'a SecretData>,
+    /// The operator's certificate for the admin API. Its issuer is the authority that brokers know.
+    pub admin: Option<&'a SecretData>,
+}
+
+/// Where the CAs come from.
+#[derive(Clone, Copy)]
+pub enum Source<'a> {
+    /// The operator makes them.
+    Own,
+    /// This Secret of the user.
+    Given(&'a SecretData),
+    /// A Secret of the user that is not there.
+    Missing,
+}
+
+/// What the spec asks for.
+#[derive(Clone, Copy)]
+pub struct Wish<'a> {
+    /// Stands in the subjects.
+    pub cluster_name: &'a str,
+    /// The names of the brokers' certificate for clients.
+    pub server_names: &'a [String],
+    /// Where the CAs come from.
+    pub source: Source<'a>,
+    /// A CA whose counter is above the one that it was made for is replaced.
+    pub counters: Counters,
+    /// The ids of old CAs that leave now.
+    pub retire: &'a [String],
+    /// Whether the cluster was founded. Until then nobody depends on its CAs.
+    pub is_founded: bool,
+}
+
+/// The authority in force. Store it before any leaf: as [`Stored::own`] for [`Source::Own`], and
+/// then delete the other Secret; otherwise as [`Stored::in_force`].
+#[derive(Debug)]
+pub struct Kept {
+    /// The authority.
+    pub authority: Authority,
+    /// Why the operator's own CAs were made or renewed.
+    pub issued: Option<IssueReason>,
+    /// The steps of a rotation that were taken.
+    pub news: Vec<News>,
+    /// Why the user's Secret was not taken into use.
+    pub problem: Option<PkiError>,
+}
+
+/// Makes, checks and renews the authority, begins a rotation that is wished for, and drops old CAs
+/// that are due. [`crate::advance_rotation`] takes the steps in between.
+///
+/// # Errors
+/// There is no authority that can be used: the stored one is broken, or none is stored and the
+/// given one is unfit ([`PkiError::is_of_given_authority`]).
+pub fn keep_authority(
+    stored: Stored<'_>,
+    wish: &Wish<'_>,
+    now: Timestamp,
+) -> Result<Kept, PkiError> {
+    let (before, mut kept) = match wish.source {
+        Source::Own => {
+            let own = stored.own.map(read).transpose()?;
+            let left = stored.in_force.and_then(|data| read(data).ok());
+            (own.clone(), keep_own(own, left, wish, now)?)
+        }
+        Source::Given(_) | Source::Missing => {
+            let in_force = stored.in_force.map(read).transpose()?;
+            (in_force.clone(), keep_given(in_force, stored, wish, now)?)
+        }
+    };
+    let authority = &mut kept.authority;
+    let dropped = authority.drop_retired(wish.retire, now);
+    kept.news.extend((!dropped.is_empty()).then_some(News::Retired(dropped)));
+    let is_untouched = authority.revision == 0 && kept.news.is_empty();
+    let stays_plain = is_untouched && matches!(wish.source, Source::Own);
+    if !stays_plain && before.as_ref() != Some(&*authority) {
+        authority.revision = authority.revision.saturating_add(1);
+    }
+    Ok(kept)
+}
+
+/// `left`: what was in force while the spec named an authority from outside.
+fn keep_own(
+    own: Option<Authority>,
+    left: Option<Authority>,
+    wish: &Wish<'_>,
+    now: Timestamp,
+) -> Result<Kept, PkiError> {
+    let (first, later) = (Names::First(wish.cluster_name), Names::Later(wish.cluster_name));
+    let left = left.filter(|left| own.as_ref().is_none_or(|own| left.revision > own.revision));
+    let mut kept = match (own, left) {
+        (own, Some(left)) => {
+            // Devices may still know the root that the operator had before.
+            let mut earlier =
+                own.into_iter().flat_map(|own| own.next.into_iter().chain([own.current]));
+            let mut wanted = match earlier.find(|earlier| earlier.root.key.is_some()) {
+                Some(earlier) => earlier,
+                None => Hierarchy::make(later, wish.counters, now)?,
+            };
+            wanted.renew(now)?;
+            let mut kept = Kept::of(left);
+            kept.aim_at(wanted, wish);
+            kept
+        }
+        (Some(own), None) => Kept::of(own),
+        (None, None) => {
+            let made = Authority::of(Hierarchy::make(first, wish.counters, now)?);
+            Kept { issued: Some(IssueReason::Missing), ..Kept::of(made) }
+        }
+    };
+    if wish.is_founded && kept.authority.next.is_none() {
+        let current = &kept.authority.current;
+        let wanted = if wish.counters.root > current.counters.root {
+            Some(Hierarchy::make(later, wish.counters.at_least(current.counters), now)?)
+        } else if let Some(root) = current.root.signer() {
+            current.rotated(wish.counters, &root, wish.cluster_name, now)?
+        } else {
+            None
+        };
+        if let Some(wanted) = wanted {
+            kept.aim_at(wanted, wish);
+        }
+    }
+    if kept.authority.current.root.key.is_none() {
+        kept.switch_if_ended(now)?;
+    }
+    kept.issued = kept.authority.current.renew(now)?.or(kept.issued);
+    Ok(kept)
+}
+
+fn keep_given(
+    in_force: Option<Authority>,
+    stored: Stored<'_>,
+    wish: &Wish<'_>,
+    now: Timestamp,
+) -> Result<Kept, PkiError> {
+    let own = stored.own.and_then(|data| read(data).ok());
+    let own_revision = own.as_ref().map_or(0, |own| own.revision);
+    let base = match in_force {
+        Some(in_force) if in_force.revision >= own_revision => Some(in_force),
+        Some(_) => own,
+        // It may lie there unused since the spec named another one.
+        None => own.filter(|own| {
+            let retired = admin_leaf(stored).is_some_and(|leaf| own.has_retired_issuer_of(leaf));
+            retired || is_known_to_brokers(&own.current, stored)
+        }),
+    };
+    let given = match wish.source {
+        Source::Given(data) => Given::read(data, now).and_then(|given| {
+            let in_use = match (&base, &given) {
+                (Some(base), _) => Some(&base.current),
+                (None, Given::Four(four)) if is_known_to_brokers(four, stored) => Some(&**four),
+                (None, _) => None,
+            };
+            given.check(in_use, wish.server_names, now)?;
+            Ok((given.wanted(base.as_ref(), wish, now)?, given))
+        }),
+        Source::Own | Source::Missing => {
+            Err(crate::fitness::unfit("the Secret", "it is not there: create it"))
+        }
+    };
+    Ok(match (base, given) {
+        (None, given) => Kept::of(Authority { revision: own_revision, ..Authority::of(given?.0) }),
+        (Some(base), Err(problem)) => Kept { problem: Some(problem), ..Kept::of(base) },
+        (Some(mut base), Ok((wanted, given))) => {
+            given.refresh(&mut base.current);
+            let mut kept = Kept::of(base);
+            kept.aim_at(wanted, wish);
+            kept.switch_if_ended(now)?;
+            kept
+        }
+    })
+}
+
+fn admin_leaf(stored: Stored<'_>) -> Option<&[u8]> {
+    stored.admin?.get("tls.crt").map(Vec::as_slice)
+}
+
+fn is_known_to_brokers(hierarchy: &Hierarchy, stored: Stored<'_>) -> bool {
+    let issuer = hierarchy.intermediate(Purpose::Admin).certificate.as_bytes();
+    admin_leaf(stored).is_some_and(|leaf| is_signed_by(leaf, issuer) == Ok(true))
+}
+
+impl Kept {
+    fn of(authority: Authority) -> Self {
+        Self { authority, issued: None, news: Vec::new(), problem: None }
+    }
+
+    /// Makes `wanted` the next CAs, unless they are the current ones.
+    fn aim_at(&mut self, wanted: Hierarchy, wish: &Wish<'_>) {
+        let authority = &mut self.authority;
+        let (ids, current) = (wanted.ids(), authority.current.ids());
+        if ids == current {
+            authority.current = wanted;
+            self.news.extend(authority.next.take().map(|_| News::Cancelled));
+        } else if authority.next.as_ref().is_some_and(|next| next.ids() == ids) {
+            authority.next = Some(wanted);
+        } else if wish.is_founded {
+            authority.next = Some(wanted);
+            let new = ids.into_iter().filter(|id| !current.contains(id));
+            self.news.push(News::Started(new.collect()));
+        } else {
+            *authority = Authority { revision: authority.revision, ..Authority::of(wanted) };
+        }
+    }
+
+    /// No broker can be asked once its chain has ended, so waiting for their word would never end.
+    fn switch_if_ended(&mut self, now: Timestamp) -> Result<(), PkiError> {
+        if self.authority.next.is_some() && self.authority.current.has_ended(now) {
+            self.news.push(News::Switched(self.authority.switch(now)?));
+        }
+        Ok(())
+    }
+}

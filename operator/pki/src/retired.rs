@@ -1,0 +1,232 @@
+//! The CAs that issue nothing any more: how they get there, and when they leave.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::authority::Authority;
+use crate::certificate::{first_certificate, is_signed_by, parse};
+use crate::error::PkiError;
+use crate::hierarchy::{Ca, Hierarchy, ROOT, id, not_after};
+use crate::purpose::Purpose;
+
+/// How many old roots a broker's chain leads to. Verifiers limit the length of a path.
+const CROSS_CERTIFICATES_MAX: usize = 3;
+/// How many retired CAs hold the next rotation back. They all stand in one Secret.
+const RETIRED_MAX: usize = 64;
+/// How long an old admin intermediate stays: a personal certificate lives an hour, and a backup Job
+/// keeps the certificate that it began with.
+const ADMIN_STAYS: Duration = Duration::from_hours(24);
+/// Added to the lifetimes of leaves, for clocks that differ.
+const MARGIN: Duration = Duration::from_hours(1);
+
+/// What is noted of a retired CA.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Record {
+    pub(crate) id: String,
+    /// The id of its root.
+    below: String,
+    /// Whether others than the operator may have issued with it.
+    is_foreign: bool,
+    /// When the last leaf below it ends, Unix seconds. `None` while brokers may still serve one.
+    until: Option<i64>,
+    /// A root that has left the bundle. Brokers still serve its cross-certificate.
+    pub(crate) is_cross_only: bool,
+}
+
+/// A CA that issues nothing any more.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Retired {
+    pub(crate) record: Record,
+    /// Only a client intermediate keeps its key, to sign its revocation list.
+    pub(crate) ca: Ca,
+    /// Of a root: the root that followed it, signed by this one.
+    pub(crate) cross: Option<String>,
+}
+
+impl Retired {
+    pub(crate) fn role(&self) -> &str {
+        self.record.id.split('-').next().unwrap_or_default()
+    }
+}
+
+/// The part that a CA has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// It is trusted, and issues nothing yet.
+    Next,
+    /// It issues.
+    Current,
+    /// It is trusted, and issues nothing any more.
+    Retiring,
+    /// An old root that has left the bundle. Devices that hold only this one still connect.
+    CrossSigning,
+}
+
+/// A CA of an authority, for its status.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listed {
+    /// What names it in the spec, as `root-3fa2b1c4d5e6f708`.
+    pub id: String,
+    /// Its part.
+    pub standing: Standing,
+    /// The counter that it was made for; `None` for an old one.
+    pub counter: Option<u32>,
+    /// When an old one leaves by itself, once that is known.
+    pub until: Option<Timestamp>,
+}
+
+impl Authority {
+    /// Every CA: the next ones, those that issue, the old ones.
+    #[must_use]
+    pub fn listed(&self) -> Vec<Listed> {
+        let list = |hierarchy: &Hierarchy, standing: Standing| -> Vec<Listed> {
+            let reached = hierarchy.counters;
+            let counters = [reached.root].into_iter().chain(Purpose::ALL.map(|p| reached.of(p)));
+            let all = hierarchy.ids().into_iter().zip(counters);
+            all.map(|(id, at)| Listed { id, standing, counter: Some(at), until: None }).collect()
+        };
+        let mut all = self.next.as_ref().map(|next| list(next, Standing::Next)).unwrap_or_default();
+        let current = list(&self.current, Standing::Current);
+        all.retain(|next| current.iter().all(|current| current.id != next.id));
+        all.extend(current);
+        all.extend(self.retired.iter().map(|old| {
+            let (standing, until) = if old.record.is_cross_only {
+                (Standing::CrossSigning, Some(not_after(&old.ca.certificate)))
+            } else {
+                let until = old.record.until.and_then(|at| Timestamp::from_second(at).ok());
+                (Standing::Retiring, until)
+            };
+            Listed { id: old.record.id.clone(), standing, counter: None, until }
+        }));
+        all
+    }
+
+    /// Whether a step of a rotation waits for the brokers or the user.
+    #[must_use]
+    pub fn is_rotating(&self) -> bool {
+        self.next.is_some() || self.is_reissuing()
+    }
+
+    /// Whether brokers may still serve leaves of retired CAs.
+    pub(crate) fn is_reissuing(&self) -> bool {
+        self.retired.iter().any(|old| old.record.until.is_none())
+    }
+
+    pub(crate) fn has_retired_issuer_of(&self, leaf: &[u8]) -> bool {
+        let signed = |old: &Retired| is_signed_by(leaf, old.ca.certificate.as_bytes());
+        self.retired.iter().any(|old| signed(old) == Ok(true))
+    }
+
+    /// Whether the current root can vouch for that of `next` towards devices.
+    pub(crate) fn can_cross_sign(&self, next: &Hierarchy) -> bool {
+        let root = &self.current.root;
+        let limits_paths = first_certificate(root.certificate.as_bytes()).is_ok_and(|der| {
+            parse(&der).is_ok_and(|root| crate::fitness::path_length(&root).is_some())
+        });
+        root.key.is_some() && next.root.key.is_some() && !limits_paths
+    }
+
+    /// The old CA that must leave before `next` can issue.
+    pub(crate) fn in_the_way_of(&self, next: &Hierarchy) -> Option<&str> {
+        let crosses: Vec<&Retired> =
+            self.retired.iter().filter(|old| old.cross.is_some()).collect();
+        let adds_cross = next.root_id() != self.current.root_id() && self.can_cross_sign(next);
+        let oldest = if adds_cross && crosses.len() >= CROSS_CERTIFICATES_MAX {
+            crosses.first().copied()
+        } else {
+            self.retired.first().filter(|_| self.retired.len() >= RETIRED_MAX)
+        };
+        oldest.map(|old| old.record.id.as_str())
+    }
+
+    /// Lets the next CAs issue, and retires those that they replace. Returns the ids of the new ones.
+    pub(crate) fn switch(&mut self, now: Timestamp) -> Result<Vec<String>, PkiError> {
+        let Some(next) = self.next.clone() else { return Ok(Vec::new()) };
+        let (before, after) = (self.current.ids(), next.ids());
+        let (below, is_foreign) = (self.current.root_id(), self.has_foreign_intermediates());
+        let mut cross = None;
+        if below != next.root_id()
+            && self.can_cross_sign(&next)
+            && let (Some(old), Some(new)) = (self.current.root.signer(), next.root.signer())
+        {
+            cross =
+                Some(old.cross_certificate(&next.root.facts(ROOT)?.common_name, &new.key, now)?);
+        }
+        // A CA that the user has brought back is no longer an old one.
+        self.retired.retain(|old| !after.contains(&old.record.id));
+        for ((role, ca), id) in self.current.all().zip(before.clone()) {
+            if after.contains(&id) {
+                continue;
+            }
+            let below = below.clone();
+            let key = ca.key.clone().filter(|_| role == Purpose::Client.as_str());
+            self.retired.push(Retired {
+                record: Record { id, below, is_foreign, until: None, is_cross_only: false },
+                ca: Ca { certificate: ca.certificate.clone(), key },
+                cross: cross.take_if(|_| role == ROOT),
+            });
+        }
+        (self.current, self.next) = (next, None);
+        self.forget_broken_crosses();
+        Ok(after.into_iter().filter(|id| !before.contains(id)).collect())
+    }
+
+    /// Notes that no broker serves a leaf of a retired CA any more. Nobody else holds leaves of the
+    /// server and peer intermediates, so those leave. `lifetime` is the longest of any leaf.
+    pub(crate) fn end_reissue(&mut self, lifetime: Duration, now: Timestamp) {
+        let gone = [Purpose::Server, Purpose::Peer].map(Purpose::as_str);
+        self.retired.retain(|old| !gone.contains(&old.role()));
+        let after = |time: Duration| now.checked_add(time).unwrap_or(Timestamp::MAX);
+        let last_leaf = after(lifetime.saturating_add(MARGIN));
+        let mut latest = last_leaf.as_second();
+        for old in self.retired.iter_mut().filter(|old| old.role() != ROOT) {
+            let until = match old.role() == Purpose::Admin.as_str() {
+                true => after(ADMIN_STAYS),
+                false if old.record.is_foreign => last_leaf.max(not_after(&old.ca.certificate)),
+                false => last_leaf,
+            };
+            latest = latest.max(*old.record.until.get_or_insert(until.as_second()));
+        }
+        for old in &mut self.retired {
+            old.record.until.get_or_insert(latest);
+        }
+    }
+
+    /// Drops the old CAs whose leaves have ended, and those that are `named`, or whose root is.
+    /// Returns their ids.
+    pub(crate) fn drop_retired(&mut self, named: &[String], now: Timestamp) -> Vec<String> {
+        let mut dropped = Vec::new();
+        self.retired.retain_mut(|old| {
+            let record = &mut old.record;
+            let Some(until) = record.until else { return true };
+            let is_named = named.contains(&record.id) || named.contains(&record.below);
+            if !is_named && now.as_second() < until {
+                return true;
+            }
+            // Nobody can tell which roots devices hold, so time alone cuts none off.
+            let stays = !is_named && old.cross.is_some() && now < not_after(&old.ca.certificate);
+            if !stays || !record.is_cross_only {
+                dropped.push(record.id.clone());
+            }
+            record.is_cross_only = true;
+            stays
+        });
+        self.forget_broken_crosses();
+        dropped
+    }
+
+    /// Each cross-certificate continues the path of the one after it, and is useless without that.
+    fn forget_broken_crosses(&mut self) {
+        let mut top = self.current.root_id();
+        for old in self.retired.iter_mut().rev() {
+            old.cross.take_if(|cross| id(ROOT, cross) != top);
+            if old.cross.is_some() {
+                top.clone_from(&old.record.id);
+            }
+        }
+        self.retired.retain(|old| old.cross.is_some() || !old.record.is_cross_only);
+    }
+}

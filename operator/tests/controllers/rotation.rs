@@ -1,0 +1,207 @@
+//! Rotations of the authority, with an operator that is killed half-way through each phase.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_admin_api::{CertificateStatus, ServedCertificate};
+use broker_policy::Digest;
+use operator_pki::{AuthorityRequest, CertificateFacts, ensure_authority};
+use serde_json::{Value, json};
+
+use super::world::{Running, World};
+
+const SECRETS: &str = "/api/v1/namespaces/iot/secrets";
+
+fn entry(world: &World, secret: &str, entry: &str) -> String {
+    let secret = world.secret(secret);
+    let content = STANDARD.decode(secret["data"][entry].as_str().unwrap_or_default());
+    String::from_utf8(content.expect("base64")).expect("text")
+}
+
+fn count(world: &World, secret: &str, name: &str) -> usize {
+    entry(world, secret, name).matches("BEGIN CERTIFICATE").count()
+}
+
+fn config(world: &World) -> Value {
+    let config = world.server.object("/api/v1/namespaces/iot/configmaps/fleet-config");
+    config.unwrap_or_default()["data"].clone()
+}
+
+/// These brokers load their files as they are now.
+fn load(world: &World, ordinals: &[u16]) {
+    let digest = |pem: &str| Some(Digest::of(pem.as_bytes()).to_string());
+    let served = |secret: &str| {
+        let facts = CertificateFacts::from_pem(entry(world, secret, "tls.crt").as_bytes()).ok()?;
+        let not_after = facts.not_after.as_second();
+        Some(ServedCertificate { fingerprint: facts.fingerprint, not_after })
+    };
+    let config = config(world);
+    for ordinal in ordinals {
+        let peer = format!("fleet-peer-{ordinal}");
+        let status = CertificateStatus {
+            server: served("fleet-server"),
+            peer: served(&peer),
+            client_trust_digest: config["client-ca.crt"].as_str().and_then(digest),
+            admin_trust_digest: config["admin-ca.crt"].as_str().and_then(digest),
+            peer_trust_digest: digest(&entry(world, &peer, "ca.crt")),
+            ..CertificateStatus::default()
+        };
+        world.brokers.set_certificates(&format!("fleet-{ordinal}"), status);
+    }
+}
+
+fn status(world: &World) -> Value {
+    world.cluster()["status"]["authority"].clone()
+}
+
+fn ids(world: &World, state: &str) -> Vec<Value> {
+    let all = status(world)["certificates"].as_array().cloned().unwrap_or_default();
+    all.iter().filter(|ca| ca["state"] == state).map(|ca| ca["id"].clone()).collect()
+}
+
+fn set_authority(world: &World, authority: Value) {
+    world.server.put(&world.cluster_path(), |cluster| {
+        cluster["spec"]["tls"] = json!({"authority": authority});
+    });
+}
+
+/// Lets these brokers follow their files until the rotation is in a phase, and waits for the others.
+async fn until_phase(world: &World, phase: &str, loading: &[u16]) {
+    let others = (0..3).filter(|at| !loading.contains(at)).map(|at| json!(format!("fleet-{at}")));
+    let others: Vec<Value> = others.collect();
+    let is_reached = |world: &World| {
+        load(world, loading);
+        let status = status(world);
+        status["phase"] == phase
+            && status["waitingFor"].as_array().cloned().unwrap_or_default() == others
+    };
+    world.until(phase, is_reached).await;
+}
+
+/// Kills the operator when `cause` has made it write the first broker's Secret and not the second's.
+async fn kill_half_way(world: &World, running: Running, cause: impl Fn(&World)) -> Running {
+    let data = |world: &World| world.secret("fleet-peer-0")["data"].clone();
+    let before = data(world);
+    world.server.hold(&format!("PATCH {SECRETS}/fleet-peer-1"));
+    let is_half_way = |world: &World| {
+        cause(world);
+        data(world) != before
+    };
+    world.until("the first broker's Secret is written", is_half_way).await;
+    running.kill().await;
+    world.server.release_all();
+    world.start()
+}
+
+async fn ready() -> (World, Running) {
+    let world = World::new();
+    world.apply_quickstart();
+    let running = world.start();
+    world.until("everything is ready", World::is_all_ready).await;
+    load(&world, &[0, 1, 2]);
+    (world, running)
+}
+
+#[tokio::test]
+async fn a_rotation_of_the_root_outlives_a_kill_in_each_phase() {
+    let (world, running) = ready().await;
+    assert!(status(&world).is_null() && config(&world)["authority.json"].is_null());
+    let old_root = entry(&world, "fleet-ca-bundle", "ca.crt");
+    let [server, user] = ["fleet-server", "pump-2-mqtt"].map(|name| entry(&world, name, "tls.crt"));
+
+    let raise = |world: &World| set_authority(world, json!({"rotation": {"root": 1}}));
+    let running = kill_half_way(&world, running, raise).await;
+    let next_root = entry(&world, "fleet-ca", "next.root.crt");
+    until_phase(&world, "Trusting", &[0, 1]).await;
+    assert_eq!(status(&world)["message"], "fleet-2 has not loaded the bundles of CAs yet");
+    assert_eq!(entry(&world, "fleet-server", "tls.crt"), server, "nothing is issued yet");
+    let pod = world.server.object("/api/v1/namespaces/iot/pods/fleet-2").expect("the pod");
+    assert!(pod["metadata"]["annotations"]["mqtt.dunlin.io/certificates-refreshed"].is_string());
+    let both = format!("{old_root}{next_root}");
+    for secret in ["fleet-ca-bundle", "fleet-admin", "pump-1-mqtt", "pump-2-mqtt"] {
+        world.until("it has both roots", |world| entry(world, secret, "ca.crt") == both).await;
+    }
+
+    load(&world, &[2]);
+    let running = kill_half_way(&world, running, |_| {}).await;
+    until_phase(&world, "Issuing", &[0, 2]).await;
+    assert_eq!(entry(&world, "fleet-ca", "root.crt"), next_root);
+    assert_eq!(count(&world, "fleet-peer-0", "ca.crt"), 2, "fleet-1 still shows an old leaf");
+    world.until("the user has a new one", |w| entry(w, "pump-2-mqtt", "tls.crt") != user).await;
+
+    let running = kill_half_way(&world, running, |world| load(world, &[1])).await;
+    until_phase(&world, "Retiring", &[0, 1, 2]).await;
+    assert_eq!(count(&world, "fleet-peer-2", "ca.crt"), 1);
+    assert_eq!(entry(&world, "fleet-ca-bundle", "ca.crt"), both);
+
+    running.kill().await;
+    let old = ids(&world, "Retiring").remove(0);
+    set_authority(&world, json!({"rotation": {"root": 1, "retire": [old]}}));
+    let running = world.start();
+    until_phase(&world, "Stable", &[0, 1, 2]).await;
+    assert_eq!(entry(&world, "fleet-ca-bundle", "ca.crt"), next_root);
+    assert_eq!(world.secret("fleet-ca")["data"].as_object().expect("data").len(), 11);
+    for reason in ["RotationStarted", "RotationSwitched", "RotationServed", "AuthorityRetired"] {
+        assert!(world.has_event(&format!("Normal {reason}")), "{:#?}", world.cluster_events());
+    }
+    world.until("everything is ready", World::is_all_ready).await;
+    assert!(world.deleted_pods().is_empty());
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn an_authority_that_is_damaged_in_mid_rotation_leaves_the_bundles_as_they_are() {
+    let (world, running) = ready().await;
+    set_authority(&world, json!({"rotation": {"client": 1, "peer": 1}}));
+    until_phase(&world, "Trusting", &[0]).await;
+    running.kill().await;
+    let (before, key) = (config(&world), world.damage("fleet-ca", "next.peer.key"));
+    load(&world, &[0, 1, 2]);
+    let running = world.start();
+    let is_told = |w: &World| w.cluster_message("CertificatesValid").contains("next.peer.key");
+    world.until("it is told", is_told).await;
+    assert_eq!(config(&world), before);
+    assert_eq!(count(&world, "fleet-peer-1", "ca.crt"), 2);
+    world.restore("fleet-ca", "next.peer.key", &key);
+    until_phase(&world, "Retiring", &[0, 1, 2]).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_cluster_moves_below_one_brought_ca_once_its_secret_is_whole_and_devices_have_the_root() {
+    let (world, running) = ready().await;
+    let wanted = AuthorityRequest { cluster_name: "plant".into() };
+    let company = ensure_authority(None, &wanted, jiff::Timestamp::now()).expect("an authority");
+    let company = company.value().secret_data();
+    let give = |key: &str| {
+        world.server.put(&format!("{SECRETS}/plant"), |given| {
+            (given["apiVersion"], given["kind"]) = (json!("v1"), json!("Secret"));
+            given["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
+            let [root, key] = ["root.crt", key].map(|name| STANDARD.encode(&company[name]));
+            given["data"] = json!({"tls.crt": root, "tls.key": key, "ca.crt": root});
+        });
+    };
+    let (own, server) = (world.secret("fleet-ca")["data"].clone(), world.secret("fleet-server"));
+    give("peer.key");
+    set_authority(&world, json!({"secretName": "plant"}));
+    let is_told = |world: &World| {
+        let message = world.cluster_message("CertificatesValid");
+        message.contains("Secret plant") && message.contains("tls.key")
+    };
+    world.until("the key is refused", is_told).await;
+
+    give("root.key");
+    until_phase(&world, "Trusting", &[0, 1, 2]).await;
+    assert_eq!(world.secret("fleet-server")["data"]["tls.crt"], server["data"]["tls.crt"]);
+    let next = ids(&world, "Next").remove(0);
+    set_authority(&world, json!({"secretName": "plant", "rotation": {"trustedRoot": next}}));
+    until_phase(&world, "Retiring", &[0, 1, 2]).await;
+    assert_eq!(entry(&world, "fleet-ca-in-force", "root.crt").as_bytes(), company["root.crt"]);
+    assert!(world.secret("fleet-ca-in-force")["data"]["root.key"].is_null());
+    assert_eq!(world.secret("fleet-ca")["data"], own);
+
+    set_authority(&world, json!({}));
+    until_phase(&world, "Trusting", &[0, 1, 2]).await;
+    world.until("one Secret is left", |world| world.secret("fleet-ca-in-force").is_null()).await;
+    assert_eq!(world.secret("fleet-ca")["data"]["next.root.key"], own["root.key"]);
+    running.stop().await;
+}

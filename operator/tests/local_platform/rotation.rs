@@ -1,0 +1,165 @@
+//! Rotations with real brokers, and with clients that verify by OpenSSL.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+
+use crate::support::{Desk, left_out};
+
+fn desk() -> Option<Desk> {
+    let is_there = |program: &str| Command::new(program).arg("--help").output().is_ok();
+    if !["mosquitto_pub", "openssl"].into_iter().all(is_there) {
+        left_out("mosquitto_pub or openssl is not installed");
+        return None;
+    }
+    Desk::with_brokers()
+}
+
+fn set_authority(desk: &Desk, authority: &Value) {
+    let cluster = json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttCluster",
+        "metadata": {"name": "fleet"}, "spec": {"version": "0.1.0", "tls": {"authority": authority}}});
+    desk.write("cluster.yaml", &cluster.to_string());
+}
+
+fn until_phase(desk: &Desk, phase: &str) -> Value {
+    let status = || desk.object("mqttcluster", "fleet")["status"]["authority"].clone();
+    desk.until(phase, || {
+        let status = status();
+        status["phase"] == phase && status["waitingFor"].is_null()
+    });
+    status()
+}
+
+/// A device with a copy of what the control room's Secret holds now.
+struct Device {
+    folder: tempfile::TempDir,
+    ports: Vec<String>,
+}
+
+impl Device {
+    fn new(desk: &Desk) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        for entry in ["ca.crt", "tls.crt", "tls.key"] {
+            let content = desk.read(&format!("secrets/control-room-mqtt/{entry}"));
+            std::fs::write(folder.path().join(entry), content).unwrap();
+        }
+        let cluster = desk.object("mqttcluster", "fleet");
+        let endpoints = cluster["status"]["endpoints"].as_array().unwrap().iter();
+        let port = |at: &Value| Some(at["address"].as_str()?.rsplit_once(':')?.1.to_owned());
+        Self { folder, ports: endpoints.filter_map(port).collect() }
+    }
+
+    fn command(&self, port: &str) -> Command {
+        let mut command = Command::new("mosquitto_pub");
+        let line = "-V 5 -h localhost --cafile ca.crt --cert tls.crt --key tls.key -p";
+        command.args(line.split(' ')).arg(port).current_dir(self.folder.path());
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        command
+    }
+
+    /// How many brokers it connects to.
+    fn admitted(&self) -> usize {
+        let connects = |port: &&String| {
+            let mut command = self.command(port);
+            command.args(["-t", "fleet/pump-17/commands/a", "-m", "1"]).status().unwrap().success()
+        };
+        self.ports.iter().filter(connects).count()
+    }
+}
+
+#[test]
+fn a_device_with_the_old_root_and_certificate_connects_until_the_user_retires_them() {
+    let Some(mut desk) = desk() else { return };
+    desk.up();
+    desk.is_ready_within("60s");
+    let (old, pids) = (Device::new(&desk), desk.broker_pids());
+    assert_eq!(old.admitted(), 3);
+
+    set_authority(&desk, &json!({"rotation": {"root": 1}}));
+    desk.until("every broker serves new certificates", || {
+        assert_eq!(old.admitted(), 3, "{}", desk.printed());
+        desk.printed().contains("every broker serves certificates of the new CAs")
+    });
+    let status = until_phase(&desk, "Retiring");
+    let new = Device::new(&desk);
+    assert_eq!((old.admitted(), new.admitted()), (3, 3));
+
+    let root = &status["certificates"][5]["id"];
+    set_authority(&desk, &json!({"rotation": {"root": 1, "retire": [root]}}));
+    until_phase(&desk, "Stable");
+    desk.until("the old device is refused", || old.admitted() == 0);
+    assert_eq!(new.admitted(), 3);
+    desk.is_ready_within("60s");
+    assert_eq!(desk.broker_pids(), pids);
+}
+
+/// Makes a root with a name as Active Directory has it, and below it a CA with an RSA key (PKCS#1)
+/// and one with an ECDSA key (SEC 1), as cert-manager writes them.
+const COMPANY: &str = "set -e
+    openssl req -x509 -newkey rsa:2048 -nodes -days 9 -subj /CN=Root -keyout root.key -out root.crt
+    openssl genrsa -traditional -out rsa.key 2048
+    openssl ecparam -genkey -name secp384r1 -out ec.key
+    printf 'basicConstraints=critical,CA:TRUE,pathlen:1\\nkeyUsage=keyCertSign\\n' > extensions
+    for ca in rsa ec; do
+        openssl req -new -key $ca.key -subj /DC=com/DC=example/CN=$ca -out $ca.csr
+        openssl x509 -req -in $ca.csr -CA root.crt -CAkey root.key -CAcreateserial -days 9 \
+            -extfile extensions -out $ca.crt
+    done";
+
+fn give(desk: &Desk, company: &Path, certificate: &str, key: &str) {
+    let read = |file: &str| std::fs::read_to_string(company.join(file)).unwrap();
+    let secret = json!({"apiVersion": "v1", "kind": "Secret",
+        "metadata": {"name": "plant", "labels": {"mqtt.dunlin.io/watch": "true"}},
+        "stringData": {"tls.crt": read(certificate), "tls.key": read(key), "ca.crt": read("root.crt")}});
+    desk.write("plant.yaml", &secret.to_string());
+}
+
+#[test]
+fn a_brought_ca_is_replaced_in_phases_and_a_half_written_secret_changes_nothing() {
+    let Some(mut desk) = desk() else { return };
+    let company = tempfile::tempdir().unwrap();
+    let made =
+        Command::new("sh").args(["-c", COMPANY]).current_dir(company.path()).output().unwrap();
+    assert!(made.status.success(), "{made:?}");
+    give(&desk, company.path(), "rsa.crt", "rsa.key");
+    set_authority(&desk, &json!({"secretName": "plant"}));
+    desk.up();
+    desk.is_ready_within("60s");
+    let old = Device::new(&desk);
+    assert_eq!(old.admitted(), 3);
+
+    give(&desk, company.path(), "ec.crt", "rsa.key");
+    desk.until_printed("Secret plant: tls.key of the given certificate authority can't be used");
+    assert_eq!(old.admitted(), 3);
+
+    give(&desk, company.path(), "ec.crt", "ec.key");
+    until_phase(&desk, "Retiring");
+    assert_eq!((old.admitted(), Device::new(&desk).admitted()), (3, 3));
+    desk.is_ready_within("60s");
+}
+
+#[test]
+fn a_write_of_the_authority_that_was_interrupted_is_finished_at_the_next_start() {
+    let Some(mut desk) = Desk::with_brokers() else { return };
+    desk.edit("cluster.yaml", "replicas: 3", "replicas: 1");
+    desk.up();
+    desk.is_ready_within("60s");
+    desk.stop();
+    let files = std::fs::read_dir(desk.state("secrets/fleet-ca")).unwrap();
+    let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+    let entry =
+        |name: String| (name.clone(), json!(desk.read(&format!("secrets/fleet-ca/{name}"))));
+    let whole: serde_json::Map<_, _> = names.map(entry).collect();
+    let journal = json!(["fleet-ca", whole]);
+    std::fs::write(desk.state("clusters/fleet/authority.json"), journal.to_string()).unwrap();
+    std::fs::write(
+        desk.state("secrets/fleet-ca/peer.key"),
+        desk.read("secrets/fleet-ca/admin.key"),
+    )
+    .unwrap();
+    desk.up();
+    desk.until("the write is finished", || !desk.state("clusters/fleet/authority.json").exists());
+    desk.is_ready_within("60s");
+    assert_eq!(whole["peer.key"], desk.read("secrets/fleet-ca/peer.key"));
+}
