@@ -33,7 +33,8 @@ const PURE: [(&str, &str); 13] = [
 ];
 
 /// Folders of pure code, and words that must not stand in it.
-const LAYERS: [(&str, &[&str]); 15] = [
+const LAYERS: [(&str, &[&str]); 16] = [
+    ("broker/revocation/src", PURE_FILE),
     ("broker/bridge/src/relay", PURE_FILE),
     ("broker/rules/src", PURE_FILE),
     ("broker/integration/src", PURE_FILE),

@@ -64,6 +64,10 @@ pub const TOKENS_REVOKE: &str = "/v1/tokens/revoke";
 pub const BINDINGS: &str = "/v1/bindings";
 /// `POST` [`crate::NameRequest`]: [`crate::RoleChanged`].
 pub const BINDINGS_REMOVE: &str = "/v1/bindings/remove";
+/// `POST` `broker_revocation::RevokeRequest`: `broker_revocation::Revoked`. On any broker.
+pub const REVOCATIONS: &str = "/v1/revocations";
+/// `POST` `broker_revocation::ListQuery`: `broker_revocation::ListChanges`. On any broker.
+pub const REVOCATIONS_LIST: &str = "/v1/revocations/list";
 /// `GET` with the query [`crate::AuditQuery`]: [`crate::AuditPage`]. On any broker.
 pub const AUDIT: &str = "/v1/audit";
 /// `POST` [`crate::PersonRequest`]: [`crate::Person`]. On every broker.

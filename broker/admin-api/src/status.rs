@@ -189,6 +189,9 @@ pub struct PolicyStatus {
     pub applied_revision: String,
     /// What the applied revision holds.
     pub counts: PolicyCounts,
+    /// Changes with the list of revoked certificates; 0 while that is empty.
+    #[serde(default)]
+    pub revocation_mark: u64,
 }
 
 /// Numbers of records by kind.

@@ -21,6 +21,7 @@ mod permits;
 mod person;
 mod policy;
 mod refusal;
+mod revocation;
 mod routes;
 mod serve;
 mod socket;

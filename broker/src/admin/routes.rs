@@ -16,7 +16,7 @@ use super::guard::{self, Guard};
 use super::refusal::Refusal;
 use super::{
     AdminContext, access, audit, backup, binding, clients, cluster, drain, integration, membership,
-    person, policy, status, token,
+    person, policy, revocation, status, token,
 };
 
 /// Longest body of a policy change: JSON is longer than the log's own form of it.
@@ -61,6 +61,7 @@ fn closed(context: &AdminContext) -> Router<AdminContext> {
         (Viewer, path::POLICY_EXPLAIN, post(access::explain)),
         (Viewer, path::CLIENTS_LIST, post(clients::list)),
         (Viewer, path::CLIENTS_DESCRIBE, post(clients::describe)),
+        (Viewer, path::REVOCATIONS_LIST, post(revocation::list)),
         // These change neither rights nor membership.
         (Operator, path::CLIENTS_DISCONNECT, post(clients::disconnect)),
         (Operator, path::DRAIN, post(drain::begin)),
@@ -76,6 +77,7 @@ fn closed(context: &AdminContext) -> Router<AdminContext> {
         (Administrator, path::TOKENS_REVOKE, post(token::revoke)),
         (Administrator, path::BINDINGS, get(binding::list).post(binding::set)),
         (Administrator, path::BINDINGS_REMOVE, post(binding::remove)),
+        (Administrator, path::REVOCATIONS, post(revocation::revoke).layer(long)),
         (Administrator, path::BOOTSTRAP, post(membership::bootstrap)),
         (Administrator, path::LEARNERS, post(membership::add_learner)),
         (Administrator, path::VOTERS, post(membership::promote)),

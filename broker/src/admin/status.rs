@@ -110,6 +110,7 @@ fn policy(context: &AdminContext) -> PolicyStatus {
     PolicyStatus {
         enforced_revision: enforced.map(|revision| revision.to_string()).unwrap_or_default(),
         applied_revision: policy.revision().to_string(),
+        revocation_mark: context.tls.revoked().listed().mark(),
         counts: PolicyCounts {
             clients: counts.clients as u64,
             groups: counts.groups as u64,

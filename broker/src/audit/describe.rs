@@ -9,6 +9,7 @@ use broker_policy::record::{AccessKind, PRIORITY_UNSET};
 use broker_policy::{Client, Quotas, Record, Role, RoleAssignment, Settings};
 use broker_records::audit::{Event, Note};
 use broker_records::{Actor, Kind as _};
+use broker_revocation::Shard;
 use serde_json::{Map, Value};
 
 /// Bytes of differences in one entry. Further ones are counted.
@@ -62,6 +63,10 @@ pub(crate) fn facts_of(record: &Record) -> Vec<String> {
         }
         Record::Role(role) => role_facts(role),
         Record::Settings(settings) => settings_facts(settings),
+        Record::Other(other) if other.kind == Shard::KIND => {
+            let shard = other.read::<Shard>();
+            shard.iter().flat_map(Shard::entries).map(ToString::to_string).collect()
+        }
         Record::Other(other) => {
             let fields = fields(&other.body);
             let fact = |name: &&str| Some(format!("{name} {}", fields.get(*name)?));
@@ -133,7 +138,7 @@ fn hidden_changes(old: &Record, new: &Record) -> Vec<String> {
                 || differ(old.scram.as_ref(), new.scram.as_ref());
             set([(is_new, "password changed")]).collect()
         }
-        (Record::Other(old), Record::Other(new)) => {
+        (Record::Other(old), Record::Other(new)) if new.kind != Shard::KIND => {
             let (old, new) = (fields(&old.body), fields(&new.body));
             let mut names: BTreeSet<&str> = old.keys().chain(new.keys()).map(|k| &**k).collect();
             names.retain(|name| old.get(*name) != new.get(*name) && !OPEN_FIELDS.contains(name));

@@ -112,6 +112,13 @@ impl Metrics {
             "certificate",
             &[("server", end(status.server.as_ref())), ("peer", end(status.peer.as_ref()))],
         )?;
+        let revoked = self.parts.tls.revoked().listed().own_entries() as u64;
+        page.single(
+            Kind::Gauge,
+            "revoked_certificates",
+            "Entries of the cluster's list.",
+            revoked,
+        )?;
         let failed = u64::from(status.last_reload_error.is_some());
         page.single(
             Kind::Gauge,

@@ -22,6 +22,7 @@ mod pem;
 mod read;
 mod refusal;
 mod resolver;
+pub mod revoked;
 mod shown;
 mod signature;
 mod standing;

@@ -17,6 +17,7 @@ use super::outside::{Issuers, OutsideCa};
 use super::own::OwnTls;
 use super::peer::PeerTls;
 use super::read::{ListenerTls, read_peer, read_server};
+use super::revoked::Revoked;
 use super::shown::Shown;
 use super::standing::Standing;
 use super::surroundings::Surroundings;
@@ -99,7 +100,8 @@ impl TlsStore {
         let is_alone = files.cluster.is_none();
         let outside = files.outside.iter().map(|files| OutsideCa::load(files.clone(), is_alone));
         let outside = outside.collect::<Result<Vec<_>, _>>()?;
-        let surroundings = Surroundings { clock, is_alone, secret: Arc::default() };
+        let surroundings =
+            Surroundings { clock, is_alone, secret: Arc::default(), revoked: Arc::default() };
         let shown = files.server.as_ref().map(|server| Shown::load(server, &surroundings));
         let (shown, server_error) = shown.transpose()?.unzip();
         let server = match files.server.as_ref().zip(shown.as_ref()) {
@@ -215,6 +217,12 @@ impl TlsStore {
     #[must_use]
     pub fn peer(&self) -> Option<Arc<ArcSwap<PeerTls>>> {
         self.peer.clone()
+    }
+
+    /// The revoked client certificates.
+    #[must_use]
+    pub fn revoked(&self) -> &Revoked {
+        &self.surroundings.revoked
     }
 
     /// What is in use, and why the newest files are not.

@@ -5,6 +5,8 @@ use std::sync::{Arc, OnceLock};
 use broker_core::cluster_state::{ClusterSecret, SharedSecret};
 use rustls::time_provider::TimeProvider;
 
+use super::revoked::Revoked;
+
 /// The same for all listeners of a broker.
 #[derive(Debug, Clone)]
 pub(super) struct Surroundings {
@@ -14,6 +16,8 @@ pub(super) struct Surroundings {
     pub(super) is_alone: bool,
     /// Set once the replicated state is open, which is after the files are read.
     pub(super) secret: Arc<OnceLock<SharedSecret>>,
+    /// The revoked client certificates.
+    pub(super) revoked: Arc<Revoked>,
 }
 
 impl Surroundings {

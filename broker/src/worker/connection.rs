@@ -51,8 +51,8 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         let timeout = Duration::from_millis(worker.shared.engine.connect_timeout_millis);
         match time.within(timeout, handshake).await {
             Some(Ok((transport, origin, certificate))) => {
-                let (listener, refusal) = (id.0, place.refusal());
-                let origin = ConnectionOrigin { listener, refusal, ..origin };
+                let refusal = worker.refusal_of_revoked(&transport).or(place.refusal());
+                let origin = ConnectionOrigin { listener: id.0, refusal, ..origin };
                 // What is left of the time is CONNECT's.
                 let since = worker.shared.clock.at(accepted + time.waited());
                 let connection = worker.engine.borrow_mut().connection_opened(since, origin);

@@ -18,12 +18,9 @@ impl Worker {
     /// other threads and timers have their turn meanwhile.
     pub(super) fn enforce(self: &Rc<Self>, policy: Arc<Policy>) {
         let serial = policy.serial();
-        let is_going_on = {
-            let (now, mut engine) = (self.now(), self.engine.borrow_mut());
-            engine.begin_policy(now, policy);
-            engine.continue_policy(now)
-        };
-        self.flush.set();
+        self.shared.tls.revoked().follow(&policy);
+        self.engine.borrow_mut().begin_policy(self.now(), policy);
+        let is_going_on = self.continue_enforcing();
         let is_first = {
             let mut serials = self.enforcing.0.borrow_mut();
             serials.push(serial);
@@ -37,10 +34,7 @@ impl Worker {
                 self.spawn("policy", async move {
                     loop {
                         tokio::task::yield_now().await;
-                        let now = worker.now();
-                        let is_going_on = worker.engine.borrow_mut().continue_policy(now);
-                        worker.flush.set();
-                        if !is_going_on {
+                        if !worker.continue_enforcing() {
                             return worker.report_enforced();
                         }
                     }
@@ -48,6 +42,13 @@ impl Worker {
             }
             true => {}
         }
+    }
+
+    /// Looks at some more sessions and certificates; `false` when all are done.
+    fn continue_enforcing(&self) -> bool {
+        let has_sessions = self.engine.borrow_mut().continue_policy(self.now());
+        self.flush.set();
+        self.continue_sweep() || has_sessions
     }
 
     fn report_enforced(&self) {

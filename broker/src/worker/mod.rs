@@ -20,6 +20,7 @@ mod outbox;
 mod outside;
 mod proxy_protocol;
 mod readers;
+mod revoked;
 mod scram;
 mod signal;
 mod socket;
@@ -125,6 +126,7 @@ async fn run(
     worker.spawn_service("readers", readers::run(Rc::clone(&worker)));
     worker.spawn_service("flush", flush::run(Rc::clone(&worker)));
     worker.spawn_service("timer", timer::run(Rc::clone(&worker)));
+    worker.spawn_service("revoked", revoked::run(Rc::clone(&worker)));
     worker.spawn_service("handshakes", turns::run(Rc::clone(&worker)));
     worker.spawn_outboxes();
     tokio::select! {

@@ -1,6 +1,6 @@
 //! One client's socket: reads and writes that never wait, and what must be remembered of it.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -113,6 +113,10 @@ impl Socket {
     /// of this machine, and where the client is gone.
     pub(super) fn address(&self) -> Option<SocketAddr> {
         self.place.proxied().or_else(|| self.transport.borrow().address())
+    }
+
+    pub(super) fn transport(&self) -> Ref<'_, Transport> {
+        self.transport.borrow()
     }
 
     pub(super) fn phase(&self) -> Phase {

@@ -15,6 +15,7 @@ use super::drain::Pace;
 use super::enforce::Enforcing;
 use super::outbox::Outbox;
 use super::readers::Woken;
+use super::revoked::Sweep;
 use super::signal::Signal;
 use super::socket::{Phase, Scratch, Socket};
 use super::tasks::Failure;
@@ -36,6 +37,7 @@ pub(super) struct Worker {
     pub(super) timer: Timer,
     pub(super) pace: Pace,
     pub(super) enforcing: Enforcing,
+    pub(super) sweep: Sweep,
     pub(super) hub: Outbox<ToHub>,
     /// By worker id; `None` at this worker's own.
     pub(super) workers: Vec<Option<Outbox<ToWorker>>>,
@@ -88,6 +90,7 @@ impl Worker {
             timer: Timer::default(),
             pace: Pace::default(),
             enforcing: Enforcing::default(),
+            sweep: Sweep::default(),
             is_stopping: Cell::new(false),
             failure: Failure::default(),
             lingering: Cell::new(0),
@@ -144,6 +147,15 @@ impl Worker {
         let sockets = self.sockets.borrow();
         let socket = sockets.slots.get(slot_of(connection))?.as_ref()?;
         (socket.connection == connection).then(|| Rc::clone(socket))
+    }
+
+    /// The number of places for sockets. It never falls.
+    pub(super) fn slot_count(&self) -> usize {
+        self.sockets.borrow().slots.len()
+    }
+
+    pub(super) fn socket_at(&self, slot: usize) -> Option<Rc<Socket>> {
+        self.sockets.borrow().slots.get(slot)?.clone()
     }
 
     pub(super) fn add_socket(&self, socket: &Rc<Socket>) {

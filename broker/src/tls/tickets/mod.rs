@@ -117,7 +117,8 @@ impl Ticketer {
             return !verifier.client_auth_mandatory();
         };
         let now = self.keys.surroundings.clock.current_time();
-        now.is_some_and(|now| verifier.verify_client_cert(leaf, sent, now).is_ok())
+        !self.keys.surroundings.revoked.listed().refuses(&session.chain)
+            && now.is_some_and(|now| verifier.verify_client_cert(leaf, sent, now).is_ok())
     }
 }
 

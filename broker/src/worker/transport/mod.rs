@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use rustls::ServerConnection;
+use rustls::pki_types::CertificateDer;
 
 pub(super) use stream::Stream;
 pub(super) use websocket::WebSocket;
@@ -44,6 +45,11 @@ impl Transport {
     /// Where the client is, as the system says.
     pub(super) fn address(&self) -> Option<SocketAddr> {
         self.stream.address()
+    }
+
+    /// The certificates that the client showed, in this handshake or in the one that it resumed.
+    pub(super) fn client_chain(&self) -> &[CertificateDer<'static>] {
+        self.tls.as_ref().and_then(|tls| tls.peer_certificates()).unwrap_or_default()
     }
 
     pub(super) fn stream_mut(&mut self) -> &mut Stream {

@@ -62,6 +62,7 @@ fn broker(ordinal: u64) -> Observed {
                 enforced_revision: REVISION.into(),
                 applied_revision: REVISION.into(),
                 counts: PolicyCounts::default(),
+                revocation_mark: 0,
             },
             connections: 5,
             sessions: 5,

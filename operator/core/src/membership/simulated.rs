@@ -268,6 +268,7 @@ impl SimulatedCluster {
                 enforced_revision: "r1".to_owned(),
                 applied_revision: "r1".to_owned(),
                 counts: PolicyCounts::default(),
+                revocation_mark: 0,
             },
             connections: broker.connections,
             sessions: 0,

@@ -126,6 +126,7 @@ impl State {
                 enforced_revision: broker.enforced.revision().to_string(),
                 applied_revision: broker.applied.revision().to_string(),
                 counts: PolicyCounts::default(),
+                revocation_mark: 0,
             },
             connections: broker.connections,
             sessions: 0,

@@ -1,0 +1,154 @@
+//! One revoked certificate. Pure.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{CertificateId, IssuerId};
+use crate::serial::Serial;
+
+/// How long an entry outlives its certificate, because clocks differ.
+pub const EXPIRY_GRACE_SECONDS: i64 = 86_400;
+
+/// Why a certificate is revoked. Source: RFC 5280 section 5.3.1.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Reason {
+    /// No reason is given.
+    #[default]
+    Unspecified,
+    /// Somebody else may have its key.
+    KeyCompromise,
+    /// Its holder belongs elsewhere now.
+    AffiliationChanged,
+    /// Another certificate replaces it.
+    Superseded,
+    /// Its holder is out of service.
+    CessationOfOperation,
+    /// It may become valid again.
+    CertificateHold,
+    /// Its holder has lost the right to it.
+    PrivilegeWithdrawn,
+}
+
+impl Reason {
+    /// The reasons that hold for good.
+    pub const FINAL: [Self; 6] = [
+        Self::Unspecified,
+        Self::KeyCompromise,
+        Self::AffiliationChanged,
+        Self::Superseded,
+        Self::CessationOfOperation,
+        Self::PrivilegeWithdrawn,
+    ];
+
+    /// Its name in RFC 5280 and in JSON.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Unspecified => "unspecified",
+            Self::KeyCompromise => "keyCompromise",
+            Self::AffiliationChanged => "affiliationChanged",
+            Self::Superseded => "superseded",
+            Self::CessationOfOperation => "cessationOfOperation",
+            Self::CertificateHold => "certificateHold",
+            Self::PrivilegeWithdrawn => "privilegeWithdrawn",
+        }
+    }
+
+    /// Its code in a CRL.
+    pub const fn code(self) -> u8 {
+        match self {
+            Self::Unspecified => 0,
+            Self::KeyCompromise => 1,
+            Self::AffiliationChanged => 3,
+            Self::Superseded => 4,
+            Self::CessationOfOperation => 5,
+            Self::CertificateHold => 6,
+            Self::PrivilegeWithdrawn => 9,
+        }
+    }
+}
+
+/// An entry of the list. It names no user, so it is no personal data.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Revocation {
+    /// The certificate's serial number.
+    pub serial: Serial,
+    /// Its issuer; `None` for every issuer, which needs a [unique](Serial::is_unique) serial number.
+    #[serde(default)]
+    pub issuer: Option<IssuerId>,
+    /// Why.
+    #[serde(default)]
+    pub reason: Reason,
+    /// When, in Unix seconds. The broker sets it. Declared entries have none.
+    #[serde(default)]
+    pub revoked_at: Option<i64>,
+    /// The end of the certificate's validity, in Unix seconds. Without it the entry stays for ever.
+    #[serde(default)]
+    pub expires_at: Option<i64>,
+}
+
+impl Revocation {
+    /// An entry for this serial number of every issuer.
+    pub const fn of_serial(serial: Serial, reason: Reason) -> Self {
+        Self { serial, issuer: None, reason, revoked_at: None, expires_at: None }
+    }
+
+    /// An entry for a certificate in DER.
+    ///
+    /// # Errors
+    /// What is wrong with the certificate.
+    pub fn of_certificate(der: &[u8], reason: Reason) -> Result<Self, String> {
+        let parsed = x509_parser::parse_x509_certificate(der);
+        let (_, certificate) = parsed.map_err(|_| "it is no X.509 certificate")?;
+        if certificate.is_ca() {
+            return Err("it is the certificate of a CA, not of a client".to_owned());
+        }
+        Ok(Self {
+            issuer: Some(IssuerId::of_name(certificate.issuer().as_raw())),
+            expires_at: Some(certificate.validity().not_after.timestamp()),
+            ..Self::of_serial(Serial::from_bytes(certificate.raw_serial())?, reason)
+        })
+    }
+
+    /// What a broker looks for.
+    pub fn id(&self) -> CertificateId {
+        CertificateId::new(self.issuer, self.serial.as_bytes())
+    }
+
+    /// Checks that the entry names one certificate only.
+    ///
+    /// # Errors
+    /// A sentence that says what to change.
+    pub fn check(&self) -> Result<(), String> {
+        if self.issuer.is_some() || self.serial.is_unique() {
+            return Ok(());
+        }
+        Err(format!(
+            "the serial number {} is so short that several CAs may have issued it: revoke the \
+             certificate by its file",
+            self.serial
+        ))
+    }
+
+    /// Whether the entry may leave the list at this Unix second.
+    pub fn has_lapsed(&self, now: i64) -> bool {
+        self.expires_at.is_some_and(|end| end.saturating_add(EXPIRY_GRACE_SECONDS) < now)
+    }
+
+    /// The order of a shard.
+    pub(crate) const fn key(&self) -> (&Serial, Option<IssuerId>) {
+        (&self.serial, self.issuer)
+    }
+}
+
+impl fmt::Display for Revocation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "certificate {}", self.serial)?;
+        if let Some(issuer) = self.issuer {
+            write!(f, " of issuer {issuer}")?;
+        }
+        write!(f, " ({})", self.reason.as_str())
+    }
+}

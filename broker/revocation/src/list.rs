@@ -1,0 +1,118 @@
+//! A reader's copy of the list, and how it catches up. Pure.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_policy::{Policy, RecordKey};
+use serde::{Deserialize, Serialize};
+
+use crate::entry::Revocation;
+use crate::id::CertificateId;
+use crate::serial::Serial;
+use crate::shard::{DECLARED, SHARD_COUNT, Shard};
+
+/// An answer ends with the shard that brings it to this many entries: about 1 MB.
+const ANSWER_ENTRIES: usize = 10_000;
+
+/// Body of `POST /v1/revocations/list`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListQuery {
+    /// The marks of the shards that the reader has, by name.
+    #[serde(default)]
+    pub known: BTreeMap<String, u64>,
+}
+
+/// Answer to a [`ListQuery`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListChanges {
+    /// The shards that differ, each behind its mark.
+    pub shards: Vec<(u64, Shard)>,
+    /// The known shards that no longer exist.
+    pub gone: Vec<String>,
+    /// Whether more may differ, so that the reader must ask again.
+    pub has_more: bool,
+}
+
+/// A number that changes with the shard's content; `None` if there is no such shard. The marks of all
+/// shards, joined by exclusive or, are the mark of the list.
+pub fn mark_of(policy: &Policy, name: &str) -> Option<u64> {
+    let entry = policy.records().entry(&RecordKey::of::<Shard>(name))?;
+    entry.digest.as_bytes().first_chunk().copied().map(u64::from_be_bytes)
+}
+
+impl ListQuery {
+    /// What the reader lacks of the list in these records.
+    pub fn answer(&self, policy: &Policy) -> ListChanges {
+        let (mut changes, mut entries) = (ListChanges::default(), 0);
+        for name in (0..=SHARD_COUNT).map(Shard::name_of) {
+            let mark = mark_of(policy, &name);
+            if mark == self.known.get(&name).copied() {
+                continue;
+            }
+            if entries >= ANSWER_ENTRIES {
+                changes.has_more = true;
+                break;
+            }
+            let Some(mark) = mark else {
+                changes.gone.push(name);
+                continue;
+            };
+            // Brokers ignore a shard that they can't read, so it counts as empty.
+            let shard = policy.get(&name).unwrap_or(Shard { name, entries: Vec::new() });
+            entries += shard.entries.len();
+            changes.shards.push((mark, shard));
+        }
+        changes
+    }
+}
+
+/// A copy of the list. A clone shares the shards.
+#[derive(Debug, Clone, Default)]
+pub struct List(BTreeMap<String, (u64, Arc<Shard>)>);
+
+impl List {
+    /// The question that brings this copy up to date.
+    pub fn query(&self) -> ListQuery {
+        ListQuery { known: self.0.iter().map(|(name, (mark, _))| (name.clone(), *mark)).collect() }
+    }
+
+    /// Takes the answer. Returns whether the copy is complete.
+    pub fn apply(&mut self, changes: ListChanges) -> bool {
+        for name in &changes.gone {
+            self.0.remove(name);
+        }
+        for (mark, shard) in changes.shards {
+            self.0.insert(shard.name.clone(), (mark, Arc::new(shard)));
+        }
+        !changes.has_more
+    }
+
+    /// What a broker with the same list reports in its status; 0 for an empty list.
+    pub fn mark(&self) -> u64 {
+        self.0.values().fold(0, |all, (mark, _)| all ^ mark)
+    }
+
+    /// Whether it has no entry.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// All entries. The declared ones come last.
+    pub fn entries(&self) -> impl Iterator<Item = &Revocation> {
+        self.0.values().flat_map(|(_, shard)| shard.entries())
+    }
+
+    /// The entries with this serial number, whatever their issuer.
+    pub fn with_serial(&self, serial: &Serial) -> impl Iterator<Item = &Revocation> {
+        let own = Shard::name_of(CertificateId::new(None, serial.as_bytes()).shard());
+        let shards = [self.0.get(&own), self.0.get(DECLARED)];
+        shards.into_iter().flatten().flat_map(move |(_, shard)| shard.with_serial(serial))
+    }
+
+    /// Whether an entry covers this certificate.
+    pub fn covers(&self, certificate: &Revocation) -> bool {
+        let mut listed = self.with_serial(&certificate.serial);
+        listed.any(|entry| entry.issuer.is_none() || entry.issuer == certificate.issuer)
+    }
+}

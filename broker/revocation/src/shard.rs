@@ -1,0 +1,88 @@
+//! The kind of record that holds a part of the list. Pure.
+
+use broker_policy::records::Kind;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::entry::Revocation;
+use crate::serial::Serial;
+
+/// The shards that the admin API writes. With 100,000 entries each has about 10 kB, which is what one
+/// more entry costs in the log.
+pub const SHARD_COUNT: usize = 1_024;
+/// The name of the shard that the operator owns.
+pub const DECLARED: &str = "declared";
+
+/// A part of the list: the record `revoked/NAME`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shard {
+    /// Its number as three hexadecimal digits, or [`DECLARED`].
+    pub(crate) name: String,
+    /// By serial number and issuer. They are stored as arrays, which halves the record.
+    #[serde(serialize_with = "write_rows", deserialize_with = "read_rows")]
+    pub(crate) entries: Vec<Revocation>,
+}
+
+impl Shard {
+    /// The operator's shard with these entries. Of equal certificates the first stays.
+    pub fn declared(mut entries: Vec<Revocation>) -> Self {
+        entries.sort_by(|one, other| one.key().cmp(&other.key()));
+        entries.dedup_by(|one, other| one.key() == other.key());
+        Self { name: DECLARED.to_owned(), entries }
+    }
+
+    /// The name of the shard with this number. [`SHARD_COUNT`] is the number of [`DECLARED`].
+    pub fn name_of(number: usize) -> String {
+        if number < SHARD_COUNT { format!("{number:03x}") } else { DECLARED.to_owned() }
+    }
+
+    /// The number of the shard with this name.
+    pub fn number_of(name: &str) -> Option<usize> {
+        let number =
+            if name == DECLARED { SHARD_COUNT } else { usize::from_str_radix(name, 16).ok()? };
+        (Self::name_of(number) == name).then_some(number)
+    }
+
+    /// Its entries.
+    pub fn entries(&self) -> &[Revocation] {
+        &self.entries
+    }
+
+    /// The entries with this serial number.
+    pub(crate) fn with_serial(&self, serial: &Serial) -> &[Revocation] {
+        let first = self.entries.partition_point(|entry| entry.serial < *serial);
+        let rest = &self.entries[first..];
+        &rest[..rest.partition_point(|entry| entry.serial == *serial)]
+    }
+}
+
+impl Kind for Shard {
+    const KIND: &'static str = "revoked";
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        Self::number_of(&self.name).ok_or("name the shard 000 to 3ff, or declared")?;
+        let is_sorted = self.entries.is_sorted_by(|one, other| one.key() < other.key());
+        if is_sorted { Ok(()) } else { Err("sort the entries by serial number".to_owned()) }
+    }
+}
+
+fn write_rows<S: Serializer>(entries: &[Revocation], serializer: S) -> Result<S::Ok, S::Error> {
+    let rows = entries.iter();
+    serializer
+        .collect_seq(rows.map(|e| (&e.serial, e.issuer, e.reason, e.revoked_at, e.expires_at)))
+}
+
+fn read_rows<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Revocation>, D::Error> {
+    let rows = Vec::deserialize(deserializer)?.into_iter();
+    let entries = rows.map(|(serial, issuer, reason, revoked_at, expires_at)| Revocation {
+        serial,
+        issuer,
+        reason,
+        revoked_at,
+        expires_at,
+    });
+    Ok(entries.collect())
+}

@@ -1,0 +1,95 @@
+//! Refuses clients with a revoked certificate, and closes the connections that they have.
+//!
+//! rustls keeps a client's chain, also of a resumed session. So a connection stores nothing for this.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use broker_core::codec::ReasonCode;
+use broker_revocation::{Reason, Revocation};
+use rustls::pki_types::CertificateDer;
+
+use super::socket::Phase;
+use super::state::Worker;
+use super::transport::Transport;
+use crate::telemetry::LineLimit;
+use crate::tls::common_name;
+
+/// Sockets looked at in one slice: about a millisecond if all have certificates.
+const SLICE: usize = 512;
+
+static LINES: LineLimit = LineLimit::new("more clients have shown revoked certificates");
+
+/// One round over the sockets after each change of the registry. A change during a round makes it
+/// longer, and doesn't send it back, so that a stream of changes starves no socket.
+#[derive(Debug, Default)]
+pub(super) struct Sweep {
+    /// The version of the registry that the round began with.
+    version: Cell<u64>,
+    /// The slots that existed then. Later sockets were checked as they came.
+    slots: Cell<usize>,
+    next: Cell<usize>,
+    left: Cell<usize>,
+}
+
+/// Sweeps after each change, for as long as it is polled.
+pub(super) async fn run(worker: Rc<Worker>) {
+    let mut changes = worker.shared.tls.revoked().changes();
+    loop {
+        while worker.continue_sweep() {
+            tokio::task::yield_now().await;
+        }
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+impl Worker {
+    /// The answer to the CONNECT of a client whose certificate is revoked. The socket must be added
+    /// before the thread does anything else.
+    pub(super) fn refusal_of_revoked(&self, transport: &Transport) -> Option<ReasonCode> {
+        let chain = transport.client_chain();
+        if !self.shared.tls.revoked().listed().refuses(chain) {
+            return None;
+        }
+        tell(chain, "a client is refused: its certificate is revoked");
+        Some(ReasonCode::NotAuthorized)
+    }
+
+    /// Looks at some more sockets; `false` when none has a certificate that is revoked by now.
+    pub(super) fn continue_sweep(&self) -> bool {
+        let (sweep, listed) = (&self.sweep, self.shared.tls.revoked().listed());
+        if sweep.version.replace(listed.version()) != listed.version() {
+            sweep.slots.set(self.slot_count());
+            sweep.left.set(if listed.is_empty() { 0 } else { sweep.slots.get() });
+        }
+        for _ in 0..sweep.left.get().min(SLICE) {
+            let slot = sweep.next.get() % sweep.slots.get();
+            sweep.next.set(slot + 1);
+            sweep.left.set(sweep.left.get() - 1);
+            let socket = self.socket_at(slot).filter(|socket| socket.phase() == Phase::Open);
+            let Some(socket) = socket else { continue };
+            let transport = socket.transport();
+            if listed.refuses(transport.client_chain()) {
+                tell(
+                    transport.client_chain(),
+                    "a connection is closed: its certificate is revoked",
+                );
+                self.engine.borrow_mut().kick(self.now(), socket.connection);
+                self.flush.set();
+            }
+        }
+        sweep.left.get() > 0
+    }
+}
+
+fn tell(chain: &[CertificateDer<'_>], what: &str) {
+    if LINES.allows_one() {
+        let name = chain.first().and_then(common_name);
+        let leaf =
+            chain.first().and_then(|der| Revocation::of_certificate(der, Reason::Unspecified).ok());
+        let serial = leaf.map(|leaf| leaf.serial.to_string());
+        tracing::info!(certificate = name.as_deref(), serial, "{what}");
+    }
+}
