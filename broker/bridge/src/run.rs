@@ -8,7 +8,7 @@ use std::time::Duration;
 use broker_config::{BridgeProfile, BridgeRemote};
 use broker_core::feed::{FeedError, FeedMember, Publishing};
 use broker_core::types::Millis;
-use futures::future::OptionFuture;
+use futures::future::{FutureExt as _, OptionFuture};
 use tokio::time::{sleep, timeout};
 
 use crate::link::{Dialler, Link};
@@ -173,6 +173,13 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         self.acknowledge();
         self.bridge.status.set(self.relay.report());
         let (member, clock) = (self.member, self.bridge.now);
+        if let Some((count, bytes)) = self.relay.room().filter(|_| self.relay.reads_backlog()) {
+            match member.read(count, bytes).now_or_never() {
+                Some(messages) => self.relay.take(now, messages?),
+                None => self.relay.has_read_until(Millis::NEVER),
+            }
+            return Ok(None);
+        }
         let read = self.relay.room().map(|(count, bytes)| member.read(count, bytes));
         let timer = self.relay.wake_at(now).map(|at| sleep(Duration::from_millis(at.since(now))));
         tokio::select! {

@@ -77,6 +77,35 @@ fn mosquitto_connects_as_a_bridge() {
 }
 
 #[test]
+fn a_restart_does_not_replace_a_queued_retained_value_by_the_far_sides_old_one() {
+    for version in ["5.0", "3.1.1"] {
+        let Some(far) = RealMosquitto::start("") else { return };
+        let link = Proxy::start(&far.address.to_string());
+        let remote = format!("address = 'mqtt://{}'\nprotocol = '{version}'", link.address());
+        let mut near = bridged(BOTH, &remote);
+        publish(far.address, &[retained("there/a", "old"), retained("there/marker", "1")]);
+        until_state(near.address, "here/marker", "1");
+        // The acknowledgement of the old value travels ahead of this message.
+        publish(near.address, &[retained("here/b", "1")]);
+        until_state(far.address, "there/b", "1");
+        link.cut();
+        until_state(near.address, "state", "0");
+        publish(near.address, &[retained("here/a", "new")]);
+        near.kill();
+        near.start();
+        let mut markers = Watcher::new(near.address, "here/marker");
+        markers.next();
+        link.heal();
+        // The new subscription brings the marker again, and a later one ends the retained values.
+        markers.next();
+        publish(far.address, &[retained("there/marker", "2")]);
+        markers.until("here/marker 2");
+        assert_eq!(Watcher::new(near.address, "here/a").next().text, "here/a new");
+        until_state(far.address, "there/a", "new");
+    }
+}
+
+#[test]
 fn a_connection_section_bridges_and_tells_both_sides_its_state() {
     const STATE: &str = "$SYS/broker/connection/edge/state";
     let Some(far) = RealMosquitto::start("") else { return };

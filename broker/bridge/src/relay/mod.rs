@@ -18,7 +18,7 @@ use mqtt_client::{Ack, AckKind, Error, Frame, Inbox, Packet, PacketId, QoS, Reas
 use self::arrivals::{Arrivals, Receipt};
 use self::loops::{Echoes, Rings};
 use self::outbox::{Outbox, Outgoing};
-use self::subscriptions::Subscriptions;
+use self::subscriptions::{Backlog, Subscriptions};
 use self::topics::Mappings;
 use self::translate::plain;
 use crate::profile::{self, Limits};
@@ -173,7 +173,7 @@ impl<'a> Relay<'a> {
             self.echoes = Echoes::default();
             // CONNACK of MQTT 3.1 does not say whether there is a session.
             self.outbox.forget_session(far.session_present || far.limits.version.is_v31());
-            self.plan_subscriptions();
+            self.plan_subscriptions(now);
         }
         let ping_at = now.plus_seconds(far.limits.keep_alive_seconds.into());
         self.pulse = Some(Pulse { ping_at, is_heard: true, answered_at: now });
@@ -209,7 +209,11 @@ impl<'a> Relay<'a> {
 
     /// How many messages and bytes to read from the feed now.
     pub(crate) fn room(&self) -> Option<(usize, usize)> {
-        self.outbox.room().filter(|_| self.counts.connected && !self.is_draining && self.listens())
+        let is_wanted = match self.subscriptions.backlog {
+            Some(backlog) => backlog != Backlog::Read && self.pulse.is_some(),
+            None => self.counts.connected,
+        };
+        self.outbox.room().filter(|_| is_wanted && !self.is_draining && self.listens())
     }
 
     /// Whether there is room for more packets from the far side.
@@ -230,6 +234,7 @@ impl<'a> Relay<'a> {
     /// Takes messages from the feed.
     pub(crate) fn take(&mut self, now: Millis, messages: Vec<Queued>) {
         for queued in messages {
+            self.has_read_until(queued.stamp.received_at);
             if queued.stamp.note.as_deref() == Some(IN) {
                 self.deliver(now, Receipt::Feed(queued.number), self.stamped(now, queued.message));
                 continue;
@@ -289,12 +294,15 @@ impl<'a> Relay<'a> {
         self.keep_alive(now, out)?;
         self.subscribe(out)?;
         // Messages wait for the subscriptions, so that the answers to them are not missed.
-        if self.subscriptions.are_answered() && !self.is_draining {
+        let sends_backlog = self.subscriptions.backlog.is_some() && !self.outbox.is_empty();
+        if (sends_backlog || self.subscriptions.are_answered()) && !self.is_draining {
             if !self.counts.connected {
                 self.counts.error = None;
                 self.set_connected(now, true);
             }
             self.send(now, out);
+            // A backlog of QoS 0 ends without an answer.
+            self.subscribe(out)?;
         }
         Ok(())
     }

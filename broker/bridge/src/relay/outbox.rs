@@ -74,6 +74,10 @@ impl Outbox {
             .then(|| (window, HELD_BYTES_MAX - self.bytes))
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && !self.awaits_answer()
+    }
+
     pub(super) fn awaits_answer(&self) -> bool {
         !self.in_flight.is_empty() || self.releasing > 0
     }

@@ -54,6 +54,7 @@ impl Rig<'_> {
         self.relay.disconnected(self.now, None);
         self.out.clear();
         self.relay.connected(self.now, Far { site: 2, session_present, ..self.relay.far });
+        self.relay.has_read_until(self.now);
     }
 
     fn grant(&mut self, code: u8) {

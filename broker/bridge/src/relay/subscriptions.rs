@@ -5,13 +5,25 @@ use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{
     RetainHandling, Subscribe, SubscribeFilter, SubscribeFilters, SubscriptionOptions,
 };
+use broker_core::types::Millis;
 use mqtt_client::{Error, PacketId, ReasonCode, request};
 
 use super::Relay;
 
+/// The queued messages that go out before a resumed session subscribes again. The far side answers
+/// with its retained values, which must not be older than those in the queue.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Backlog {
+    /// The feed may have more messages from before this time.
+    Unread { before: Millis },
+    /// The outbox has the rest.
+    Read,
+}
+
 /// The entries of `topics` whose request has not succeeded yet.
 #[derive(Default)]
 pub(super) struct Subscriptions<'a> {
+    pub(super) backlog: Option<Backlog>,
     unsent: Vec<&'a BridgeTopic>,
     asked: Vec<(PacketId, &'a BridgeTopic)>,
     refused: Vec<(ReasonCode, &'a BridgeTopic)>,
@@ -42,7 +54,7 @@ impl Subscriptions<'_> {
 impl Relay<'_> {
     /// Plans the requests of a new session. A resumed session repeats none: the far side would send its
     /// retained messages again, and they would overwrite newer ones here.
-    pub(super) fn plan_subscriptions(&mut self) {
+    pub(super) fn plan_subscriptions(&mut self, now: Millis) {
         let spec = self.bridge.spec;
         let (mut unsent, incoming): (Vec<_>, Vec<_>) =
             spec.topics.iter().partition(|topic| topic.direction == Direction::Out);
@@ -51,11 +63,30 @@ impl Relay<'_> {
             spec.remote.attempt_unsubscribe && !wanted.contains(&topic.remote_filter())
         });
         unsent.extend(incoming);
-        self.subscriptions = Subscriptions { unsent, ..Subscriptions::default() };
+        let waits = self.far.session_present && !unsent.is_empty();
+        let backlog = waits.then_some(Backlog::Unread { before: now });
+        self.subscriptions = Subscriptions { backlog, unsent, ..Subscriptions::default() };
+    }
+
+    /// Whether the subscriptions wait to hear that the feed has no more old messages.
+    pub(crate) fn reads_backlog(&self) -> bool {
+        matches!(self.subscriptions.backlog, Some(Backlog::Unread { .. }))
+    }
+
+    /// The feed has no unread message from before `time`.
+    pub(crate) fn has_read_until(&mut self, time: Millis) {
+        let backlog = &mut self.subscriptions.backlog;
+        if matches!(*backlog, Some(Backlog::Unread { before }) if before <= time) {
+            *backlog = Some(Backlog::Read);
+        }
     }
 
     /// Appends the planned requests. Each has one filter, which suits every server's limits.
     pub(super) fn subscribe(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
+        self.subscriptions.backlog.take_if(|it| *it == Backlog::Read && self.outbox.is_empty());
+        if self.subscriptions.backlog.is_some() {
+            return Ok(());
+        }
         let limits = self.far.limits;
         let has_options =
             limits.version.is_v5() && self.bridge.spec.remote.profile == BridgeProfile::Generic;
