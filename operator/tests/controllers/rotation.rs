@@ -4,7 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{CertificateStatus, ServedCertificate};
 use broker_policy::Digest;
-use operator_pki::{AuthorityRequest, CertificateFacts, ensure_authority};
+use operator_core::backup::{Handover, Identities};
+use operator_pki::{AuthorityRequest, CertificateFacts, SecretData, ensure_authority};
 use serde_json::{Value, json};
 
 use super::world::{Running, World};
@@ -92,6 +93,31 @@ async fn kill_half_way(world: &World, running: Running, cause: impl Fn(&World)) 
     world.start()
 }
 
+fn company() -> SecretData {
+    let wanted = AuthorityRequest { cluster_name: "plant".into() };
+    let company = ensure_authority(None, &wanted, jiff::Timestamp::now()).expect("an authority");
+    company.value().secret_data()
+}
+
+/// Puts the company's root into the Secret `plant` as the one CA, with this entry as its key.
+fn give(world: &World, company: &SecretData, key: &str) {
+    world.server.put(&format!("{SECRETS}/plant"), |given| {
+        (given["apiVersion"], given["kind"]) = (json!("v1"), json!("Secret"));
+        given["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
+        let [root, key] = ["root.crt", key].map(|name| STANDARD.encode(&company[name]));
+        given["data"] = json!({"tls.crt": root, "tls.key": key, "ca.crt": root});
+    });
+}
+
+/// The quickstart below the company's CA.
+fn below(company: &SecretData) -> World {
+    let world = World::new();
+    give(&world, company, "root.key");
+    world.apply_quickstart();
+    set_authority(&world, json!({"secretName": "plant"}));
+    world
+}
+
 async fn ready() -> (World, Running) {
     let world = World::new();
     world.apply_quickstart();
@@ -169,19 +195,9 @@ async fn an_authority_that_is_damaged_in_mid_rotation_leaves_the_bundles_as_they
 #[tokio::test]
 async fn a_cluster_moves_below_one_brought_ca_once_its_secret_is_whole_and_devices_have_the_root() {
     let (world, running) = ready().await;
-    let wanted = AuthorityRequest { cluster_name: "plant".into() };
-    let company = ensure_authority(None, &wanted, jiff::Timestamp::now()).expect("an authority");
-    let company = company.value().secret_data();
-    let give = |key: &str| {
-        world.server.put(&format!("{SECRETS}/plant"), |given| {
-            (given["apiVersion"], given["kind"]) = (json!("v1"), json!("Secret"));
-            given["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
-            let [root, key] = ["root.crt", key].map(|name| STANDARD.encode(&company[name]));
-            given["data"] = json!({"tls.crt": root, "tls.key": key, "ca.crt": root});
-        });
-    };
+    let company = company();
     let (own, server) = (world.secret("fleet-ca")["data"].clone(), world.secret("fleet-server"));
-    give("peer.key");
+    give(&world, &company, "peer.key");
     set_authority(&world, json!({"secretName": "plant"}));
     let is_told = |world: &World| {
         let message = world.cluster_message("CertificatesValid");
@@ -189,7 +205,7 @@ async fn a_cluster_moves_below_one_brought_ca_once_its_secret_is_whole_and_devic
     };
     world.until("the key is refused", is_told).await;
 
-    give("root.key");
+    give(&world, &company, "root.key");
     until_phase(&world, "Trusting", &[0, 1, 2]).await;
     assert_eq!(world.secret("fleet-server")["data"]["tls.crt"], server["data"]["tls.crt"]);
     let next = ids(&world, "Next").remove(0);
@@ -203,5 +219,61 @@ async fn a_cluster_moves_below_one_brought_ca_once_its_secret_is_whole_and_devic
     until_phase(&world, "Trusting", &[0, 1, 2]).await;
     world.until("one Secret is left", |world| world.secret("fleet-ca-in-force").is_null()).await;
     assert_eq!(world.secret("fleet-ca")["data"]["next.root.key"], own["root.key"]);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn the_intermediates_below_a_brought_ca_stay_with_the_volumes() {
+    let world = below(&company());
+    let running = world.start();
+    world.until("everything is ready", World::is_all_ready).await;
+    let owners = |world: &World| {
+        world.secret("fleet-ca-in-force")["metadata"]["ownerReferences"].as_array().map(Vec::len)
+    };
+    world.until("the volumes own it too", |world| owners(world) == Some(4)).await;
+    running.stop().await;
+    let (spec, client) = (world.cluster()["spec"].take(), config(&world)["client-ca.crt"].take());
+    world.delete(&world.cluster_path());
+    world.apply_cluster(spec);
+    let running = world.start();
+    world.until("everything is ready again", World::is_all_ready).await;
+    assert_eq!(config(&world)["client-ca.crt"], client);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_restore_below_the_same_brought_ca_takes_the_archived_intermediates() {
+    let company = company();
+    let source = below(&company);
+    let running = source.start();
+    source.until("everything is ready", World::is_all_ready).await;
+    running.stop().await;
+    let name = "fleet-ca-in-force";
+    let names = source.secret(name)["data"].as_object().cloned().expect("data");
+    let archived = names.keys().map(|it| (it.clone(), entry(&source, name, it).into_bytes()));
+    let identities =
+        Identities::collect("iot/fleet".into(), "01K", archived.collect(), std::iter::empty());
+    let handover = Handover { source: None, archive: "a".into(), identities, restored_at: None };
+    let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+    serde_json::to_writer(&mut packed, &handover).expect("JSON");
+    let packed = STANDARD.encode(packed.finish().expect("gzip"));
+
+    let world = below(&company);
+    world.server.put(&world.cluster_path(), |it| it["spec"]["foundedFrom"] = json!("Backup"));
+    let running = world.start();
+    world.until("it has intermediates of its own", |world| !config(world).is_null()).await;
+    let own = world.secret(name)["metadata"].take();
+    world.server.put(&format!("{SECRETS}/fleet.restored-0"), |secret| {
+        (secret["apiVersion"], secret["kind"]) = (json!("v1"), json!("Secret"));
+        secret["metadata"]["labels"] = own["labels"].clone();
+        secret["metadata"]["ownerReferences"] = own["ownerReferences"].clone();
+        secret["data"] = json!({"part": packed});
+    });
+    let is_taken =
+        |world: &World| config(world)["client-ca.crt"] == config(&source)["client-ca.crt"];
+    world.until("brokers trust the archived devices", is_taken).await;
+    world.brokers.restore("fleet-0");
+    world.until("everything is ready", World::is_all_ready).await;
+    assert!(is_taken(&world) && status(&world)["phase"] == "Stable");
     running.stop().await;
 }

@@ -83,6 +83,9 @@ fn a_device_with_the_old_root_and_certificate_connects_until_the_user_retires_th
     });
     let status = until_phase(&desk, "Retiring");
     let new = Device::new(&desk);
+    // It holds the new root alone, and is shown the cross-certificate all the same.
+    std::fs::copy(desk.state("secrets/fleet-ca/root.crt"), new.folder.path().join("ca.crt"))
+        .unwrap();
     assert_eq!((old.admitted(), new.admitted()), (3, 3));
 
     let root = &status["certificates"][5]["id"];

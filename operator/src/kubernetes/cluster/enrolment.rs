@@ -57,9 +57,9 @@ fn own(scope: &Scope, cluster: &ValidatedCluster, name: &str) -> Option<std::syn
     ensure_controlled_by(&*secret, &cluster.uid).is_ok().then_some(secret)
 }
 
-/// The Secret of the cluster's own authority, as an owner.
+/// The Secret of the cluster's authority, as an owner.
 fn keeper(scope: &Scope, cluster: &ValidatedCluster) -> Option<OwnerReference> {
-    let name = cluster.names.ca_secret();
+    let name = crate::rotation::secret_name(cluster);
     let uid = own(scope, cluster, &name)?.uid()?;
     let (api_version, kind) = ("v1".into(), "Secret".into());
     Some(OwnerReference { api_version, kind, name, uid, ..OwnerReference::default() })

@@ -153,7 +153,9 @@ pub(super) async fn advance(
     brokers: &[Observed],
 ) -> Advanced {
     let (cluster, authority) = (&*prepared.cluster, &*prepared.authority);
-    if authority.is_plain() && cluster.rotation.is_unset() {
+    // What is recalled of a damaged authority has no counters, unless it was rotating.
+    let is_recalled = authority.client_authorities().is_empty();
+    if authority.is_plain() && (cluster.rotation.is_unset() || is_recalled) {
         return Advanced::default();
     }
     let now = Timestamp::now();
