@@ -30,8 +30,9 @@ use crate::tls::{TlsStore, WATCH_INTERVAL};
 
 /// Longest life of a connection, which carries one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
-/// While all places are taken, a connection of this age loses its place to a new one.
-const CROWDED_TIMEOUT: Duration = Duration::from_secs(5);
+/// While all places are taken, a connection of this age loses its place to a new one. A small
+/// device on a mobile network needs several seconds for its handshake.
+const CROWDED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Connections that wait in the kernel for a place.
 const BACKLOG: i32 = 1024;
 /// Longest head of a request.

@@ -1,5 +1,6 @@
 //! Devices that enrol, log in and renew; and those that may not.
 
+use std::io::Read as _;
 use std::net::TcpStream;
 
 use broker_config::EnrolmentLimits;
@@ -134,6 +135,8 @@ fn limits_answer_429_with_the_time_to_wait() {
 fn a_silent_connection_loses_its_place_to_a_device() {
     let Some(folder) = Folder::new() else { return };
     let site = Site::with(folder, |raw| raw.enrolment.as_mut().unwrap().limits.connections = 1);
-    let _silent = TcpStream::connect(&site.address).unwrap();
+    let mut silent = TcpStream::connect(&site.address).unwrap();
     site.curl("cacerts", "").is(200, "");
+    silent.set_nonblocking(true).unwrap();
+    assert_eq!(silent.read(&mut [0]).unwrap(), 0, "it was closed first");
 }

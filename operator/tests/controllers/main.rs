@@ -4,6 +4,7 @@
 mod api_server;
 mod api_server_backups;
 mod api_server_edits;
+mod api_server_enrolment;
 mod api_server_identity;
 mod api_server_integrations;
 mod api_server_old_crds;
