@@ -154,6 +154,9 @@ impl Desk {
         } else {
             return refused("is not from a CA that is trusted here, or is revoked");
         };
+        if self.tls.revoked().listed().refuses(chain) {
+            return refused("is revoked");
+        }
         match common_name(leaf) {
             Some(name) => Ok(kind(name)),
             None => refused("has no single common name"),

@@ -3,8 +3,13 @@
 use std::io::Read as _;
 use std::net::TcpStream;
 
+use broker_admin_api::path;
 use broker_config::EnrolmentLimits;
+use broker_revocation::{Reason, Revocation, RevokeRequest, Revoked};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
+use crate::support::client::DISCONNECT;
 use crate::support::eventually;
 use crate::{Folder, Site, TOKEN, WITH_TOKEN, showing};
 
@@ -71,6 +76,30 @@ fn an_expired_certificate_renews_nothing_and_does_not_stand_in_the_way_of_a_toke
     site.folder.run("request new d-1");
     site.reenrol("new", &showing("old")).is(403, "is out of date since");
     site.enrol("new", &format!("{WITH_TOKEN} {}", showing("old"))).is(200, "");
+}
+
+#[test]
+fn a_revoked_certificate_gets_no_successor() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run("request made d-1; sign made factory; request d d-1; request next d-1");
+    site.enrol("d", &showing("made")).is(200, "");
+    let client = site.log_in("d");
+    let revoke = |file: &str| {
+        let der = CertificateDer::from_pem_file(site.folder.path(file)).unwrap();
+        let certificates = vec![Revocation::of_certificate(&der, Reason::KeyCompromise).unwrap()];
+        let body = serde_json::json!(RevokeRequest { certificates, no_wait: false }).to_string();
+        eventually("the revocation is enforced", || {
+            let answer = site.broker.call("POST", path::REVOCATIONS, &body).1;
+            serde_json::from_str::<Revoked>(&answer).ok().filter(|revoked| revoked.enforced)
+        });
+    };
+    revoke("d.crt");
+    assert_eq!(client.unwrap().expect(DISCONNECT).body[0], 0x98);
+    site.reenrol("next", &showing("d")).is(403, "certificate is revoked");
+    site.enrol("next", &showing("d")).is(403, "certificate is revoked");
+    site.enrol("next", &showing("made")).is(200, "");
+    revoke("made.crt");
+    site.enrol("next", &showing("made")).is(403, "certificate is revoked");
 }
 
 #[test]
