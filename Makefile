@@ -17,7 +17,7 @@ FAULTS ?= 300
 # The programs that users run.
 PROGRAMS := --bin mqtt-broker --bin mqtt-operator --bin kubectl-mqtt
 
-.PHONY: help build run example-pipeline example-bridge test test-long sim chaos fuzz e2e bench bench-micro verify fix crds images push chart deb install-test clean
+.PHONY: help build run example-pipeline example-bridge test test-long sim chaos fuzz e2e e2e-pki bench bench-micro verify fix crds images push chart deb install-test clean
 
 help: ## what there is
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -55,6 +55,10 @@ fuzz: ## every fuzz target for a minute (SECONDS=600), two at a time
 
 e2e: ## the tests on kind: images, chart, Debian package, upgrade under traffic, node loss
 	./e2e/kind.sh
+
+e2e-pki: ## the scenario with cert-manager on kind; E2E_ADDONS=COMMAND installs it and an ACME server
+	@[ -n "$${E2E_ADDONS:-}" ] || { echo "set E2E_ADDONS to a command that installs cert-manager and step-ca: see CONTRIBUTING.md" >&2; exit 1; }
+	E2E_ONLY=cert-manager ./e2e/kind.sh
 
 install-test: ## install the programs from this repository's last commit, and run a cluster with them
 	./e2e/install/git.sh

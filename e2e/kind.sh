@@ -6,7 +6,7 @@
 #   E2E_ONLY=a,b      run only the scenarios whose names contain one of these words (the installation always runs)
 #   E2E_EDITS=100     how many edits of a rule are timed
 #   E2E_OPERATOR=PATH an mqtt-operator that is built already, in place of the release build; kubectl-mqtt lies beside it
-#   E2E_ADDONS=CMD    installs the Prometheus operator or its CRDs; it gets the kind cluster's name as its last argument
+#   E2E_ADDONS=CMD    installs the Prometheus operator or its CRDs, or what `make e2e-pki` needs; it gets the kind cluster's name as its last argument
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cargo=${CARGO:-cargo}

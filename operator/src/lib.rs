@@ -11,10 +11,12 @@ pub mod local;
 mod membership_change;
 pub mod metrics;
 pub mod migrate;
+mod ordered_certificate;
 pub mod plan;
 pub mod policy_sync;
 mod random;
 mod rotation;
+mod server_chains;
 mod shell;
 pub mod telemetry;
 #[cfg(any(test, feature = "test-support"))]

@@ -12,9 +12,12 @@ use operator_core::user::credentials::{
     certificates_since, stored_certificates_since, stored_password,
 };
 use operator_core::user::{PasswordRequest, SecretData, password_secret, x509_secret};
-use operator_pki::{Authority, LeafRequest, ensure_leaf};
+use operator_pki::{
+    Authority, CertificateFacts, DeviceRequest, LeafRequest, ensure_leaf, ensure_requested_leaf,
+};
 
 use crate::error_chain::chain;
+use crate::ordered_certificate::pinned_key;
 use crate::random;
 
 /// What credentials are issued from.
@@ -39,6 +42,8 @@ pub(crate) struct Issued {
     pub(crate) certificate: Option<CertificateReport>,
     /// When they must be looked at again; `None` for not before something changes.
     pub(crate) renew_at: Option<Timestamp>,
+    /// Why they are not as the spec wants them yet.
+    pub(crate) problem: Option<Problem>,
 }
 
 /// A password: the `chosen` one, the one that is there, or a new one.
@@ -55,37 +60,80 @@ pub(crate) fn issue_password(
         chosen,
         random: random::bytes(),
     })?;
-    Ok(Issued { credential: stored(&data), data, certificate: None, renew_at: None })
+    Ok(Issued { credential: stored(&data), data, certificate: None, renew_at: None, problem: None })
 }
 
-/// A certificate: the one that is there while it is right and young enough, or a new one.
+/// A certificate of the cluster's own CA: the one that is there while it is right and young enough, or a new one. `given` is
+/// the content of `csrSecretRef`.
 pub(crate) fn issue_certificate(
     request: &IssueRequest<'_>,
+    given: Option<&[u8]>,
     now: Timestamp,
 ) -> Result<Issued, Problem> {
     let IssueRequest { user, authority, uri, existing, .. } = *request;
-    let spec = user.spec.authentication.x509.clone().unwrap_or_default();
-    if spec.csr_secret_ref.is_some() {
-        return Err(missing(
-            "csrSecretRef is not supported yet: leave it out, and a key pair is made".to_owned(),
-        ));
-    }
-    let lifetime = measure::duration(&spec.lifetime).unwrap_or(Duration::from_hours(2160));
-    let wanted = LeafRequest::client(&user.username(), lifetime);
-    let leaf = ensure_leaf(existing, authority, &wanted, now)
-        .map_err(|error| missing(format!("the certificate can't be issued: {}", chain(&error))))?
-        .into_value();
-    let certificate = CertificateReport {
-        serial_number: Some(leaf.facts.serial_number.clone()),
-        not_after: Some(Time(leaf.facts.not_after)),
+    let wanted = LeafRequest::client(&user.username(), lifetime_of(user));
+    let ensured = match given.map(|given| read_request(user, given)).transpose()? {
+        Some(device) => ensure_requested_leaf(existing, authority, &wanted, &device, now),
+        None => ensure_leaf(existing, authority, &wanted, now)
+            .map(|leaf| (leaf.value().secret_data(), leaf.into_value().facts)),
     };
-    let since = certificates_since(existing, leaf.facts.not_before);
+    let (entries, facts) = ensured
+        .map_err(|error| missing(format!("the certificate can't be issued: {}", chain(&error))))?;
+    let since = certificates_since(existing, facts.not_before);
     Ok(Issued {
-        renew_at: Some(leaf.facts.renew_at()),
-        data: x509_secret(user, uri, leaf.secret_data(), since),
+        renew_at: Some(facts.renew_at()),
+        data: x509_secret(user, uri, entries, since),
         credential: UserCredential::certificate_since(since),
-        certificate: Some(certificate),
+        certificate: Some(report(&facts)),
+        problem: None,
     })
+}
+
+/// How long a user's certificate shall live.
+pub(crate) fn lifetime_of(user: &MqttUser) -> Duration {
+    let lifetime = user.spec.authentication.x509.as_ref().map(|spec| &spec.lifetime);
+    lifetime.and_then(|text| measure::duration(text)).unwrap_or(Duration::from_hours(2160))
+}
+
+/// The entry of a Secret that [`MqttUser::given_secret`] names.
+pub(crate) fn given_key(user: &MqttUser) -> &str {
+    let default = if user.spec.authentication.x509.is_some() { "tls.csr" } else { "password" };
+    user.given_secret().and_then(|given| given.key.as_deref()).unwrap_or(default)
+}
+
+/// Reads the content of `csrSecretRef`.
+pub(crate) fn read_request(user: &MqttUser, given: &[u8]) -> Result<DeviceRequest, Problem> {
+    DeviceRequest::read(given).map_err(|why| {
+        let secret = user.given_secret().map_or("", |secret| &secret.name);
+        missing(format!("x509.csrSecretRef: {} of the Secret {secret}: {why}", given_key(user)))
+    })
+}
+
+/// A certificate as a status tells of it.
+pub(crate) fn report(facts: &CertificateFacts) -> CertificateReport {
+    CertificateReport {
+        serial_number: Some(facts.serial_number.clone()),
+        not_after: Some(Time(facts.not_after)),
+    }
+}
+
+/// A user that gets no new certificate now keeps what is in `data`. It still learns whom to trust, and where to connect.
+pub(crate) fn unchanged(
+    request: &IssueRequest<'_>,
+    mut data: SecretData,
+    problem: Option<Problem>,
+    look_again_at: Timestamp,
+) -> Issued {
+    data.insert("ca.crt".into(), request.authority.root_bundle_pem().into_bytes());
+    data.insert("uri".into(), request.uri.as_bytes().to_vec());
+    let facts = data.get("tls.crt").and_then(|pem| CertificateFacts::from_pem(pem).ok());
+    Issued {
+        credential: kept(request.user, None, Some(&data)),
+        certificate: facts.as_ref().map(report),
+        renew_at: Some(look_again_at),
+        data,
+        problem,
+    }
 }
 
 /// What a user keeps proving itself with while its Secret can't be brought up to date: what was known `before`, or what the
@@ -97,8 +145,17 @@ pub(crate) fn kept(
 ) -> UserCredential {
     match (before, existing) {
         (before, existing) if user.spec.authentication.x509.is_some() => match before {
-            Some(before @ UserCredential::CertificateSince(_)) => before,
-            _ => UserCredential::certificate_since(existing.and_then(stored_certificates_since)),
+            Some(before @ (UserCredential::CertificateSince(_) | UserCredential::Pinned(..))) => {
+                before
+            }
+            _ => {
+                let own =
+                    UserCredential::certificate_since(existing.and_then(stored_certificates_since));
+                match existing.and_then(pinned_key) {
+                    Some(key) => UserCredential::Pinned(key, own.into()),
+                    None => own,
+                }
+            }
         },
         (Some(before @ UserCredential::Password(..)), _) => before,
         (_, Some(existing)) => stored(existing),

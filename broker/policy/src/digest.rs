@@ -105,6 +105,9 @@ fn hash_client(hasher: &mut FieldHasher, client: &Client) {
         hasher.text(14, scram.as_str());
     }
     hasher.number(15, client.certificates_since.map(|since| since.get().into()));
+    if let Some(key) = &client.pinned_key {
+        hasher.field(24, key.as_bytes());
+    }
 }
 
 fn hash_group(hasher: &mut FieldHasher, group: &Group) {

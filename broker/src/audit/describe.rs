@@ -81,6 +81,7 @@ fn client_facts(client: &Client) -> Vec<String> {
         (client.password.is_some(), "password"),
         (client.scram.is_some(), "SCRAM"),
         (client.certificate, "certificate"),
+        (client.pinned_key.is_some(), "pinned key"),
     ];
     let Quotas { connections, publishes_per_second, bytes_per_second } = client.quotas;
     let numbers = [

@@ -45,6 +45,12 @@ pub fn valid_from(certificate: &CertificateDer<'_>) -> u64 {
     u64::try_from(seconds).unwrap_or(0)
 }
 
+/// The digest of a certificate's public key, as a client record pins it.
+pub(super) fn key_digest(certificate: &CertificateDer<'_>) -> Option<broker_policy::Digest> {
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    Some(broker_policy::Digest::of(certificate.public_key().raw))
+}
+
 /// The subject of a certificate as RFC 2253 writes it, last part first, which is how Mosquitto names a
 /// client by it: `CN=pump,OU=field,O=Works`.
 ///

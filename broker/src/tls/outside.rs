@@ -143,6 +143,16 @@ impl OutsideCertificate {
         &self.authority.files.name
     }
 
+    /// Whether it certifies the key with this digest.
+    pub(crate) fn has_key(&self, key: &broker_policy::Digest) -> bool {
+        self.chain.first().and_then(super::identity::key_digest).as_ref() == Some(key)
+    }
+
+    /// Whether its source admits only own users with a pinned key.
+    pub(crate) fn is_pinned_only(&self) -> bool {
+        self.authority.files.source.pinned_only
+    }
+
     /// Verifies the certificate again if the source's files have changed.
     pub(crate) fn is_still_trusted(&mut self) -> bool {
         let trusted = self.authority.trusted.load_full();

@@ -149,7 +149,7 @@ fn accepted(username: Option<Arc<str>>, proof: AuthProof) -> Decision {
 }
 
 /// The user whom a client's name is, where it came in.
-fn user_of(realm: Option<&str>, name: Option<&Arc<str>>) -> Option<Arc<str>> {
+pub(super) fn user_of(realm: Option<&str>, name: Option<&Arc<str>>) -> Option<Arc<str>> {
     match realm {
         None => name.cloned(),
         Some(realm) => Some(user_in(realm, name.map(AsRef::as_ref))),

@@ -185,7 +185,12 @@ impl Worker {
         let proofs = self.proofs.borrow().get(usize::from(socket.listener.0)).copied();
         let Some(proofs) = proofs else { return };
         let (realm, logins) = (self.realm_of(socket.listener), &self.shared.logins);
-        if let Some(certificate) = socket.certificate.take().filter(|_| proofs.certificate)
+        let certificate = socket.certificate.take().filter(|_| proofs.certificate);
+        let certificate = match super::pinned::settle(realm, &mut request, certificate) {
+            Ok(certificate) => certificate,
+            Err(reason) => return self.refuse(connection, &request, reason),
+        };
+        if let Some(certificate) = certificate
             && is_for_certificate_source(realm, &request, &certificate.name)
         {
             request.username = Some(Arc::clone(&certificate.name));

@@ -4,9 +4,10 @@ use std::io::BufRead as _;
 use std::sync::Arc;
 
 use broker_config::{CertificateSource, ClientCertificates, RawListener, RawSource};
+use broker_policy::{Digest, Policy, Record};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
-    IsCa, KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
+    IsCa, KeyIdMethod, KeyPair, PublicKeyData as _, RevokedCertParams, date_time_ymd,
 };
 use rustls::ClientConfig;
 use rustls::pki_types::PrivateKeyDer;
@@ -14,7 +15,7 @@ use rustls::pki_types::PrivateKeyDer;
 use crate::support::broker::Broker;
 use crate::support::client::{Client, connect};
 use crate::support::eventually;
-use crate::{broker, end_of, explain, may_publish, source, until_outside_users};
+use crate::{broker, end_of, explain, may_publish, rights, source, until_outside_users};
 
 struct Factory {
     authority: CertifiedIssuer<'static, KeyPair>,
@@ -67,8 +68,11 @@ impl Factory {
     }
 
     fn device(&self, broker: &Broker, name: &str) -> Arc<ClientConfig> {
-        let key = KeyPair::generate().unwrap();
-        let chain = vec![named(name).signed_by(&key, &self.authority).unwrap().der().clone()];
+        self.device_with(broker, name, &KeyPair::generate().unwrap())
+    }
+
+    fn device_with(&self, broker: &Broker, name: &str, key: &KeyPair) -> Arc<ClientConfig> {
+        let chain = vec![named(name).signed_by(key, &self.authority).unwrap().der().clone()];
         let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
         Arc::new(broker.pki.trusting().with_client_auth_cert(chain, key).unwrap())
     }
@@ -160,4 +164,45 @@ fn a_listener_needs_no_ca_of_its_own() {
     });
     until_outside_users(&brokers[0]);
     assert!(show(&brokers[0], "secure", &factory.device(&brokers[0], "d-1")).is_ok());
+}
+
+#[test]
+fn a_ca_that_serves_others_too_admits_only_the_keys_that_own_users_pin() {
+    let factory = Factory::new();
+    factory.publish(&[]);
+    let mut source = factory.source();
+    source.certificates.as_mut().unwrap().pinned_only = true;
+    let broker = broker([source]);
+    let (key, next) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let pin = |before: &Policy, key: &KeyPair| {
+        let mut valve = before.client("pump").unwrap().clone();
+        valve.username = "valve".into();
+        valve.certificates_since = Some(std::num::NonZeroU32::MAX);
+        valve.pinned_key = Some(Digest::of(&key.subject_public_key_info()).into());
+        let others = rights(&["pump"]);
+        let others = others.records().records().map(|record| (**record).clone());
+        let wanted = Policy::from_records(others.chain([Record::Client(valve.clone())])).unwrap();
+        let change = before.change(vec![Record::Client(valve)], Vec::new()).unwrap();
+        let body = serde_json::to_string(&change).unwrap();
+        assert_eq!(broker.call("POST", broker_admin_api::path::POLICY_CHANGES, &body).0, 200);
+        broker.until_enforced(&wanted.revision().to_string());
+        wanted
+    };
+    let first = pin(&rights(&["pump"]), &key);
+    let valve = factory.device_with(&broker, "valve", &key);
+    for is_resumed in [false, true] {
+        let mut client = show(&broker, "secure", &valve).unwrap();
+        assert_eq!(client.is_resumed(), is_resumed);
+        assert!(may_publish(&mut client, "anywhere"), "it has the own user's rights");
+    }
+    for (name, key) in [("valve", &next), ("pump", &key), ("stranger", &key)] {
+        let device = factory.device_with(&broker, name, key);
+        assert_eq!(show(&broker, "secure", &device).err(), Some(Some(0x86)), "{name}");
+    }
+    assert!(show(&broker, "secure", &broker.pki.device_named("pump")).is_ok());
+
+    let connected = show(&broker, "secure", &valve).unwrap();
+    pin(&first, &next);
+    assert_eq!(end_of(connected), 0x87);
+    assert_eq!(show(&broker, "secure", &valve).err(), Some(Some(0x86)));
 }

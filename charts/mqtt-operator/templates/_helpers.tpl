@@ -93,6 +93,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 - apiGroups: [monitoring.coreos.com]
   resources: [podmonitors, prometheusrules]
   verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [cert-manager.io] # only for clusters with an issuerRef
+  resources: [certificates]
+  verbs: [get, list, create, patch, delete]
+- apiGroups: [cert-manager.io] # only for users with an issuerRef
+  resources: [certificaterequests]
+  verbs: [get, create, delete]
+- apiGroups: [cert-manager.io] # to say why a certificate is not issued
+  resources: [issuers, clusterissuers]
+  verbs: [get]
 - apiGroups: [rbac.authorization.k8s.io] # what brokers may read, with spec.discovery: kubernetes
   resources: [roles, rolebindings]
   verbs: [get, list, watch, create, patch, delete]

@@ -1,6 +1,7 @@
 //! The scenarios on a kind cluster that `e2e/kind.sh` made: each is a promise to a user, and each leaves the cluster as it found it.
 
 mod backup;
+mod cert_manager;
 mod cluster;
 mod diagnostics;
 mod discovery;
@@ -95,6 +96,11 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     r.scenario(name, minutes(5), discovery::by_endpoint_slices(v.from)).await;
     let name = "sources of identity and dynamic security";
     r.scenario(name, minutes(5), sources::outlive_their_secret(v.from)).await;
+    // It needs add-ons that the others don't, so it runs only by name.
+    if args.only.contains("cert-manager") {
+        let name = "cert-manager issues the ca, a chain by acme and users' certificates";
+        r.scenario(name, minutes(20), cert_manager::issues_everything(v.from)).await;
+    }
     r.scenario("an import from mosquitto", minutes(5), import::from_mosquitto()).await;
     r.scenario("backup and restore drill", minutes(8), backup::drill(v.from)).await;
     let name = "scaled from 3 to 5 and back under traffic";

@@ -52,3 +52,36 @@ pub struct IssuerRef {
     #[schemars(schema_with = "bounded::<253>")]
     pub group: Option<String>,
 }
+
+impl IssuerRef {
+    /// The API group of cert-manager's own issuers.
+    pub const GROUP: &'static str = "cert-manager.io";
+
+    /// The kind, with its default.
+    #[must_use]
+    pub fn kind(&self) -> &str {
+        self.kind.as_deref().filter(|kind| !kind.is_empty()).unwrap_or("Issuer")
+    }
+
+    /// The API group, with its default.
+    #[must_use]
+    pub fn group(&self) -> &str {
+        self.group.as_deref().filter(|group| !group.is_empty()).unwrap_or(Self::GROUP)
+    }
+
+    /// Whether both name one issuer.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        (&self.name, self.kind(), self.group()) == (&other.name, other.kind(), other.group())
+    }
+}
+
+/// As in `ClusterIssuer "company"`. The group is named unless it is cert-manager's.
+impl std::fmt::Display for IssuerRef {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.group() {
+            Self::GROUP => write!(f, "{} {:?}", self.kind(), self.name),
+            group => write!(f, "{}.{group} {:?}", self.kind(), self.name),
+        }
+    }
+}

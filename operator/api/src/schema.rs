@@ -197,6 +197,13 @@ pub(crate) fn ca_ids(generator: &mut SchemaGenerator) -> Schema {
     list(ca_id(generator), 64)
 }
 
+/// The names that clients ask for in a TLS handshake. An address is never sent there.
+pub(crate) fn server_names(_: &mut SchemaGenerator) -> Schema {
+    let rule = r"self.matches('^(\\*\\.)?([A-Za-z0-9][A-Za-z0-9-]*\\.)*[A-Za-z]([A-Za-z0-9-]*[A-Za-z0-9])?$')";
+    let message = "must be a DNS name, with or without a leading *.: clients send no IP address as a server name";
+    list(string(1, 253, &[(rule, message)]), 16)
+}
+
 /// A name of an MQTT user.
 pub(crate) fn username(_: &mut SchemaGenerator) -> Schema {
     string(

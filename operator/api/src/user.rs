@@ -5,7 +5,7 @@ use kube::{CustomResource, ResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::reference::{ClusterRef, SecretKeyRef};
+use crate::reference::{ClusterRef, IssuerRef, SecretKeyRef};
 use crate::schema;
 
 /// An identity of MQTT clients.
@@ -87,6 +87,16 @@ impl MqttUser {
         self.spec.username.clone().unwrap_or_else(|| self.name_any())
     }
 
+    /// The entry of a Secret that its credentials are made from: a password, a hash or a signing request.
+    #[must_use]
+    pub fn given_secret(&self) -> Option<&SecretKeyRef> {
+        let Authentication { password, x509 } = &self.spec.authentication;
+        match x509 {
+            Some(x509) => x509.csr_secret_ref.as_ref(),
+            None => password.as_ref()?.given(),
+        }
+    }
+
     /// The Secret that holds what its clients need.
     #[must_use]
     pub fn secret_name(&self) -> String {
@@ -161,15 +171,20 @@ pub struct X509Authentication {
     /// How long the certificate lives; it is renewed after two thirds.
     #[schemars(schema_with = "schema::lifetime")]
     pub lifetime: String,
-    /// Where a certificate signing request stands; the key's default is `tls.csr`. Not supported
-    /// yet: the user says CredentialsMissing.
+    /// Where a certificate signing request stands; the key's default is `tls.csr`. The device
+    /// keeps its private key, and the user's Secret holds none. The Secret with the request needs the
+    /// label `mqtt.dunlin.io/watch=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub csr_secret_ref: Option<SecretKeyRef>,
+    /// The cert-manager issuer that signs the certificate; default: the cluster's own CA. The cluster
+    /// must offer it in `spec.authentication[].certificates.issuerRef`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub issuer_ref: Option<IssuerRef>,
 }
 
 impl Default for X509Authentication {
     fn default() -> Self {
-        Self { lifetime: "2160h".into(), csr_secret_ref: None }
+        Self { lifetime: "2160h".into(), csr_secret_ref: None, issuer_ref: None }
     }
 }
 

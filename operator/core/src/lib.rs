@@ -8,6 +8,7 @@ pub mod access;
 pub mod acl_status;
 pub mod backup;
 pub mod capacity;
+pub mod cert_manager;
 pub mod cluster;
 pub mod condition;
 pub mod diagnosis;

@@ -124,7 +124,7 @@ pub fn ensure_leaf(
     Ok(Ensured::Issued { value, reason })
 }
 
-fn check(wanted: &LeafRequest) -> Result<(), PkiError> {
+pub(crate) fn check(wanted: &LeafRequest) -> Result<(), PkiError> {
     if wanted.common_name.is_empty() {
         return Err(PkiError::EmptyCommonName);
     }
@@ -164,7 +164,7 @@ fn stored(
 }
 
 /// What of the wanted names and lifetime the stored leaf does not have, in words.
-fn difference(facts: &CertificateFacts, wanted: &LeafRequest) -> Option<String> {
+pub(crate) fn difference(facts: &CertificateFacts, wanted: &LeafRequest) -> Option<String> {
     if facts.common_name != wanted.common_name {
         return Some(format!(
             "the common name is now {:?}, it was {:?}",
@@ -219,7 +219,7 @@ fn with_current_chain(
 }
 
 /// The first PEM block of a text, with its closing line.
-fn first_block(pem: &str) -> String {
+pub(crate) fn first_block(pem: &str) -> String {
     const END: &str = "-----END CERTIFICATE-----";
     match pem.find(END) {
         Some(at) => format!("{}{END}\n", &pem[..at]),

@@ -48,12 +48,18 @@ pub enum Error {
     },
     /// The authority that was brought along is gone.
     #[error(
-        "the Secret {secret} of tls.authority.secretName is not there: create it again; until then \
-         the CAs in force stay"
+        "the Secret {secret} of tls.authority is not there: create it again, unless cert-manager does; \
+         until then the CAs in force stay"
     )]
     AuthorityMissing {
         /// The Secret.
         secret: String,
+    },
+    /// A certificate of another CA is not renewed, or its new version can't be used.
+    #[error("{problem}")]
+    OutsideCertificate {
+        /// Which one, why, and what to do.
+        problem: String,
     },
     /// The brokers' configuration can't be rendered, although validation passed.
     #[error("configuration of {cluster}: {problem}")]
@@ -94,7 +100,7 @@ impl Error {
         match self {
             Self::Kubernetes { .. } => "KubernetesError",
             Self::NameTaken { .. } => "NameTaken",
-            Self::Certificate { .. } => "CertificateError",
+            Self::Certificate { .. } | Self::OutsideCertificate { .. } => "CertificateError",
             Self::AuthorityMissing { .. } => "SecretMissing",
             Self::Configuration { .. } => "InvalidConfiguration",
             Self::NoNamespace { .. } => "NoNamespace",

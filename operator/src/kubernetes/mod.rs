@@ -4,6 +4,7 @@ mod apply;
 mod backoff;
 pub(crate) mod backup;
 mod cache;
+mod cert_manager;
 mod cluster;
 mod connect;
 mod dirty;

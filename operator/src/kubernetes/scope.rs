@@ -143,6 +143,8 @@ pub(crate) struct Scope {
     pub backoff: Backoff,
     /// Objects that applying does not change.
     pub unchangeable: Unchangeable,
+    /// What cert-manager was asked for.
+    pub orders: super::cluster::orders::Orders,
     /// Writes statuses.
     pub status_writer: super::StatusWriter,
     counters_written: Mutex<HashMap<ClusterKey, Instant>>,
@@ -173,6 +175,7 @@ impl Scope {
             rights,
             backoff: Backoff::default(),
             unchangeable: Unchangeable::default(),
+            orders: Default::default(),
             status_writer: super::StatusWriter::default(),
             counters_written: Mutex::default(),
         }
@@ -191,6 +194,7 @@ impl Scope {
     pub(super) fn forget(&self, key: &ClusterKey) {
         self.brokers.forget(key);
         self.settings.fleet.forget(key);
+        self.orders.forget(key);
         self.backoff.succeeded(&key.to_string());
         self.counters_written.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
     }

@@ -12,6 +12,7 @@ mod integrations;
 mod lifecycle;
 mod manifests;
 mod migration;
+mod outside_certificates;
 mod outside_users;
 mod rollout;
 mod rotation;

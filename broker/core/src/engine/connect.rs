@@ -269,7 +269,10 @@ pub(super) fn recheck(
         (AuthProof::Exchange, now) => {
             now.is_some() && before.map(|before| &before.scram) == now.map(|now| &now.scram)
         }
-        (AuthProof::Certificate, Some(now)) => now.certificate,
+        (AuthProof::Certificate, Some(now)) => {
+            let pinned = before.and_then(|before| before.pinned_key.as_ref());
+            now.certificate && pinned.is_none_or(|key| now.pinned_key.as_ref() == Some(key))
+        }
         // A guest or an outside user, whom the policy admits.
         (AuthProof::Certificate | AuthProof::Source | AuthProof::None, _) => true,
     };

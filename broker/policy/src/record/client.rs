@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::group::{RoleAssignment, normalise_assignments};
 use super::{PRIORITY_UNSET, clamp_priority};
+use crate::Digest;
 use crate::password::PasswordHash;
 use crate::scram::ScramCredential;
 
@@ -41,6 +42,10 @@ pub struct Client {
     /// 32 bits last until 2106 and make no record larger.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates_since: Option<NonZeroU32>,
+    /// SHA-256 of a public key (SubjectPublicKeyInfo). A certificate of a source of identity is accepted as this user if
+    /// it names the user and holds this key. Left out where there is none, as an older broker doesn't know it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pinned_key: Option<Box<Digest>>,
     /// The client identifiers it may take; empty: any.
     #[serde(default)]
     pub client_ids: Vec<ClientIdPattern>,

@@ -17,6 +17,10 @@ pub struct Tls {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::subject_alt_names")]
     pub subject_alt_names: Vec<String>,
+    /// Further certificate chains, which brokers show to clients that ask for their server names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    pub server_certificates: Vec<super::ServerCertificate>,
     /// How long a certificate lives; it is renewed after two thirds.
     #[schemars(schema_with = "schema::lifetime")]
     pub leaf_lifetime: String,
@@ -27,6 +31,7 @@ impl Default for Tls {
         Self {
             authority: Authority::default(),
             subject_alt_names: Vec::new(),
+            server_certificates: Vec::new(),
             leaf_lifetime: "2160h".into(),
         }
     }
@@ -49,8 +54,8 @@ pub struct Authority {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::name")]
     pub secret_name: Option<String>,
-    /// An issuer of certificates outside the operator. Not supported yet: the cluster says
-    /// NotSupported and is not acted upon.
+    /// A cert-manager issuer that signs an intermediate CA for this cluster. An ACME issuer can't:
+    /// name it in `serverCertificates`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
 }

@@ -56,6 +56,12 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: a, port: 8443}]}}
 - says: "nodePort needs service.type NodePort"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: a, port: 8883, service: {nodePort: 30883}}]}}
+- says: "exactly one of secretRef and issuerRef"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {serverCertificates: [{serverNames: [a.example]}]}}}
+- says: "issuerRef needs serverNames"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {serverCertificates: [{issuerRef: {name: b}}]}}}
+- says: "clients send no IP address as a server name"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {serverCertificates: [{secretRef: {name: b}, serverNames: [10.0.0.1]}]}}}
 - says: "secretName or issuerRef, not both"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {authority: {secretName: a, issuerRef: {name: b}}}}}
 - says: "must be a duration from 1h to 87600h"

@@ -30,6 +30,14 @@ pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
         if !is_asked && source.certificates.is_none() {
             note("no listener asks this source: allow password on one of its listeners".into());
         }
+        if let Some(spec) = source.certificates.as_ref().filter(|spec| spec.issuer_ref.is_some())
+            && (spec.username_from != api::UsernameFrom::CommonName
+                || groups(source).next().is_some())
+        {
+            note(
+                "with issuerRef it admits only MqttUsers: leave groups and usernameFrom out".into(),
+            );
+        }
         if let Some(group) = groups(source).find(|group| group.starts_with('$')) {
             note(format!("groups that start with $ are reserved: rename {group:?}"));
         }
@@ -268,5 +276,6 @@ fn certificates(
             api::UsernameFrom::CommonName => config::CertificateUsername::CommonName,
             api::UsernameFrom::Subject => config::CertificateUsername::Subject,
         },
+        pinned_only: spec.issuer_ref.is_some(),
     }
 }

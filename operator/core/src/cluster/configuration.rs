@@ -196,6 +196,10 @@ fn raw_tls(cluster: &ValidatedCluster, placement: &Placement) -> RawTls {
         peer_ca: Some(placement.peer_tls_dir.join("ca.crt")),
         admin_ca: Some(placement.trust_dir.join("admin-ca.crt")),
         client_ca: asks_for_certificates.then(|| placement.trust_dir.join("client-ca.crt")),
+        named_certificates: super::server_certificates::named(
+            cluster,
+            &mut SecretFiles::within(&placement.copies_dir),
+        ),
         ..RawTls::default()
     }
 }

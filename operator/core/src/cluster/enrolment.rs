@@ -7,7 +7,7 @@ use broker_config as config;
 use operator_api::cluster::{AuthenticationMethod, Enrolment, Listener};
 
 use super::authentication::{CERTIFICATE, seconds};
-use super::configuration::{self, Placement};
+use super::configuration::Placement;
 use super::secret_files::{Content, SecretFiles};
 use super::{ClusterNames, Problem, ProblemReason, ValidatedCluster};
 use crate::policy::check_outside_group;
@@ -50,19 +50,9 @@ impl ValidatedCluster {
     /// Removes `spec.enrolment` while the brokers are too old for it.
     pub(super) fn hold_back_enrolment(&mut self, history: &History) -> Option<Problem> {
         self.enrolment.as_ref()?;
-        let is_low = |level: &u32| *level < ENROLMENT_LEVEL;
-        let cap = configuration::effective(self).and_then(|all| all.cluster?.feature_level_max);
-        let cap = cap.filter(|_| is_low(&history.level()));
-        let (level, advice) = match cap.map(u32::from).filter(is_low) {
-            Some(cap) => (cap, "remove brokerConfig.cluster.feature_level_max"),
-            None => (history.proven_level().filter(is_low)?, "upgrade all brokers"),
-        };
+        let problem = self.too_old(history, ENROLMENT_LEVEL, &["spec.enrolment"])?;
         self.enrolment = None;
-        let message = format!(
-            "the brokers have feature level {level}, and need {ENROLMENT_LEVEL} for \
-             spec.enrolment: {advice}. The rest of the spec is in force"
-        );
-        Some(Problem::new(ProblemReason::BrokersTooOld, message))
+        Some(problem)
     }
 }
 

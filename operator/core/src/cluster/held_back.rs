@@ -10,7 +10,8 @@ impl ValidatedCluster {
     /// The rest of the spec stays, so one edit can upgrade the brokers and add such a field.
     pub fn hold_back(&mut self, history: &History) -> Option<Problem> {
         let enrolment = self.hold_back_enrolment(history);
-        self.hold_back_level_4(history).or(enrolment)
+        let certificates = self.hold_back_certificates(history);
+        self.hold_back_level_4(history).or(enrolment).or(certificates)
     }
 
     fn hold_back_level_4(&mut self, history: &History) -> Option<Problem> {
@@ -23,7 +24,16 @@ impl ValidatedCluster {
         if used.is_empty() {
             return None;
         }
-        let is_low = |level: &u32| *level < OWNED_RECORDS_LEVEL;
+        let problem = self.too_old(history, OWNED_RECORDS_LEVEL, &used)?;
+        self.authentication.clear();
+        self.policy.dynamic_security_api = false;
+        self.metrics_token = None;
+        Some(problem)
+    }
+
+    /// The problem of the `used` fields if the brokers lack the feature level that they need.
+    pub(super) fn too_old(&self, history: &History, needed: u32, used: &[&str]) -> Option<Problem> {
+        let is_low = |level: &u32| *level < needed;
         let cap = configuration::effective(self).and_then(|all| all.cluster?.feature_level_max);
         // A cap doesn't lower a level that the cluster has reached.
         let cap = cap.filter(|_| is_low(&history.level()));
@@ -31,11 +41,8 @@ impl ValidatedCluster {
             Some(cap) => (cap, "remove brokerConfig.cluster.feature_level_max"),
             None => (history.proven_level().filter(is_low)?, "upgrade all brokers"),
         };
-        self.authentication.clear();
-        self.policy.dynamic_security_api = false;
-        self.metrics_token = None;
         let message = format!(
-            "the brokers have feature level {level}, and need {OWNED_RECORDS_LEVEL} for {}: \
+            "the brokers have feature level {level}, and need {needed} for {}: \
              {advice}. The rest of the spec is in force",
             used.join(" and ")
         );

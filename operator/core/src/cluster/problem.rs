@@ -7,6 +7,12 @@ pub enum ProblemReason {
     SecretMissing,
     /// A Secret lacks an entry that the spec needs.
     SecretIncomplete,
+    /// A Secret holds a certificate that brokers can't show.
+    CertificateUnusable,
+    /// cert-manager can't issue a certificate.
+    CertificateNotIssued,
+    /// cert-manager has not issued a certificate yet.
+    CertificatePending,
     /// Some fields wait for an upgrade of the brokers.
     BrokersTooOld,
     /// The spec asks for what this version doesn't do yet.
@@ -32,6 +38,9 @@ impl ProblemReason {
         match self {
             Self::SecretMissing => "SecretMissing",
             Self::SecretIncomplete => "SecretIncomplete",
+            Self::CertificateUnusable => "CertificateUnusable",
+            Self::CertificateNotIssued => "CertificateNotIssued",
+            Self::CertificatePending => "CertificatePending",
             Self::BrokersTooOld => "BrokersTooOld",
             Self::NotSupported => "NotSupported",
             Self::InvalidPodTemplate => "InvalidPodTemplate",

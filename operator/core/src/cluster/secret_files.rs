@@ -27,6 +27,8 @@ pub(crate) enum Content {
     Tokens,
     /// Earlier enrolment CAs, if there are any. The copy begins with the present one.
     EnrolmentCas,
+    /// What the platform checks itself, before it offers the Secret for a copy.
+    Checked,
 }
 
 /// One entry of a user's Secret.
@@ -124,6 +126,7 @@ impl SecretFiles {
         authentication::sources(cluster, &mut files);
         authentication::control(cluster, &mut files);
         enrolment::note_files(cluster, &mut files);
+        super::server_certificates::named(cluster, &mut files);
         files
     }
 
@@ -154,6 +157,7 @@ impl SecretFiles {
     pub fn check(&self, secret: impl Fn(&str) -> Option<SecretData>) -> Result<(), Vec<Problem>> {
         let given =
             self.entries.iter().filter(|e| Some(&e.secret) != self.made_by_operator.as_ref());
+        let given = given.filter(|entry| entry.content != Content::Checked);
         let read = given.map(|entry| entry.read(secret(&entry.secret).as_ref()));
         let mut problems: Vec<Problem> = read.filter_map(Result::err).collect();
         problems.sort();

@@ -15,7 +15,9 @@ use operator_api::{MqttCluster, SecretKeyRef, measure};
 use super::build::pod_template::check_overlay;
 use super::configuration::{self, Placement};
 use super::names::ClusterNames;
+use super::server_certificates::{self, ServerChain};
 use super::{Problem, ProblemReason, authentication};
+use crate::cert_manager::cluster::{AUTHORITY_FIELD, pending};
 use crate::policy::Editor;
 use crate::rollout::ValidatedRollout;
 
@@ -28,7 +30,7 @@ pub struct ClusterFacts {
     pub operator_namespace: String,
     /// The DNS domain of the Kubernetes cluster, such as `cluster.local`; empty for none.
     pub cluster_domain: String,
-    /// Whether the Secret that `tls.authority.secretName` names is there.
+    /// Whether the Secret of `tls.authority.secretName` or `issuerRef` is there.
     pub has_authority_secret: bool,
 }
 
@@ -77,10 +79,12 @@ pub struct ValidatedCluster {
     pub enrolment: Option<operator_api::cluster::Enrolment>,
     /// The token that Prometheus shows; `None` if the metrics are open.
     pub metrics_token: Option<SecretKeyRef>,
-    /// A CA that was brought along: the Secret with it.
+    /// A CA that was brought along or ordered from cert-manager: the Secret with it.
     pub authority_secret: Option<String>,
     /// Which CAs shall be replaced, and what the user says of them.
     pub rotation: operator_api::cluster::Rotation,
+    /// The chains that brokers show by server name.
+    pub server_chains: Vec<ServerChain>,
     /// DNS names and addresses of the server certificate, sorted.
     pub server_names: Vec<String>,
     /// How long a leaf certificate lives.
@@ -169,11 +173,10 @@ pub fn validate(
     let mut problems = Vec::new();
     let spec = &cluster.spec;
     let authority = &spec.tls.authority;
-    if authority.issuer_ref.is_some() {
-        problems.push(Problem::new(
-            ProblemReason::NotSupported,
-            "tls.authority.issuerRef is not supported yet: leave it out, or use secretName",
-        ));
+    if let Some(secret) = server_certificates::ordered_authority(cluster, facts)
+        && !facts.has_authority_secret
+    {
+        problems.push(pending(AUTHORITY_FIELD, &secret));
     }
     if let Some(secret) = &authority.secret_name
         && !facts.has_authority_secret
@@ -237,8 +240,10 @@ fn typed(
         authentication: spec.authentication.clone(),
         enrolment: spec.enrolment.clone(),
         metrics_token: spec.monitoring.token_secret_ref.clone(),
-        authority_secret: spec.tls.authority.secret_name.clone(),
+        authority_secret: server_certificates::ordered_authority(cluster, facts)
+            .or_else(|| spec.tls.authority.secret_name.clone()),
         rotation: spec.tls.authority.rotation.clone(),
+        server_chains: server_certificates::chains(cluster, facts),
         server_names: server_names(cluster, &names, &namespace, facts),
         leaf_lifetime: read.duration("tls.leafLifetime", &spec.tls.leaf_lifetime),
         durability: spec.effective_durability(),

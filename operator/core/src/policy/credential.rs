@@ -36,6 +36,7 @@ impl UserCredential {
         let first = match self {
             Self::Certificate => None,
             Self::CertificateSince(first) => Some(first),
+            Self::Pinned(key, own) => return Self::Pinned(key, own.since_creation_of(user).into()),
             other => return other,
         };
         let created = user.metadata.creation_timestamp.as_ref().map(|time| time.0.as_second());
@@ -48,7 +49,11 @@ impl UserCredential {
     /// The same with all certificates of the name.
     #[must_use]
     pub fn undated(self) -> Self {
-        if matches!(self, Self::CertificateSince(_)) { Self::Certificate } else { self }
+        match self {
+            Self::CertificateSince(_) => Self::Certificate,
+            Self::Pinned(key, own) => Self::Pinned(key, own.undated().into()),
+            other => other,
+        }
     }
 }
 

@@ -120,6 +120,9 @@ pub enum UserCredential {
     /// The same, but for certificates that are valid from before this, in Unix seconds: those were issued to another user
     /// of the name.
     CertificateSince(NonZeroU32),
+    /// A certificate of an outside CA for the key with this digest. The second part says which certificates of the
+    /// cluster's own CA still count.
+    Pinned(broker_policy::Digest, Box<Self>),
     /// Not issued yet, or not found: the user has a record, but can't connect.
     Missing,
 }

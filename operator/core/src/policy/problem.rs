@@ -51,6 +51,12 @@ pub enum ProblemReason {
     InvalidQuota,
     /// The credential is not there yet.
     CredentialsMissing,
+    /// The cluster does not offer the user's issuer.
+    IssuerNotOffered,
+    /// cert-manager can't issue the user's certificate.
+    CertificateNotIssued,
+    /// cert-manager has not issued it yet.
+    CertificatePending,
     /// A subject names nobody, or more than one thing.
     InvalidSubject,
     /// A rule makes no sense.
@@ -85,6 +91,9 @@ impl ProblemReason {
             Self::InvalidGroup => "InvalidGroup",
             Self::InvalidQuota => "InvalidQuota",
             Self::CredentialsMissing => "CredentialsMissing",
+            Self::IssuerNotOffered => "IssuerNotOffered",
+            Self::CertificateNotIssued => "CertificateNotIssued",
+            Self::CertificatePending => "CertificatePending",
             Self::InvalidSubject => "InvalidSubject",
             Self::InvalidRule => "InvalidRule",
             Self::InvalidTopic => "InvalidTopic",

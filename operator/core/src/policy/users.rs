@@ -120,6 +120,13 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
             client.certificate = true;
             client.certificates_since = Some(*since);
         }
+        UserCredential::Pinned(key, own) => {
+            client.certificate = true;
+            client.pinned_key = Some(Box::new(*key));
+            if let UserCredential::CertificateSince(since) = **own {
+                client.certificates_since = Some(since);
+            }
+        }
         UserCredential::Missing => problems.push(Problem::new(
             ProblemReason::CredentialsMissing,
             "the user has no credential yet, so no client can connect as it",

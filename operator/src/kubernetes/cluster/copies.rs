@@ -1,20 +1,22 @@
 //! Copies the entries that brokers read from users' Secrets into a Secret of the cluster. IO.
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttCluster;
 use operator_core::cluster::names::REPLICAS_MAX;
-use operator_core::cluster::{SecretFiles, ValidatedCluster};
+use operator_core::cluster::{Problem, SecretFiles, ValidatedCluster};
 use operator_core::user::SecretData;
 use serde_json::json;
 
 use super::super::apply::{delete, ensure_controlled_by};
 use super::super::error::Error;
 use super::super::scope::{ClusterKey, Scope};
-use super::certificates::{existing, store};
+use super::certificates::{data_of, existing, store};
 use super::dereference::given_secret;
+use crate::server_chains::ServerChains;
 
 /// The annotation of a pod with the version of the integrations' copies.
 const COPIES_ANNOTATION: &str = "mqtt.dunlin.io/integration-copies";
@@ -30,13 +32,41 @@ pub(super) async fn ensure(
     let (files, own) = (SecretFiles::of(cluster), cluster.own_enrolment_ca());
     let secret = |name: &str| match own.as_deref() == Some(name) {
         true => enrolment_ca.cloned(),
-        false => given_secret(scope, key, name),
+        false => chains(scope, key, cluster).usable(name),
     };
     let copy = |before| files.copy(object, before, secret);
     update(scope, key, cluster, cluster.names.copies_secret(), files.is_empty(), copy).await
 }
 
-/// The same for the copies of sinks and bridges.
+/// Checks that brokers would have every chain of `tls.serverCertificates`.
+pub(super) fn check_chains(
+    scope: &Scope,
+    key: &ClusterKey,
+    cluster: &ValidatedCluster,
+) -> Result<(), Vec<Problem>> {
+    chains(scope, key, cluster).check(|| {
+        let at = ObjectRef::new(&cluster.names.copies_secret()).within(&key.namespace);
+        let own = scope.caches.own_secrets.get(&at);
+        let own = own.filter(|secret| ensure_controlled_by(&**secret, &cluster.uid).is_ok());
+        own.map(|own| data_of(&own)).unwrap_or_default()
+    })
+}
+
+/// Why the copies of those chains are not brought up to date.
+pub(super) fn problems(scope: &Scope, key: &ClusterKey, cluster: &ValidatedCluster) -> Vec<String> {
+    chains(scope, key, cluster).problems()
+}
+
+fn chains<'a>(
+    scope: &'a Scope,
+    key: &'a ClusterKey,
+    cluster: &'a ValidatedCluster,
+) -> ServerChains<'a, impl Fn(&str) -> Option<SecretData>> {
+    let secret = move |name: &str| given_secret(scope, key, name);
+    ServerChains { cluster, secret, now: Timestamp::now() }
+}
+
+/// Brings the copies of sinks and bridges up to date.
 pub(super) async fn ensure_for_integrations(
     scope: &Scope,
     key: &ClusterKey,

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttCluster;
+use operator_core::cert_manager::cluster::given_authority_secret;
 use operator_core::cluster::volumes::brokers_of;
 use operator_core::cluster::{ClusterFacts, ValidatedCluster};
 use operator_core::membership::brokers_now;
@@ -16,13 +17,13 @@ use super::{data_of, volumes};
 /// What the operator knows beside the spec.
 pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) -> ClusterFacts {
     let namespace = cluster.namespace().unwrap_or_default();
-    let secret = cluster.spec.tls.authority.secret_name.as_ref();
+    let secret = given_authority_secret(cluster);
     ClusterFacts {
         cluster_id,
         operator_namespace: scope.settings.operator_namespace.clone(),
         cluster_domain: scope.settings.cluster_domain.clone(),
         has_authority_secret: secret.is_some_and(|name| {
-            scope.caches.given_secrets.get(&ObjectRef::new(name).within(&namespace)).is_some()
+            scope.caches.given_secrets.get(&ObjectRef::new(&name).within(&namespace)).is_some()
         }),
     }
 }

@@ -31,6 +31,7 @@ mod identity;
 mod in_force;
 mod kept_authority;
 pub(super) mod observe;
+pub(super) mod orders;
 mod plan;
 mod report;
 mod rotation;
@@ -86,13 +87,13 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
         return identity::issue(scope, &key, cluster).await;
     };
     let now = Timestamp::now();
-    let in_force = match in_force::find(scope, &key, cluster, cluster_id) {
-        Ok(in_force) => in_force,
+    let (in_force, alarms) = match orders::find_in_force(scope, &key, cluster, cluster_id).await {
+        Ok(found) => found,
         Err(problems) => {
             let after = refused::invalid(cluster, &problems, now);
             report::write(scope, cluster, &before, &after).await?;
             scope.backoff.succeeded(&key.to_string());
-            return Ok(Action::requeue(INVALID));
+            return Ok(Action::requeue(orders::pause(&problems).unwrap_or(INVALID)));
         }
     };
     let founding = Founding::advance(scope, cluster, &in_force.cluster).await?;
@@ -101,6 +102,7 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
         return Ok(Action::requeue(BUSY));
     }
     let mut certificates = certificates::ensure(scope, &key, &in_force.cluster, now).await;
+    certificates.problems.extend(alarms);
     let prepared = match scope.brokers.prepare(&key, &in_force.cluster, &certificates) {
         Ok(prepared) => prepared,
         Err(problem) => {

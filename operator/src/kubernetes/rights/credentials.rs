@@ -13,6 +13,8 @@ use operator_api::MqttUser;
 use operator_api::cluster::AuthenticationMethod;
 use operator_api::user::CertificateReport;
 use operator_core::backup::Handover;
+use operator_core::cert_manager::user::offer;
+use operator_core::cluster::ValidatedCluster;
 use operator_core::policy::{Problem, UserCredential};
 use operator_core::user::batch::next_batch;
 use operator_core::user::credentials::uri;
@@ -22,6 +24,7 @@ use super::super::cluster::brokers::Prepared;
 use super::super::cluster::data_of;
 use super::super::scope::Scope;
 use super::finalizer::has_finalizer;
+use super::order::issuer_of;
 use crate::user_credentials::kept;
 
 /// How long the cache may be behind what was written.
@@ -55,6 +58,8 @@ pub(super) struct Inputs {
     /// The version of the user's own Secret.
     pub(super) own: Option<String>,
     given: Option<String>,
+    /// Whether the cluster offers the issuer that the user names.
+    is_offered: bool,
     pub(super) uri: Arc<str>,
     root: Arc<str>,
     /// The archive that they are restored from.
@@ -81,6 +86,7 @@ pub(super) struct Due {
 
 /// What the credentials of all users of a cluster depend on.
 struct Common {
+    cluster: Arc<ValidatedCluster>,
     archive: Option<Arc<str>>,
     root: Arc<str>,
     /// Where clients with a password connect.
@@ -117,6 +123,7 @@ impl AllCredentials {
                 asked: 0,
                 own: None,
                 given: None,
+                is_offered: false,
                 uri: Arc::clone(&none),
                 root: Arc::clone(&none),
                 archive: None,
@@ -155,6 +162,7 @@ impl AllCredentials {
         let names: HashSet<&str> = users.iter().map(|user| name(user)).collect();
         self.0.retain(|name, _| names.contains(name.as_str()));
         let common = Common {
+            cluster: Arc::clone(&prepared.cluster),
             archive: handover.map(|handover| handover.archive.as_str().into()),
             root: prepared.authority.mark_for_users().into(),
             password_uri: uri(&prepared.cluster, AuthenticationMethod::Password).into(),
@@ -226,8 +234,7 @@ pub(crate) fn own_secret(user: &MqttUser) -> ObjectRef<Secret> {
 
 fn inputs(scope: &Scope, common: &Common, user: &MqttUser) -> Inputs {
     let version = |secret: Arc<Secret>| secret.resource_version();
-    let password = user.spec.authentication.password.as_ref();
-    let given = password.and_then(|password| password.given()).and_then(|given| {
+    let given = user.given_secret().and_then(|given| {
         let namespace = user.namespace().unwrap_or_default();
         scope.caches.given_secrets.get(&ObjectRef::new(&given.name).within(&namespace))
     });
@@ -236,6 +243,7 @@ fn inputs(scope: &Scope, common: &Common, user: &MqttUser) -> Inputs {
         asked: asked(user),
         own: scope.caches.own_secrets.version(&own_secret(user)),
         given: given.and_then(version),
+        is_offered: issuer_of(user).is_some_and(|issuer| offer(&common.cluster, issuer).is_ok()),
         uri: match user.spec.authentication.x509 {
             Some(_) => Arc::clone(&common.x509_uri),
             None => Arc::clone(&common.password_uri),

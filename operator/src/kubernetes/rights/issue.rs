@@ -25,7 +25,10 @@ use super::super::error::{Error, kubernetes};
 use super::super::scope::Scope;
 use super::credentials::{Credentials, Due, own_secret};
 use super::finalizer;
-use crate::user_credentials::{IssueRequest, issue_certificate, issue_password, kept, missing};
+use super::order::{Ordering, issuer_of, wake_at};
+use crate::user_credentials::{
+    IssueRequest, Issued, given_key, issue_certificate, issue_password, kept, missing, unchanged,
+};
 
 /// How many users are worked on at the same time.
 const USERS_AT_ONCE: usize = 32;
@@ -44,7 +47,8 @@ pub(super) async fn issue_all(
     batch: Vec<Due>,
 ) -> Vec<(String, Credentials)> {
     let (scope, prepared) = (&*scope, &prepared);
-    futures::stream::iter(batch)
+    let has_orders = batch.iter().any(|due| issuer_of(&due.user).is_some());
+    let all: Vec<(String, Credentials)> = futures::stream::iter(batch)
         .map(|due| async move {
             let (is_held, mut made) =
                 tokio::join!(finalizer::add(scope, &due.user), issue(scope, prepared, &due));
@@ -55,7 +59,11 @@ pub(super) async fn issue_all(
         })
         .buffer_unordered(USERS_AT_ONCE)
         .collect()
-        .await
+        .await;
+    if has_orders {
+        wake_at(scope, &prepared.cluster, all.iter().filter_map(|(_, made)| made.renew_at));
+    }
+    all
 }
 
 async fn issue(scope: &Scope, prepared: &Prepared, due: &Due) -> Credentials {
@@ -115,13 +123,7 @@ async fn issue_from(
         uri: &due.inputs.uri,
         existing: existing.as_ref(),
     };
-    let issued = match user.spec.authentication.x509 {
-        Some(_) => issue_certificate(&request, Timestamp::now()),
-        None => given_password(scope, user)
-            .await
-            .and_then(|given| issue_password(&request, given.as_deref())),
-    };
-    let issued = match issued {
+    let issued = match make(scope, prepared, &request, live).await {
         Ok(issued) => issued,
         Err(problem) => {
             let failed = failed(due, String::new(), existing.as_ref());
@@ -142,13 +144,43 @@ async fn issue_from(
     }
     Ok(Credentials {
         credential: issued.credential,
-        problem: None,
+        problem: issued.problem,
         certificate: issued.certificate,
         renew_at: issued.renew_at,
         inputs,
         generation: due.user.metadata.generation,
         written_at: Timestamp::now(),
     })
+}
+
+async fn make(
+    scope: &Scope,
+    prepared: &Prepared,
+    of: &IssueRequest<'_>,
+    live: Option<&Secret>,
+) -> Result<Issued, Problem> {
+    let (given, now) = (given(scope, of.user).await, Timestamp::now());
+    if of.user.spec.authentication.x509.is_none() {
+        return issue_password(of, given?.as_deref());
+    }
+    let made = match (given, issuer_of(of.user)) {
+        (Err(problem), _) => Err(problem),
+        (Ok(given), None) => issue_certificate(of, given.as_deref(), now),
+        (Ok(given), Some(issuer)) => {
+            let secret_uid = live.and_then(|live| live.metadata.uid.as_deref()).unwrap_or_default();
+            let ordering =
+                Ordering { scope, cluster: &prepared.cluster, of: *of, issuer, secret_uid, now };
+            ordering.step(given.as_deref()).await
+        }
+    };
+    let depends_on_others = of.user.given_secret().is_some() || issuer_of(of.user).is_some();
+    match (made, of.existing.filter(|_| depends_on_others)) {
+        (Err(problem), Some(existing)) => {
+            let again = now.checked_add(LOOK_AGAIN).unwrap_or(now);
+            Ok(unchanged(of, existing.clone(), Some(problem), again))
+        }
+        (made, _) => made,
+    }
 }
 
 fn failed(due: &Due, message: String, existing: Option<&SecretData>) -> Credentials {
@@ -187,12 +219,9 @@ async fn create(scope: &Scope, built: &Secret) -> Result<Option<String>, Error> 
     }
 }
 
-/// The password in the Secret that the user names; `None` when it names none.
-async fn given_password(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Problem> {
-    let password = user.spec.authentication.password.as_ref();
-    let Some(reference) = password.and_then(|password| password.given()) else {
-        return Ok(None);
-    };
+/// The password or the signing request in the Secret that the user names; `None` when it names none.
+async fn given(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Problem> {
+    let Some(reference) = user.given_secret() else { return Ok(None) };
     let namespace = user.namespace().unwrap_or_default();
     let at = ObjectRef::<Secret>::new(&reference.name).within(&namespace);
     let Some(secret) = scope.caches.given_secrets.get(&at) else {
@@ -203,9 +232,9 @@ async fn given_password(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>
         };
         return Err(missing(format!("the Secret {} {what} {WATCH_LABEL}=true", reference.name)));
     };
-    let key = reference.key.as_deref().unwrap_or("password");
+    let key = given_key(user);
     match data_of(&secret).remove(key) {
-        Some(password) => Ok(Some(password)),
+        Some(content) => Ok(Some(content)),
         None => Err(missing(format!("the Secret {} has no key {key}: add it", reference.name))),
     }
 }

@@ -23,6 +23,7 @@ mod enforce;
 mod events;
 mod finalizer;
 mod issue;
+mod order;
 mod restored;
 mod statuses;
 mod worker;

@@ -42,7 +42,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// How soon at most it is looked again whether the cluster's own controller has got ready.
 const UNPREPARED_RETRY: Duration = Duration::from_secs(30);
 /// How often the brokers are asked whether they still enforce the policy.
-const CHECK_EVERY: Duration = Duration::from_secs(15);
+pub(super) const CHECK_EVERY: Duration = Duration::from_secs(15);
 /// How often they are asked while the cluster has integrations, whose targets come and go.
 const INTEGRATIONS_EVERY: Duration = Duration::from_secs(3);
 /// The delays between failed pushes. Any change is tried at once.

@@ -2,13 +2,14 @@
 
 use jiff::Timestamp;
 use operator_api::MqttCluster;
-use operator_core::cluster::{SecretFiles, ValidatedCluster};
+use operator_core::cluster::{Problem, SecretFiles, ValidatedCluster};
 use operator_core::user::SecretData;
 use operator_pki::ensure_enrolment_ca;
 
 use super::super::state::StateError;
 use super::ClusterTask;
 use crate::error_chain::chain;
+use crate::server_chains::ServerChains;
 
 impl ClusterTask {
     /// The entries of a Secret among the manifests.
@@ -27,7 +28,7 @@ impl ClusterTask {
         });
         let secret = |name: &str| match own.as_deref() == Some(name) {
             true => made.clone(),
-            false => self.given_secret(name),
+            false => self.chains(cluster).usable(name),
         };
         self.update_copies(&cluster.names.copies_secret(), |before| {
             SecretFiles::of(cluster).copy(&object, before, secret)
@@ -57,6 +58,32 @@ impl ClusterTask {
     ) -> Result<(), StateError> {
         let name = cluster.names.enrolment_ca_secret();
         self.platform.store.write_secret(&self.namespace, &name, ca).map(drop)
+    }
+
+    /// Checks that brokers would have every chain of `tls.serverCertificates`.
+    pub(super) fn check_chains(&self, cluster: &ValidatedCluster) -> Result<(), Vec<Problem>> {
+        let (store, name) = (&self.platform.store, cluster.names.copies_secret());
+        self.chains(cluster).check(|| store.secret(&self.namespace, &name).unwrap_or_default())
+    }
+
+    /// Notes why the copies of those chains are not brought up to date, and says what was not `told` before.
+    pub(super) fn note_chains(&mut self, cluster: &ValidatedCluster, told: &[String]) {
+        let problems = self.chains(cluster).problems();
+        for problem in problems.iter().filter(|problem| !told.contains(problem)) {
+            self.say(&format!("certificates: {problem}"));
+        }
+        self.certificate_problems.extend(problems);
+    }
+
+    fn chains<'a>(
+        &'a self,
+        cluster: &'a ValidatedCluster,
+    ) -> ServerChains<'a, impl Fn(&str) -> Option<SecretData>> {
+        ServerChains {
+            cluster,
+            secret: move |name: &str| self.given_secret(name),
+            now: super::now(),
+        }
     }
 
     /// Replaces the entries of a Secret with copies.

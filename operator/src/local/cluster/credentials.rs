@@ -14,7 +14,9 @@ use operator_pki::Authority;
 use super::super::store::Store;
 use super::desired::GivenSecret;
 use crate::error_chain::chain;
-use crate::user_credentials::{IssueRequest, issue_certificate, issue_password, kept, missing};
+use crate::user_credentials::{
+    IssueRequest, given_key, issue_certificate, issue_password, kept, missing,
+};
 
 /// What is known of one user's credentials.
 #[derive(Debug, Clone)]
@@ -108,8 +110,7 @@ impl AllCredentials {
 }
 
 fn given(request: &Request<'_>, user: &MqttUser) -> Option<GivenSecret> {
-    let password = user.spec.authentication.password.as_ref()?;
-    request.secrets.get(&password.given()?.name).cloned()
+    request.secrets.get(&user.given_secret()?.name).cloned()
 }
 
 fn make(
@@ -132,12 +133,11 @@ fn make(
         uri,
         existing: existing.as_ref(),
     };
-    let issued = match user.spec.authentication.x509 {
-        Some(_) => issue_certificate(&wanted, now),
-        None => {
-            given_password(user, given.as_ref()).and_then(|chosen| issue_password(&wanted, chosen))
-        }
-    };
+    let issued =
+        given_entry(user, given.as_ref()).and_then(|given| match user.spec.authentication.x509 {
+            Some(_) => issue_certificate(&wanted, given, now),
+            None => issue_password(&wanted, given),
+        });
     let issued = issued.and_then(|issued| {
         if stored.as_ref() != Some(&issued.data) {
             let name = user.secret_name();
@@ -154,22 +154,19 @@ fn make(
     Credentials { credential, problem, certificate, renew_at, user, given, uri }
 }
 
-/// The password in the Secret that the user names; `None` when it names none.
-fn given_password<'a>(
+/// The password or the signing request in the Secret that the user names; `None` when it names none.
+fn given_entry<'a>(
     user: &MqttUser,
     given: Option<&'a GivenSecret>,
 ) -> Result<Option<&'a [u8]>, Problem> {
-    let password = user.spec.authentication.password.as_ref();
-    let Some(reference) = password.and_then(|password| password.given()) else {
-        return Ok(None);
-    };
+    let Some(reference) = user.given_secret() else { return Ok(None) };
     let Some(given) = given else {
         return Err(missing(format!(
             "the Secret {} is not there: add it to the folder of manifests",
             reference.name
         )));
     };
-    let key = reference.key.as_deref().unwrap_or("password");
+    let key = given_key(user);
     let no_key = || missing(format!("the Secret {} has no key {key}: add it", reference.name));
     Ok(Some(given.1.get(key).ok_or_else(no_key)?))
 }

@@ -104,6 +104,7 @@ impl ClusterTask {
         };
         let mut cluster = validate(&manifest, &facts)?;
         SecretFiles::of(&cluster).check(|name| self.given_secret(name))?;
+        self.check_chains(&cluster)?;
         if let Some(reverted) = self.reverted(&manifest) {
             cluster = validate(&reverted, &facts)?;
         }
@@ -183,7 +184,9 @@ impl ClusterTask {
         let is_new = self.certificates_at.replace(Instant::now()).is_none();
         self.copy_secrets(cluster);
         self.integrate(cluster);
+        let told = self.certificate_problems.clone();
         self.ensure_certificates(cluster);
+        self.note_chains(cluster, &told);
         let Some(made) = &self.certificates else { return };
         let uris = (
             self.uri(cluster, AuthenticationMethod::Password),

@@ -87,6 +87,9 @@ impl Summary<'_> {
     fn credentials(&self, user: &MqttUser) -> String {
         let folder = self.folder(&user.secret_name());
         match user.spec.authentication.x509 {
+            Some(_) if user.given_secret().is_some() => {
+                format!("certificate {folder}/tls.crt, keeps its own key")
+            }
             Some(_) => format!("certificate {folder}/tls.crt, key {folder}/tls.key"),
             None if has_hash_only(user) => "keeps its own password".to_owned(),
             None => format!("password in {folder}/password"),
@@ -152,6 +155,9 @@ impl Summary<'_> {
         let client_id =
             client_id(user).map(|id| format!(" -i {}", quoted(&id))).unwrap_or_default();
         match user.spec.authentication.x509 {
+            Some(_) if user.given_secret().is_some() => {
+                format!("--cert {} --key \"$KEY\"{client_id}", quoted(&format!("{folder}/tls.crt")))
+            }
             Some(_) => {
                 let (crt, key) = (format!("{folder}/tls.crt"), format!("{folder}/tls.key"));
                 format!("--cert {} --key {}{client_id}", quoted(&crt), quoted(&key))

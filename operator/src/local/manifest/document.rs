@@ -244,7 +244,7 @@ fn placed(text: &str, refusal: &Refusal) -> (Option<usize>, String) {
 }
 
 fn notes(identity: &Identity, value: &Value, text: &str) -> Vec<(Option<usize>, String)> {
-    if identity.kind != Kind::Cluster {
+    if !matches!(identity.kind, Kind::Cluster | Kind::User) {
         return Vec::new();
     }
     let fields = ignored::fields(value);

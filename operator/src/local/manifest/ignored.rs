@@ -2,14 +2,16 @@
 
 use serde_json::Value;
 
-/// Fields of an MqttCluster that have no meaning here.
-const CLUSTER_FIELDS: [&str; 11] = [
+/// Fields of an MqttCluster or an MqttUser that have no meaning here.
+const CLUSTER_FIELDS: [&str; 13] = [
     "image",
     "resources",
     "storage.size",
     "storage.className",
     "discovery",
     "enrolment.service",
+    "tls.authority.issuerRef",
+    "authentication.x509.issuerRef",
     "monitoring.podMonitor",
     "monitoring.dashboards",
     "monitoring.alerts",
@@ -17,7 +19,7 @@ const CLUSTER_FIELDS: [&str; 11] = [
     "podTemplate",
 ];
 
-/// The fields of a cluster's manifest, as it was written, that are accepted and have no effect here.
+/// The fields of a manifest, as it was written, that are accepted and have no effect here.
 pub(super) fn fields(manifest: &Value) -> Vec<String> {
     let spec = &manifest["spec"];
     let mut found: Vec<String> = CLUSTER_FIELDS
@@ -31,6 +33,11 @@ pub(super) fn fields(manifest: &Value) -> Vec<String> {
     let listeners = spec["listeners"].as_array().map(Vec::as_slice).unwrap_or_default();
     if listeners.iter().any(|listener| !listener["service"].is_null()) {
         found.push("spec.listeners[].service".to_owned());
+    }
+    let chains =
+        spec["tls"]["serverCertificates"].as_array().map(Vec::as_slice).unwrap_or_default();
+    if chains.iter().any(|chain| !chain["issuerRef"].is_null()) {
+        found.push("spec.tls.serverCertificates[].issuerRef".to_owned());
     }
     found
 }

@@ -108,6 +108,10 @@ pub struct CertificateSource {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::outside_groups")]
     pub groups: Vec<String>,
+    /// The cert-manager issuer of this CA, which MqttUsers may then name in `x509.issuerRef`. The source admits only
+    /// those users, each with its own key, and no other holder of a certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer_ref: Option<crate::IssuerRef>,
 }
 
 /// The part of a certificate that is the user name.

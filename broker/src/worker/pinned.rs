@@ -1,0 +1,44 @@
+//! Own users whose certificate comes from an outside CA. Pure.
+//!
+//! Such a CA serves others too, and may give anybody a certificate with any name. So the name alone proves nothing: the
+//! user's record pins the one key that counts.
+
+use std::sync::Arc;
+
+use broker_core::engine::AuthRequest;
+use broker_policy::RefusalReason;
+
+use super::authentication::user_of;
+use crate::tls::OutsideCertificate;
+
+/// Makes a certificate with a pinned key the own user's proof in `request`. Returns the certificate if it is left to its
+/// source.
+///
+/// # Errors
+/// The source admits only pinned keys, and this one is not pinned.
+pub(super) fn settle(
+    realm: Option<&str>,
+    request: &mut AuthRequest,
+    certificate: Option<Box<OutsideCertificate>>,
+) -> Result<Option<Box<OutsideCertificate>>, RefusalReason> {
+    let Some(certificate) = certificate else { return Ok(None) };
+    let user = user_of(realm, Some(&certificate.name));
+    let client = user.as_deref().and_then(|user| request.policy.client(user));
+    let is_known = client.is_some();
+    let pinned = client.and_then(|client| client.pinned_key.as_deref());
+    if pinned.is_some_and(|key| certificate.has_key(key)) {
+        request.certificate_name = Some(Arc::clone(&certificate.name));
+        // The key shows that it was not issued to an earlier user of the name.
+        request.certificate_valid_from = u64::MAX;
+        return Ok(None);
+    }
+    if !certificate.is_pinned_only() {
+        return Ok(Some(certificate));
+    }
+    // The cluster's own CA may stand below the same root.
+    if request.certificate_name.is_some() {
+        return Ok(None);
+    }
+    request.username = Some(Arc::clone(&certificate.name));
+    Err(if is_known { RefusalReason::CertificateNotAccepted } else { RefusalReason::UnknownUser })
+}

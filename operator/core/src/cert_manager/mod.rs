@@ -1,0 +1,51 @@
+//! What the operator asks of cert-manager, and what its answers mean. Pure.
+//!
+//! A cluster orders `Certificate`s, which cert-manager keeps in Secrets and renews ([`cluster`]). A user's certificate
+//! comes from a `CertificateRequest`, which needs no private key ([`user`]).
+
+pub mod cluster;
+pub mod user;
+
+use jiff::{SignedDuration, Timestamp};
+use operator_api::IssuerRef;
+use serde_json::{Value, json};
+
+/// How long cert-manager may take to renew a certificate before a status says so.
+pub const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
+/// The most characters of cert-manager's own words that go into a status.
+const QUOTE_MAX: usize = 400;
+
+/// What to do about a call of cert-manager's API that ended with this HTTP status; `None` if it says nothing of the
+/// installation.
+#[must_use]
+pub fn advice_for_status(code: u16) -> Option<&'static str> {
+    match code {
+        404 => Some("cert-manager is not installed: install it, or leave issuerRef out"),
+        403 => Some(
+            "check that the operator's chart is up to date: it grants the rights for cert-manager.io",
+        ),
+        _ => None,
+    }
+}
+
+fn issuer_ref(issuer: &IssuerRef) -> Value {
+    json!({"name": issuer.name, "kind": issuer.kind(), "group": issuer.group()})
+}
+
+/// The condition of this type and status in an object's status.
+fn condition<'a>(status: &'a Value, type_: &str, is_true: bool) -> Option<&'a Value> {
+    let wanted = if is_true { "True" } else { "False" };
+    let conditions = status["conditions"].as_array()?;
+    conditions.iter().find(|one| one["type"] == type_ && one["status"] == wanted)
+}
+
+/// A condition's message, or else its reason.
+fn quote(condition: &Value) -> String {
+    let words = ["message", "reason"].into_iter().filter_map(|field| condition[field].as_str());
+    let words = words.map(|text| text.trim().trim_end_matches('.')).find(|text| !text.is_empty());
+    words.unwrap_or("no reason is given").chars().take(QUOTE_MAX).collect()
+}
+
+fn since(condition: &Value) -> Option<Timestamp> {
+    condition["lastTransitionTime"].as_str()?.parse().ok()
+}

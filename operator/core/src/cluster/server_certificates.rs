@@ -1,0 +1,101 @@
+//! `spec.tls.serverCertificates` and the other fields that name issuers, from the spec to the brokers' configuration. Pure.
+
+use broker_config::NamedCertificate;
+use operator_api::MqttCluster;
+use operator_api::cluster::authentication::IdentitySource;
+
+use super::secret_files::{Content, SecretFiles};
+use super::{ClusterFacts, Problem, ValidatedCluster};
+use crate::cert_manager::cluster as cert_manager;
+use crate::rollout::History;
+use crate::user::SecretData;
+
+/// The feature level of brokers that know chains by server name, and pinned keys.
+const OUTSIDE_CERTIFICATES_LEVEL: u32 = 5;
+const ENTRIES: [&str; 2] = ["tls.crt", "tls.key"];
+
+/// A chain that brokers show by server name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServerChain {
+    /// The part of the spec that names it.
+    pub field: String,
+    /// The Secret with the chain and its key.
+    pub secret: String,
+    /// Whether cert-manager writes that Secret.
+    pub is_ordered: bool,
+    /// The names that it is shown for; empty for those in the certificate.
+    pub server_names: Vec<String>,
+}
+
+impl ServerChain {
+    /// `tls.crt` and `tls.key` as the brokers have them, from the cluster's copies.
+    #[must_use]
+    pub fn copy_in(&self, copies: &SecretData) -> Option<SecretData> {
+        let copy = |key: &str| {
+            let file = SecretFiles::default().entry(&self.secret, key, Content::Checked);
+            Some((key.to_owned(), copies.get(file.to_str()?)?.clone()))
+        };
+        ENTRIES.into_iter().map(copy).collect()
+    }
+}
+
+impl ValidatedCluster {
+    /// As [`Self::hold_back`]. A source with `issuerRef` goes whole: without that it would admit every holder of a certificate.
+    pub(super) fn hold_back_certificates(&mut self, history: &History) -> Option<Problem> {
+        let has_issuer = |source: &IdentitySource| {
+            source.certificates.as_ref().is_some_and(|spec| spec.issuer_ref.is_some())
+        };
+        let fields = [
+            ("spec.tls.serverCertificates", !self.server_chains.is_empty()),
+            ("certificates.issuerRef", self.authentication.iter().any(has_issuer)),
+        ];
+        let used: Vec<&str> = fields.iter().filter(|field| field.1).map(|field| field.0).collect();
+        if used.is_empty() {
+            return None;
+        }
+        let problem = self.too_old(history, OUTSIDE_CERTIFICATES_LEVEL, &used)?;
+        self.server_chains.clear();
+        self.authentication.retain(|source| !has_issuer(source));
+        Some(problem)
+    }
+}
+
+/// Whether there can be a cert-manager. Without Kubernetes the fields that name issuers are ignored.
+fn has_issuers(facts: &ClusterFacts) -> bool {
+    !facts.operator_namespace.is_empty()
+}
+
+/// The Secret in which cert-manager keeps the cluster's CA, if it does.
+pub(super) fn ordered_authority(cluster: &MqttCluster, facts: &ClusterFacts) -> Option<String> {
+    let name = cluster.metadata.name.as_deref().unwrap_or_default();
+    let is_ordered = cluster.spec.tls.authority.issuer_ref.is_some() && has_issuers(facts);
+    is_ordered.then(|| cert_manager::authority_secret(name))
+}
+
+/// The chains of a spec.
+pub(super) fn chains(cluster: &MqttCluster, facts: &ClusterFacts) -> Vec<ServerChain> {
+    let name = cluster.metadata.name.as_deref().unwrap_or_default();
+    let specs = cluster.spec.tls.server_certificates.iter().enumerate();
+    let specs = specs.filter(|(_, spec)| spec.secret_ref.is_some() || has_issuers(facts));
+    let chains = specs.map(|(at, spec)| ServerChain {
+        field: format!("tls.serverCertificates[{at}]"),
+        secret: match &spec.secret_ref {
+            Some(secret) => secret.name.clone(),
+            None => cert_manager::server_secret(name, spec),
+        },
+        is_ordered: spec.secret_ref.is_none(),
+        server_names: cert_manager::dns_names(spec),
+    });
+    chains.collect()
+}
+
+/// `[[tls.named_certificates]]`.
+pub(super) fn named(cluster: &ValidatedCluster, files: &mut SecretFiles) -> Vec<NamedCertificate> {
+    let named = cluster.server_chains.iter().map(|chain| {
+        files.field.clone_from(&chain.field);
+        let [certificate, key] =
+            ENTRIES.map(|key| files.entry(&chain.secret, key, Content::Checked));
+        NamedCertificate { certificate, key, server_names: chain.server_names.clone() }
+    });
+    named.collect()
+}

@@ -1,0 +1,55 @@
+//! The kinds of cert-manager. IO.
+//!
+//! They are read when needed and never watched, so a cluster without `issuerRef` costs no call.
+
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
+use kube::{Api, CustomResource};
+use operator_api::IssuerRef;
+use operator_core::cert_manager::advice_for_status;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::error::Error;
+use super::scope::Scope;
+
+/// The spec of a Certificate, which is compared but never read.
+#[derive(CustomResource, Serialize, Deserialize, Clone, Debug)]
+#[kube(group = "cert-manager.io", version = "v1", kind = "Certificate")]
+#[kube(namespaced, schema = "disabled", status = "Value")]
+pub(super) struct CertificateSpec(pub(super) Value);
+
+/// The same of a CertificateRequest.
+#[derive(CustomResource, Serialize, Deserialize, Clone, Debug)]
+#[kube(group = "cert-manager.io", version = "v1", kind = "CertificateRequest")]
+#[kube(namespaced, schema = "disabled", status = "Value")]
+pub(super) struct CertificateRequestSpec(pub(super) Value);
+
+/// An issuer as JSON, or `null` if there is none. `None` if that can't be told: it is an external one, or the operator
+/// may not read it.
+pub(super) async fn issuer(scope: &Scope, namespace: &str, issuer: &IssuerRef) -> Option<Value> {
+    let kind = ApiResource::from_gvk(&GroupVersionKind::gvk(IssuerRef::GROUP, "v1", issuer.kind()));
+    let client = scope.kube_client.clone();
+    let api: Api<DynamicObject> = match (issuer.group(), issuer.kind()) {
+        (IssuerRef::GROUP, "Issuer") => Api::namespaced_with(client, namespace, &kind),
+        (IssuerRef::GROUP, "ClusterIssuer") => Api::all_with(client, &kind),
+        (IssuerRef::GROUP, _) => return Some(Value::Null),
+        _ => return None,
+    };
+    Some(api.get_opt(&issuer.name).await.ok()?.map_or(Value::Null, |issuer| issuer.data))
+}
+
+/// A failed call in words, with what to do.
+pub(super) fn told(error: &Error) -> String {
+    let code = match error {
+        Error::Kubernetes { source, .. } => match &**source {
+            kube::Error::Api(status) => status.code,
+            _ => 0,
+        },
+        _ => 0,
+    };
+    match advice_for_status(code) {
+        Some(advice) if code == 404 => advice.to_owned(),
+        Some(advice) => format!("{}; {advice}", error.chain()),
+        None => error.chain(),
+    }
+}

@@ -1,0 +1,172 @@
+//! The Secret of a user whose certificate comes from cert-manager. IO: random bytes for a new key.
+//!
+//! Brokers accept such a certificate by its key, which the user's record pins. So the key stays the same at a renewal, and
+//! the device may use the old certificate until that expires.
+
+use std::time::Duration;
+
+use broker_policy::Digest;
+use jiff::Timestamp;
+use operator_api::IssuerRef;
+use operator_core::policy::{Problem, UserCredential};
+use operator_core::user::credentials::certificates_since;
+use operator_core::user::{SecretData, x509_secret};
+use operator_pki::{CertificateFacts, DeviceRequest, check_client_chain, public_key_of};
+
+use crate::error_chain::chain;
+use crate::user_credentials::{IssueRequest, Issued, lifetime_of, missing, read_request, report};
+
+/// The entry that says which issuer was asked for `tls.crt`, and for which lifetime.
+const ISSUER: &str = "issuer";
+/// The entry with a private key that has no certificate yet.
+const PENDING_KEY: &str = "pending.key";
+
+/// What a user's Secret needs next.
+pub(crate) enum Need<'a> {
+    /// Nothing: its certificate serves.
+    Nothing(Issued),
+    /// These entries must be stored first, so that no certificate is ordered for a key that may get lost.
+    Storing(SecretData),
+    /// A new certificate.
+    Certificate(Order<'a>),
+}
+
+/// A certificate that a user needs.
+pub(crate) struct Order<'a> {
+    of: IssueRequest<'a>,
+    /// What the issuer signs.
+    pub(crate) request: DeviceRequest,
+    /// How long the certificate shall live.
+    pub(crate) lifetime: Duration,
+    /// Whether the stored certificate is right and valid, and only due.
+    pub(crate) is_renewal: bool,
+    /// The private key, unless the device keeps it.
+    key: Option<&'a [u8]>,
+    /// The content of [`ISSUER`].
+    terms: String,
+}
+
+/// Compares a user's Secret with its spec. `given` is the content of `csrSecretRef`.
+///
+/// # Errors
+/// The signing request can't be used.
+pub(crate) fn need<'a>(
+    of: &IssueRequest<'a>,
+    issuer: &IssuerRef,
+    given: Option<&[u8]>,
+    now: Timestamp,
+) -> Result<Need<'a>, Problem> {
+    let username = of.user.username();
+    let entry = |name: &str| of.existing.and_then(|data| data.get(name)).map(Vec::as_slice);
+    let own = |name| {
+        entry(name).and_then(|key| Some((DeviceRequest::of_key(key, &username)?, Some(key))))
+    };
+    let found = match given {
+        Some(given) => Some((plain_request(of, given)?, None)),
+        None => own("tls.key").or_else(|| own(PENDING_KEY)),
+    };
+    let Some((request, key)) = found.filter(|_| of.existing.is_some()) else {
+        let mut data = of.existing.cloned().unwrap_or_default();
+        if given.is_none() {
+            let key = DeviceRequest::new_key().map_err(|error| missing(chain(&error)))?;
+            data.insert(PENDING_KEY.into(), key.as_bytes().to_vec());
+        }
+        return Ok(Need::Storing(data));
+    };
+    let lifetime = lifetime_of(of.user);
+    let terms = format!("{issuer}, {}s", lifetime.as_secs());
+    let stored = entry("tls.crt").filter(|stored| {
+        entry(ISSUER) == Some(terms.as_bytes())
+            && public_key_of(stored).is_some_and(|key| key == request.public_key())
+    });
+    let stored = stored.and_then(|stored| Some((stored, CertificateFacts::from_pem(stored).ok()?)));
+    let stored = stored.filter(|(_, facts)| facts.common_name == username && now < facts.not_after);
+    let order = Order { of: *of, request, lifetime, is_renewal: stored.is_some(), key, terms };
+    Ok(match stored {
+        Some((stored, facts)) if now < facts.renew_at() => {
+            Need::Nothing(order.issued(stored, &facts))
+        }
+        _ => Need::Certificate(order),
+    })
+}
+
+/// An issuer copies the names of a request. The author of an MqttUser must not get other certificates that way.
+fn plain_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, Problem> {
+    let (request, username) = (read_request(of.user, given)?, of.user.username());
+    if request.asks_only_for(&username) {
+        return Ok(request);
+    }
+    let secret = of.user.given_secret().map_or("", |secret| &secret.name);
+    Err(missing(format!(
+        "x509.csrSecretRef: Secret {secret}: with issuerRef the request must have the common name \
+         {username:?}, and no other name or extension: make it again"
+    )))
+}
+
+impl Order<'_> {
+    /// What tells this order from earlier ones. `secret_uid` makes a deleted Secret get a new certificate.
+    pub(crate) fn identity(&self, secret_uid: &str) -> String {
+        let replaced = self.of.existing.and_then(|data| data.get("tls.crt"));
+        let [key, replaced] =
+            [self.request.public_key(), replaced.map_or(&[][..], Vec::as_slice)].map(Digest::of);
+        let all =
+            format!("{secret_uid} {key} {replaced} {} {}", self.terms, self.of.user.username());
+        Digest::of(all.as_bytes()).to_string()
+    }
+
+    /// Takes the issuer's chain, if brokers that trust `anchors` would.
+    ///
+    /// # Errors
+    /// What is wrong with the certificate, in words.
+    pub(crate) fn fill(
+        &self,
+        chain: &[u8],
+        anchors: &[u8],
+        now: Timestamp,
+    ) -> Result<Issued, String> {
+        let (username, key) = (self.of.user.username(), self.request.public_key());
+        let facts = check_client_chain(chain, &username, key, anchors, now)?;
+        if now >= facts.renew_at() {
+            // It would be ordered again without a pause.
+            return Err(format!(
+                "it expires at {}, and is due for renewal already",
+                facts.not_after
+            ));
+        }
+        Ok(self.issued(chain, &facts))
+    }
+
+    fn issued(&self, chain: &[u8], facts: &CertificateFacts) -> Issued {
+        let IssueRequest { user, authority, uri, existing, .. } = self.of;
+        let roots = authority.root_bundle_pem();
+        let entries = [
+            ("tls.crt", Some(chain)),
+            ("tls.key", self.key),
+            ("ca.crt", Some(roots.as_bytes())),
+            (ISSUER, Some(self.terms.as_bytes())),
+        ];
+        let entries = entries.into_iter();
+        let entries =
+            entries.filter_map(|(name, content)| Some((name.to_owned(), content?.to_vec())));
+        // The date is for certificates of the cluster's own CA. This issuer may date its own far back.
+        let begins = match existing.is_some_and(|data| data.contains_key("tls.crt")) {
+            true => Timestamp::MAX,
+            false => facts.not_before,
+        };
+        let since = certificates_since(existing, begins);
+        let own = Box::new(UserCredential::certificate_since(since));
+        Issued {
+            data: x509_secret(user, uri, entries.collect(), since),
+            credential: UserCredential::Pinned(Digest::of(self.request.public_key()), own),
+            certificate: Some(report(facts)),
+            renew_at: Some(facts.renew_at()),
+            problem: None,
+        }
+    }
+}
+
+/// The key that brokers must pin for the certificate in a user's Secret; `None` if cert-manager did not issue that.
+pub(crate) fn pinned_key(data: &SecretData) -> Option<Digest> {
+    data.get(ISSUER)?;
+    public_key_of(data.get("tls.crt")?).map(|key| Digest::of(&key))
+}

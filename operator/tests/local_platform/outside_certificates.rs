@@ -1,0 +1,64 @@
+//! A device's own key and a second server chain, both made by `openssl`, with a real broker and Mosquitto's client.
+
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::support::{Desk, left_out};
+
+const FILES: &str = "key='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
+    openssl req -new $key -keyout device.key -out tls.csr -subj /CN=unknown
+    openssl req -x509 $key -keyout tls.key -out tls.crt -subj /CN=old -addext subjectAltName=DNS:old.example";
+const USERS: &str =
+    "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttUser, metadata: {name: valve}, \
+    spec: {clusterRef: {name: fleet}, authentication: {x509: {csrSecretRef: {name: files}}}}}
+---
+{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttUser, metadata: {name: gate}, \
+    spec: {clusterRef: {name: fleet}, authentication: {x509: {issuerRef: {name: company}}}}}";
+const SPEC: &str = "replicas: 1\n  tls: {authority: {issuerRef: {name: company}}, serverCertificates: \
+    [{secretRef: {name: files}}, {issuerRef: {name: acme}, serverNames: [new.example]}]}";
+
+#[test]
+fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
+    let Some(mut desk) = Desk::with_brokers() else { return };
+    if Command::new("mosquitto_pub").arg("--help").output().is_err() {
+        return left_out("mosquitto_pub is not installed");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let shell = |script: &str| {
+        let output =
+            Command::new("sh").args(["-ec", script]).current_dir(&folder).output().unwrap();
+        assert!(output.status.success(), "{script}: {output:?}");
+    };
+    shell(FILES);
+    let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).unwrap();
+    let secret = |key: &str| {
+        let data =
+            json!({"tls.csr": read("tls.csr"), "tls.crt": read("tls.crt"), "tls.key": read(key)});
+        let metadata = json!({"name": "files", "labels": {"mqtt.dunlin.io/watch": "true"}});
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data})
+            .to_string()
+    };
+    desk.write("files.yaml", &secret("tls.key"));
+    desk.write("devices.yaml", USERS);
+    desk.edit("cluster.yaml", "replicas: 3", SPEC);
+    desk.up();
+    desk.is_ready_within("60s");
+    desk.until_printed(
+        "spec.tls.authority.issuerRef, spec.tls.serverCertificates[].issuerRef mean nothing",
+    );
+    desk.until_printed("spec.authentication.x509.issuerRef mean");
+    assert!(!desk.state("secrets/valve-mqtt/tls.key").exists());
+
+    let (uri, own) = (desk.read("secrets/valve-mqtt/uri"), desk.state("secrets/valve-mqtt"));
+    let (port, own) = (uri.rsplit(':').next().unwrap(), own.display());
+    let both_work = format!(
+        "mosquitto_pub -h 127.0.0.1 -p {port} --cafile {own}/ca.crt --cert {own}/tls.crt --key device.key -t a -n
+        openssl s_client -connect 127.0.0.1:{port} -servername old.example -CAfile tls.crt \
+            -verify_return_error </dev/null"
+    );
+    shell(&both_work);
+    desk.write("files.yaml", &secret("device.key"));
+    desk.until_printed("Secret files: tls.key does not belong to tls.crt");
+    shell(&both_work);
+}
