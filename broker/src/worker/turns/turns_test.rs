@@ -59,7 +59,7 @@ fn a_turn_has_a_few_steps_and_begun_handshakes_finish_before_new_ones_begin() {
         assert_eq!(steps_taken(&rig).await, [0, 1, 2, 3]);
         rig.handshakes.begin_turn();
         assert_eq!(steps_taken(&rig).await, [0, 1, 2, 3]);
-        // Who comes just as a turn begins does not get in front.
+        // Who comes later goes behind those who wait.
         spawn_local(client(rig.clone(), 6, 1));
         spawn_local(client(rig.clone(), 7, 1));
         assert!(steps_taken(&rig).await.is_empty());
