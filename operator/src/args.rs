@@ -49,7 +49,7 @@ pub enum Command {
     Plan(crate::plan::PlanArgs),
     /// Inspect and operate the clusters of `local up`, with the commands of `kubectl mqtt`.
     Ctl(crate::ctl::CtlArgs),
-    /// Turn Mosquitto's files into manifests, a backup and a report of the differences.
+    /// Turn Mosquitto's files or policies of AWS IoT Core into manifests and a report of the differences.
     Import(crate::migrate::ImportArgs),
     /// Turn manifests and a backup into Mosquitto's files.
     Export(crate::migrate::ExportArgs),

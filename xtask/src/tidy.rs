@@ -33,7 +33,7 @@ const PURE: [(&str, &str); 13] = [
 ];
 
 /// Folders of pure code, and words that must not stand in it.
-const LAYERS: [(&str, &[&str]); 16] = [
+const LAYERS: [(&str, &[&str]); 17] = [
     ("broker/revocation/src", PURE_FILE),
     ("broker/bridge/src/relay", PURE_FILE),
     ("broker/rules/src", PURE_FILE),
@@ -41,6 +41,7 @@ const LAYERS: [(&str, &[&str]); 16] = [
     ("broker/records/src", PURE_FILE),
     ("broker/control/src", PURE_FILE),
     ("broker/identity/src", PURE_FILE),
+    ("operator/aws-iot/src", PURE_FILE),
     ("operator/mosquitto/src", &["tokio::", "Timestamp::now", "std::fs::"]),
     ("broker/client/src/protocol", PURE_FILE),
     (

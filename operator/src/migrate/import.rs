@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use operator_mosquitto::{Difference, ImportOptions, Imported, import};
 
 use super::disk::Disk;
-use super::{manifests, output, read};
+use super::{aws_iot, manifests, output, read};
 use crate::shell::quoted;
 
 const BACKUP: &str = "state.backup";
@@ -16,14 +16,15 @@ const BACKUP: &str = "state.backup";
 #[derive(Debug, Clone, clap::Args)]
 pub struct ImportArgs {
     /// mosquitto.conf or a folder with it; or one password, ACL, dynamic-security or mosquitto.db file.
+    /// Or a policy of AWS IoT Core, or a folder of them.
     #[arg(value_name = "DIR-or-FILE")]
     source: PathBuf,
     /// The folder to write. It must be new or empty.
     #[arg(short, long, value_name = "DIR", default_value = "imported")]
     output: PathBuf,
-    /// The name of the MqttCluster.
-    #[arg(long, default_value = "mosquitto")]
-    name: String,
+    /// The name of the MqttCluster. Default for Mosquitto's files: mosquitto.
+    #[arg(long)]
+    name: Option<String>,
     /// The namespace of the objects. Default: they name none.
     #[arg(short, long, value_parser = namespace)]
     namespace: Option<String>,
@@ -45,6 +46,12 @@ pub struct ImportArgs {
     /// That authority's certificate. Default: the listeners' cafile.
     #[arg(long, value_name = "FILE", requires = "ca_key")]
     ca_certificate: Option<PathBuf>,
+    /// Read the source as policies of AWS IoT Core, even if it doesn't look like that.
+    #[arg(long)]
+    aws_iot: bool,
+    /// Import policies of AWS IoT Core although some of their limits are lost.
+    #[arg(long)]
+    accept_wider: bool,
 }
 
 fn namespace(text: &str) -> Result<String, &'static str> {
@@ -59,12 +66,15 @@ impl ImportArgs {
     /// # Errors
     /// A file can't be used, or the output exists. Nothing is written then.
     pub fn run(&self) -> Result<String> {
+        if self.aws_iot || aws_iot::is_source(&self.source) {
+            return self.run_aws_iot();
+        }
         let mut disk = Disk::open(&self.source, self.database.as_deref(), self.in_place)?;
         let ca_key = self.ca_key.as_deref().map(read).transpose()?;
         let ca_certificate = self.ca_certificate.as_deref().map(read).transpose()?;
         let database = self.database.as_ref().map(|path| path.to_string_lossy());
         let options = ImportOptions {
-            name: &self.name,
+            name: self.name(),
             namespace: self.namespace.as_deref(),
             version: env!("CARGO_PKG_VERSION"),
             replicas: self.replicas,
@@ -85,6 +95,27 @@ impl ImportArgs {
         output::write(&self.output, files, &report, &steps)
     }
 
+    fn name(&self) -> &str {
+        self.name.as_deref().unwrap_or("mosquitto")
+    }
+
+    fn run_aws_iot(&self) -> Result<String> {
+        ensure!(
+            self.database.is_none() && self.ca_key.is_none(),
+            "--database and --ca-key are for Mosquitto's files, not for policies of AWS IoT Core"
+        );
+        if let Some(name) = &self.name {
+            namespace(name).map_err(|advice| anyhow::anyhow!("--name {name:?}: {advice}"))?;
+        }
+        aws_iot::run(&aws_iot::Request {
+            source: &self.source,
+            output: &self.output,
+            cluster: self.name.as_deref(),
+            namespace: self.namespace.as_deref(),
+            accepts_wider: self.accept_wider,
+        })
+    }
+
     fn steps(&self, has_backup: bool) -> String {
         let folder = quoted(&self.output.to_string_lossy());
         let mut steps = format!(
@@ -93,7 +124,7 @@ impl ImportArgs {
         if has_backup {
             let namespace =
                 self.namespace.as_ref().map(|own| format!(" -n {own}")).unwrap_or_default();
-            let restore = format!("restore {} -f {folder}/{BACKUP}{namespace}", self.name);
+            let restore = format!("restore {} -f {folder}/{BACKUP}{namespace}", self.name());
             steps += &format!(
                 "2. Wait until all objects are applied and the cluster says BackupAwaited.\n\
                  3. `kubectl mqtt {restore}`, or on this machine `mqtt-operator ctl {restore}`\n"

@@ -53,7 +53,7 @@ pub(super) fn render(manifests: &Manifests) -> Result<Vec<(&'static str, Vec<u8>
     Ok(files)
 }
 
-fn yaml(objects: impl IntoIterator<Item = impl Serialize>) -> Result<Vec<u8>> {
+pub(super) fn yaml(objects: impl IntoIterator<Item = impl Serialize>) -> Result<Vec<u8>> {
     let mut text = String::new();
     for object in objects {
         let options = serde_saphyr::ser_options! { prefer_block_scalars: false };

@@ -1,5 +1,6 @@
-//! `mqtt-operator import` and `export`: the files around `operator-mosquitto`. IO.
+//! `mqtt-operator import` and `export`: the files around `operator-mosquitto` and `operator-aws-iot`. IO.
 
+mod aws_iot;
 mod disk;
 mod export;
 mod import;

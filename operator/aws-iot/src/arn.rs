@@ -1,0 +1,75 @@
+//! The resource of a statement: `*`, or `arn:aws:iot:REGION:ACCOUNT:KIND/NAME`.
+
+/// What a resource means for one kind, such as `topic`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Names<'a> {
+    /// The names that match this text.
+    Matching(&'a str),
+    /// None: it is of another kind or service.
+    Nothing,
+    /// Some, but a wildcard or a variable stands in its kind.
+    Unclear,
+}
+
+/// A resource of a statement.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Arn<'a> {
+    service: &'a str,
+    /// Its region and account, unless a wildcard stands in them.
+    pub(crate) account: Option<(&'a str, &'a str)>,
+    resource: &'a str,
+}
+
+impl<'a> Arn<'a> {
+    /// `None` if the text is no ARN.
+    pub(crate) fn parse(text: &'a str) -> Option<Self> {
+        let mut parts: Vec<&str> = text.splitn(6, ':').collect();
+        // A `*` at the end stands for the parts that are missing too.
+        if parts.last() == Some(&"*") {
+            parts.resize(6, "*");
+        }
+        let ["arn" | "*", partition, service, region, account, resource] = parts[..] else {
+            return None;
+        };
+        // A template of CloudFormation or Terraform, whose placeholders may hold colons.
+        if [partition, service, region, account].iter().any(|part| part.contains('$')) {
+            return None;
+        }
+        let is_one = !region.contains(['*', '?']) && !account.contains(['*', '?']);
+        Some(Self { service, account: is_one.then_some((region, account)), resource })
+    }
+
+    /// The names of one kind that it stands for.
+    pub(crate) fn names(self, kind: &str) -> Names<'a> {
+        if !is_glob_of(self.service, "iot") {
+            return Names::Nothing;
+        }
+        let prefix = format!("{kind}/");
+        if let Some(name) = self.resource.strip_prefix(&prefix) {
+            return Names::Matching(name);
+        }
+        match self.resource.find(['*', '?', '$']).map(|at| self.resource.split_at(at)) {
+            Some((start, "*")) if prefix.starts_with(start) => Names::Matching("*"),
+            Some((start, _)) if prefix.starts_with(start) => Names::Unclear,
+            _ => Names::Nothing,
+        }
+    }
+}
+
+/// Whether `text` matches `glob`, where `*` is any text and `?` any character.
+pub(crate) fn is_glob_of(glob: &str, text: &str) -> bool {
+    let text: Vec<char> = text.chars().collect();
+    // Whether the glob so far matches the first 0, 1, 2 … characters.
+    let mut matches: Vec<bool> = (0..=text.len()).map(|length| length == 0).collect();
+    for wanted in glob.chars() {
+        let mut next = vec![wanted == '*' && matches[0]];
+        for (at, found) in text.iter().enumerate() {
+            next.push(match wanted {
+                '*' => next[at] || matches[at + 1],
+                _ => matches[at] && (wanted == '?' || wanted == *found),
+            });
+        }
+        matches = next;
+    }
+    matches[text.len()]
+}

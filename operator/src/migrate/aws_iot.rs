@@ -1,0 +1,85 @@
+//! `mqtt-operator import` for policies of AWS IoT Core. IO.
+
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use operator_aws_iot::{Imported, PolicyFile, import, is_policy};
+use operator_mosquitto::Difference;
+
+use super::{manifests, output};
+use crate::shell::quoted;
+
+/// The longest file. A policy has a few kilobytes.
+const FILE_BYTES_MAX: u64 = 1024 * 1024;
+/// Items of one difference that a refusal names.
+const NAMED_ITEMS_MAX: usize = 5;
+
+/// What the command line says.
+pub(super) struct Request<'a> {
+    pub(super) source: &'a Path,
+    pub(super) output: &'a Path,
+    pub(super) cluster: Option<&'a str>,
+    pub(super) namespace: Option<&'a str>,
+    pub(super) accepts_wider: bool,
+}
+
+/// Whether `source` is a policy, or a folder with one and without a `mosquitto.conf`.
+pub(super) fn is_source(source: &Path) -> bool {
+    let holds_one = |path: &PathBuf| path.is_file() && read(path).is_ok_and(|one| is_policy(&one));
+    !source.join("mosquitto.conf").exists() && paths(source).is_ok_and(|p| p.iter().any(holds_one))
+}
+
+/// Imports, and returns the text to print.
+pub(super) fn run(request: &Request<'_>) -> Result<String> {
+    let cluster = request.cluster.context("name the MqttCluster that gets the rights: --name")?;
+    let paths = paths(request.source)?;
+    ensure!(!paths.is_empty(), "{} has no .json file", request.source.display());
+    let found = paths.iter().map(|path| Ok((path.display().to_string(), read(path)?)));
+    let found: Vec<(String, Vec<u8>)> = found.collect::<Result<_>>()?;
+    let files: Vec<_> = found.iter().map(|(name, content)| PolicyFile { name, content }).collect();
+    let Imported { mut acls, groups, report } = import(&files, cluster)?;
+    let wider = report.list(Difference::Wider, NAMED_ITEMS_MAX);
+    ensure!(
+        wider.is_empty() || request.accepts_wider,
+        "no MqttAcl can keep these limits of the policies:\n\n{wider}\nNothing was written. \
+         If you accept that, add --accept-wider"
+    );
+    for acl in &mut acls {
+        acl.metadata.namespace = request.namespace.map(str::to_owned);
+    }
+    let steps = format!(
+        "1. `kubectl apply -f {}`\n\
+         2. Give the devices the groups of their policies, by `groups` of a source of identity or \
+         of an MqttUser: {}\n",
+        quoted(&request.output.to_string_lossy()),
+        groups.join(", "),
+    );
+    output::write(request.output, vec![("acls.yaml", manifests::yaml(&acls)?)], &report, &steps)
+}
+
+/// The file itself, or the `.json` files of a folder.
+fn paths(source: &Path) -> Result<Vec<PathBuf>> {
+    if !source.is_dir() {
+        return Ok(vec![source.to_owned()]);
+    }
+    let listed = fs::read_dir(source).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+    let mut paths: Vec<PathBuf> = listed.with_context(|| format!("read {}", source.display()))?;
+    paths.retain(|path| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+        !name.starts_with('.') && name.ends_with(".json")
+    });
+    paths.sort();
+    Ok(paths)
+}
+
+fn read(path: &Path) -> Result<Vec<u8>> {
+    let mut content = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content))
+        .with_context(|| format!("read {}", path.display()))?;
+    let is_short = content.len() as u64 <= FILE_BYTES_MAX;
+    ensure!(is_short, "{} has more than 1 MiB, so it is no policy", path.display());
+    Ok(content)
+}
