@@ -119,6 +119,10 @@ impl Metrics {
             "Entries of the cluster's list.",
             revoked,
         )?;
+        let files = self.parts.tls.file_ends();
+        let files: Vec<_> = files.iter().map(|(file, end)| (file.as_str(), *end)).collect();
+        let help = "The earliest end of validity in a certificate file, Unix time.";
+        page.family(Kind::Gauge, "certificate_file_not_after_seconds", help, "file", &files)?;
         let failed = u64::from(status.last_reload_error.is_some());
         page.single(
             Kind::Gauge,

@@ -11,6 +11,7 @@ mod clients;
 mod config;
 pub(crate) mod enrolment;
 mod error;
+mod expiry;
 mod facts;
 mod files;
 mod identity;

@@ -44,6 +44,10 @@ impl OutsideFiles {
         sources.collect()
     }
 
+    pub(super) const fn ca_file(&self) -> &PathBuf {
+        &self.source.ca_file
+    }
+
     fn paths(&self) -> impl Iterator<Item = &PathBuf> {
         std::iter::once(&self.source.ca_file).chain(&self.source.crl_file)
     }

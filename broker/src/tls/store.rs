@@ -12,6 +12,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 
 use super::error::TlsError;
+use super::expiry::Expiry;
 use super::files::{FilesMark, TlsFiles};
 use super::outside::{Issuers, OutsideCa};
 use super::own::OwnTls;
@@ -26,6 +27,7 @@ use crate::telemetry::Chain;
 
 /// What is in use. Shared by everything that opens or accepts TLS connections.
 pub struct TlsStore {
+    expiry: Expiry,
     files: TlsFiles,
     listeners: ArcSwap<ListenerTls>,
     /// Of listeners with files of their own.
@@ -132,6 +134,7 @@ impl TlsStore {
         let own = own.map(|(number, paths)| OwnTls::load(number, paths, &surroundings, &outside));
         let own = own.collect::<Result<_, _>>()?;
         Ok(Self {
+            expiry: Expiry::of(&files),
             files,
             own,
             outside,
@@ -254,6 +257,18 @@ impl TlsStore {
         }
         self.own.iter().for_each(|own| own.reload(force, &self.outside));
         self.outside.iter().for_each(|authority| authority.reload(force));
+    }
+
+    /// For each certificate file in use, the earliest end in it as Unix time.
+    pub(crate) fn file_ends(&self) -> Vec<(String, u64)> {
+        self.expiry.ends()
+    }
+
+    /// Warns of certificates that have passed a threshold.
+    pub(super) fn look_at_dates(&self) {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let are_in_use = || self.pending().is_none() && self.status().last_reload_error.is_none();
+        self.expiry.look(i64::try_from(now).unwrap_or(i64::MAX), are_in_use);
     }
 
     /// Whether there is any file that could change.

@@ -21,6 +21,7 @@ pub async fn watch(store: Arc<TlsStore>) {
     let mut seen = None;
     loop {
         interval.tick().await;
+        store.look_at_dates();
         let pending = store.pending();
         // Certificate and key may be written one after the other: wait until both stand still.
         if pending.is_some() && pending == seen {
