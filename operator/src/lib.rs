@@ -6,6 +6,7 @@ pub mod broker_admin;
 pub mod ctl;
 mod error_chain;
 pub mod health;
+mod inventory;
 pub mod kubernetes;
 pub mod local;
 mod membership_change;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use jiff::Timestamp;
 use operator_api::{MqttBackup, MqttCluster};
 use operator_core::backup::status::is_failing;
+use operator_core::expiry::Outlook;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
     TextEncoder,
@@ -39,6 +40,8 @@ pub struct Metrics {
     counts: Sources<(&'static str, usize)>,
     clusters: Sources<ClusterSample>,
     backups: Sources<Arc<MqttBackup>>,
+    /// The certificates of each cluster at its last pass, by namespace and name.
+    outlooks: Arc<Mutex<BTreeMap<[String; 2], Outlook>>>,
 }
 
 /// One cluster at the time of a scrape.
@@ -115,6 +118,7 @@ impl Metrics {
             counts: Sources(Arc::default()),
             clusters: Sources(Arc::default()),
             backups: Sources(Arc::default()),
+            outlooks: Arc::default(),
             registry,
         };
         metrics.register()?;
@@ -149,17 +153,73 @@ impl Metrics {
         self.backups.add(Box::new(backups));
     }
 
-    /// The series of each cluster. They are built for each scrape, so none outlives its cluster or its reason.
-    ///
-    /// The labels are not `namespace` and `cluster`, because Prometheus sets those itself.
-    fn of_clusters(&self) -> Result<Registry, prometheus::Error> {
-        let conditions = IntGaugeVec::new(
-            Opts::new("mqtt_operator_cluster_condition", "1 for each condition of a cluster."),
-            &["mqtt_namespace", "mqtt_cluster", "condition", "status", "reason"],
-        )?;
+    /// Notes how near the certificates of a cluster are to their end.
+    pub fn note_certificates(&self, namespace: &str, name: &str, outlook: &Outlook) {
+        let mut outlooks = self.outlooks.lock().unwrap_or_else(PoisonError::into_inner);
+        outlooks.insert([namespace.to_owned(), name.to_owned()], outlook.clone());
+    }
+
+    /// Forgets the certificates of a deleted cluster.
+    pub fn forget_certificates(&self, namespace: &str, name: &str) {
+        let mut outlooks = self.outlooks.lock().unwrap_or_else(PoisonError::into_inner);
+        outlooks.remove(&[namespace.to_owned(), name.to_owned()]);
+    }
+
+    /// The series of the clusters' certificates. A role has one series for each threshold at most,
+    /// which names the first Secret.
+    fn of_certificates(&self, clusters: &[ClusterSample]) -> Result<Registry, prometheus::Error> {
         let ends = IntGaugeVec::new(
             Opts::new("mqtt_operator_certificate_not_after_seconds", "End of validity, Unix time."),
             &["mqtt_namespace", "mqtt_cluster", "certificate"],
+        )?;
+        let expiring = IntGaugeVec::new(
+            Opts::new("mqtt_operator_certificates_expiring", "Certificates past a threshold."),
+            &["mqtt_namespace", "mqtt_cluster", "certificate", "days", "secret", "entry"],
+        )?;
+        let budgets = IntGaugeVec::new(
+            Opts::new("mqtt_operator_down_budget_end_seconds", "The next expiry, Unix time."),
+            &["mqtt_namespace", "mqtt_cluster"],
+        )?;
+        let outlooks = self.outlooks.lock().unwrap_or_else(PoisonError::into_inner);
+        for ClusterSample { cluster, authority_not_after } in clusters {
+            let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
+            let name = cluster.metadata.name.as_deref().unwrap_or_default();
+            if let Some(end) = authority_not_after {
+                ends.with_label_values(&[namespace, name, "authority"]).set(end.as_second());
+            }
+            let Some(outlook) = outlooks.get(&[namespace, name].map(str::to_owned)) else {
+                continue;
+            };
+            for (role, end) in &outlook.ends {
+                ends.with_label_values(&[namespace, name, role.label()]).set(end.as_second());
+            }
+            for alike in outlook.warnings.chunk_by(|a, b| (a.stage, a.role) == (b.stage, b.role)) {
+                let [first, ..] = alike else { continue };
+                let place = first.place.as_ref();
+                let (secret, entry) = place.map_or(("", ""), |at| (&*at.name, &*at.entry));
+                let days = first.stage.days().to_string();
+                let labels = [namespace, name, first.role.label(), &days, secret, entry];
+                let count: usize = alike.iter().map(|warning| warning.count).sum();
+                expiring.with_label_values(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
+            }
+            if let Some(until) = outlook.budget.as_ref().and_then(|budget| budget.until.as_ref()) {
+                budgets.with_label_values(&[namespace, name]).set(until.0.as_second());
+            }
+        }
+        let registry = Registry::new();
+        for family in [ends, expiring, budgets] {
+            registry.register(Box::new(family))?;
+        }
+        Ok(registry)
+    }
+
+    /// The series of each cluster. They are built for each scrape, so none outlives its cluster or its reason.
+    ///
+    /// The labels are not `namespace` and `cluster`, because Prometheus sets those itself.
+    fn of_clusters(&self, clusters: &[ClusterSample]) -> Result<Registry, prometheus::Error> {
+        let conditions = IntGaugeVec::new(
+            Opts::new("mqtt_operator_cluster_condition", "1 for each condition of a cluster."),
+            &["mqtt_namespace", "mqtt_cluster", "condition", "status", "reason"],
         )?;
         let failing = IntGaugeVec::new(
             Opts::new("mqtt_operator_failing_backups", "Scheduled MqttBackups that fail."),
@@ -170,7 +230,7 @@ impl Metrics {
             let labels = [namespace, &backup.spec.cluster_ref.name];
             failing.with_label_values(&labels).add(is_failing(&backup).into());
         }
-        for ClusterSample { cluster, authority_not_after } in self.clusters.read() {
+        for ClusterSample { cluster, .. } in clusters {
             let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
             let name = cluster.metadata.name.as_deref().unwrap_or_default();
             // A cluster without backups reports 0.
@@ -179,13 +239,9 @@ impl Metrics {
                 let labels = [namespace, name, &found.type_, &found.status, &found.reason];
                 conditions.with_label_values(&labels).set(1);
             }
-            if let Some(end) = authority_not_after {
-                ends.with_label_values(&[namespace, name, "authority"]).set(end.as_second());
-            }
         }
         let registry = Registry::new();
         registry.register(Box::new(conditions))?;
-        registry.register(Box::new(ends))?;
         registry.register(Box::new(failing))?;
         Ok(registry)
     }
@@ -218,7 +274,9 @@ impl Metrics {
     pub fn text(&self) -> Result<String, prometheus::Error> {
         self.update_objects();
         let mut families = self.registry.gather();
-        families.extend(self.of_clusters()?.gather());
+        let clusters = self.clusters.read();
+        families.extend(self.of_clusters(&clusters)?.gather());
+        families.extend(self.of_certificates(&clusters)?.gather());
         TextEncoder::new().encode_to_string(&families)
     }
 }

@@ -113,6 +113,7 @@ pub(crate) fn read_request(user: &MqttUser, given: &[u8]) -> Result<DeviceReques
 pub(crate) fn report(facts: &CertificateFacts) -> CertificateReport {
     CertificateReport {
         serial_number: Some(facts.serial_number.clone()),
+        not_before: Some(Time(facts.not_before)),
         not_after: Some(Time(facts.not_after)),
     }
 }

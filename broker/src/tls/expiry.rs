@@ -74,9 +74,10 @@ impl Expiry {
         let mut paths = Vec::new();
         for listener in files.server.iter().chain(files.own.iter().map(|(_, own)| own)) {
             paths.push(&listener.server_certificate);
+            paths.extend(listener.named_certificates.iter().map(|named| &named.certificate));
             paths.extend(listener.client_ca.iter().chain(&listener.client_ca_folder));
         }
-        paths.extend(files.outside.iter().map(OutsideFiles::ca_file));
+        paths.extend(files.outside.iter().map(OutsideFiles::ca_file).chain(&files.enrolment));
         if let Some(member) = &files.cluster {
             paths.extend([&member.admin_ca, &member.peer.certificate, &member.peer.ca]);
         }

@@ -24,6 +24,8 @@ pub struct TlsFiles {
     pub(super) own: Vec<(u8, TlsPaths)>,
     /// Those of sources of identity.
     pub(super) outside: Vec<OutsideFiles>,
+    /// The CAs of enrolment, which reads them itself. Only their dates are watched here.
+    pub(super) enrolment: Vec<PathBuf>,
     /// `None`: the broker stands alone, without peers and admin API.
     pub(super) cluster: Option<ClusterTlsPaths>,
 }
@@ -44,7 +46,13 @@ impl TlsFiles {
                 peer: files.peer.for_broker(broker_name)?,
             }),
         };
-        Some(Self { server: server.cloned(), own: Vec::new(), outside: Vec::new(), cluster })
+        Some(Self {
+            server: server.cloned(),
+            own: Vec::new(),
+            outside: Vec::new(),
+            enrolment: Vec::new(),
+            cluster,
+        })
     }
 
     /// The same, and files that listeners have for themselves, by their numbers.
@@ -56,7 +64,11 @@ impl TlsFiles {
     /// The same, and the certificate authorities of the sources of identity.
     #[must_use]
     pub fn with_sources(self, config: &Config) -> Self {
-        Self { outside: OutsideFiles::of(config), ..self }
+        let enrolment = config.enrolment.iter().flat_map(|files| {
+            let others = files.previous_ca_file.iter().chain(&files.factory_ca_file);
+            others.chain([&files.ca_certificate]).cloned()
+        });
+        Self { outside: OutsideFiles::of(config), enrolment: enrolment.collect(), ..self }
     }
 
     /// Whose listeners have them.

@@ -2124,7 +2124,7 @@ spec:
                   description: "The identity of the cluster, issued once and never changed."
                   type: "string"
                 conditions:
-                  description: "Ready, Available, QuorumHealthy, MembersAligned, PolicyInSync, CertificatesValid, Upgrading,\nReverted and Paused. QueuesFit and SourcesAnswer are warnings, and do not affect Ready."
+                  description: "Ready, Available, QuorumHealthy, MembersAligned, PolicyInSync, CertificatesValid, Upgrading,\nReverted and Paused. QueuesFit, SourcesAnswer and CertificatesRenewed are warnings, and do not\naffect Ready."
                   items:
                     description: "Condition contains details for one aspect of the current state of this API Resource."
                     properties:
@@ -2185,6 +2185,18 @@ spec:
                   description: "The generation of the spec that this status speaks about."
                   format: "int64"
                   type: "integer"
+                operatorDownBudget:
+                  description: "What would break first, and when, if the operator stopped now."
+                  properties:
+                    breaksFirst:
+                      default: ""
+                      description: "What breaks then, and the certificate that causes it."
+                      type: "string"
+                    until:
+                      description: "No certificate expires before this time."
+                      format: "date-time"
+                      type: "string"
+                  type: "object"
                 plan:
                   description: "What will be done next, to which broker and why."
                   items:

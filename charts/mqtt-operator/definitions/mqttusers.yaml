@@ -237,12 +237,16 @@ spec:
                       description: "When it ends."
                       format: "date-time"
                       type: "string"
+                    notBefore:
+                      description: "When it begins."
+                      format: "date-time"
+                      type: "string"
                     serialNumber:
                       description: "The serial number in hex."
                       type: "string"
                   type: "object"
                 conditions:
-                  description: "Ready, CredentialsIssued and Enforced."
+                  description: "Ready, CredentialsIssued and Enforced. CertificateRenewed is a warning, present only while it\nis False."
                   items:
                     description: "Condition contains details for one aspect of the current state of this API Resource."
                     properties:

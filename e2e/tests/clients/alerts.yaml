@@ -90,9 +90,30 @@
 - {name: 7 of 24 days are left, lifetime_days: 24, series: *week, minute: 65, fires: [MqttCertificateNotRenewed]}
 - name: the authority has 14 days left, however short its leaves live
   lifetime_days: 1
-  series: ['operator certificate_not_after_seconds{certificate="authority"} 1209600x10']
+  series: ['operator certificates_expiring{certificate="authority",days="14",secret="own-ca",entry="peer.crt"} 1x10']
   minute: 5
   fires: [MqttCertificateExpiring]
+  quiet: [MqttCertificateNotRenewed, MqttCertificateAboutToExpire]
+- name: a short-lived certificate of a sink and a short-lived authority are renewed on time
+  series:
+    - operator certificate_not_after_seconds{certificate="integration"} 86400x70
+    - operator certificate_not_after_seconds{certificate="authority"} 604800x70
+  minute: 65
+  quiet: *certificates
+- name: the CA of a source has 30 days left, and the certificates of many users have expired
+  series:
+    - operator certificates_expiring{certificate="given",days="30",secret="factory-ca",entry="ca.crt"} 1x70
+    - operator certificates_expiring{certificate="user",days="7"} 20000x70
+    - operator certificates_expiring{certificate="user",days="0"} 5000x70
+  minute: 65
+  fires: [MqttCertificateNotRenewed, MqttCertificateAboutToExpire]
+  quiet: [MqttCertificateExpiring]
+- name: the operator and the brokers report the same certificate
+  series:
+    - operator certificates_expiring{certificate="server",days="7",secret="fleet-server",entry="tls.crt"} 1x10
+    - 0,1,2 certificate_not_after_seconds{certificate="server"} 604800x10
+  minute: 5
+  fires: [MqttCertificateAboutToExpire]
 
 - name: a volume of 10000 bytes will be full in six hours
   series: ['0 disk_free_bytes{} 4000-10x60', '0 disk_low{} 0x60']

@@ -224,7 +224,8 @@ pub struct MqttUserStatus {
     /// The certificate in the Secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<CertificateReport>,
-    /// Ready, CredentialsIssued and Enforced.
+    /// Ready, CredentialsIssued and Enforced. CertificateRenewed is a warning, present only while it
+    /// is False.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -237,6 +238,9 @@ pub struct CertificateReport {
     /// The serial number in hex.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serial_number: Option<String>,
+    /// When it begins.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_before: Option<Time>,
     /// When it ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_after: Option<Time>,

@@ -12,6 +12,7 @@ pub mod cert_manager;
 pub mod cluster;
 pub mod condition;
 pub mod diagnosis;
+pub mod expiry;
 pub mod integration;
 pub mod live;
 pub mod membership;

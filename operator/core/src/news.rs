@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use operator_api::{Condition, IntegrationStatus, MqttAclStatus, MqttUserStatus};
 
+use crate::expiry::CERTIFICATE_RENEWED;
 use crate::integration::QUEUE_HAS_ROOM;
 
 /// Events about single objects that a cluster's users and rules may cause at once.
@@ -65,8 +66,10 @@ impl<'a> From<&'a IntegrationStatus> for Said<'a> {
 }
 
 impl<'a> Said<'a> {
-    fn crowded_queue(&self) -> Option<&'a Condition> {
-        self.conditions.iter().find(|one| one.type_ == QUEUE_HAS_ROOM && one.status == "False")
+    /// A crowded queue, or a certificate near its end.
+    fn warning(&self) -> Option<&'a Condition> {
+        let types = [QUEUE_HAS_ROOM, CERTIFICATE_RENEWED];
+        self.conditions.iter().find(|one| types.contains(&&*one.type_) && one.status == "False")
     }
 
     fn ready(&self) -> Option<&'a Condition> {
@@ -78,10 +81,10 @@ impl<'a> Said<'a> {
 /// is enforced for the first time. What is only on its way is not.
 #[must_use]
 pub fn news(before: Said<'_>, after: Said<'_>) -> Option<News> {
-    if let Some(queue) = after.crowded_queue()
-        && before.crowded_queue().is_none_or(|was| was.reason != queue.reason)
+    if let Some(warning) = after.warning()
+        && before.warning().is_none_or(|was| was.reason != warning.reason)
     {
-        let (reason, note) = (queue.reason.clone(), queue.message.clone());
+        let (reason, note) = (warning.reason.clone(), warning.message.clone());
         return Some(News { is_problem: true, reason, note });
     }
     let ready = after.ready()?;

@@ -158,6 +158,8 @@ pub(super) fn summary(evidence: &Evidence) -> String {
         ("Capacity", or_dash(status.capacity)),
         ("Endpoints", endpoints.join(", ")),
     ];
+    let budget = status.operator_down_budget;
+    lines.extend(budget.map(|budget| ("Unattended", budget.to_string())));
     lines.extend(backups(evidence).map(|backup| ("Backup", backup_line(backup))));
     if backups(evidence).next().is_none() {
         lines.push(("Backup", "no MqttBackup was found".to_owned()));

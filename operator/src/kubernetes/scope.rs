@@ -195,6 +195,7 @@ impl Scope {
         self.brokers.forget(key);
         self.settings.fleet.forget(key);
         self.orders.forget(key);
+        self.metrics.forget_certificates(&key.namespace, &key.name);
         self.backoff.succeeded(&key.to_string());
         self.counters_written.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
     }

@@ -20,6 +20,7 @@ mod company;
 mod device_keys;
 mod ending;
 mod enrolment;
+mod expiry;
 mod identity;
 mod idle;
 mod imported;

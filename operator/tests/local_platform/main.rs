@@ -4,9 +4,11 @@
 
 mod support;
 
+mod aws_iot;
 mod broken_programs;
 mod capacity;
 mod enrolment;
+mod expiry;
 mod inspection;
 mod integrations;
 mod lifecycle;

@@ -35,7 +35,9 @@ pub use policy::{Access, DefaultAccess, PolicySettings};
 pub use rollout::{MaintenanceWindow, OnFailure, Rollout};
 pub use rotation::{AuthorityReport, CaReport, Rotation};
 pub use server_certificate::ServerCertificate;
-pub use status::{BrokerReport, Endpoint, MqttClusterStatus, PlannedStep, PolicyReport};
+pub use status::{
+    BrokerReport, Endpoint, MqttClusterStatus, OperatorDownBudget, PlannedStep, PolicyReport,
+};
 pub use tls::{Authority, Tls};
 pub use workload::{DEFAULT_IMAGE_REPOSITORY, Image, PullPolicy, Resources, Storage, WhenDeleted};
 

@@ -38,8 +38,12 @@ pub struct MqttClusterStatus {
     /// How full the fullest broker is, in steps of 10%, as `queues 40%, disk 10%`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub capacity: Option<String>,
+    /// What would break first, and when, if the operator stopped now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operator_down_budget: Option<OperatorDownBudget>,
     /// Ready, Available, QuorumHealthy, MembersAligned, PolicyInSync, CertificatesValid, Upgrading,
-    /// Reverted and Paused. QueuesFit and SourcesAnswer are warnings, and do not affect Ready.
+    /// Reverted and Paused. QueuesFit, SourcesAnswer and CertificatesRenewed are warnings, and do not
+    /// affect Ready.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -91,6 +95,26 @@ pub struct BrokerReport {
     /// When the certificate that it serves ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_not_after: Option<Time>,
+}
+
+/// How long a cluster lasts without its operator.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase", default)]
+pub struct OperatorDownBudget {
+    /// No certificate expires before this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<Time>,
+    /// What breaks then, and the certificate that causes it.
+    pub breaks_first: String,
+}
+
+impl std::fmt::Display for OperatorDownBudget {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some(until) = &self.until {
+            write!(f, "lasts until {}; then ", until.0)?;
+        }
+        f.write_str(&self.breaks_first)
+    }
 }
 
 /// The policy that is in force.

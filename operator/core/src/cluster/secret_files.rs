@@ -130,6 +130,25 @@ impl SecretFiles {
         files
     }
 
+    /// The Secret and the key that a copy was made from; `None` if its name doesn't tell.
+    #[must_use]
+    pub fn origin(file: &str) -> Option<(String, String)> {
+        let (name, _) = file.split_once('.')?.1.rsplit_once('.')?;
+        // Both parts may hold dots, and a key's `_` became `-`. The digest tells which reading is right.
+        let readings = name.match_indices('.').flat_map(|(at, _)| {
+            let (secret, key) = (&name[..at], &name[at + 1..]);
+            [key.to_owned(), key.replace('-', "_")].map(|key| (secret.to_owned(), key))
+        });
+        let mut entries = readings.map(|(secret, key)| Entry {
+            field: String::new(),
+            prefix: ".",
+            secret,
+            key,
+            content: Content::Text,
+        });
+        entries.find(|entry| file.ends_with(&entry.file())).map(|entry| (entry.secret, entry.key))
+    }
+
     /// Whether the brokers read none.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -72,6 +72,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     let about = format!("MqttCluster {namespace}/{name}")
         + "{{ with $labels.pod }}, broker {{ . }}{{ end }}"
         + "{{ with $labels.certificate }}, {{ . }} certificate{{ end }}"
+        + "{{ with $labels.secret }} in Secret {{ . }}, entry {{ $labels.entry }}{{ end }}"
         + "{{ with $labels.source }}, source {{ . }}{{ end }}"
         + "{{ with $labels.kind }}, {{ . }} {{ $labels.name }}{{ end }}"
         + "{{ with $labels.reason }}, reason {{ . }}{{ end }}";
@@ -162,35 +163,45 @@ fn certificates(lifetime: Duration) -> [Alert; 3] {
     let scaled = |seconds: u64| seconds * lifetime.as_secs().min(FULL_LIFETIME) / FULL_LIFETIME;
     let within = |days: u64| {
         format!(
-            "(min by (certificate) (mqtt_broker_certificate_not_after_seconds{{$brokers}} > 0)
-            - time() < {} or min by (certificate)
-            (mqtt_operator_certificate_not_after_seconds{{$cluster}}) - time() < {})",
+            "min by (certificate) (mqtt_broker_certificate_not_after_seconds{{$brokers}} > 0)
+            - time() < {}",
             scaled(days * DAY),
-            days * DAY,
+        )
+    };
+    // The operator knows every certificate, its lifetime and its Secret. The brokers know what they
+    // really serve, and report it while the operator is down.
+    let either = |days: &str, served: String| {
+        format!(
+            r#"max by (certificate, secret, entry)
+            (mqtt_operator_certificates_expiring{{$cluster,days=~"{days}"}})
+            or on (certificate) ({served})"#
         )
     };
     [
         Alert {
             name: "MqttCertificateNotRenewed",
             severity: WARNING,
-            expression: format!("{} unless {}", within(30), within(14)),
+            expression: either("30", format!("{} unless {}", within(30), within(14))),
             // A renewal at the last moment needs time to reach the pods.
             pending_seconds: scaled(HOUR).max(5 * MINUTE),
-            summary: "A certificate expires within 30 days, and its renewal is overdue.",
+            summary: "A certificate expires within 30 days, and its renewal is overdue. \
+                The condition CertificatesRenewed says what to do.",
         },
         Alert {
             name: "MqttCertificateExpiring",
             severity: WARNING,
-            expression: format!("{} unless {}", within(14), within(7)),
+            expression: either("14", format!("{} unless {}", within(14), within(7))),
             pending_seconds: MINUTE,
-            summary: "A certificate expires within 14 days.",
+            summary: "A certificate expires within 14 days. \
+                The condition CertificatesRenewed says what to do.",
         },
         Alert {
             name: "MqttCertificateAboutToExpire",
             severity: CRITICAL,
-            expression: within(7),
+            expression: either("7|0", within(7)),
             pending_seconds: MINUTE,
-            summary: "A certificate expires within 7 days, or has expired.",
+            summary: "A certificate expires within 7 days, or has expired. \
+                The condition CertificatesRenewed says what to do.",
         },
     ]
 }

@@ -5,6 +5,7 @@ use operator_api::user::CertificateReport;
 use operator_api::{Condition, MqttUser, MqttUserStatus};
 
 use crate::condition::{Finding, set_conditions};
+use crate::expiry::{CERTIFICATE_RENEWED, finding_of_user};
 use crate::policy::{Enforcement, Problem, UserFacts};
 
 /// What a user's status is made from.
@@ -59,6 +60,8 @@ fn is_settled(input: &UserStatusInput<'_>) -> bool {
         && before.certificate.as_ref() == input.certificate
         && before.secret_name.as_ref().is_some_and(|name| *name == input.user.secret_name())
         && has_all_good(&before.conditions, generation)
+        && before.conditions.iter().all(|condition| condition.type_ != CERTIFICATE_RENEWED)
+        && finding_of_user(input.user, before, input.now).is_none()
 }
 
 /// Whether the conditions are those of a user with whom all is well.
@@ -95,7 +98,10 @@ pub fn build(input: &UserStatusInput<'_>) -> MqttUserStatus {
     if input.credentials.is_none() {
         status.secret_name = Some(user.secret_name());
     }
-    status.certificate = input.certificate.cloned();
+    // A certificate that can't be renewed is still in use, and its end matters most then.
+    let is_stuck = input.credentials.is_some() && user.spec.authentication.x509.is_some();
+    let kept = status.certificate.take().filter(|_| is_stuck);
+    status.certificate = input.certificate.cloned().or(kept);
     let issued = match input.credentials {
         None => Finding::new("CredentialsIssued", true, "Issued", ""),
         Some(problem) => {
@@ -114,6 +120,10 @@ pub fn build(input: &UserStatusInput<'_>) -> MqttUserStatus {
         (None, None) => Finding { type_: "Ready", ..enforced.clone() },
     };
     set_conditions(&mut status.conditions, &[ready, issued, enforced], generation, input.now);
+    match finding_of_user(user, &status, input.now) {
+        Some(late) => set_conditions(&mut status.conditions, &[late], generation, input.now),
+        None => status.conditions.retain(|condition| condition.type_ != CERTIFICATE_RENEWED),
+    }
     status
 }
 

@@ -27,6 +27,7 @@ mod certificates;
 mod copies;
 mod dereference;
 pub(super) mod enrolment;
+mod expiry;
 mod identity;
 mod in_force;
 mod kept_authority;
@@ -125,9 +126,9 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
     let problems = report::Problems { in_force, certificates: certificates.problems, applied };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };
     let after = founding.explain(problems.status(&plan, cluster, &base, now), cluster);
-    report::write(scope, cluster, &before, &after).await?;
     let is_ready =
         operator_core::condition::is_true(&after.conditions, "Ready", cluster.metadata.generation);
+    let outlook = expiry::write_status(scope, &key, cluster, &prepared.cluster, after, now).await?;
     let is_written = problems.applied.applied == Applied::Written || founded != before.founded;
     let is_at_rest = is_ready || plan.is_held() || plan.is_settled() && problems.are_any();
     let pass = Pass {
@@ -137,7 +138,7 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
         is_written,
         is_at_rest: is_at_rest && !rotation.is_busy,
     };
-    Ok(Action::requeue(pass.pause(scope, &key.to_string())))
+    Ok(Action::requeue(outlook.shorten(pass.pause(scope, &key.to_string()), now)))
 }
 
 /// What a pass came to, as far as it decides about the next one.

@@ -8,6 +8,7 @@ use operator_core::capacity::QUEUES_FIT;
 use operator_core::cluster::refused;
 use operator_core::cluster::status::{add_to_ready, differs_beyond_counters};
 use operator_core::condition::keep_transition_times;
+use operator_core::expiry::CERTIFICATES_RENEWED;
 
 use super::super::apply::write_status;
 use super::super::error::Error;
@@ -114,6 +115,8 @@ pub(super) async fn write(
     for condition in &after.conditions {
         let was = before.conditions.iter().find(|before| before.type_ == condition.type_);
         let is_news = match was {
+            // Each of its certificates has an Event of its own.
+            _ if condition.type_ == CERTIFICATES_RENEWED && condition.status == "False" => false,
             Some(was) => {
                 // Of certificates the message names the Secret.
                 let is_another = condition.type_ == "CertificatesValid"

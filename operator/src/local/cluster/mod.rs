@@ -11,6 +11,7 @@ mod copies;
 mod crashes;
 mod credentials;
 pub(crate) mod desired;
+mod expiry;
 mod founding;
 mod integrations;
 mod pass;
@@ -31,6 +32,7 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
 use operator_core::cluster::{Problem, ValidatedCluster};
+use operator_core::expiry::Outlook;
 use operator_core::integration::Copies;
 use tokio::sync::{mpsc, watch};
 
@@ -119,6 +121,8 @@ pub(crate) struct ClusterTask {
     certificates: Option<Certificates>,
     certificates_at: Option<Instant>,
     certificate_problems: Vec<String>,
+    /// How near the certificates are to their end, and when that was found.
+    outlook: Option<(Instant, Outlook)>,
     admin: Option<Arc<HttpsAdmin>>,
     brokers: Brokers,
     exits: mpsc::Receiver<Exited>,
@@ -163,6 +167,7 @@ impl ClusterTask {
             certificates: None,
             certificates_at: None,
             certificate_problems: Vec::new(),
+            outlook: None,
             admin: None,
             brokers: Brokers::new(exit),
             exits,

@@ -76,6 +76,7 @@ impl ClusterTask {
         });
         self.tell_queues(queue_warning(&status.conditions));
         self.tell_sources(&before, &status);
+        self.report_expiry(cluster, &before, &mut status, now);
         found.rollout.report(&mut status, now);
         let generation = self.desired.cluster.metadata.generation;
         if !self.problems.is_empty() {

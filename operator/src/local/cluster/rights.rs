@@ -157,6 +157,11 @@ impl Rights {
         }
     }
 
+    /// Has the statuses compared again although no object has changed.
+    pub(super) fn forget_written(&mut self) {
+        self.written_for = None;
+    }
+
     /// Writes the statuses that differ, once a change is enforced or overdue.
     pub(super) fn write_statuses(
         &mut self,

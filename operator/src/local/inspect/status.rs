@@ -75,10 +75,20 @@ fn missing(state: &StateDir) -> Result<String, Vec<String>> {
         missing.push(format!("{} holds no objects", session.manifests));
     }
     if missing.is_empty() {
-        Ok(format!("all {} are Ready", counted(&objects)))
+        Ok(format!("all {} are Ready{}", counted(&objects), budgets(&objects)))
     } else {
         Err(missing)
     }
+}
+
+/// One more line for each cluster, with its operator-down budget.
+fn budgets(objects: &Objects) -> String {
+    let lines = objects.iter().filter_map(|(identity, stored)| {
+        let ManifestObject::Cluster(cluster) = &stored.object else { return None };
+        let budget = cluster.status.as_ref()?.operator_down_budget.as_ref()?;
+        Some(format!("\nwithout the operator, {identity} {budget}"))
+    });
+    lines.collect()
 }
 
 fn counted(objects: &Objects) -> String {

@@ -1,0 +1,139 @@
+//! The certificates that a cluster uses, and where each is kept. Pure.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use operator_api::{MqttUser, MqttUserStatus};
+
+use super::stage::Validity;
+use super::user::validity_of_user;
+
+/// An entry with more certificates than this is a general trust store, such as a system's.
+const BUNDLE_MAX: usize = 16;
+
+/// What a certificate is for. Of two that end together, the earlier role is named.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// Brokers show it to clients.
+    Server,
+    /// Brokers show it to each other.
+    Peer,
+    /// The operator shows it to brokers.
+    Admin,
+    /// It is an MqttUser's.
+    User,
+    /// It is the root or an intermediate.
+    Authority,
+    /// It is in a Secret that the MqttCluster names.
+    Given,
+    /// It is in a Secret that a sink or a bridge names.
+    Integration,
+}
+
+impl Role {
+    /// The value of the label `certificate` in metrics.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Server => "server",
+            Self::Peer => "peer",
+            Self::Admin => "admin",
+            Self::User => "user",
+            Self::Authority => "authority",
+            Self::Given => "given",
+            Self::Integration => "integration",
+        }
+    }
+}
+
+/// An entry of a Secret or a ConfigMap.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// `Secret` or `ConfigMap`.
+    pub kind: &'static str,
+    /// The object's name.
+    pub name: String,
+    /// The entry's key.
+    pub entry: String,
+}
+
+impl Place {
+    /// An entry of a Secret.
+    #[must_use]
+    pub fn secret(name: &str, entry: &str) -> Self {
+        Self { kind: "Secret", name: name.to_owned(), entry: entry.to_owned() }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}, entry {}", self.kind, self.name, self.entry)
+    }
+}
+
+/// One certificate in use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Certificate {
+    /// What it is for.
+    pub role: Role,
+    /// Where a person replaces it.
+    pub place: Place,
+    /// Its common name.
+    pub name: String,
+    /// What it shares with a certificate of the same subject and key.
+    pub identity: String,
+    /// Whether it signs others.
+    pub is_authority: bool,
+    /// Whether the operator renews it. Otherwise its owner must.
+    pub is_managed: bool,
+    /// When it is valid.
+    pub validity: Validity,
+}
+
+impl Certificate {
+    /// Whether `other` is the same certificate in the same Secret.
+    fn is_repeated_by(&self, other: &Self) -> bool {
+        self.place.name == other.place.name
+            && self.identity == other.identity
+            && self.validity == other.validity
+    }
+}
+
+/// All certificates of one cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Inventory {
+    /// By identity, and by the entry where each entry counts for itself.
+    pub(super) certificates: BTreeMap<(Option<Place>, String), Certificate>,
+    /// Those of MqttUsers. Their own statuses name them.
+    pub(super) users: Vec<Validity>,
+}
+
+impl Inventory {
+    /// Adds the certificates of one entry.
+    ///
+    /// A certificate that was signed again with its key replaces the older one: within the entry, or,
+    /// for the cluster's authority, wherever that was first found. Of a general trust store only the
+    /// last one counts, because some of its members are always near their end.
+    pub fn add(&mut self, mut entry: Vec<Certificate>) {
+        if entry.len() > BUNDLE_MAX {
+            entry.sort_by_key(|certificate| certificate.validity.not_after);
+            entry = entry.pop().into_iter().collect();
+        }
+        for found in entry {
+            if self.certificates.values().any(|known| known.is_repeated_by(&found)) {
+                continue;
+            }
+            let place = (found.role != Role::Authority).then(|| found.place.clone());
+            let validity = found.validity;
+            let known = self.certificates.entry((place, found.identity.clone())).or_insert(found);
+            if validity.not_after > known.validity.not_after {
+                known.validity = validity;
+            }
+        }
+    }
+
+    /// Adds the certificate that a user's status reports. A suspended or deleted user has none in use.
+    pub fn add_user(&mut self, user: &MqttUser, status: Option<&MqttUserStatus>) {
+        self.users.extend(status.and_then(|status| validity_of_user(user, status)));
+    }
+}

@@ -1,0 +1,103 @@
+//! The thresholds of 30, 14 and 7 days. Pure.
+
+use jiff::Timestamp;
+
+const MINUTE: i64 = 60;
+const HOUR: i64 = 60 * MINUTE;
+const DAY: i64 = 24 * HOUR;
+/// The shortest life of a certificate that is renewed 30 days before its end.
+const FULL_LIFE: i64 = 90 * DAY;
+
+/// How near the end of a certificate is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// 30 days are left.
+    NotRenewed,
+    /// 14 days are left.
+    Expiring,
+    /// 7 days are left.
+    AboutToExpire,
+    /// It has ended.
+    Expired,
+}
+
+impl Stage {
+    const ALL: [Self; 4] = [Self::NotRenewed, Self::Expiring, Self::AboutToExpire, Self::Expired];
+
+    /// The reason of a condition or an Event.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::NotRenewed => "CertificateNotRenewed",
+            Self::Expiring => "CertificateExpiring",
+            Self::AboutToExpire => "CertificateAboutToExpire",
+            Self::Expired => "CertificateExpired",
+        }
+    }
+
+    /// The days that a long-lived certificate has left when the stage begins.
+    #[must_use]
+    pub fn days(self) -> i64 {
+        match self {
+            Self::NotRenewed => 30,
+            Self::Expiring => 14,
+            Self::AboutToExpire => 7,
+            Self::Expired => 0,
+        }
+    }
+
+    /// What a sentence says of the certificate, before the time of its end.
+    pub(super) fn words(self) -> &'static str {
+        match self {
+            Self::NotRenewed => "is due for renewal and expires",
+            Self::Expiring => "expires soon,",
+            Self::AboutToExpire => "is about to expire,",
+            Self::Expired => "has expired",
+        }
+    }
+}
+
+/// When a certificate is valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    /// Its start.
+    pub not_before: Timestamp,
+    /// Its end.
+    pub not_after: Timestamp,
+}
+
+impl Validity {
+    /// The stage at `now`; `None` before the first.
+    #[must_use]
+    pub fn stage(self, now: Timestamp) -> Option<Stage> {
+        Stage::ALL.into_iter().rev().find(|stage| now.as_second() >= self.start_of(*stage))
+    }
+
+    /// When the next stage begins; `None` after the end.
+    #[must_use]
+    pub fn next_threshold(self, now: Timestamp) -> Option<Timestamp> {
+        let starts = Stage::ALL.into_iter().map(|stage| self.start_of(stage));
+        Timestamp::from_second(starts.filter(|start| *start > now.as_second()).min()?).ok()
+    }
+
+    /// The end, rounded down to a step that is small beside the life. In a large fleet the earliest
+    /// end moves every few minutes, and a status must not follow it.
+    pub(super) fn rounded_end(self) -> Timestamp {
+        let step = [DAY, HOUR].into_iter().find(|step| self.life() >= 30 * step);
+        let end = self.not_after.as_second();
+        let rounded = end - end.rem_euclid(step.unwrap_or(5 * MINUTE));
+        Timestamp::from_second(rounded).unwrap_or(self.not_after)
+    }
+
+    fn life(self) -> i64 {
+        (self.not_after.as_second() - self.not_before.as_second()).max(0)
+    }
+
+    /// Unix seconds. Renewal is due with a third of the life left, so the thresholds shrink with a
+    /// life below 90 days. The first one also leaves a punctual renewal the time to happen.
+    fn start_of(self, stage: Stage) -> i64 {
+        let scaled = |seconds: i64| seconds * self.life().min(FULL_LIFE) / FULL_LIFE;
+        let overdue = (self.life() / 3 - scaled(HOUR).max(5 * MINUTE)).max(0);
+        self.not_after.as_second() - scaled(stage.days() * DAY).min(overdue)
+    }
+}

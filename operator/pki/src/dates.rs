@@ -1,0 +1,51 @@
+//! The dates of all certificates in a Secret's entry, whoever issued them. Pure.
+
+use jiff::Timestamp;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+
+use crate::certificate::{hex, parse};
+
+/// Characters of a name that messages show.
+const NAME_LENGTH_MAX: usize = 80;
+
+/// When a certificate is valid.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CertificateDates {
+    /// The common name, or else the whole subject; shortened, and on one line.
+    pub name: String,
+    /// A digest of subject and key. A certificate that was signed again keeps it.
+    pub identity: String,
+    /// Whether it may sign others.
+    pub is_authority: bool,
+    /// Start of the validity.
+    pub not_before: Timestamp,
+    /// End of the validity.
+    pub not_after: Timestamp,
+}
+
+/// The certificates in PEM text, or the one in DER. Keys and damaged blocks are passed over.
+#[must_use]
+pub fn certificate_dates(content: &[u8]) -> Vec<CertificateDates> {
+    let text = content.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(content);
+    let blocks = CertificateDer::pem_slice_iter(text).filter_map(Result::ok);
+    let found: Vec<_> = blocks.filter_map(|der| dates(&der)).collect();
+    if found.is_empty() { dates(&content.to_vec().into()).into_iter().collect() } else { found }
+}
+
+fn dates(der: &CertificateDer<'static>) -> Option<CertificateDates> {
+    let parsed = parse(der).ok()?;
+    let subject = parsed.subject();
+    let common_name = subject.iter_common_name().next().and_then(|name| name.as_str().ok());
+    let name = common_name.map_or_else(|| subject.to_string(), str::to_owned);
+    let identity = [subject.as_raw(), parsed.public_key().raw].concat();
+    // "No end" is 9999-12-31 (RFC 5280 section 4.1.2.5), a day beyond what a timestamp holds.
+    let not_after = Timestamp::from_second(parsed.validity().not_after.timestamp());
+    Some(CertificateDates {
+        name: name.chars().filter(|c| !c.is_control()).take(NAME_LENGTH_MAX).collect(),
+        identity: hex(ring::digest::digest(&ring::digest::SHA256, &identity).as_ref()),
+        is_authority: parsed.is_ca(),
+        not_before: Timestamp::from_second(parsed.validity().not_before.timestamp()).ok()?,
+        not_after: not_after.unwrap_or(Timestamp::MAX),
+    })
+}

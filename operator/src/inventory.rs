@@ -1,0 +1,94 @@
+//! Finds the certificates that a cluster uses, the same on both platforms. Pure.
+//!
+//! Every entry of the Secrets that brokers read is searched, so a new kind of certificate needs no
+//! change here.
+
+use operator_core::cluster::{SecretFiles, ValidatedCluster};
+use operator_core::expiry::{Certificate, Inventory, Place, Role, Validity};
+use operator_pki::{CertificateDates, SecretData, certificate_dates};
+
+/// Finds a Secret by its name.
+pub(crate) type FindSecret<'a> = &'a dyn Fn(&str) -> Option<SecretData>;
+
+/// Where certificates are looked for.
+pub(crate) struct Holders<'a> {
+    /// The Secrets that the operator made.
+    pub(crate) own: FindSecret<'a>,
+    /// Those that people made.
+    pub(crate) given: FindSecret<'a>,
+    /// The cluster's ConfigMap. Its trust anchors stay in use when the authority's Secret is lost.
+    pub(crate) config_map: SecretData,
+}
+
+/// All certificates but those of MqttUsers.
+pub(crate) fn gather(cluster: &ValidatedCluster, holders: &Holders<'_>) -> Inventory {
+    let names = &cluster.names;
+    let (name, authority) = match &cluster.authority_secret {
+        Some(given) => (given.clone(), (holders.given)(given)),
+        None => (names.ca_secret(), (holders.own)(&names.ca_secret())),
+    };
+    let authority = authority.unwrap_or_default();
+    let is_managed = cluster.authority_secret.is_none() && authority.contains_key("root.key");
+    let owners_secret = (!is_managed).then(|| name.clone());
+    let mut search = Search { inventory: Inventory::default(), owners_secret, own: holders.own };
+    // The first place of a certificate is the one that messages name.
+    search.add(Role::Authority, &authority, |entry| Place::secret(&name, entry));
+    let in_force = names.ca_in_force_secret();
+    let kept = (holders.own)(&in_force).unwrap_or_default();
+    search.add(Role::Authority, &kept, |entry| Place::secret(&in_force, entry));
+    search.add(Role::Authority, &holders.config_map, |entry| Place {
+        kind: "ConfigMap",
+        ..Place::secret(&names.config_map(), entry)
+    });
+    let peers = (0..cluster.replicas).map(|ordinal| (Role::Peer, names.peer_secret(ordinal)));
+    let others = [
+        (Role::Authority, names.ca_bundle_secret()),
+        (Role::Server, names.server_secret()),
+        (Role::Admin, names.admin_secret()),
+        (Role::Given, names.copies_secret()),
+        (Role::Integration, names.integration_secret()),
+    ];
+    for (role, name) in others.into_iter().chain(peers) {
+        search.add(role, &(holders.own)(&name).unwrap_or_default(), |entry| {
+            let origin = SecretFiles::origin(entry);
+            let (name, entry) = origin.unwrap_or_else(|| (name.clone(), entry.to_owned()));
+            Place::secret(&name, &entry)
+        });
+    }
+    search.inventory
+}
+
+struct Search<'a> {
+    own: FindSecret<'a>,
+    inventory: Inventory,
+    /// The authority's Secret, if the operator can't renew what it holds.
+    owners_secret: Option<String>,
+}
+
+impl Search<'_> {
+    fn add(&mut self, role: Role, entries: &SecretData, place: impl Fn(&str) -> Place) {
+        let mut entries: Vec<_> = entries.iter().map(|(key, value)| (place(key), value)).collect();
+        // Other entries may repeat these two.
+        entries.sort_by_key(|(place, _)| !matches!(&*place.entry, "root.crt" | "tls.crt"));
+        for (place, content) in entries {
+            let found = certificate_dates(content).into_iter();
+            let found = found.map(|dates| self.certificate(role, place.clone(), dates)).collect();
+            self.inventory.add(found);
+        }
+    }
+
+    fn certificate(&self, role: Role, place: Place, dates: CertificateDates) -> Certificate {
+        let CertificateDates { name, identity, is_authority, not_before, not_after } = dates;
+        let (role, is_managed) = match role {
+            // A copy may be of a Secret that the operator made.
+            Role::Given | Role::Integration => (role, (self.own)(&place.name).is_some()),
+            // The Secret of a leaf holds its chain too.
+            _ if is_authority => {
+                (Role::Authority, self.owners_secret.as_ref() != Some(&place.name))
+            }
+            _ => (role, true),
+        };
+        let validity = Validity { not_before, not_after };
+        Certificate { role, place, name, identity, is_authority, is_managed, validity }
+    }
+}

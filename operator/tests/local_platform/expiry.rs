@@ -1,0 +1,35 @@
+//! Certificates near their end, and the operator-down budget, without Kubernetes.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use operator_pki::{AuthorityRequest, Purpose, ensure_authority};
+use serde_json::json;
+
+use crate::support::Desk;
+
+#[test]
+fn a_ca_near_its_end_is_told_once_and_is_what_breaks_first() {
+    let Some(mut desk) = Desk::with_brokers() else { return };
+    // An intermediate lives for five years.
+    let made = Timestamp::now() - Duration::from_hours(24 * (5 * 365 - 10));
+    let wanted = AuthorityRequest { cluster_name: "factory".into() };
+    let authority = ensure_authority(None, &wanted, made).unwrap().into_value();
+    let secret = json!({"apiVersion": "v1", "kind": "Secret",
+        "metadata": {"name": "factory-ca", "labels": {"mqtt.dunlin.io/watch": "true"}},
+        "stringData": {"ca.crt": authority.trust_anchor_pem(Purpose::Client)}});
+    desk.write("secret.yaml", &secret.to_string());
+    let source = "{name: factory, certificates: {caSecretRef: {name: factory-ca}}}";
+    desk.edit("cluster.yaml", "replicas: 3", &format!("replicas: 1\n  authentication: [{source}]"));
+    desk.up();
+    desk.is_ready_within("60s");
+    let place = "in Secret factory-ca, entry ca.crt, expires";
+    desk.until_printed(&format!("{place} soon"));
+    desk.until("both commands show the budget", || {
+        [desk.run("status", &[]), desk.ctl("status").output().unwrap()].iter().all(|output| {
+            let text = String::from_utf8_lossy(&output.stdout);
+            text.lines().any(|line| line.contains("lasts until") && line.ends_with(place))
+        })
+    });
+    assert_eq!(desk.printed().matches(place).count(), 1, "{}", desk.printed());
+}
