@@ -23,6 +23,7 @@ mod integration;
 mod node_id;
 mod person;
 mod policy;
+mod revocation_checks;
 mod roles;
 mod status;
 mod usage;
@@ -54,6 +55,7 @@ pub use person::{
     PersonRequest, PersonStep,
 };
 pub use policy::PolicyChangeApplied;
+pub use revocation_checks::RevocationCheck;
 pub use roles::{
     AdminRole, COMMON_NAME_BYTES_MAX, CertificateBinding, NameRequest, OPERATOR_COMMON_NAME,
     RoleChanged, TokenCreated, TokenRequest, TokenSummary, WhoAmI, cluster_organisation,

@@ -220,6 +220,9 @@ pub struct CertificateStatus {
     pub admin_trust_digest: Option<String>,
     /// SHA-256 of the trusted peer authorities' file in force.
     pub peer_trust_digest: Option<String>,
+    /// Revocation lists of other CAs, OCSP responders and staples.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revocation_checks: Vec<crate::RevocationCheck>,
     /// Why the newest files are not in force; `None` when they are.
     pub last_reload_error: Option<ReloadError>,
 }

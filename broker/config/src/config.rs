@@ -125,6 +125,10 @@ pub struct TlsPaths {
     pub client_ca_folder: Option<PathBuf>,
     /// Revocation lists for them.
     pub client_crl: Option<PathBuf>,
+    /// Their lists by URL, what a stale list means, and their OCSP responder.
+    pub client_revocation: crate::RevocationChecks,
+    /// Where the OCSP responses for the server's certificates come from; `None`: none is stapled.
+    pub ocsp_stapling: Option<crate::OcspStapling>,
     /// Where the intermediates are looked for that `server_certificate` leaves out.
     pub server_issuers: Vec<PathBuf>,
     /// MQTT clients with TLS 1.2 are refused too.

@@ -68,6 +68,9 @@ pub enum ConfigError {
     /// A source of identity.
     #[error(transparent)]
     Source(#[from] SourceError),
+    /// Revocation lists by URL, or OCSP.
+    #[error(transparent)]
+    RevocationChecks(#[from] crate::RevocationChecksError),
     /// A rule, a sink or a bridge.
     #[error(transparent)]
     Integration(#[from] crate::IntegrationError),

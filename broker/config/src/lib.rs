@@ -23,6 +23,7 @@ mod raw_discovery;
 mod raw_features;
 mod raw_listener;
 mod remote;
+mod revocation_checks;
 mod table;
 mod validate;
 mod validate_cluster;
@@ -86,6 +87,9 @@ pub use raw_features::{
 };
 pub use raw_listener::{RawListener, RawListenerLimits, RawListenerMqtt, RawListenerTls};
 pub use remote::{RemoteTls, Secret, TlsMode, host_and_port};
+pub use revocation_checks::{
+    ClientOcsp, OcspStapling, RevocationChecks, RevocationChecksError, WhenStale, is_revocation_url,
+};
 pub use validate_discovery::DiscoveryError;
 pub use validate_features::FeatureError;
 pub use validate_listener::{ListenerError, is_origin};

@@ -91,6 +91,12 @@ pub struct RawListenerTls {
     /// whose issuer has no list here, or only one that is out of date, is refused too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_crl: Option<PathBuf>,
+    /// Their lists by URL, what a stale list means, and their OCSP responder.
+    #[serde(default, skip_serializing_if = "crate::raw::is_default")]
+    pub client_revocation: crate::RevocationChecks,
+    /// Where the OCSP responses for the server's certificates come from; absent: none is stapled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ocsp_stapling: Option<crate::OcspStapling>,
     /// Files and folders in which the intermediates are looked for that `server_certificate` leaves
     /// out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -96,6 +96,7 @@ pub(crate) fn tls_at(key: &str, raw: RawTls) -> Result<TlsPaths, ConfigError> {
         Some(path) => pem(&format!("{key}.{name}"), Some(path)).map(Some),
     };
     let needed = |name: &str, path| pem(&format!("{key}.{name}"), path);
+    crate::revocation_checks::check_tls(key, &raw)?;
     if raw.client_crl.is_some() && raw.client_ca.is_none() && raw.client_ca_folder.is_none() {
         return Err(ListenerError::RevocationWithoutCa { key: key.to_owned() }.into());
     }
@@ -105,6 +106,8 @@ pub(crate) fn tls_at(key: &str, raw: RawTls) -> Result<TlsPaths, ConfigError> {
         client_ca: optional("client_ca", raw.client_ca)?,
         client_ca_folder: optional("client_ca_folder", raw.client_ca_folder)?,
         client_crl: optional("client_crl", raw.client_crl)?,
+        client_revocation: raw.client_revocation,
+        ocsp_stapling: raw.ocsp_stapling,
         server_issuers: raw.server_issuers,
         tls13_only: raw.tls13_only,
         client_dates_ignored: raw.client_dates_ignored,

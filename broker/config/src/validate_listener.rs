@@ -224,6 +224,8 @@ fn own_tls(raw: &RawListener) -> Result<Option<TlsPaths>, ConfigError> {
         client_ca: tls.client_ca.clone(),
         client_ca_folder: tls.client_ca_folder.clone(),
         client_crl: tls.client_crl.clone(),
+        client_revocation: tls.client_revocation.clone(),
+        ocsp_stapling: tls.ocsp_stapling.clone(),
         server_issuers: tls.server_issuers.clone(),
         tls13_only: tls.tls13_only,
         client_dates_ignored: tls.client_dates_ignored,

@@ -12,6 +12,7 @@ mod integration;
 mod limits;
 mod page;
 mod queues;
+mod revocation_checks;
 mod storage;
 mod workers;
 
@@ -90,6 +91,7 @@ impl Metrics {
         self.hub(&mut page)?;
         self.certificates(&mut page)?;
         self.identity(&mut page)?;
+        self.revocation_checks(&mut page)?;
         self.integrations(&mut page)?;
         enrolment::write(&mut page)?;
         Ok(page)

@@ -277,6 +277,7 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
         }
     }
     broker.tasks.spawn(crate::tls::watch(Arc::clone(&broker.tls)));
+    crate::tls::start_revocation_checks(&mut broker.tasks, &broker.tls, &config.data_dir);
     broker.tasks.spawn(crate::audit::run(broker.cluster.meta.clone(), config.cluster.is_none()));
     control::start(&broker, &config, commands)?;
     prepared.enrolment.map_or(Ok(()), |it| it.start(&mut broker.tasks, &broker.tls, &gate))?;

@@ -15,12 +15,14 @@ use rustls::{
 };
 
 use super::authorities::Authorities;
+use super::checks::Checker;
 use super::clients::Trusted;
 use super::config::{certified_key, provider};
+use super::crl::read_lists;
 use super::error::TlsError;
 use super::facts::{Facts, date};
 use super::files::{FilesMark, read};
-use super::pem::{certificates, private_key, revocation_lists};
+use super::pem::{certificates, private_key};
 use super::signature::{is_signed_by, verify_handshake};
 use super::store::TlsStore;
 
@@ -98,14 +100,16 @@ impl Anchors {
     pub(crate) fn read(ca_file: &Path, crl_file: Option<&Path>) -> Result<Self, TlsError> {
         let mut authorities = Authorities::default();
         authorities.add(ca_file)?;
-        let lists = crl_file.map(|path| revocation_lists(path, &read(path)?)).transpose()?;
-        let trusted = Trusted::listed(&authorities.certificates, lists.unwrap_or_default());
+        let checker = Checker::new("enrolment".to_owned(), &Default::default(), crl_file, None);
+        checker.trust(&authorities.certificates, &read_lists(crl_file)?);
+        let trusted = Trusted::listed(&authorities.certificates);
+        let trusted = trusted.map(|trusted| trusted.checked_by(&checker));
         trusted.map(Self).map_err(|reason| TlsError::Anchor { path: ca_file.to_owned(), reason })
     }
 
     /// One CA. The error is rustls' own text.
     pub(crate) fn of(certificate: &CertificateDer<'static>) -> Result<Self, String> {
-        Trusted::strict(std::slice::from_ref(certificate), Vec::new()).map(Self)
+        Trusted::strict(std::slice::from_ref(certificate)).map(Self)
     }
 
     /// Whether a client's certificate, followed by its intermediates, is trusted now.

@@ -26,6 +26,8 @@ pub struct TlsFiles {
     pub(super) outside: Vec<OutsideFiles>,
     /// The CAs of enrolment, which reads them itself. Only their dates are watched here.
     pub(super) enrolment: Vec<PathBuf>,
+    /// The names of all listeners, by their numbers.
+    pub(super) listener_names: Vec<String>,
     /// `None`: the broker stands alone, without peers and admin API.
     pub(super) cluster: Option<ClusterTlsPaths>,
 }
@@ -51,6 +53,7 @@ impl TlsFiles {
             own: Vec::new(),
             outside: Vec::new(),
             enrolment: Vec::new(),
+            listener_names: Vec::new(),
             cluster,
         })
     }
@@ -61,14 +64,20 @@ impl TlsFiles {
         Self { own: own.into_iter().collect(), ..self }
     }
 
-    /// The same, and the certificate authorities of the sources of identity.
+    /// The same, and the certificate authorities of the sources of identity, and the listeners' names.
     #[must_use]
     pub fn with_sources(self, config: &Config) -> Self {
+        let listener_names = config.listeners.iter().map(|one| one.name.to_string()).collect();
         let enrolment = config.enrolment.iter().flat_map(|files| {
             let others = files.previous_ca_file.iter().chain(&files.factory_ca_file);
             others.chain([&files.ca_certificate]).cloned()
         });
-        Self { outside: OutsideFiles::of(config), enrolment: enrolment.collect(), ..self }
+        Self {
+            outside: OutsideFiles::of(config),
+            enrolment: enrolment.collect(),
+            listener_names,
+            ..self
+        }
     }
 
     /// Whose listeners have them.

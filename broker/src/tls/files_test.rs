@@ -36,6 +36,8 @@ impl Files {
             client_ca: None,
             client_ca_folder: None,
             client_crl: None,
+            client_revocation: Default::default(),
+            ocsp_stapling: None,
             server_issuers: Vec::new(),
             tls13_only: false,
             client_dates_ignored: false,

@@ -6,9 +6,11 @@
 
 mod authorities;
 mod chain;
+mod checks;
 mod client;
 mod clients;
 mod config;
+mod crl;
 pub(crate) mod enrolment;
 mod error;
 mod expiry;
@@ -16,6 +18,7 @@ mod facts;
 mod files;
 mod identity;
 mod key;
+mod ocsp;
 mod outside;
 mod own;
 mod peer;
@@ -42,6 +45,7 @@ mod own_test;
 #[cfg(test)]
 mod store_test;
 
+pub(crate) use checks::start as start_revocation_checks;
 pub(crate) use client::client_config;
 pub use error::TlsError;
 pub use files::TlsFiles;

@@ -12,11 +12,12 @@ use broker_config::{Authentication, CertificateSource, Config, SourceKind};
 use rustls::pki_types::CertificateDer;
 
 use super::authorities::Authorities;
+use super::checks::Checker;
 use super::clients::Trusted;
+use super::crl;
 use super::error::TlsError;
-use super::files::{FilesMark, read};
+use super::files::FilesMark;
 use super::identity::{not_after, username};
-use super::pem::revocation_lists;
 use super::store::report;
 use crate::sync::lock;
 
@@ -52,15 +53,14 @@ impl OutsideFiles {
         std::iter::once(&self.source.ca_file).chain(&self.source.crl_file)
     }
 
-    fn read(&self) -> Result<Trusted, TlsError> {
+    fn read(&self, checker: &Arc<Checker>) -> Result<Trusted, TlsError> {
         let mut authorities = Authorities::default();
         authorities.add(&self.source.ca_file)?;
-        let lists = match &self.source.crl_file {
-            Some(path) => revocation_lists(path, &read(path)?)?,
-            None => Vec::new(),
-        };
-        Trusted::listed(&authorities.certificates, lists)
-            .map_err(|reason| TlsError::Anchor { path: self.source.ca_file.clone(), reason })
+        let lists = crl::read_lists(self.source.crl_file.as_deref())?;
+        let trusted = Trusted::listed(&authorities.certificates)
+            .map_err(|reason| TlsError::Anchor { path: self.source.ca_file.clone(), reason })?;
+        checker.trust(&authorities.certificates, &lists);
+        Ok(trusted.checked_by(checker))
     }
 }
 
@@ -68,6 +68,7 @@ impl OutsideFiles {
 pub(super) struct OutsideCa {
     files: OutsideFiles,
     pub(super) trusted: ArcSwap<Trusted>,
+    pub(super) checker: Arc<Checker>,
     state: Mutex<(FilesMark, Option<ReloadError>)>,
 }
 
@@ -75,7 +76,9 @@ impl OutsideCa {
     /// A member of a cluster starts without the files, because their Secret may come later.
     pub(super) fn load(files: OutsideFiles, is_alone: bool) -> Result<Arc<Self>, TlsError> {
         let mark = FilesMark::of(files.paths());
-        let (trusted, error) = match files.read() {
+        let (scope, source) = (format!("source {}", files.name), &files.source);
+        let checker = Checker::new(scope, &source.revocation, source.crl_file.as_deref(), None);
+        let (trusted, error) = match files.read(&checker) {
             Ok(trusted) => (trusted, None),
             Err(error) if is_alone => return Err(error),
             Err(error) => (Trusted::default(), Some(report("source", &error))),
@@ -83,6 +86,7 @@ impl OutsideCa {
         Ok(Arc::new(Self {
             files,
             trusted: ArcSwap::from_pointee(trusted),
+            checker,
             state: Mutex::new((mark, error)),
         }))
     }
@@ -102,7 +106,7 @@ impl OutsideCa {
     pub(super) fn reload(&self, force: bool) {
         let (mark, is_new) = self.look();
         if force || is_new {
-            let read = self.files.read().map(|trusted| {
+            let read = self.files.read(&self.checker).map(|trusted| {
                 self.trusted.store(Arc::new(trusted));
                 tracing::info!(source = self.files.name, "a source's trust anchors are in use");
             });

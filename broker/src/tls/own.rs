@@ -6,6 +6,7 @@ use arc_swap::ArcSwap;
 use broker_admin_api::ReloadError;
 use broker_config::TlsPaths;
 
+use super::checks::Checker;
 use super::error::TlsError;
 use super::files::{FilesMark, paths_of};
 use super::outside::OutsideCa;
@@ -34,12 +35,13 @@ impl OwnTls {
     pub(super) fn load(
         listener: u8,
         files: TlsPaths,
+        name: &str,
         surroundings: &Surroundings,
         outside: &[Arc<OutsideCa>],
     ) -> Result<Self, TlsError> {
         let mark = FilesMark::of(paths_of(&files));
         let is_alone = surroundings.is_alone;
-        let (shown, error) = Shown::load(&files, surroundings)?;
+        let (shown, error) = Shown::load(&files, format!("listener {name}"), surroundings)?;
         let server = read_server(&files, serves(is_alone), outside, &shown)?;
         let error = error.map(|error| report("listener", &error));
         Ok(Self {
@@ -53,6 +55,10 @@ impl OwnTls {
 
     pub(super) fn in_use(&self) -> Arc<ListenerTls> {
         self.in_use.load_full()
+    }
+
+    pub(super) fn checker(&self) -> Arc<Checker> {
+        Arc::clone(&lock(&self.state).shown.checker)
     }
 
     pub(super) fn error(&self) -> Option<ReloadError> {

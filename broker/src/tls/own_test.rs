@@ -75,6 +75,8 @@ impl Ca {
             client_ca: Some(self.folder.join("ca.crt")),
             client_ca_folder: None,
             client_crl: has_list.then(|| self.folder.join("crl")),
+            client_revocation: Default::default(),
+            ocsp_stapling: None,
             server_issuers: Vec::new(),
             tls13_only: false,
             client_dates_ignored: false,

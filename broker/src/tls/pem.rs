@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::asn1_rs::{Any, FromDer as _, Tag};
 use zeroize::Zeroizing;
 
@@ -13,7 +13,6 @@ use super::error::TlsError;
 const CERTIFICATE: &str = "certificate";
 const ANCHOR: &str = "trust anchor";
 const KEY: &str = "private key";
-const LIST: &str = "revocation list";
 
 /// A file's bytes as ASCII: without a byte-order mark, and not in UTF-16, as editors and shells of Windows
 /// write them.
@@ -119,19 +118,6 @@ pub(super) fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'stat
     })
 }
 
-/// The revocation lists of a PEM text, at least one.
-pub(super) fn revocation_lists(
-    path: &Path,
-    pem: &[u8],
-) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
-    let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(pem).collect();
-    let lists = lists.map_err(|error| unusable(path, LIST, error.to_string()))?;
-    match lists.is_empty() {
-        true => Err(unusable(path, LIST, instead(path, LIST, pem))),
-        false => Ok(lists),
-    }
-}
-
 /// The trust anchors of a PEM text, at least one.
 pub(super) fn anchors(path: &Path, pem: &[u8]) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
@@ -217,7 +203,6 @@ fn without_labels(path: &Path, what: &'static str, pem: &[u8]) -> String {
     }
     let command = match what {
         KEY => "openssl pkey",
-        LIST => "openssl crl",
         _ => "openssl x509",
     };
     format!(

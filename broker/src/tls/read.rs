@@ -7,18 +7,19 @@ use broker_admin_api::ServedCertificate;
 use broker_config::{ClientCertificates, PeerTlsPaths, TlsPaths};
 use broker_policy::Digest;
 use rustls::ServerConfig;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use rustls::pki_types::CertificateDer;
 
 use super::authorities::Authorities;
 use super::clients::Trusted;
 use super::config::{ServerParts, server_config};
+use super::crl;
 use super::error::TlsError;
 use super::files::read;
 use super::identity::not_after;
 use super::key::unusable_key;
 use super::outside::OutsideCa;
 use super::peer::{PeerTls, PeerTlsError};
-use super::pem::{anchors, authorities, certificates, private_key, revocation_lists};
+use super::pem::{anchors, authorities, certificates, private_key};
 use super::refusal::name_of;
 use super::shown::Shown;
 use super::standing::Standing;
@@ -117,7 +118,7 @@ pub(super) fn read_server(
     shown: &Shown,
 ) -> Result<ServerSide, TlsError> {
     let clients = read_clients(files)?;
-    let revoked = files.client_crl.as_ref().map(|path| Ok((path, read(path)?))).transpose()?;
+    let lists = crl::read_lists(files.client_crl.as_deref())?;
     let admin = match serves {
         Serves::Member { admin_ca: Some(path) } => Some((path, read(path)?)),
         _ => None,
@@ -125,10 +126,6 @@ pub(super) fn read_server(
     let trust = Trust {
         client: clients.as_ref().map(|clients| Digest::of(&clients.text).to_string()),
         admin: admin.as_ref().map(|(_, pem)| Digest::of(pem).to_string()),
-    };
-    let lists = match &revoked {
-        None => Vec::new(),
-        Some((path, pem)) => revocation_lists(path, pem)?,
     };
     let build = |verifier, audience, alpn: &[&[u8]]| {
         let is_for_mqtt = alpn.is_empty();
@@ -139,12 +136,13 @@ pub(super) fn read_server(
         let parts = ServerParts { shown, verifier, audience, alpn, versions };
         server_config(parts).map_err(|reason| pair_error(files, reason))
     };
-    let asking = match clients {
+    let asking = match &clients {
         None if outside.is_empty() => None,
         clients => {
-            let own = clients.map(|clients| trusted(files, serves, &clients.certificates, lists));
+            let own = clients.as_ref().map(|clients| trusted(files, serves, &clients.certificates));
             let trusted = own.transpose()?.unwrap_or_default();
             let trusted = trusted.whatever_their_dates(files.client_dates_ignored);
+            let trusted = trusted.checked_by(&shown.checker);
             let asking =
                 |asks, audience| build(Some(trusted.verifier(asks, outside)), audience, &[]);
             Some(Asking {
@@ -157,18 +155,19 @@ pub(super) fn read_server(
     let admin = match admin {
         None => None,
         Some((path, pem)) => {
-            let trusted = Trusted::strict(&authorities(path, &pem)?, Vec::new());
+            let trusted = Trusted::strict(&authorities(path, &pem)?);
             let trusted =
                 trusted.map_err(|reason| TlsError::Anchor { path: path.clone(), reason })?;
             let verifier = trusted.verifier(ClientCertificates::Optional, &[]);
             Some(build(Some(verifier), Audience::Admin, &[b"http/1.1"])?)
         }
     };
-    Ok(ServerSide {
-        listeners: ListenerTls { none: Some(build(None, Audience::AsksNobody, &[])?), asking },
-        admin,
-        trust,
-    })
+    let listeners = ListenerTls { none: Some(build(None, Audience::AsksNobody, &[])?), asking };
+    // Last, so that a reading that fails changes nothing.
+    if let Some(clients) = &clients {
+        shown.checker.trust(&clients.certificates, &lists);
+    }
+    Ok(ServerSide { listeners, admin, trust })
 }
 
 fn pair_error(files: &TlsPaths, reason: String) -> TlsError {
@@ -192,7 +191,6 @@ fn trusted(
     files: &TlsPaths,
     serves: Serves<'_>,
     authorities: &[CertificateDer<'static>],
-    lists: Vec<CertificateRevocationListDer<'static>>,
 ) -> Result<Trusted, TlsError> {
     for authority in authorities {
         if let Some(key) = unusable_key(authority) {
@@ -201,8 +199,8 @@ fn trusted(
         }
     }
     let trusted = match serves {
-        Serves::Alone => Trusted::listed(authorities, lists),
-        Serves::Member { .. } => Trusted::strict(authorities, lists),
+        Serves::Alone => Trusted::listed(authorities),
+        Serves::Member { .. } => Trusted::strict(authorities),
     };
     let path = files.client_ca.clone().or_else(|| files.client_ca_folder.clone());
     trusted.map_err(|reason| TlsError::Anchor { path: path.unwrap_or_default(), reason })

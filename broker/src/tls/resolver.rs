@@ -9,6 +9,8 @@ use arc_swap::ArcSwap;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
+use super::ocsp::Stapler;
+
 /// The chains of one set of files.
 #[derive(Debug)]
 pub(super) struct Chains {
@@ -54,11 +56,17 @@ pub(super) struct Resolver {
     pub(super) chains: Arc<ArcSwap<Chains>>,
     /// The admin API shows the main chain, whatever its caller asks for.
     pub(super) goes_by_name: bool,
+    /// `None`: no OCSP response is stapled.
+    pub(super) stapler: Option<Arc<Stapler>>,
 }
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let name = hello.server_name().filter(|_| self.goes_by_name);
-        Some(Arc::clone(self.chains.load().choose(name)))
+        let chain = Arc::clone(self.chains.load().choose(name));
+        Some(match &self.stapler {
+            None => chain,
+            Some(stapler) => stapler.staple(chain),
+        })
     }
 }

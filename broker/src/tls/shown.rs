@@ -16,6 +16,7 @@ use x509_parser::prelude::FromDer as _;
 
 use super::authorities::Authorities;
 use super::chain::complete;
+use super::checks::Checker;
 use super::config::certified_key;
 use super::error::TlsError;
 use super::files::read;
@@ -47,6 +48,8 @@ pub(super) struct Shown {
     chains: Arc<ArcSwap<Chains>>,
     pub(super) tickets: Arc<TicketKeys>,
     pub(super) surroundings: Surroundings,
+    /// The staples of these certificates, and the revocation checks of their listeners.
+    pub(super) checker: Arc<Checker>,
 }
 
 impl Shown {
@@ -57,6 +60,7 @@ impl Shown {
     /// A file can't be read, or a certificate and its key don't belong together.
     pub(super) fn load(
         files: &TlsPaths,
+        scope: String,
         surroundings: &Surroundings,
     ) -> Result<(Self, Option<TlsError>), TlsError> {
         let reading = Reading::new(files, surroundings.now());
@@ -83,7 +87,9 @@ impl Shown {
             named,
             refused: Vec::new(),
             surroundings: surroundings.clone(),
+            checker: Checker::of_files(scope, files),
         };
+        this.staple(&reading.issuers);
         Ok((this, first_error))
     }
 
@@ -102,10 +108,18 @@ impl Shown {
             let new = new.and_then(|new| reading.judge(&entry.certificate, new, slot.as_ref()));
             outcome = outcome.and(new.map(|new| *slot = Some(new)));
         }
+        self.staple(&reading.issuers);
         self.refused = reading.refused;
         self.tickets.follow(&self.main.share);
         self.chains.store(Arc::new(chains(&self.main, &self.named)));
         outcome
+    }
+
+    /// Has OCSP responses fetched for the certificates in use, where that is configured.
+    fn staple(&self, issuers: &[CertificateDer<'static>]) {
+        let Some(stapler) = &self.checker.stapler else { return };
+        let pairs = std::iter::once(&self.main).chain(self.named.iter().flatten());
+        stapler.serve(&pairs.map(|pair| Arc::clone(&pair.certified)).collect::<Vec<_>>(), issuers);
     }
 
     /// Whether a certificate that was refused would be taken now.
@@ -120,7 +134,8 @@ impl Shown {
 
     /// What a server takes its chain from; it follows every reload.
     pub(super) fn resolver(&self, goes_by_name: bool) -> Arc<Resolver> {
-        Arc::new(Resolver { chains: Arc::clone(&self.chains), goes_by_name })
+        let stapler = self.checker.stapler.clone();
+        Arc::new(Resolver { chains: Arc::clone(&self.chains), goes_by_name, stapler })
     }
 }
 

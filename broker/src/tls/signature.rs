@@ -13,6 +13,11 @@ use super::config::provider;
 /// algorithms that rustls holds safe.
 pub(super) fn is_signed_by(signed: &[u8], key: &[u8]) -> bool {
     let Some((message, algorithm, signature)) = parts(signed) else { return false };
+    is_signature(message, algorithm, signature, key)
+}
+
+/// The same for the parts of something signed. `algorithm`: the content of its AlgorithmIdentifier.
+pub(super) fn is_signature(message: &[u8], algorithm: &[u8], signature: &[u8], key: &[u8]) -> bool {
     let algorithms = provider().signature_verification_algorithms.all;
     let of_this_kind = |known: &&&dyn SignatureVerificationAlgorithm| {
         known.signature_alg_id().as_ref() == algorithm

@@ -4,16 +4,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use broker_admin_api::{CertificateStatus, ReloadError};
+use broker_admin_api::{CertificateStatus, ReloadError, RevocationCheck};
 use broker_config::ClientCertificates;
 use broker_core::cluster_state::SharedSecret;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 
+use super::checks::Checker;
 use super::error::TlsError;
 use super::expiry::Expiry;
 use super::files::{FilesMark, TlsFiles};
+use super::ocsp::OcspCounts;
 use super::outside::{Issuers, OutsideCa};
 use super::own::OwnTls;
 use super::peer::PeerTls;
@@ -104,7 +106,8 @@ impl TlsStore {
         let outside = outside.collect::<Result<Vec<_>, _>>()?;
         let surroundings =
             Surroundings { clock, is_alone, secret: Arc::default(), revoked: Arc::default() };
-        let shown = files.server.as_ref().map(|server| Shown::load(server, &surroundings));
+        let shown =
+            files.server.as_ref().map(|server| Shown::load(server, "tls".into(), &surroundings));
         let (shown, server_error) = shown.transpose()?.unzip();
         let server = match files.server.as_ref().zip(shown.as_ref()) {
             None => None,
@@ -130,8 +133,10 @@ impl TlsStore {
             }
         };
         (status.peer, status.peer_trust_digest) = (peer_served, peer_trust_digest);
-        let own = files.own.iter().cloned();
-        let own = own.map(|(number, paths)| OwnTls::load(number, paths, &surroundings, &outside));
+        let own = files.own.iter().cloned().map(|(number, paths)| {
+            let name = files.listener_names.get(usize::from(number)).map_or("", String::as_str);
+            OwnTls::load(number, paths, name, &surroundings, &outside)
+        });
         let own = own.collect::<Result<_, _>>()?;
         Ok(Self {
             expiry: Expiry::of(&files),
@@ -237,7 +242,26 @@ impl TlsStore {
         let error = state.server_error.clone().or_else(|| state.peer_error.clone());
         let outside_error = || self.outside.iter().find_map(|authority| authority.error());
         status.last_reload_error = error.or_else(own_error).or_else(outside_error);
+        drop(state);
+        status.revocation_checks = self.revocation_checks();
         status
+    }
+
+    /// The revocation checks of all files and sources.
+    pub(super) fn checkers(&self) -> Vec<Arc<Checker>> {
+        let shared = self.state().shown.as_ref().map(|shown| Arc::clone(&shown.checker));
+        let outside = self.outside.iter().map(|authority| Arc::clone(&authority.checker));
+        shared.into_iter().chain(self.own.iter().map(OwnTls::checker)).chain(outside).collect()
+    }
+
+    /// The state of each file and URL of revocation lists, each responder and each staple.
+    pub(crate) fn revocation_checks(&self) -> Vec<RevocationCheck> {
+        self.checkers().iter().flat_map(|checker| checker.report(self.surroundings.now())).collect()
+    }
+
+    /// The numbers of the questions to OCSP responders, by scope.
+    pub(crate) fn ocsp_counts(&self) -> Vec<(String, OcspCounts)> {
+        self.checkers().iter().filter_map(|checker| checker.ocsp_counts()).collect()
     }
 
     /// Reads again what has changed since it was last read; everything when `force` is set. What

@@ -75,6 +75,8 @@ impl Folder {
             client_ca: Some(self.path("client-ca.crt")),
             client_ca_folder: None,
             client_crl: None,
+            client_revocation: Default::default(),
+            ocsp_stapling: None,
             server_issuers: Vec::new(),
             tls13_only: false,
             client_dates_ignored: false,

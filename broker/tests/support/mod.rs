@@ -5,6 +5,7 @@
 
 pub(crate) mod alone;
 pub(crate) mod broker;
+pub(crate) mod ca;
 pub(crate) mod client;
 pub(crate) mod disk;
 pub(crate) mod durable;

@@ -87,6 +87,8 @@ impl Pki {
             client_ca: Some(path("client-ca.crt")),
             client_ca_folder: None,
             client_crl: None,
+            client_revocation: Default::default(),
+            ocsp_stapling: None,
             server_issuers: Vec::new(),
             tls13_only: false,
             client_dates_ignored: false,

@@ -207,6 +207,28 @@
   minute: 10
   quiet: [MqttIdentitySourceDown]
 
+- name: the server of a revocation list is down, and the list is still current
+  series:
+    - 0,1 revocation_check_failing{check="list",scope="source factory"} 1x40
+    - 0,1 revocation_check_stale{check="list",scope="source factory"} 0x40
+  minute: 31
+  fires: [MqttRevocationNotRefreshed]
+  quiet: [MqttRevocationStale]
+- name: the list has run out on one broker
+  series:
+    - 0,1 revocation_check_failing{check="list",scope="source factory"} 1x40
+    - 0 revocation_check_stale{check="list",scope="source factory"} 0x40
+    - 1 revocation_check_stale{check="list",scope="source factory"} 0x24 1x15
+  minute: 31
+  fires: [MqttRevocationStale]
+  quiet: [MqttRevocationNotRefreshed]
+- name: a new broker needs two minutes for its first list
+  series:
+    - 0 revocation_check_failing{check="list",scope="source factory"} 1 1 0x38
+    - 0 revocation_check_stale{check="list",scope="source factory"} 1 1 0x38
+  minute: 6
+  quiet: [MqttRevocationStale, MqttRevocationNotRefreshed]
+
 - name: one broker can't reach a target, and small messages pile up
   series:
     - 0 integration_up{kind="rule",name="hot"} 0x9

@@ -173,7 +173,9 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     // Only a cluster with a source has the metrics of sources. Nobody asks this one.
     let file = manifests.join("cluster.yaml");
     let source = "  authentication: [{name: staff, jwt: {sharedSecretRef: {name: signing}}}]\n";
-    std::fs::write(&file, std::fs::read_to_string(&file)? + source)?;
+    // The same holds for revocation checks. The server's certificate names no responder to ask.
+    let stapling = "  tls: {ocspStapling: {urlFromCertificate: true}}\n";
+    std::fs::write(&file, std::fs::read_to_string(&file)? + source + stapling)?;
     std::fs::write(manifests.join("secret.yaml"), secret(SIGNING_KEY).to_string())?;
     std::fs::write(manifests.join("rule.yaml"), crate::plugin::RULE)?;
     let _turn = turn();

@@ -52,6 +52,11 @@ pub(crate) fn url(_: &mut SchemaGenerator) -> Schema {
     )
 }
 
+/// A list of such URLs.
+pub(crate) fn urls(generator: &mut SchemaGenerator) -> Schema {
+    list(url(generator), 16)
+}
+
 /// The names of some listeners.
 pub(crate) fn listener_names(_: &mut SchemaGenerator) -> Schema {
     list(string(1, 15, &[]), 16)

@@ -137,7 +137,7 @@ impl SourceKind {
 pub struct CertificateSource {
     /// The CA's certificates in PEM.
     pub ca_file: PathBuf,
-    /// The CA's revocation lists in PEM.
+    /// The CA's revocation lists in PEM or DER.
     pub crl_file: Option<PathBuf>,
     /// The part of the certificate that is the user name.
     #[serde(skip_serializing_if = "is_default")]
@@ -145,6 +145,9 @@ pub struct CertificateSource {
     /// Whether the CA admits no outside users, but only own users whose record pins the certificate's key.
     #[serde(skip_serializing_if = "is_default")]
     pub pinned_only: bool,
+    /// The CA's lists by URL, what a stale list means, and its OCSP responder.
+    #[serde(skip_serializing_if = "is_default")]
+    pub revocation: crate::RevocationChecks,
 }
 
 /// `[authentication.file]`: a password file of mosquitto-go-auth.

@@ -148,6 +148,7 @@ impl Table<'_> {
                 file.superuser.iter().try_for_each(|http| self.inner("superuser").http(http))
             }
             SourceKind::Certificates(ca) => {
+                ca.revocation.check(&self.inner("revocation"), ca.crl_file.is_some())?;
                 self.need(!ca.ca_file.as_os_str().is_empty(), "ca_file", "name the CA's PEM file")
             }
         }

@@ -63,6 +63,8 @@ pub(super) fn own_files(listener: &Listener) -> Option<RawListenerTls> {
         client_ca: trusted.next(),
         client_ca_folder: trusted.next(),
         client_crl: file("crlfile").filter(|_| asks),
+        client_revocation: Default::default(),
+        ocsp_stapling: None,
         server_issuers: authorities,
         tls13_only: settings.text("tls_version") == Some("tlsv1.3"),
         client_dates_ignored: asks

@@ -4,10 +4,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use broker_config::ClientCertificates;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, Error};
 
 use super::Trusted;
+use crate::tls::checks::Checker;
+use crate::tls::crl::List;
 use crate::tls::openssl::{AUTHORITY, Openssl};
 
 struct Files {
@@ -34,14 +36,6 @@ impl Files {
         names.iter().map(read).collect()
     }
 
-    fn lists(&self, names: &[&str]) -> Vec<CertificateRevocationListDer<'static>> {
-        let path = |name: &&str| self.folder.path().join(name);
-        names
-            .iter()
-            .map(|name| CertificateRevocationListDer::from_pem_file(path(name)).unwrap())
-            .collect()
-    }
-
     /// What becomes of a client that shows certificates, the first its own, after so many days.
     fn shown_after(
         &self,
@@ -56,10 +50,6 @@ impl Files {
         match verifier.verify_client_cert(&shown[0], &shown[1..], now) {
             Ok(_) => Ok(()),
             Err(Error::InvalidCertificate(error)) => Err(error),
-            // No list is its issuer's, says webpki.
-            Err(Error::InvalidCertRevocationList(_)) => {
-                Err(CertificateError::UnknownRevocationStatus)
-            }
             Err(other) => panic!("{names:?}: {other}"),
         }
     }
@@ -69,7 +59,13 @@ impl Files {
     }
 
     fn trusted(&self, names: &[&str], lists: &[&str]) -> Trusted {
-        Trusted::listed(&self.certificates(names), self.lists(lists)).unwrap()
+        let paths: Vec<_> = lists.iter().map(|name| self.folder.path().join(name)).collect();
+        let lists =
+            paths.iter().flat_map(|path| List::all_of(&std::fs::read(path).unwrap()).unwrap());
+        let file = paths.first().map(|path| path.as_path());
+        let checker = Checker::new("tls".into(), &Default::default(), file, None);
+        checker.trust(&self.certificates(names), &lists.collect::<Vec<_>>());
+        Trusted::listed(&self.certificates(names)).unwrap().checked_by(&checker)
     }
 }
 
@@ -107,7 +103,7 @@ fn a_certificate_of_version_1_is_taken_from_an_authority_that_is_listed_for_as_l
     let unknown = files.shown(&files.trusted(&["root1"], &[]), &["old"]);
     assert_eq!(unknown, Err(CertificateError::UnknownIssuer));
     // Members of a cluster leave it to webpki.
-    let strict = Trusted::strict(&files.certificates(&["mine"]), Vec::new()).unwrap();
+    let strict = Trusted::strict(&files.certificates(&["mine"])).unwrap();
     assert!(matches!(files.shown(&strict, &["old"]), Err(CertificateError::Other(_))));
     assert_eq!(files.shown(&strict, &["new"]), Ok(()));
 }

@@ -1,11 +1,10 @@
 //! Whose certificates the MQTT listeners take.
 //!
-//! webpki decides, and what it accepts is accepted. It reads neither certificates nor revocation lists of X.509
+//! webpki verifies the chain, and the revocation checks follow. It reads no certificates of X.509
 //! version 1, and takes no certificate from a client that is marked as an authority's, as those are that
 //! `openssl req -x509` makes for a device. Where a broker stands alone, these are verified here, with the files
 //! that its user has listed.
 
-mod lists;
 mod path;
 
 #[cfg(test)]
@@ -19,7 +18,7 @@ use std::time::Duration;
 use broker_config::ClientCertificates;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
@@ -27,8 +26,8 @@ use rustls::{
     SignatureScheme,
 };
 
-use self::lists::Lists;
 use self::path::Paths;
+use super::checks::Checker;
 use super::config::provider;
 use super::facts::Facts;
 use super::outside::OutsideCa;
@@ -48,6 +47,8 @@ pub(super) struct Trusted {
     listed: Option<Arc<Listed>>,
     /// One that has run out, or does not hold yet, is judged as of the day that it holds from.
     ignores_dates: bool,
+    /// `None`: there are no revocation lists, and no responder is asked.
+    checker: Option<Arc<Checker>>,
 }
 
 /// What webpki can't judge.
@@ -57,33 +58,22 @@ struct Listed {
     /// Some are no authorities.
     has_devices: bool,
     authorities: Vec<Facts>,
-    lists: Lists,
-    has_lists: bool,
-    /// webpki can't read the lists: who passes there is looked up here.
-    looks_up_all: bool,
 }
 
 impl Trusted {
     /// webpki alone decides, as between brokers.
     ///
     /// # Errors
-    /// rustls' own text: there is no authority, or a list can't be read.
-    pub(super) fn strict(
-        certificates: &[CertificateDer<'static>],
-        lists: Vec<CertificateRevocationListDer<'static>>,
-    ) -> Result<Self, String> {
-        let webpki = Some(webpki(certificates.iter(), lists)?);
-        Ok(Self { webpki, listed: None, ignores_dates: false })
+    /// rustls' own text: there is no authority.
+    pub(super) fn strict(certificates: &[CertificateDer<'static>]) -> Result<Self, String> {
+        Ok(Self { webpki: Some(webpki(certificates.iter())?), ..Self::default() })
     }
 
     /// Takes what Mosquitto takes, as far as that is safe.
     ///
     /// # Errors
     /// As [`Trusted::strict`].
-    pub(super) fn listed(
-        certificates: &[CertificateDer<'static>],
-        lists: Vec<CertificateRevocationListDer<'static>>,
-    ) -> Result<Self, String> {
+    pub(super) fn listed(certificates: &[CertificateDer<'static>]) -> Result<Self, String> {
         let mut themselves = HashSet::new();
         let (mut for_webpki, mut authorities) = (Vec::new(), Vec::new());
         let mut has_devices = false;
@@ -100,19 +90,15 @@ impl Trusted {
                 has_devices = true;
             }
         }
-        let (has_lists, own_lists) = (!lists.is_empty(), Lists::new(&lists));
-        let looks_up_all = own_lists.are_old();
-        let webpki = match for_webpki.is_empty() {
-            true => None,
-            false => {
-                let lists = if looks_up_all { Vec::new() } else { lists };
-                Some(webpki(for_webpki.into_iter(), lists)?)
-            }
-        };
-        let lists = own_lists;
-        let listed =
-            Listed { themselves, has_devices, authorities, lists, has_lists, looks_up_all };
-        Ok(Self { webpki, listed: Some(Arc::new(listed)), ignores_dates: false })
+        let webpki =
+            (!for_webpki.is_empty()).then(|| webpki(for_webpki.into_iter())).transpose()?;
+        let listed = Some(Arc::new(Listed { themselves, has_devices, authorities }));
+        Ok(Self { webpki, listed, ..Self::default() })
+    }
+
+    /// Takes no certificate that `checker` knows as revoked.
+    pub(super) fn checked_by(self, checker: &Arc<Checker>) -> Self {
+        Self { checker: checker.checks_clients().then(|| Arc::clone(checker)), ..self }
     }
 
     /// Takes certificates that have run out too, or do not hold yet.
@@ -133,14 +119,16 @@ impl Trusted {
         sent: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        match self.verify_at(certificate, sent, now, now) {
+        match self.verify_at(certificate, sent, now) {
             Err(error) if self.ignores_dates && is_about_dates(&error) => {
                 let facts = Facts::of(certificate).ok_or(error)?;
                 let first_day = Duration::from_secs(u64::try_from(facts.not_before).unwrap_or(0));
-                self.verify_at(certificate, sent, UnixTime::since_unix_epoch(first_day), now)
+                self.verify_at(certificate, sent, UnixTime::since_unix_epoch(first_day))?;
             }
-            verdict => verdict,
+            verdict => verdict?,
         }
+        let Some(checker) = &self.checker else { return Ok(()) };
+        checker.check(certificate, sent, seconds(now)).map_err(Error::from)
     }
 
     fn verify_at(
@@ -148,22 +136,16 @@ impl Trusted {
         certificate: &CertificateDer<'_>,
         sent: &[CertificateDer<'_>],
         dates: UnixTime,
-        now: UnixTime,
     ) -> Result<(), Error> {
         let verdict = match &self.webpki {
             None => Err(CertificateError::UnknownIssuer.into()),
             Some(webpki) => webpki.verify_client_cert(certificate, sent, dates).map(drop),
         };
         let Some(listed) = &self.listed else { return verdict };
-        let seconds = |time: UnixTime| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-        let times = Times { dates: seconds(dates), now: seconds(now) };
-        match verdict {
-            Ok(()) => listed.look_up(certificate, sent, times).map_err(Error::from),
-            Err(error) => match listed.judge(certificate, sent, times) {
-                None => Err(error),
-                Some(verdict) => verdict.map_err(Error::from),
-            },
-        }
+        verdict.or_else(|error| match listed.judge(certificate, sent, seconds(dates)) {
+            None => Err(error),
+            Some(verdict) => verdict.map_err(Error::from),
+        })
     }
 
     /// What a listener verifies by. It also accepts the certificates of `outside`.
@@ -189,30 +171,17 @@ impl Trusted {
 
 fn webpki<'a>(
     certificates: impl Iterator<Item = &'a CertificateDer<'static>>,
-    lists: Vec<CertificateRevocationListDer<'static>>,
 ) -> Result<Arc<dyn ClientCertVerifier>, String> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates {
         roots.add(certificate.clone()).map_err(|error| error.to_string())?;
     }
     let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-    let builder = match lists.is_empty() {
-        true => builder,
-        false => builder
-            .with_crls(lists)
-            .only_check_end_entity_revocation()
-            .enforce_revocation_expiration(),
-    };
     builder.build().map(|verifier| verifier as _).map_err(|error| error.to_string())
 }
 
-/// The times that a certificate is judged at, in Unix seconds.
-#[derive(Clone, Copy)]
-struct Times {
-    /// For the dates of certificates. It differs from `now` where those are ignored.
-    dates: i64,
-    /// The real time, for revocation lists.
-    now: i64,
+fn seconds(time: UnixTime) -> i64 {
+    i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
 }
 
 impl Listed {
@@ -221,7 +190,7 @@ impl Listed {
         &self,
         certificate: &CertificateDer<'_>,
         sent: &[CertificateDer<'_>],
-        Times { dates, now }: Times,
+        dates: i64,
     ) -> Option<Result<(), CertificateError>> {
         let is_listed = self.themselves.contains(certificate);
         let facts = Facts::of(certificate)?;
@@ -236,38 +205,11 @@ impl Listed {
             if !facts.is_for_clients() {
                 return Err(CertificateError::InvalidPurpose);
             }
-            let issuer = match is_listed {
-                true => facts.clone(),
-                false => {
-                    Paths::new(&self.authorities, sent, dates).issuer_of(certificate, &facts, 0)?
-                }
-            };
-            match self.has_lists {
-                true => self.lists.check(&facts, &issuer, now),
-                false => Ok(()),
+            if !is_listed {
+                Paths::new(&self.authorities, sent, dates).issuer_of(certificate, &facts, 0)?;
             }
+            Ok(())
         })
-    }
-
-    /// Looks a certificate up that webpki has accepted without lists, or with lists at another time.
-    fn look_up(
-        &self,
-        certificate: &CertificateDer<'_>,
-        sent: &[CertificateDer<'_>],
-        Times { dates, now }: Times,
-    ) -> Result<(), CertificateError> {
-        if !self.looks_up_all && (dates == now || !self.has_lists) {
-            return Ok(());
-        }
-        let facts = Facts::of(certificate).ok_or(CertificateError::BadEncoding)?;
-        let signer = Paths::new(&self.authorities, sent, now).signer_of(certificate, &facts);
-        // Whoever it was is not to be found again: no list is its own.
-        let signer = signer.ok_or(CertificateError::UnknownRevocationStatus)?;
-        match self.lists.check(&facts, &signer, now) {
-            // webpki has found the certificate's list, of a kind that only webpki reads.
-            Err(CertificateError::UnknownRevocationStatus) if !self.looks_up_all => Ok(()),
-            verdict => verdict,
-        }
     }
 }
 

@@ -69,14 +69,6 @@ impl<'a> Paths<'a> {
         Err(reason)
     }
 
-    /// Who has signed a certificate, whether trusted or not.
-    pub(super) fn signer_of(&mut self, certificate: &[u8], facts: &Facts) -> Option<Facts> {
-        let sent = self.sent.iter().map(|(_, facts)| facts);
-        let named = self.trusted.iter().chain(sent).filter(|one| one.subject == facts.issuer);
-        let named: Vec<Facts> = named.cloned().collect();
-        named.into_iter().find(|one| self.is_signed(certificate, one))
-    }
-
     /// Whether it is signed so, as far as that may still be found out. Each step up takes one, so no ring of
     /// issuers goes on for ever.
     fn is_signed(&mut self, certificate: &[u8], by: &Facts) -> bool {

@@ -21,6 +21,9 @@ pub struct Tls {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub server_certificates: Vec<super::ServerCertificate>,
+    /// Staples OCSP responses to the server certificates; default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ocsp_stapling: Option<super::OcspStapling>,
     /// How long a certificate lives; it is renewed after two thirds.
     #[schemars(schema_with = "schema::lifetime")]
     pub leaf_lifetime: String,
@@ -32,6 +35,7 @@ impl Default for Tls {
             authority: Authority::default(),
             subject_alt_names: Vec::new(),
             server_certificates: Vec::new(),
+            ocsp_stapling: None,
             leaf_lifetime: "2160h".into(),
         }
     }

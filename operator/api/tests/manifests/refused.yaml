@@ -46,6 +46,12 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: plain, protocol: mqtt, port: 1883, acknowledgePlaintext: true, authentication: [x509]}]}}
 - says: "clientCertificates needs an encrypted listener"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: plain, protocol: ws, port: 1883, acknowledgePlaintext: true, clientCertificates: required}]}}
+- says: "name the responder in url"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {ocspStapling: {}}}}
+- says: "whenStale is about revocation lists"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, certificates: {caSecretRef: {name: a}, whenStale: Keep}}]}}
+- says: "must be a URL without credentials"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, certificates: {caSecretRef: {name: a}, crlURLs: ["ldap://ca/crl"]}}]}}
 - says: "x509 needs client certificates"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: tls, port: 8883, authentication: [x509], clientCertificates: none}]}}
 - says: "a listener's name consists of lower-case letters"

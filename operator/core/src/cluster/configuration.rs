@@ -195,6 +195,7 @@ fn raw_tls(cluster: &ValidatedCluster, placement: &Placement) -> RawTls {
         peer_key: Some(placement.peer_tls_dir.join("tls.key")),
         peer_ca: Some(placement.peer_tls_dir.join("ca.crt")),
         admin_ca: Some(placement.trust_dir.join("admin-ca.crt")),
+        ocsp_stapling: super::revocation_checks::stapling(cluster),
         client_ca: asks_for_certificates.then(|| placement.trust_dir.join("client-ca.crt")),
         named_certificates: super::server_certificates::named(
             cluster,

@@ -93,6 +93,7 @@ impl<'a> Found<'a> {
         findings.push(upgrading);
         findings.push(self.paused());
         findings.extend(self.sources_answer());
+        findings.extend(super::revocation_checks::finding(self.input.cluster, self.answers()));
         findings
     }
 

@@ -10,8 +10,9 @@ impl ValidatedCluster {
     /// The rest of the spec stays, so one edit can upgrade the brokers and add such a field.
     pub fn hold_back(&mut self, history: &History) -> Option<Problem> {
         let enrolment = self.hold_back_enrolment(history);
+        let checks = self.hold_back_revocation_checks(history);
         let certificates = self.hold_back_certificates(history);
-        self.hold_back_level_4(history).or(enrolment).or(certificates)
+        self.hold_back_level_4(history).or(enrolment).or(certificates).or(checks)
     }
 
     fn hold_back_level_4(&mut self, history: &History) -> Option<Problem> {

@@ -15,6 +15,7 @@ pub mod names;
 mod overlay;
 mod problem;
 pub mod refused;
+mod revocation_checks;
 pub(crate) mod secret_files;
 mod server_certificates;
 pub mod status;
@@ -25,6 +26,8 @@ pub mod volumes;
 mod authentication_test;
 #[cfg(test)]
 pub(crate) mod fixture;
+#[cfg(test)]
+mod revocation_checks_test;
 #[cfg(test)]
 mod status_test;
 #[cfg(test)]

@@ -21,6 +21,8 @@ pub(crate) enum Content {
     Text,
     /// A PEM block whose label ends like this.
     Pem(&'static str),
+    /// A revocation list in PEM or DER.
+    RevocationList,
     /// Anything. This text replaces a missing entry.
     Optional(&'static str),
     /// A token file of enrolment.
@@ -79,6 +81,12 @@ impl Entry {
             (None, _) => "a value".to_owned(),
             (Some(value), Content::Pem(label)) if !is_pem(value, label) => {
                 format!("a {label} in PEM")
+            }
+            // DER begins with the tag of a SEQUENCE, and the long form of its length.
+            (Some(value), Content::RevocationList)
+                if !is_pem(value, "CRL") && !matches!(value[..], [0x30, 0x81..=0x84, ..]) =>
+            {
+                "a CRL in PEM or DER".to_owned()
             }
             (Some(value), _) => return Ok(value.clone()),
         };

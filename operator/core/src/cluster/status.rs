@@ -8,6 +8,7 @@ use operator_api::cluster::{BrokerReport, Endpoint, PlannedStep};
 
 use super::findings::Found;
 use super::names::ClusterNames;
+use super::revocation_checks;
 use super::validate::ValidatedCluster;
 use crate::capacity::{fullness, queues_fit};
 use crate::condition::set_conditions;
@@ -16,6 +17,8 @@ use crate::rollout::{NextStep, Observed, Wanted};
 
 /// The condition that names failing sources of identity.
 pub const SOURCES_ANSWER: &str = "SourcesAnswer";
+/// The condition that names stale revocation lists and failing OCSP responders.
+pub const REVOCATION_CURRENT: &str = "RevocationCurrent";
 
 /// The short form of a policy revision, as statuses show it.
 #[must_use]
@@ -115,6 +118,9 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     status.endpoints = input.endpoints.to_vec();
     status.ca_secret_name = Some(ClusterNames::new(&*cluster.name).ca_bundle_secret());
     status.plan = input.plan.to_vec();
+    if !revocation_checks::is_used(cluster) {
+        status.conditions.retain(|condition| condition.type_ != REVOCATION_CURRENT);
+    }
     if cluster.authentication.is_empty() {
         status.conditions.retain(|condition| condition.type_ != SOURCES_ANSWER);
     }

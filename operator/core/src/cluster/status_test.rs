@@ -255,6 +255,32 @@ fn the_capacity_line_is_written_as_rarely_as_the_counters() {
 }
 
 #[test]
+fn a_stale_revocation_list_is_named_and_leaves_the_cluster_ready() {
+    let spec = "{version: 0.1.0, authentication: [{name: works,
+        certificates: {caSecretRef: {name: ca}, crlURLs: ['http://ca/crl']}}]}";
+    let mut case = Case { cluster: validated(spec), ..well() };
+    assert_eq!(condition(&case.status(), "RevocationCurrent").status, "True");
+    for (at, stale, reason, end) in [
+        (0, None, "RefreshFailed", "fleet-0: status 503"),
+        (2, Some("out of date".to_owned()), "Stale", "fleet-2: out of date; status 503"),
+    ] {
+        let check = broker_admin_api::RevocationCheck {
+            scope: "source works".into(),
+            origin: "http://ca/crl".into(),
+            failure: Some("status\n503".into()),
+            stale,
+            ..Default::default()
+        };
+        case.brokers[at].status.as_mut().unwrap().certificates.revocation_checks = vec![check];
+        let status = case.status();
+        let found = condition(&status, "RevocationCurrent");
+        assert_eq!(found.reason, reason);
+        assert_eq!(found.message, format!("source works, http://ca/crl, on {end}"));
+        assert_eq!(condition(&status, "Ready").status, "True");
+    }
+}
+
+#[test]
 fn a_failing_source_is_named_with_its_cause_and_leaves_the_cluster_ready() {
     let spec = "{version: 0.1.0, authentication: [{name: db, redis: {address: r}}]}";
     let mut case = Case { cluster: validated(spec), ..well() };

@@ -87,6 +87,8 @@ pub struct ValidatedCluster {
     pub server_chains: Vec<ServerChain>,
     /// DNS names and addresses of the server certificate, sorted.
     pub server_names: Vec<String>,
+    /// Where the OCSP responses for the server certificates come from.
+    pub ocsp_stapling: Option<operator_api::cluster::OcspStapling>,
     /// How long a leaf certificate lives.
     pub leaf_lifetime: Duration,
     /// When a message counts as kept.
@@ -245,6 +247,7 @@ fn typed(
         rotation: spec.tls.authority.rotation.clone(),
         server_chains: server_certificates::chains(cluster, facts),
         server_names: server_names(cluster, &names, &namespace, facts),
+        ocsp_stapling: spec.tls.ocsp_stapling.clone(),
         leaf_lifetime: read.duration("tls.leafLifetime", &spec.tls.leaf_lifetime),
         durability: spec.effective_durability(),
         durability_rules: spec.durability_rules.clone(),

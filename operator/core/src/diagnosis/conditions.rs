@@ -86,7 +86,7 @@ fn meaning(condition: &Condition) -> Option<(Area, bool)> {
         ("Upgrading" | "Paused", "True", _) => (Area::Rollout, false),
         ("Available", "False", _) => (Area::Readiness, true),
         ("PolicyInSync", "False", _) => (Area::Policy, true),
-        ("SourcesAnswer", "False", _) => (Area::Source, false),
+        ("SourcesAnswer" | "RevocationCurrent", "False", _) => (Area::Source, false),
         ("CertificatesRenewed", "False", _) => (Area::Certificate, false),
         ("QueuesFit", "False", _) => (Area::Capacity, false),
         _ => return None,

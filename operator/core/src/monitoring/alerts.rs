@@ -74,6 +74,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
         + "{{ with $labels.certificate }}, {{ . }} certificate{{ end }}"
         + "{{ with $labels.secret }} in Secret {{ . }}, entry {{ $labels.entry }}{{ end }}"
         + "{{ with $labels.source }}, source {{ . }}{{ end }}"
+        + "{{ with $labels.check }}, {{ . }} of {{ $labels.scope }}{{ end }}"
         + "{{ with $labels.kind }}, {{ . }} {{ $labels.name }}{{ end }}"
         + "{{ with $labels.reason }}, reason {{ . }}{{ end }}";
     let mut alerts = Vec::new();
@@ -86,6 +87,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     alerts.extend(disk(subject.volume_bytes));
     alerts.extend(messages());
     alerts.push(sources());
+    alerts.extend(revocation_checks());
     alerts.extend(integrations());
     let rules = alerts.into_iter().map(|alert| {
         let expression =
@@ -309,6 +311,28 @@ fn sources() -> Alert {
         pending_seconds: 2 * MINUTE,
         summary: "A source of identity keeps failing, so its users can't log in.",
     }
+}
+
+fn revocation_checks() -> [Alert; 2] {
+    let any = |name: &str| {
+        format!("max by (check, scope) (mqtt_broker_revocation_check_{name}{{$brokers}}) == 1")
+    };
+    [
+        Alert {
+            name: "MqttRevocationNotRefreshed",
+            severity: WARNING,
+            expression: format!("{} unless {}", any("failing"), any("stale")),
+            pending_seconds: 30 * MINUTE,
+            summary: "A revocation list or an OCSP response can't be refreshed.",
+        },
+        Alert {
+            name: "MqttRevocationStale",
+            severity: CRITICAL,
+            expression: any("stale"),
+            pending_seconds: 5 * MINUTE,
+            summary: "A revocation list or an OCSP staple is out of date or missing.",
+        },
+    ]
 }
 
 /// Every broker reports the same queues, so each rule or bridge fires once.

@@ -144,8 +144,9 @@ impl ClusterTask {
     }
 
     fn tell_sources(&self, before: &MqttClusterStatus, after: &MqttClusterStatus) {
-        let found = after.conditions.iter().find(|condition| condition.type_ == SOURCES_ANSWER);
-        if let Some(new) = found.filter(|c| c.status == "False" && !before.conditions.contains(c)) {
+        let types = [SOURCES_ANSWER, status::REVOCATION_CURRENT];
+        let found = after.conditions.iter().filter(|condition| types.contains(&&*condition.type_));
+        for new in found.filter(|c| c.status == "False" && !before.conditions.contains(c)) {
             self.say(&format!("warning: {}", new.message));
         }
     }

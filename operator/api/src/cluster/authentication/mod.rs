@@ -94,13 +94,33 @@ pub struct IdentitySource {
 
 /// Client certificates of an outside CA.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "!has(self.crlRefresh) || has(self.crlURLs)",
+     "message": "crlRefresh is about crlURLs: set those too, or leave it out"},
+    {"rule": "!has(self.whenStale) || has(self.crlURLs) || has(self.crlSecretRef)",
+     "message": "whenStale is about revocation lists: set crlURLs or crlSecretRef, or leave it out"},
+]))]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateSource {
     /// The CA's certificates in PEM; default key: `ca.crt`.
     pub ca_secret_ref: SecretKeyRef,
-    /// The CA's revocation lists in PEM; default key: `ca.crl`.
+    /// The CA's revocation lists in PEM or DER; default key: `ca.crl`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crl_secret_ref: Option<SecretKeyRef>,
+    /// Where brokers fetch revocation lists. Who signs them must be in `caSecretRef`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", rename = "crlURLs")]
+    #[schemars(schema_with = "schema::urls")]
+    pub crl_urls: Vec<String>,
+    /// The longest time between two fetches of a list; default: 1h.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::duration_within::<1, 604_800>")]
+    pub crl_refresh: Option<String>,
+    /// What a list past its next update means; default: Refuse with `crlSecretRef`, else Keep.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when_stale: Option<super::WhenStale>,
+    /// The CA's OCSP responder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ocsp: Option<super::ClientOcsp>,
     /// The part of the certificate that is the user name.
     #[serde(default)]
     pub username_from: UsernameFrom,

@@ -1,0 +1,36 @@
+//! Revocation lists of the CAs that issue clients' certificates, from a file and from URLs.
+
+mod fetch;
+mod held;
+mod list;
+
+use std::io::Read as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use zeroize::Zeroizing;
+
+pub(super) use self::fetch::{follow, restore};
+pub(super) use self::held::Held;
+#[cfg(test)]
+pub(super) use self::held::merge;
+pub(super) use self::list::List;
+use super::error::TlsError;
+use super::pem::plain;
+
+/// Longest file or download: some 500,000 entries in PEM.
+const BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// The lists of a file, at least one; none without a file.
+pub(super) fn read_lists(path: Option<&Path>) -> Result<Vec<Arc<List>>, TlsError> {
+    let Some(path) = path else { return Ok(Vec::new()) };
+    let failed = |source| TlsError::Read { path: path.to_owned(), source };
+    let mut bytes = Vec::new();
+    let file = std::fs::File::open(path).map_err(failed)?;
+    file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() > BYTES_MAX {
+        return Err(TlsError::TooLong { path: path.to_owned(), max: BYTES_MAX as u64 });
+    }
+    let (what, lists) = ("revocation list", List::all_of(&plain(Zeroizing::new(bytes))));
+    lists.map_err(|reason| TlsError::Pem { path: path.to_owned(), what, reason })
+}

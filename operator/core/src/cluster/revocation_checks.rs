@@ -1,0 +1,119 @@
+//! Revocation lists of other CAs, and OCSP: the brokers' settings, and the condition. Pure.
+
+use broker_admin_api::{BrokerStatus, RevocationCheck};
+use broker_config as config;
+use operator_api::cluster as api;
+use operator_api::cluster::authentication::CertificateSource;
+
+use super::authentication::seconds;
+use super::status::REVOCATION_CURRENT;
+use super::{Problem, ProblemReason, ValidatedCluster, configuration};
+use crate::condition::Finding;
+use crate::rollout::History;
+
+/// The feature level of the first brokers that know these settings.
+const LEVEL: u32 = 5;
+
+/// `[authentication.certificates.revocation]`.
+pub(super) fn of_source(spec: &CertificateSource) -> config::RevocationChecks {
+    config::RevocationChecks {
+        crl_urls: spec.crl_urls.clone(),
+        crl_refresh_seconds: spec.crl_refresh.as_deref().map(seconds),
+        when_stale: spec.when_stale.map(|when| match when {
+            api::WhenStale::Keep => config::WhenStale::Keep,
+            api::WhenStale::Refuse => config::WhenStale::Refuse,
+        }),
+        ocsp: spec.ocsp.as_ref().map(|ocsp| config::ClientOcsp {
+            url: ocsp.url.clone(),
+            url_from_certificate: ocsp.url_from_certificate,
+            refresh_seconds: ocsp.refresh.as_deref().map(seconds),
+            requests_per_second: ocsp.requests_per_second,
+            cache_entries_max: ocsp.cache_entries_max,
+        }),
+    }
+}
+
+/// `[tls.ocsp_stapling]`.
+pub(super) fn stapling(cluster: &ValidatedCluster) -> Option<config::OcspStapling> {
+    cluster.ocsp_stapling.as_ref().map(|spec| config::OcspStapling {
+        url: spec.url.clone(),
+        url_from_certificate: spec.url_from_certificate,
+    })
+}
+
+fn sources(cluster: &ValidatedCluster) -> impl Iterator<Item = &CertificateSource> {
+    cluster.authentication.iter().filter_map(|source| source.certificates.as_ref())
+}
+
+fn needs_level(cluster: &ValidatedCluster) -> bool {
+    cluster.ocsp_stapling.is_some()
+        || sources(cluster).any(|source| of_source(source) != config::RevocationChecks::default())
+}
+
+/// Whether the cluster has the condition.
+pub(super) fn is_used(cluster: &ValidatedCluster) -> bool {
+    needs_level(cluster) || sources(cluster).any(|source| source.crl_secret_ref.is_some())
+}
+
+impl ValidatedCluster {
+    /// Removes these settings while the brokers are too old for them. The sources stay: without
+    /// them a fleet would be locked out.
+    pub(super) fn hold_back_revocation_checks(&mut self, history: &History) -> Option<Problem> {
+        if !needs_level(self) {
+            return None;
+        }
+        let is_low = |level: &u32| *level < LEVEL;
+        let cap = configuration::effective(self).and_then(|all| all.cluster?.feature_level_max);
+        let cap = cap.filter(|_| is_low(&history.level()));
+        let (level, advice) = match cap.map(u32::from).filter(is_low) {
+            Some(cap) => (cap, "remove brokerConfig.cluster.feature_level_max"),
+            None => (history.proven_level().filter(is_low)?, "upgrade all brokers"),
+        };
+        self.ocsp_stapling = None;
+        for source in self.authentication.iter_mut().filter_map(|one| one.certificates.as_mut()) {
+            source.crl_urls.clear();
+            (source.crl_refresh, source.when_stale, source.ocsp) = (None, None, None);
+        }
+        let message = format!(
+            "the brokers have feature level {level}, and need {LEVEL} for crlURLs, whenStale, ocsp \
+             and tls.ocspStapling: {advice}. Until then they fetch no revocation list and ask no \
+             responder. The rest of the spec is in force"
+        );
+        Some(Problem::new(ProblemReason::BrokersTooOld, message))
+    }
+}
+
+/// A warning that leaves `Ready` alone; `None` for a cluster without lists and responders.
+pub(super) fn finding<'a>(
+    cluster: &ValidatedCluster,
+    answers: impl Iterator<Item = &'a BrokerStatus>,
+) -> Option<Finding> {
+    if !is_used(cluster) {
+        return None;
+    }
+    let checks = answers.flat_map(|answer| {
+        answer.certificates.revocation_checks.iter().map(move |check| (&*answer.name, check))
+    });
+    let checks: Vec<(&str, &RevocationCheck)> = checks.collect();
+    let worst = checks.iter().find(|(_, check)| check.stale.is_some());
+    let worst = worst.or_else(|| checks.iter().find(|(_, check)| check.failure.is_some()));
+    let Some((_, worst)) = worst else {
+        let message = "no broker reports a stale revocation list or a failing responder";
+        return Some(Finding::new(REVOCATION_CURRENT, true, "Current", message));
+    };
+    let is_alike = |check: &RevocationCheck| {
+        (&check.scope, &check.origin) == (&worst.scope, &worst.origin)
+            && check.stale.is_some() == worst.stale.is_some()
+            && check.failure.is_some() == worst.failure.is_some()
+    };
+    let brokers = checks.iter().filter(|(_, check)| is_alike(check)).map(|(name, _)| *name);
+    let brokers = brokers.collect::<Vec<_>>().join(", ");
+    let causes = worst.stale.iter().chain(&worst.failure).map(String::as_str);
+    // A cause may quote a server.
+    let causes = causes.collect::<Vec<_>>().join("; ").replace(char::is_control, " ");
+    let message = format!("{}, {:.200}, on {brokers}: {causes:.800}", worst.scope, worst.origin);
+    Some(match worst.stale {
+        Some(_) => Finding::new(REVOCATION_CURRENT, false, "Stale", message),
+        None => Finding::new(REVOCATION_CURRENT, false, "RefreshFailed", message),
+    })
+}

@@ -1,0 +1,57 @@
+//! Revocation lists of other CAs and OCSP, from a spec to the brokers' file.
+
+use broker_config::{Config, SourceKind, WhenStale};
+
+use super::configuration::{Placement, render};
+use super::fixture::validated;
+use super::{ProblemReason, SecretFiles};
+use crate::rollout::History;
+
+const PLAIN: &str = "{version: 0.1.0, authentication: [{name: works,
+    certificates: {caSecretRef: {name: ca}, crlSecretRef: {name: ca}}}]}";
+
+fn all() -> String {
+    let more = "crlURLs: ['http://ca/crl'], crlRefresh: 5m, whenStale: Keep,
+        ocsp: {urlFromCertificate: true, refresh: 1h}, caSecretRef";
+    let stapling = "tls: {ocspStapling: {url: 'http://ca/ocsp'}}, authentication";
+    PLAIN.replace("caSecretRef", more).replace("authentication", stapling)
+}
+
+#[test]
+fn the_fields_reach_the_brokers_and_a_spec_without_them_has_no_new_key() {
+    let text = |spec: &str| {
+        let cluster = validated(spec);
+        render(&cluster, &Placement::kubernetes(&cluster)).unwrap().text
+    };
+    assert!(!text(PLAIN).contains("revocation") && !text(PLAIN).contains("ocsp"));
+    let config = Config::parse(&text(&all())).unwrap();
+    assert_eq!(config.tls.unwrap().ocsp_stapling.unwrap().url.unwrap(), "http://ca/ocsp");
+    let SourceKind::Certificates(source) = &config.authentication[0].kind else { panic!() };
+    let checks = source.revocation.clone();
+    assert_eq!(checks.crl_urls, ["http://ca/crl"]);
+    assert_eq!((checks.crl_refresh_seconds, checks.when_stale), (Some(300), Some(WhenStale::Keep)));
+    assert_eq!(checks.ocsp.unwrap().refresh_seconds, Some(3_600));
+}
+
+#[test]
+fn older_brokers_keep_their_source_and_get_none_of_the_new_keys() {
+    let capped = "version: 0.1.0, brokerConfig: {cluster: {feature_level_max: 4}}";
+    let [mut old, mut new] =
+        [PLAIN, &all()].map(|spec| validated(&spec.replace("version: 0.1.0", capped)));
+    assert_eq!(old.hold_back(&History::default()), None);
+    assert_eq!(new.hold_back(&History::default()).unwrap().reason, ProblemReason::BrokersTooOld);
+    let placement = Placement::kubernetes(&old);
+    assert_eq!(render(&new, &placement), render(&old, &placement));
+}
+
+#[test]
+fn a_secret_may_hold_its_list_in_der_but_not_a_web_page() {
+    let check = |list: &[u8]| {
+        let entries = [("ca.crt", &b"-----BEGIN CERTIFICATE-----"[..]), ("ca.crl", list)];
+        let secret = |_: &str| Some(entries.map(|(key, value)| (key.into(), value.into())).into());
+        SecretFiles::of(&validated(PLAIN)).check(secret)
+    };
+    assert!(check(b"-----BEGIN X509 CRL-----").is_ok() && check(&[0x30, 0x82, 1, 0]).is_ok());
+    let problem = check(b"<html>").unwrap_err().remove(0);
+    assert!(problem.message.contains("a CRL in PEM or DER under the key \"ca.crl\""), "{problem}");
+}
