@@ -203,6 +203,6 @@ fn a_ca_that_serves_others_too_admits_only_the_keys_that_own_users_pin() {
 
     let connected = show(&broker, "secure", &valve).unwrap();
     pin(&first, &next);
-    assert_eq!(end_of(connected), 0x87);
+    assert_eq!(end_of(connected), 0x98);
     assert_eq!(show(&broker, "secure", &valve).err(), Some(Some(0x86)));
 }

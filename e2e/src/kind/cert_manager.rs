@@ -226,7 +226,8 @@ async fn renewals(broker: &Broker<'_>) -> Result<()> {
     let pump = broker.pair("pump-mqtt")?;
     for (name, secret) in [(PUBLIC_NAME, acme), ("localhost", "fleet-issued-ca")] {
         cluster.kubectl(&["delete", "secret", secret])?;
-        let shown = eventually(&format!("{secret} is renewed"), WITHIN, async || {
+        let what = format!("{secret} is renewed");
+        let shown = eventually(&what, WITHIN, async || {
             if let Err(lost) = publish(&mut device).await {
                 return Ok(Err(lost));
             }
