@@ -1980,6 +1980,52 @@ spec:
                         -
                           message: "must be a duration from 1h to 87600h (ten years), as in 2160h"
                           rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && duration(self) <= duration('87600h')"
+                    revocation:
+                      description: "Revoked client certificates, and the CRL for others."
+                      properties:
+                        certificates:
+                          description: "Certificates that the brokers refuse for as long as they stand here. `kubectl mqtt revoke`\ntakes any number."
+                          items:
+                            description: "A client certificate of any CA."
+                            properties:
+                              reason:
+                                description: "Why a certificate is revoked, as in RFC 5280."
+                                enum:
+                                  - "KeyCompromise"
+                                  - "AffiliationChanged"
+                                  - "Superseded"
+                                  - "CessationOfOperation"
+                                  - "CertificateHold"
+                                  - "PrivilegeWithdrawn"
+                                type: "string"
+                              serialNumber:
+                                description: "Its serial number in hexadecimal, with or without colons. It needs at least 8 bytes, because\nseveral CAs may have issued a shorter one."
+                                maxLength: 200
+                                type: "string"
+                                x-kubernetes-validations:
+                                  -
+                                    message: "must be at least 8 bytes in hexadecimal, as in 4f:0a:1c:77:d2:03:9e:b5; revoke a shorter one with kubectl mqtt revoke --certificate"
+                                    rule: "self.matches('^(serial=)?(0[xX])?[-0-9a-fA-F: ]{15,}$')"
+                            required:
+                              - "serialNumber"
+                            type: "object"
+                          maxItems: 1000
+                          type: "array"
+                        "crl":
+                          description: "Publishes a signed CRL in the ConfigMap `<cluster>-crl`. The brokers don't need it."
+                          properties:
+                            lifetime:
+                              default: "168h"
+                              description: "The time to its next update. It is signed again after half of that, and at each change."
+                              maxLength: 32
+                              minLength: 1
+                              type: "string"
+                              x-kubernetes-validations:
+                                -
+                                  message: "must be a duration from 1h to 87600h (ten years), as in 2160h"
+                                  rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && duration(self) <= duration('87600h')"
+                          type: "object"
+                      type: "object"
                     subjectAltNames:
                       description: "Names in the server certificate beside those of the Services."
                       items:

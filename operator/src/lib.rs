@@ -16,6 +16,7 @@ mod ordered_certificate;
 pub mod plan;
 pub mod policy_sync;
 mod random;
+mod revocation;
 mod rotation;
 mod server_chains;
 mod shell;

@@ -92,7 +92,7 @@ pub(crate) fn need<'a>(
 
 /// An issuer copies the names of a request. The author of an MqttUser must not get other certificates that way.
 fn plain_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, Problem> {
-    let (request, username) = (read_request(of.user, given)?, of.user.username());
+    let (request, username) = (read_request(of, given)?, of.user.username());
     if request.asks_only_for(&username) {
         return Ok(request);
     }

@@ -19,6 +19,7 @@ use operator_pki::{
 use crate::error_chain::chain;
 use crate::ordered_certificate::pinned_key;
 use crate::random;
+use crate::revocation::is_revoked_key;
 
 /// What credentials are issued from.
 #[derive(Clone, Copy)]
@@ -72,7 +73,7 @@ pub(crate) fn issue_certificate(
 ) -> Result<Issued, Problem> {
     let IssueRequest { user, authority, uri, existing, .. } = *request;
     let wanted = LeafRequest::client(&user.username(), lifetime_of(user));
-    let ensured = match given.map(|given| read_request(user, given)).transpose()? {
+    let ensured = match given.map(|given| read_request(request, given)).transpose()? {
         Some(device) => ensure_requested_leaf(existing, authority, &wanted, &device, now),
         None => ensure_leaf(existing, authority, &wanted, now)
             .map(|leaf| (leaf.value().secret_data(), leaf.into_value().facts)),
@@ -102,8 +103,17 @@ pub(crate) fn given_key(user: &MqttUser) -> &str {
 }
 
 /// Reads the content of `csrSecretRef`.
-pub(crate) fn read_request(user: &MqttUser, given: &[u8]) -> Result<DeviceRequest, Problem> {
-    DeviceRequest::read(given).map_err(|why| {
+pub(crate) fn read_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, Problem> {
+    let user = of.user;
+    let read = DeviceRequest::read(given).and_then(|request| {
+        if of.existing.is_some_and(|data| is_revoked_key(data, request.public_key())) {
+            return Err(
+                "the certificate of its key is revoked: store a request for a new key".to_owned()
+            );
+        }
+        Ok(request)
+    });
+    read.map_err(|why| {
         let secret = user.given_secret().map_or("", |secret| &secret.name);
         missing(format!("x509.csrSecretRef: {} of the Secret {secret}: {why}", given_key(user)))
     })

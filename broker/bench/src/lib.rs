@@ -15,6 +15,7 @@ pub mod output;
 pub mod process;
 pub mod queued;
 pub mod returning;
+pub mod revocation;
 pub mod stamp;
 pub mod storm;
 pub mod stream;

@@ -69,6 +69,17 @@ impl Reason {
     }
 }
 
+/// Why a certificate gives no entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum NotRevocable {
+    /// It is damaged, or something else.
+    #[error("it is no X.509 certificate in PEM or DER")]
+    Unreadable,
+    /// It is a CA's.
+    #[error("it is the certificate of a CA, not of a client")]
+    Authority,
+}
+
 /// An entry of the list. It names no user, so it is no personal data.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -98,17 +109,18 @@ impl Revocation {
     /// An entry for a certificate in DER.
     ///
     /// # Errors
-    /// What is wrong with the certificate.
-    pub fn of_certificate(der: &[u8], reason: Reason) -> Result<Self, String> {
+    /// See [`NotRevocable`].
+    pub fn of_certificate(der: &[u8], reason: Reason) -> Result<Self, NotRevocable> {
         let parsed = x509_parser::parse_x509_certificate(der);
-        let (_, certificate) = parsed.map_err(|_| "it is no X.509 certificate")?;
+        let (_, certificate) = parsed.map_err(|_| NotRevocable::Unreadable)?;
         if certificate.is_ca() {
-            return Err("it is the certificate of a CA, not of a client".to_owned());
+            return Err(NotRevocable::Authority);
         }
+        let serial = Serial::from_bytes(certificate.raw_serial());
         Ok(Self {
             issuer: Some(IssuerId::of_name(certificate.issuer().as_raw())),
             expires_at: Some(certificate.validity().not_after.timestamp()),
-            ..Self::of_serial(Serial::from_bytes(certificate.raw_serial())?, reason)
+            ..Self::of_serial(serial.map_err(|_| NotRevocable::Unreadable)?, reason)
         })
     }
 

@@ -14,7 +14,7 @@ mod revoke;
 mod serial;
 mod shard;
 
-pub use entry::{EXPIRY_GRACE_SECONDS, Reason, Revocation};
+pub use entry::{EXPIRY_GRACE_SECONDS, NotRevocable, Reason, Revocation};
 pub use id::{CertificateId, IssuerId};
 pub use list::{List, ListChanges, ListQuery, mark_of};
 pub use revoke::{REQUEST_ENTRIES_MAX, RevokeRequest, Revoked, revoke};

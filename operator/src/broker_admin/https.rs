@@ -11,6 +11,7 @@ use broker_admin_api::{
 };
 use broker_policy::records::Ownership;
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
+use broker_revocation::{ListChanges, ListQuery, RevokeRequest, Revoked};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use http_body_util::Full;
@@ -238,6 +239,22 @@ impl BrokerAdmin for HttpsAdmin {
         change: &'a PolicyChange,
     ) -> Answer<'a, PolicyChangeApplied> {
         Box::pin(self.post(broker, path::POLICY_CHANGES, change))
+    }
+
+    fn revoke<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        request: &'a RevokeRequest,
+    ) -> Answer<'a, Revoked> {
+        Box::pin(self.post(broker, path::REVOCATIONS, request))
+    }
+
+    fn revocations<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        query: &'a ListQuery,
+    ) -> Answer<'a, ListChanges> {
+        Box::pin(self.post(broker, path::REVOCATIONS_LIST, query))
     }
 
     fn bootstrap<'a>(

@@ -19,6 +19,7 @@ use broker_admin_api::{
 };
 use broker_policy::records::Ownership;
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
+use broker_revocation::{ListChanges, ListQuery, RevokeRequest, Revoked};
 use futures::future::BoxFuture;
 
 pub use dial::{Dial, Tcp, Wire};
@@ -75,6 +76,18 @@ pub trait BrokerAdmin: Send + Sync {
         broker: &'a BrokerEndpoint,
         change: &'a PolicyChange,
     ) -> Answer<'a, PolicyChangeApplied>;
+    /// Puts certificates on the list of revoked ones.
+    fn revoke<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        request: &'a RevokeRequest,
+    ) -> Answer<'a, Revoked>;
+    /// The parts of that list that have changed.
+    fn revocations<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        query: &'a ListQuery,
+    ) -> Answer<'a, ListChanges>;
     /// Founds the cluster on this broker.
     fn bootstrap<'a>(
         &'a self,

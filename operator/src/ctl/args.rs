@@ -17,7 +17,7 @@ Examples:
   kubectl mqtt -n iot subscribe -u control-room 'fleet/#'
 
 The exit status is 0 for success, 1 if status, why, can or rule test answers no or if export,
-forget or a replay is incomplete, and 2 for an error.";
+forget, revoke or a replay is incomplete, and 2 for an error.";
 
 /// Inspects and operates Dunlin's MQTT clusters.
 #[derive(Debug, Parser)]
@@ -100,6 +100,8 @@ pub(super) enum Command {
     Clients(ClientsArgs),
     /// End a client's connection. The client may connect again.
     Disconnect(DisconnectArgs),
+    /// Revoke client certificates and close their connections, or list the revoked ones. This can't be undone.
+    Revoke(super::revoke::RevokeArgs),
     /// Publish a message with a user's own Secret.
     Publish(PublishArgs),
     /// Print messages, received with a user's own Secret.

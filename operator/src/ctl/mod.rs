@@ -25,6 +25,7 @@ mod person;
 mod platform;
 mod progress;
 mod report;
+mod revoke;
 mod roles;
 mod rule;
 mod session;
@@ -105,6 +106,7 @@ async fn answer(session: &Session, command: &Command) -> Result<Answer> {
         Command::Can(args) => can::can(session, args).await,
         Command::Clients(args) => clients::clients(session, args).await,
         Command::Disconnect(args) => clients::disconnect(session, args).await,
+        Command::Revoke(args) => revoke::revoke(session, args).await,
         Command::Publish(args) => messages::publish(session, args).await,
         Command::Subscribe(args) => messages::subscribe(session, args).await,
         Command::Drain(args) => drain::drain(session, args).await,

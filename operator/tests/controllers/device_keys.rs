@@ -62,6 +62,28 @@ async fn a_device_keeps_its_key_and_a_bad_request_keeps_its_certificate() {
     running.stop().await;
 }
 
+/// Revokes the valve's present certificate in the cluster's spec.
+fn revoke(world: &World) {
+    let facts = operator_pki::CertificateFacts::from_pem(&entry(world, "tls.crt")).expect("PEM");
+    let certificates = json!([{"serialNumber": facts.serial_number}]);
+    world.set_spec("tls", json!({"revocation": {"certificates": certificates}}));
+}
+
+#[tokio::test]
+async fn the_key_of_a_revoked_certificate_is_not_signed_again() {
+    let (world, running) = World::ready_at(5).await;
+    let request = signing_request("valve");
+    give_request(&world, &request);
+    apply_valve(&world, &json!({"csrSecretRef": {"name": "request"}}));
+    until_certified(&world, &request).await;
+    revoke(&world);
+    world.until_user_says("valve", "CredentialsMissing", "a request for a new key").await;
+    let next = signing_request("valve");
+    give_request(&world, &next);
+    until_certified(&world, &next).await;
+    running.stop().await;
+}
+
 fn request_path() -> String {
     format!("{CERT_MANAGER}/certificaterequests/valve-mqtt")
 }

@@ -28,6 +28,7 @@ mod integrations;
 mod monitoring;
 mod peer_discovery;
 mod refusals;
+mod revocation;
 mod rights;
 mod rollout;
 mod rotation;

@@ -28,7 +28,7 @@ fn config(world: &World) -> Value {
 }
 
 /// These brokers load their files as they are now.
-fn load(world: &World, ordinals: &[u16]) {
+pub(super) fn load(world: &World, ordinals: &[u16]) {
     let digest = |pem: &str| Some(Digest::of(pem.as_bytes()).to_string());
     let served = |secret: &str| {
         let facts = CertificateFacts::from_pem(entry(world, secret, "tls.crt").as_bytes()).ok()?;
@@ -66,7 +66,7 @@ fn set_authority(world: &World, authority: Value) {
 }
 
 /// Lets these brokers follow their files until the rotation is in a phase, and waits for the others.
-async fn until_phase(world: &World, phase: &str, loading: &[u16]) {
+pub(super) async fn until_phase(world: &World, phase: &str, loading: &[u16]) {
     let others = (0..3).filter(|at| !loading.contains(at)).map(|at| json!(format!("fleet-{at}")));
     let others: Vec<Value> = others.collect();
     let is_reached = |world: &World| {

@@ -57,6 +57,7 @@ pub struct Brokers {
     /// Who may log in.
     pub login: Login,
     ca: PathBuf,
+    pub(crate) files: Files,
 }
 
 impl Brokers {
@@ -71,13 +72,28 @@ impl Brokers {
 
     /// As [`Self::start`], with further `tables` in each broker.toml.
     pub(crate) fn start_with(settings: &ClusterSettings, tables: &str) -> Result<Self> {
-        let mut brokers = Self::prepare(settings, tables)?;
-        for node in &mut brokers.nodes {
+        Self::prepare(settings, tables)?.run(settings)
+    }
+
+    /// As [`Self::start`], with a TLS listener that also asks for client certificates.
+    pub(crate) fn start_with_client_certificates(settings: &ClusterSettings) -> Result<Self> {
+        let brokers = Self::prepare(settings, "")?;
+        for node in &brokers.nodes {
+            let text = std::fs::read_to_string(&node.configuration)?;
+            // The TLS listener is the last one.
+            let (head, tail) = text.rsplit_once("[\"password\"]").context("no listener")?;
+            std::fs::write(&node.configuration, format!("{head}[\"password\", \"x509\"]{tail}"))?;
+        }
+        brokers.run(settings)
+    }
+
+    fn run(mut self, settings: &ClusterSettings) -> Result<Self> {
+        for node in &mut self.nodes {
             node.start()?;
         }
         let logs = || format!("the brokers' logs are in {}", settings.folder.display());
-        brokers.found().with_context(logs)?;
-        Ok(brokers)
+        self.found().with_context(logs)?;
+        Ok(self)
     }
 
     /// Runs `measure` with a new cluster on loopback, and removes the cluster afterwards.
@@ -132,7 +148,7 @@ impl Brokers {
             });
         }
         let login = Login { username: USERNAME.to_owned(), password: Some(password()?) };
-        Ok(Self { nodes, login, ca: files.ca() })
+        Ok(Self { nodes, login, ca: files.ca(), files })
     }
 
     fn found(&self) -> Result<()> {

@@ -14,6 +14,7 @@ mod limits;
 mod listener;
 mod monitoring;
 mod policy;
+mod revocation;
 mod revocation_checks;
 mod rollout;
 mod rotation;
@@ -33,6 +34,7 @@ pub use listener::{
 };
 pub use monitoring::{Monitoring, Presence};
 pub use policy::{Access, DefaultAccess, PolicySettings};
+pub use revocation::{Crl, Revocation, RevocationReason, RevokedCertificate};
 pub use revocation_checks::{ClientOcsp, OcspStapling, WhenStale};
 pub use rollout::{MaintenanceWindow, OnFailure, Rollout};
 pub use rotation::{AuthorityReport, CaReport, Rotation};

@@ -27,6 +27,9 @@ pub struct Tls {
     /// How long a certificate lives; it is renewed after two thirds.
     #[schemars(schema_with = "schema::lifetime")]
     pub leaf_lifetime: String,
+    /// Revoked client certificates, and the CRL for others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revocation: Option<super::Revocation>,
 }
 
 impl Default for Tls {
@@ -37,6 +40,7 @@ impl Default for Tls {
             server_certificates: Vec::new(),
             ocsp_stapling: None,
             leaf_lifetime: "2160h".into(),
+            revocation: None,
         }
     }
 }

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 
-use broker_policy::records::Provenance;
+use broker_policy::records::{Kind as _, Provenance};
 use broker_policy::{RecordKey, RecordKind, RecordSet};
+use broker_revocation::Shard;
 
 use super::progress::{assignments, only_in};
 use super::{ANONYMOUS_GROUP, CompiledPolicy, Editor, acl_of_role};
@@ -54,6 +55,7 @@ impl<'a> Provenances<'a> {
             (RecordKind::Group, Some(role)) => self.of_role(&role.name),
             (RecordKind::Group, None) => (format!("spec.groups of MqttUsers in {namespace}"), None),
             (RecordKind::Settings, _) => self.of_cluster(),
+            (RecordKind::Other, _) if key.kind_name() == Shard::KIND => self.of_cluster(),
             (RecordKind::Other, _) => {
                 let facts = self.compiled.integrations.get(key)?;
                 (format!("{} {namespace}/{}", facts.kind, key.name()), Some(&facts.editor))

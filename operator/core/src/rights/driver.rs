@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use broker_policy::records::{Owner, Ownership};
 use broker_policy::{Record, RecordKey, RecordSet, Revision};
 use jiff::Timestamp;
-use operator_api::MqttAcl;
+use operator_api::{MqttAcl, MqttCluster};
 
+use super::revoked::{Declared, ListSource};
 use super::{Coverage, FailureKind, PushFailure, Report, RetrySchedule, Survey};
 use crate::cluster::ValidatedCluster;
 use crate::integration::{self, Copies, Reports, Wanted};
@@ -49,6 +50,8 @@ pub struct Driver {
     compiler: Compiler,
     integrations: integration::Compiler,
     reports: Reports,
+    revoked: Declared,
+    list_source: Option<ListSource>,
     home: Home,
     /// The wanted policy, without the records that others own.
     compiled: Option<CompiledPolicy>,
@@ -80,6 +83,8 @@ impl Driver {
             compiler: Compiler::default(),
             integrations: integration::Compiler::default(),
             reports: Reports::default(),
+            revoked: Declared::default(),
+            list_source: None,
             home: Home::default(),
             compiled: None,
             foreign: BTreeMap::new(),
@@ -135,6 +140,27 @@ impl Driver {
         }
     }
 
+    /// Takes the serial numbers of `spec.tls.revocation`. They hold even while the rest of the spec is
+    /// refused. Call it before the first compilation, or that policy would lift them.
+    pub fn declare_revoked(&mut self, cluster: &MqttCluster) {
+        let spec = cluster.spec.tls.revocation.as_ref();
+        if self.revoked.want(spec.map_or(&[], |spec| spec.certificates.as_slice())) {
+            self.want_again();
+        }
+    }
+
+    /// Whether the brokers are known to enforce a list of revoked certificates.
+    #[must_use]
+    pub fn can_revoke(&self) -> bool {
+        self.revoked.is_supported == Some(true)
+    }
+
+    /// The broker to ask about that list, as of the last survey.
+    #[must_use]
+    pub const fn list_source(&self) -> Option<&ListSource> {
+        self.list_source.as_ref()
+    }
+
     /// Takes the brokers' integrations that a push would remove. The wanted revision changes if
     /// one of them must stay.
     pub fn recall(&mut self, running: Vec<Record>) {
@@ -159,6 +185,7 @@ impl Driver {
 
     fn want(&mut self, mut whole: CompiledPolicy) {
         self.integrations.add_to(&mut whole);
+        self.revoked.add_to(&mut whole);
         self.foreign.retain(|key, _| whole.records.get(key).is_some());
         let compiled;
         (compiled, self.whole) = match self.foreign.is_empty() {
@@ -211,7 +238,8 @@ impl Driver {
     /// Notes the cluster's feature level, which never falls. Returns `true` once, when the brokers turn out to support dated
     /// certificates: compile again before the next push.
     pub fn learn_level(&mut self, survey: &Survey) -> bool {
-        if self.integrations.learn_level(survey) {
+        let concerns_revoked = self.revoked.learn_level(survey);
+        if self.integrations.learn_level(survey) || concerns_revoked {
             self.want_again();
         }
         let mut levels = survey.answers.values().map(|status| status.cluster_feature_level);
@@ -223,6 +251,7 @@ impl Driver {
     /// Notes the revisions that the brokers enforce.
     pub fn observe(&mut self, survey: &Survey, now: Instant) -> Standing {
         self.reports = Reports::of(survey);
+        self.list_source = ListSource::of(survey);
         let Some(compiled) = &self.compiled else { return Standing::Unknown };
         if self.coverage.insert(survey.coverage(compiled.revision())).is_complete() {
             self.enforced.note(&compiled.records, true);

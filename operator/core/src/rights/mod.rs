@@ -12,9 +12,11 @@ mod driver;
 mod driver_test;
 mod report;
 mod retry;
+mod revoked;
 mod survey;
 
 pub use driver::{Driver, Obstacle, Standing};
 pub use report::Report;
 pub use retry::{FailureKind, PushFailure, RetrySchedule};
+pub use revoked::ListSource;
 pub use survey::{Coverage, Survey, is_serving};

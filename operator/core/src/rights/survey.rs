@@ -42,8 +42,13 @@ impl Survey {
     /// The revision that the leader has applied; `None` without a leader.
     #[must_use]
     pub fn applied(&self) -> Option<Revision> {
-        let leaders = self.answers.values().filter(|status| is_leader(status));
-        leaders.max_by_key(|status| status.raft.term)?.policy.applied_revision.parse().ok()
+        self.leader()?.1.policy.applied_revision.parse().ok()
+    }
+
+    /// The name and the answer of the leader with the highest term.
+    pub(super) fn leader(&self) -> Option<(&str, &BrokerStatus)> {
+        let leaders = self.answers.iter().filter(|(_, status)| is_leader(status));
+        leaders.max_by_key(|(_, status)| status.raft.term).map(|(name, status)| (&**name, status))
     }
 }
 

@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_revocation::List;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
@@ -25,6 +26,7 @@ use super::super::cluster::data_of;
 use super::super::scope::Scope;
 use super::finalizer::has_finalizer;
 use super::order::issuer_of;
+use crate::revocation::is_listed;
 use crate::user_credentials::kept;
 
 /// How long the cache may be behind what was written.
@@ -82,6 +84,8 @@ pub(super) struct Due {
     pub(super) before: Option<UserCredential>,
     /// The restore that is under way.
     pub(super) handover: Option<Arc<Handover>>,
+    /// The brokers' list of revoked certificates.
+    pub(super) revoked: Arc<List>,
 }
 
 /// What the credentials of all users of a cluster depend on.
@@ -158,6 +162,7 @@ impl AllCredentials {
         prepared: &Prepared,
         users: &[Arc<MqttUser>],
         handover: Option<&Arc<Handover>>,
+        revoked: &Arc<List>,
     ) -> Vec<Due> {
         let names: HashSet<&str> = users.iter().map(|user| name(user)).collect();
         self.0.retain(|name, _| names.contains(name.as_str()));
@@ -181,10 +186,19 @@ impl AllCredentials {
             }
             let before = known.filter(|known| known.inputs.uid == inputs.uid);
             let before = before.map(|known| known.credential.clone());
-            Some(Due { user: Arc::clone(user), inputs, before, handover: handover.cloned() })
+            let (handover, revoked) = (handover.cloned(), Arc::clone(revoked));
+            Some(Due { user: Arc::clone(user), inputs, before, handover, revoked })
         });
         let is_new = |due: &Due| due.inputs.own.is_none();
         next_batch(due.collect(), |due| &due.user, is_new)
+    }
+
+    /// Makes the users due whose certificate is on the list.
+    pub(super) fn expire_revoked(&mut self, list: &List) {
+        for known in self.0.values_mut().filter(|known| is_listed(known.certificate.as_ref(), list))
+        {
+            known.renew_at = Some(Timestamp::UNIX_EPOCH);
+        }
     }
 
     /// Notes what came of a batch. Returns whether the policy depends on it.

@@ -26,6 +26,7 @@ use super::super::scope::Scope;
 use super::credentials::{Credentials, Due, own_secret};
 use super::finalizer;
 use super::order::{Ordering, issuer_of, wake_at};
+use crate::revocation::{note_earlier, without_revoked_key};
 use crate::user_credentials::{
     IssueRequest, Issued, given_key, issue_certificate, issue_password, kept, missing, unchanged,
 };
@@ -116,6 +117,7 @@ async fn issue_from(
         Some(handover) => handover.identities.secret_of(user, live.map(data_of)),
         None => live.map(data_of),
     };
+    let existing = existing.map(|data| without_revoked_key(data, &due.revoked));
     let request = IssueRequest {
         user,
         cluster_id: &prepared.cluster.cluster_id,
@@ -123,7 +125,7 @@ async fn issue_from(
         uri: &due.inputs.uri,
         existing: existing.as_ref(),
     };
-    let issued = match make(scope, prepared, &request, live).await {
+    let mut issued = match make(scope, prepared, &request, live).await {
         Ok(issued) => issued,
         Err(problem) => {
             let failed = failed(due, String::new(), existing.as_ref());
@@ -131,6 +133,7 @@ async fn issue_from(
             return Ok(Credentials { problem: Some(problem), renew_at, ..failed });
         }
     };
+    note_earlier(existing.as_ref(), &mut issued.data, Timestamp::now());
     let secret = secret(user, &issued.data);
     let mut inputs = due.inputs.clone();
     let written = match own {

@@ -19,12 +19,14 @@ use super::scope::{ClusterKey, Scope};
 
 mod beside;
 mod credentials;
+mod crl;
 mod enforce;
 mod events;
 mod finalizer;
 mod issue;
 mod order;
 mod restored;
+mod revocations;
 mod statuses;
 mod worker;
 

@@ -27,6 +27,7 @@ use super::enforce::Reached;
 use super::finalizer;
 use super::issue::issue_all;
 use super::restored::Restored;
+use super::revocations::Revocations;
 use super::statuses::{Objects, Statuses};
 use crate::policy_sync::{PolicySync, now};
 
@@ -61,9 +62,10 @@ pub(super) struct Worker {
     pub(super) scope: Arc<Scope>,
     pub(super) key: ClusterKey,
     pub(super) wake: Arc<Notify>,
-    permits: Permits,
+    pub(super) permits: Permits,
     credentials: AllCredentials,
     pub(super) restored: Restored,
+    pub(super) revocations: Revocations,
     /// Finalizers and Secrets that are being written.
     issuing: Beside<Vec<(String, Credentials)>>,
     pub(super) driver: Driver,
@@ -132,6 +134,7 @@ impl Worker {
             permits,
             credentials: AllCredentials::default(),
             restored: Restored::default(),
+            revocations: Revocations::default(),
             issuing: Beside::default(),
             driver: Driver::new(PUSH_RETRIES),
             sources: Sources::default(),
@@ -189,6 +192,7 @@ impl Worker {
         let is_news = self.issuing.ended().is_some_and(|made| self.credentials.note(made));
         let is_handed_over = self.restored.look(&self.scope, &cluster, &prepared);
         self.integrate(&cluster, &prepared, &objects);
+        self.driver.declare_revoked(&cluster);
         self.compile(&prepared, &objects, is_news || is_handed_over).await;
         self.issue(&prepared, &objects);
         self.restored.judge(&objects, &self.credentials);
@@ -202,7 +206,8 @@ impl Worker {
         }
         self.tell_cluster(&objects);
         let started = Instant::now();
-        self.report(&cluster, &objects, reached);
+        self.tend_revocations(&cluster, &prepared, &objects);
+        self.report(&cluster, &prepared, &objects, reached);
         self.effort = looked + started.elapsed();
         Outcome::Again(match reached {
             Reached::Enforced if self.restored.is_unsettled() => RETRY,
@@ -282,7 +287,13 @@ impl Worker {
             return;
         }
         let handover = self.restored.handover.as_ref();
-        let batch = self.credentials.next_batch(&self.scope, prepared, &objects.users, handover);
+        // No batch is under way, so none can bring a certificate that escapes this.
+        let (revoked, is_news) = self.revocations.take_list();
+        if is_news {
+            self.credentials.expire_revoked(&revoked);
+        }
+        let batch =
+            self.credentials.next_batch(&self.scope, prepared, &objects.users, handover, &revoked);
         if !batch.is_empty() {
             let work = issue_all(Arc::clone(&self.scope), prepared.clone(), batch);
             self.issuing.begin(&self.permits.writes, &self.wake, work);
@@ -352,7 +363,13 @@ impl Worker {
     }
 
     /// Begins to say what is in force, and to let go whom no broker knows any more.
-    fn report(&mut self, cluster: &Arc<MqttCluster>, objects: &Objects, reached: Reached) {
+    fn report(
+        &mut self,
+        cluster: &Arc<MqttCluster>,
+        prepared: &Prepared,
+        objects: &Objects,
+        reached: Reached,
+    ) {
         if let Some(statuses) = self.reporting.ended() {
             self.statuses = Some(statuses);
         }
@@ -375,9 +392,18 @@ impl Worker {
             return;
         }
         let (scope, cluster) = (Arc::clone(&self.scope), Arc::clone(cluster));
+        let revoker = self.revoker(prepared);
         self.reporting.begin(&self.permits.writes, &self.wake, async move {
+            let is_revoked = match revoker {
+                Some(revoker) => revoker.revoke(&scope, &mut leaving).await,
+                None => true,
+            };
             finalizer::remove(&scope, leaving).await;
             statuses.write(&scope, Some(&cluster), changes).await;
+            if !is_revoked {
+                // The end of this work starts the next attempt.
+                tokio::time::sleep(RETRY).await;
+            }
             statuses
         });
     }

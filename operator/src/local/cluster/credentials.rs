@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use broker_revocation::List;
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
@@ -14,6 +15,7 @@ use operator_pki::Authority;
 use super::super::store::Store;
 use super::desired::GivenSecret;
 use crate::error_chain::chain;
+use crate::revocation::{is_listed, note_earlier, without_revoked_key};
 use crate::user_credentials::{
     IssueRequest, given_key, issue_certificate, issue_password, kept, missing,
 };
@@ -43,6 +45,8 @@ pub(super) struct Request<'a> {
     pub(super) secrets: &'a std::collections::BTreeMap<String, GivenSecret>,
     /// Where clients with a password connect, and those with a certificate.
     pub(super) uris: (&'a str, &'a str),
+    /// The brokers' list of revoked certificates.
+    pub(super) revoked: &'a List,
 }
 
 /// The credentials of a cluster's users, by the object's name.
@@ -64,6 +68,17 @@ impl AllCredentials {
     pub(super) fn restore(&mut self, handover: Option<Arc<Handover>>) {
         self.handover = handover;
         self.known.values_mut().for_each(|known| known.renew_at = Some(Timestamp::UNIX_EPOCH));
+    }
+
+    /// Makes the users due whose certificate is on the list. Returns whether there is one.
+    pub(super) fn expire_revoked(&mut self, list: &List) -> bool {
+        let mut is_any = false;
+        for known in
+            self.known.values_mut().filter(|known| is_listed(known.certificate.as_ref(), list))
+        {
+            (known.renew_at, is_any) = (Some(Timestamp::UNIX_EPOCH), true);
+        }
+        is_any
     }
 
     /// Brings them up to date; users for whom nothing changed cost nothing. Returns whether anything changed.
@@ -126,6 +141,7 @@ fn make(
         Some(handover) => handover.identities.secret_of(user, stored.clone()),
         None => stored.clone(),
     };
+    let existing = existing.map(|data| without_revoked_key(data, request.revoked));
     let wanted = IssueRequest {
         user,
         cluster_id: request.cluster_id,
@@ -138,7 +154,8 @@ fn make(
             Some(_) => issue_certificate(&wanted, given, now),
             None => issue_password(&wanted, given),
         });
-    let issued = issued.and_then(|issued| {
+    let issued = issued.and_then(|mut issued| {
+        note_earlier(existing.as_ref(), &mut issued.data, now);
         if stored.as_ref() != Some(&issued.data) {
             let name = user.secret_name();
             let written = request.store.write_secret(request.namespace, &name, &issued.data);

@@ -17,6 +17,7 @@ mod integrations;
 mod pass;
 pub(crate) mod record;
 mod report;
+mod revocations;
 mod rights;
 mod rollout;
 mod rotation;
@@ -127,6 +128,7 @@ pub(crate) struct ClusterTask {
     brokers: Brokers,
     exits: mpsc::Receiver<Exited>,
     rights: Rights,
+    revocations: revocations::Revocations,
     /// The copies for sinks and bridges that were written last.
     integration_copies: Option<Copies>,
     backups: backups::Backups,
@@ -172,6 +174,7 @@ impl ClusterTask {
             brokers: Brokers::new(exit),
             exits,
             rights: Rights::new(),
+            revocations: revocations::Revocations::default(),
             integration_copies: None,
             backups: backups::Backups::new(),
             founding: founding::Founding::default(),
@@ -233,7 +236,9 @@ impl ClusterTask {
         self.forget_integrations(&edits);
         // Also those of users that were deleted before anything was made for them here. What was deleted before this task
         // began went with its cluster, and is kept.
-        for edit in edits.iter().filter(|edit| (edit.kind, edit.verb) == ("MqttUser", "deleted")) {
+        let deleted = edits.iter().filter(|edit| (edit.kind, edit.verb) == ("MqttUser", "deleted"));
+        self.note_deleted(deleted.clone().map(|edit| edit.name.as_str()));
+        for edit in deleted {
             let secret = MqttUser::secret_name_of(&edit.name);
             self.platform.store.remove_secret(&self.namespace, &secret);
         }

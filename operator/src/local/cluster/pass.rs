@@ -53,6 +53,7 @@ impl ClusterTask {
         self.platform.metrics.records_sent(pushed.upserts, pushed.removals);
         self.brokers.observe(&*admin).await;
         let is_enforced = self.rights.observe(&self.brokers);
+        self.tend_revocations(&*admin).await;
         let found = self.found(&cluster);
         if self.remember(&found.rollout) {
             return Duration::ZERO;
@@ -199,6 +200,7 @@ impl ClusterTask {
             namespace: &self.namespace,
             secrets: &self.desired.secrets,
             uris: (&uris.0, &uris.1),
+            revoked: self.revocations.follower.list(),
         };
         let is_changed = self.rights.credentials.ensure(&request, &self.desired.users, now());
         if is_new || is_changed || self.rights.driver().compiled().is_none() {

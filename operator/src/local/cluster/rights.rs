@@ -72,6 +72,7 @@ impl Rights {
 
     /// Compiles users and rules anew.
     pub(super) fn compile(&mut self, cluster: &ValidatedCluster, desired: &Desired) {
+        self.driver.declare_revoked(&desired.cluster);
         let present = || desired.users.iter().map(|user| &**user);
         let stand_ins =
             self.credentials.handover.as_ref().map(|open| open.stand_ins(cluster, present()));

@@ -7,6 +7,7 @@ use broker_admin_api::{
 };
 use broker_policy::records::{Owner, Ownership};
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
+use broker_revocation::{ListChanges, ListQuery, RevokeRequest, Revoked};
 use operator_core::policy::OWNED_RECORDS_LEVEL;
 
 use super::FakeBrokers;
@@ -95,6 +96,23 @@ impl BrokerAdmin for FakeBrokers {
                 log_index: state.log_index,
             })
         })
+    }
+
+    fn revoke<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        request: &'a RevokeRequest,
+    ) -> Answer<'a, Revoked> {
+        let now = jiff::Timestamp::now().as_second();
+        self.answer(broker, |state| state.revoked.revoke(&request.certificates, now))
+    }
+
+    fn revocations<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        query: &'a ListQuery,
+    ) -> Answer<'a, ListChanges> {
+        self.answer(broker, |state| Ok(query.answer(&state.revoked.records)))
     }
 
     fn bootstrap<'a>(

@@ -2,6 +2,7 @@
 //! [`BrokerAdmin`](crate::broker_admin::BrokerAdmin): they form a cluster as they are told,
 
 mod admin;
+mod revoked;
 mod state;
 
 use std::sync::{Mutex, MutexGuard};
@@ -48,6 +49,7 @@ impl FakeBrokers {
                 log_index: 0,
                 leader: None,
                 policy: RecordSet::default(),
+                revoked: revoked::RevokedList::default(),
                 foreign: Vec::new(),
                 provenance: Default::default(),
                 changes: Vec::new(),

@@ -17,6 +17,7 @@ pub(super) struct State {
     pub(super) log_index: u64,
     pub(super) leader: Option<NodeId>,
     pub(super) policy: RecordSet,
+    pub(super) revoked: super::revoked::RevokedList,
     /// The keys that dynamic security owns.
     pub(super) foreign: Vec<RecordKey>,
     pub(super) provenance: BTreeMap<RecordKey, Provenance>,
@@ -60,6 +61,7 @@ impl State {
 
     pub(super) fn commit(&mut self, policy: RecordSet) {
         self.log_index += 1;
+        self.revoked.declare(&policy);
         self.policy = policy;
         for broker in self.brokers.values_mut().filter(|broker| broker.is_up) {
             broker.applied = self.policy.clone();
@@ -126,7 +128,7 @@ impl State {
                 enforced_revision: broker.enforced.revision().to_string(),
                 applied_revision: broker.applied.revision().to_string(),
                 counts: PolicyCounts::default(),
-                revocation_mark: 0,
+                revocation_mark: self.revoked.list.mark(),
             },
             connections: broker.connections,
             sessions: 0,

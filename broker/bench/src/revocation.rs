@@ -1,0 +1,172 @@
+//! The figures of revocation: the time until a connection is closed, and the memory of a long list.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use broker_admin_api::path;
+use broker_revocation::{REVOCATION_LEVEL, Reason, Revocation, RevokeRequest, Serial};
+use clap::value_parser;
+use futures::{StreamExt as _, TryStreamExt as _};
+use mqtt_client::{Error, Options, ReasonCode};
+use operator_pki::LeafRequest;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+use crate::brokers::{ANSWERS_WITHIN, Admin, Brokers, ClusterSettings, loopback, until};
+use crate::output::print_head;
+use crate::process::{binaries, raise_open_files, usage};
+use crate::target::{Connection, Target, Tls, Version};
+
+const BROKERS: usize = 3;
+/// How long a request or a close may take.
+const WITHIN: Duration = Duration::from_secs(30);
+/// Entries of one request that fills the list.
+const FILL: usize = 10_000;
+
+/// Measures the time from a revocation to the end of its connection, with an empty and a long list.
+///
+/// It starts three brokers on loopback. Each revocation goes to one broker, and its client is on the next.
+#[derive(Clone, Debug, clap::Args)]
+pub struct RevocationArgs {
+    /// The folder with mqtt-broker; default: that of this program.
+    #[arg(long, value_name = "FOLDER")]
+    binaries: Option<PathBuf>,
+    /// Entries of the long list.
+    #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(1..=900_000))]
+    entries: u32,
+    /// Other connections with client certificates, which the brokers check at each change.
+    #[arg(long, default_value_t = 6_000)]
+    connections: usize,
+    /// Revocations that are timed for each row.
+    #[arg(long, default_value_t = 200, value_parser = value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// Fail if the 99th percentile is above so many seconds.
+    #[arg(long, value_name = "SECONDS")]
+    closed_max: Option<f64>,
+}
+
+/// `mqtt-bench revocation`.
+///
+/// # Errors
+/// The brokers don't start, a connection ends in another way than by 0x98, or `--closed-max` is missed.
+pub fn main(args: &RevocationArgs) -> Result<()> {
+    let wanted = args.connections as u64 + 1_024;
+    ensure!(
+        raise_open_files(wanted) >= wanted,
+        "too few open files are allowed: lower --connections"
+    );
+    let folder = tempfile::tempdir().context("make a temporary folder")?;
+    let brokers = Brokers::start_with_client_certificates(&ClusterSettings {
+        program: binaries(args.binaries.as_deref())?.join("mqtt-broker"),
+        folder: folder.path().to_owned(),
+        places: loopback(BROKERS, folder.path()),
+        workers: 0,
+    })?;
+    for node in &brokers.nodes {
+        until("the feature level is raised", || {
+            let level = node.admin.status(ANSWERS_WITHIN)?.cluster_feature_level;
+            ensure!(level >= REVOCATION_LEVEL, "it is {level}");
+            Ok(())
+        })?;
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(Rig { brokers: &brokers, folder: folder.path() }.measure(args))
+}
+
+struct Rig<'a> {
+    brokers: &'a Brokers,
+    folder: &'a Path,
+}
+
+impl Rig<'_> {
+    async fn measure(&self, args: &RevocationArgs) -> Result<()> {
+        let (tls, pattern) = self.device()?;
+        let crowd = futures::stream::iter(0..args.connections).map(|n| self.connect(&tls, n));
+        let _crowd: Vec<Connection> = crowd.buffer_unordered(32).try_collect().await?;
+        let title = format!(
+            "From a revocation to DISCONNECT 0x98: {BROKERS} brokers, {} connections with certificates",
+            args.connections
+        );
+        let columns = ["entries before", "revoking them", "p50", "p99", "memory of a broker"];
+        print_head(&title, &columns);
+        for entries in [0, args.entries] {
+            let started = Instant::now();
+            self.fill(&pattern, entries)?;
+            let filling = started.elapsed().as_secs_f64();
+            let mut times = Vec::new();
+            for round in 0..args.rounds as usize {
+                times.push(self.round(args.connections + round).await?);
+            }
+            times.sort_unstable();
+            let [p50, p99] =
+                [50, 99].map(|p| times[(times.len() * p).div_ceil(100) - 1].as_secs_f64());
+            let (p50_ms, p99_ms, megabytes) = (p50 * 1e3, p99 * 1e3, self.resident()? as f64 / 1e6);
+            println!(
+                "| {entries} | {filling:.1} s | {p50_ms:.1} ms | {p99_ms:.1} ms | {megabytes:.0} MB |"
+            );
+            ensure!(args.closed_max.is_none_or(|max| p99 <= max), "p99 is above --closed-max");
+        }
+        Ok(())
+    }
+
+    /// A new certificate, and its entry.
+    fn device(&self) -> Result<(Tls, Revocation)> {
+        let wanted = LeafRequest::client(&self.brokers.login.username, Duration::from_hours(24));
+        self.brokers.files.write_leaf("device", &wanted)?;
+        let [chain, key] = ["device.crt", "device.key"].map(|name| self.folder.join(name));
+        let tls = Tls::read(&self.brokers.files.ca(), Some((&chain, &key)), "localhost")?;
+        let der = CertificateDer::from_pem_file(&chain)?;
+        Ok((tls, Revocation::of_certificate(&der, Reason::KeyCompromise)?))
+    }
+
+    async fn connect(&self, tls: &Tls, n: usize) -> Result<Connection> {
+        let plain = self.brokers.target(n % BROKERS, false, Version::V5)?;
+        let target = Target {
+            address: self.brokers.nodes[n % BROKERS].tls,
+            tls: Some(tls.clone()),
+            ..plain
+        };
+        Ok(target.connect(n, Options::new(&format!("device-{n}")).keep_alive(0)).await?.0)
+    }
+
+    /// Revokes so many certificates that nobody has.
+    fn fill(&self, pattern: &Revocation, entries: u32) -> Result<()> {
+        let entry = |n: u32| {
+            let serial = Serial::from_bytes(&((1 << 126) | u128::from(n)).to_be_bytes()).ok()?;
+            Some(Revocation { serial, ..pattern.clone() })
+        };
+        let all: Vec<Revocation> = (0..entries).filter_map(entry).collect();
+        all.chunks(FILL).try_for_each(|some| revoke(&self.brokers.nodes[0].admin, some.to_vec()))
+    }
+
+    /// The time includes the TLS handshake of the request.
+    async fn round(&self, n: usize) -> Result<Duration> {
+        let (tls, entry) = self.device()?;
+        let mut connection = self.connect(&tls, n).await?;
+        let admin = self.brokers.nodes[(n + 1) % BROKERS].admin.clone();
+        let started = Instant::now();
+        let request = tokio::task::spawn_blocking(move || revoke(&admin, vec![entry]));
+        let frame = tokio::time::timeout(WITHIN, connection.receive()).await;
+        let took = started.elapsed();
+        request.await??;
+        let frame = frame.context("the connection was not closed")??;
+        match Error::unexpected(&frame.packet()?) {
+            Error::Disconnected(ReasonCode::AdministrativeAction) => Ok(took),
+            other => bail!("expected DISCONNECT with 0x98: {other}"),
+        }
+    }
+
+    /// Of the broker that has most.
+    fn resident(&self) -> Result<u64> {
+        let mut pids = self.brokers.nodes.iter().filter_map(|node| node.pid());
+        pids.try_fold(0, |most, pid| Ok(usage(pid)?.resident_bytes.max(most)))
+    }
+}
+
+fn revoke(admin: &Admin, certificates: Vec<Revocation>) -> Result<()> {
+    let body = serde_json::to_string(&RevokeRequest { certificates, no_wait: false })?;
+    let (code, answer) = admin.call("POST", path::REVOCATIONS, &body, WITHIN)?;
+    ensure!(code == 200, "{code}: {answer}");
+    Ok(())
+}

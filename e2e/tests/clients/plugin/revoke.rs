@@ -1,0 +1,193 @@
+//! `revoke`, the serial numbers of the spec, and the CRL, in a cluster of their own.
+
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use e2e::device::{Device, Identity, refusal};
+use e2e::local::LocalUp;
+use e2e::optional::left_out;
+use e2e::tunnel::{Credentials, Tunnel};
+use rumqttc::v5::mqttbytes::v5::{ConnectReturnCode, DisconnectReasonCode};
+
+use super::{Ctl, WITHIN};
+use crate::cluster::{binaries, quickstart, secret_entry, turn, wait_until_ready};
+
+/// Continues the quickstart's MqttCluster.
+const WITH_CRL: &str = "  tls:\n    revocation:\n      crl: {}\n";
+
+#[test]
+fn certificates_are_revoked_by_user_file_spec_and_deletion_and_stay_so() -> Result<()> {
+    let (first_turn, folder) = (turn(), tempfile::tempdir()?);
+    let manifests = quickstart(folder.path())?;
+    let file = manifests.join("cluster.yaml");
+    std::fs::write(&file, std::fs::read_to_string(&file)? + WITH_CRL)?;
+    let (operator, state) = (binaries().join("mqtt-operator"), folder.path().join("state"));
+    let up = LocalUp::start(&operator, &manifests, &state)?;
+    wait_until_ready(&up)?;
+    drop(first_turn);
+    let (ctl, runtime) = (Ctl(state.clone()), tokio::runtime::Runtime::new()?);
+    let stolen = runtime.block_on(async {
+        ctl.soon_says("revoke --list", 0, &["no certificate is revoked"]).await?;
+        bad_input_is_named(&ctl, &up)?;
+        let stolen = by_user(&ctl, &up).await?;
+        by_file(&ctl, &up).await?;
+        by_spec(&ctl, &up).await?;
+        anyhow::Ok(stolen)
+    })?;
+    let second_turn = turn();
+    drop(up);
+    let up = LocalUp::start(&operator, &manifests, &state)?;
+    wait_until_ready(&up)?;
+    drop(second_turn);
+    runtime.block_on(async {
+        is_refused_everywhere(&up, &stolen).await?;
+        by_deletion(&ctl, &up).await
+    })
+}
+
+/// What the Secret of `control-room` holds now.
+fn held(up: &LocalUp) -> Result<Credentials> {
+    let entry = |key| secret_entry(up, "control-room-mqtt", key);
+    Ok(Credentials {
+        ca: entry("ca.crt")?,
+        certificate: Some((entry("tls.crt")?, entry("tls.key")?)),
+    })
+}
+
+fn chain(credentials: &Credentials) -> &[u8] {
+    credentials.certificate.as_ref().map_or(&[], |pair| pair.0.as_slice())
+}
+
+async fn connect(up: &LocalUp, broker: usize, with: &Credentials) -> Result<(Device, Tunnel)> {
+    let tunnel = Tunnel::open(up.endpoints("fleet")?[broker], "localhost", with).await?;
+    let client_id = &format!("device-{broker}");
+    let who = Identity { client_id, login: None, session_expiry_seconds: 0 };
+    Ok((Device::connect(tunnel.port, who).await?, tunnel))
+}
+
+async fn is_sent_away((mut device, _tunnel): (Device, Tunnel)) -> Result<()> {
+    let reason = device.until_closed(WITHIN).await?;
+    ensure!(reason == Some(DisconnectReasonCode::AdministrativeAction), "{reason:?}");
+    Ok(())
+}
+
+async fn is_refused_everywhere(up: &LocalUp, credentials: &Credentials) -> Result<()> {
+    for broker in 0..3 {
+        let error = connect(up, broker, credentials).await.err().context("it got in")?;
+        ensure!(refusal(&error) == Some(ConnectReturnCode::NotAuthorized), "{error:#}");
+    }
+    Ok(())
+}
+
+/// Waits until the Secret holds another key, and that one gets in.
+async fn is_replaced(up: &LocalUp, old: &Credentials) -> Result<()> {
+    let key = |credentials: &Credentials| credentials.certificate.clone().map(|pair| pair.1);
+    up.until("a new certificate gets in", WITHIN, async || {
+        let new = held(up)?;
+        ensure!(key(&new) != key(old), "the key is the old one");
+        connect(up, 0, &new).await.map(drop)
+    })
+    .await
+}
+
+/// Waits until `openssl verify -crl_check` says this of a certificate.
+async fn openssl_says(ctl: &Ctl, up: &LocalUp, with: &Credentials, part: &str) -> Result<()> {
+    if Command::new("openssl").arg("version").output().is_err() {
+        left_out("openssl is not installed");
+        return Ok(());
+    }
+    std::fs::write(ctl.folder().join("ca.crt"), &with.ca)?;
+    std::fs::write(ctl.folder().join("tls.crt"), chain(with))?;
+    let line = "verify -crl_check -CAfile ca.crt -untrusted tls.crt -CRLfile state/clusters/fleet/crl.pem tls.crt";
+    up.until(part, WITHIN, async || {
+        let output =
+            Command::new("openssl").args(line.split(' ')).current_dir(ctl.folder()).output()?;
+        let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+        ensure!(said.contains(part), "{said}");
+        Ok(())
+    })
+    .await
+}
+
+fn bad_input_is_named(ctl: &Ctl, up: &LocalUp) -> Result<()> {
+    std::fs::write(ctl.folder().join("root.crt"), held(up)?.ca)?;
+    std::fs::write(ctl.folder().join("notes.txt"), "no certificate")?;
+    for (line, said) in [
+        ("revoke", "required"),
+        ("revoke nobody", "there is no MqttUser nobody"),
+        ("revoke pump-17", "delete the Secret pump-17-mqtt"),
+        ("revoke --serial xyz", "hexadecimal"),
+        ("revoke --serial 01", "by its file"),
+        ("revoke control-room --reason certificateHold", "keyCompromise"),
+        ("revoke --certificate root.crt", "root.crt: it holds only certificates of CAs"),
+        ("revoke --certificate notes.txt", "notes.txt: it is no X.509 certificate"),
+    ] {
+        ctl.says(line, 2, &[said])?;
+    }
+    Ok(())
+}
+
+async fn by_user(ctl: &Ctl, up: &LocalUp) -> Result<Credentials> {
+    let (stolen, mut thieves) = (held(up)?, Vec::new());
+    openssl_says(ctl, up, &stolen, "tls.crt: OK").await?;
+    for broker in 0..3 {
+        thieves.push(connect(up, broker, &stolen).await?);
+    }
+    let done = ["revoked certificate", "Every broker enforces", "control-room-mqtt"];
+    ctl.says("revoke control-room --reason KeyCompromise", 0, &done)?;
+    for thief in thieves {
+        is_sent_away(thief).await?;
+    }
+    is_refused_everywhere(up, &stolen).await?;
+    is_replaced(up, &stolen).await?;
+    openssl_says(ctl, up, &stolen, "certificate revoked").await?;
+    openssl_says(ctl, up, &held(up)?, "tls.crt: OK").await?;
+    let listed = &ctl.json("revoke --list")?["items"][0];
+    let serial = listed["serial"].as_str().context("a serial number")?;
+    ctl.soon_says("audit", 0, &[serial, "keyCompromise"]).await?;
+    Ok(stolen)
+}
+
+async fn by_file(ctl: &Ctl, up: &LocalUp) -> Result<()> {
+    let lost = held(up)?;
+    let windows =
+        format!("\u{feff}{}", String::from_utf8_lossy(chain(&lost)).replace('\n', "\r\n"));
+    std::fs::write(ctl.folder().join("lost.crt"), windows)?;
+    ctl.says("revoke --certificate lost.crt", 0, &["revoked certificate"])?;
+    is_refused_everywhere(up, &lost).await?;
+    ctl.says("revoke --certificate lost.crt", 0, &["was revoked before"])?;
+    is_replaced(up, &lost).await
+}
+
+async fn by_spec(ctl: &Ctl, up: &LocalUp) -> Result<()> {
+    let lost = held(up)?;
+    let device = connect(up, 1, &lost).await?;
+    let revoked = ctl.json("revoke --list")?.to_string();
+    let mut serial = String::new();
+    up.until("the status has the new serial number", WITHIN, async || {
+        let status = &up.get("mqttuser", "control-room")?["status"];
+        serial = status["certificate"]["serialNumber"].as_str().unwrap_or_default().to_owned();
+        ensure!(!revoked.contains(&serial), "{status}");
+        Ok(())
+    })
+    .await?;
+    let file = up.manifests.join("cluster.yaml");
+    let line =
+        format!("      certificates: [{{serialNumber: \"{serial}\", reason: Superseded}}]\n");
+    std::fs::write(&file, std::fs::read_to_string(&file)? + &line)?;
+    is_sent_away(device).await?;
+    ctl.says("revoke --list", 0, &[&serial, "in the spec"])?;
+    is_replaced(up, &lost).await
+}
+
+async fn by_deletion(ctl: &Ctl, up: &LocalUp) -> Result<()> {
+    let last = held(up)?;
+    openssl_says(ctl, up, &last, "tls.crt: OK").await?;
+    let device = connect(up, 2, &last).await?;
+    let file = up.manifests.join("users.yaml");
+    let text = std::fs::read_to_string(&file)?;
+    std::fs::write(&file, text.rsplit_once("---").context("two users")?.0)?;
+    is_sent_away(device).await?;
+    openssl_says(ctl, up, &last, "certificate revoked").await?;
+    ctl.says("revoke --list", 0, &["cessationOfOperation"]).map(drop)
+}

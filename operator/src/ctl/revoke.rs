@@ -1,0 +1,181 @@
+//! `revoke`: puts client certificates on the brokers' list, or prints that list.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use broker_admin_api::path;
+use broker_revocation::{List, NotRevocable, Reason, Revocation, RevokeRequest, Revoked, Serial};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{ArgGroup, Args};
+use operator_api::MqttUser;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+use serde_json::json;
+
+use super::brokers::Brokers;
+use super::output::{Answer, columns, or_dash, relative};
+use super::session::Session;
+use crate::revocation::{BATCH, certificates_of};
+
+/// Longest file of certificates: more than 100,000 of them.
+const FILE_BYTES_MAX: u64 = 256 << 20;
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("what").required(true).args(["user", "serial", "certificate", "list"])))]
+pub(super) struct RevokeArgs {
+    /// Revoke all certificates of this MqttUser. The operator then issues a new one with a new key.
+    #[arg(value_name = "USER")]
+    user: Option<String>,
+    /// Revoke the certificate with this serial number, whoever issued it. May be repeated.
+    #[arg(long, value_name = "HEX")]
+    serial: Vec<Serial>,
+    /// Revoke the client certificates in this PEM or DER file. May be repeated.
+    #[arg(long, value_name = "FILE")]
+    certificate: Vec<PathBuf>,
+    /// Print the revoked certificates.
+    #[arg(long, conflicts_with = "reason")]
+    list: bool,
+    /// The reason on the CRL and in the audit trail [default: unspecified].
+    #[arg(long, ignore_case = true, value_parser = reason())]
+    reason: Option<Reason>,
+}
+
+fn reason() -> impl TypedValueParser<Value = Reason> {
+    PossibleValuesParser::new(Reason::FINAL.map(Reason::as_str)).map(|name| {
+        let mut all = Reason::FINAL.into_iter();
+        all.find(|reason| reason.as_str().eq_ignore_ascii_case(&name)).unwrap_or_default()
+    })
+}
+
+pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answer> {
+    if args.list {
+        return list(session).await;
+    }
+    let reason = args.reason.unwrap_or_default();
+    let of_serial = |serial: &Serial| Revocation::of_serial(serial.clone(), reason);
+    let mut certificates: Vec<Revocation> = args.serial.iter().map(of_serial).collect();
+    certificates.iter().try_for_each(Revocation::check).map_err(|advice| anyhow!(advice))?;
+    for file in &args.certificate {
+        let read = of_file(file, reason);
+        certificates.extend(read.with_context(|| format!("could not use {}", file.display()))?);
+    }
+    let mut user = None;
+    if let Some(name) = &args.user {
+        let found = session.user(name).await?.with_context(|| {
+            format!("there is no MqttUser {name}: revoke by --serial or --certificate")
+        })?;
+        certificates = of_user(session, &found, reason).await;
+        ensure!(
+            !certificates.is_empty(),
+            "{name} has no certificate. To replace its password, delete the Secret {}",
+            found.secret_name()
+        );
+        user = Some(found);
+    }
+    let cluster = session.cluster(user.as_ref().map(|user| &*user.spec.cluster_ref.name)).await?;
+    let brokers = Brokers::of(session, &cluster).await?;
+    let revoked = send(session, &brokers, &certificates).await?;
+    let mut json = json!(revoked);
+    json["certificates"] = json!(certificates);
+    let text = summary(&certificates, revoked, user.as_ref());
+    Ok(Answer { is_yes: revoked.enforced, ..Answer::done(&text, json) })
+}
+
+/// The last request waits for the brokers, which covers those before it.
+async fn send(session: &Session, brokers: &Brokers, all: &[Revocation]) -> Result<Revoked> {
+    let (broker, mut total) = (brokers.newest().await?, Revoked { added: 0, enforced: false });
+    for (number, batch) in all.chunks(BATCH).enumerate() {
+        let sent = number * BATCH;
+        session.progress.say(&format!("revoking: {sent} of {}", all.len()));
+        let no_wait = sent + batch.len() < all.len();
+        let request = RevokeRequest { certificates: batch.to_vec(), no_wait };
+        let revoked: Revoked = brokers.ask(broker, path::REVOCATIONS, &request).await?;
+        total = Revoked { added: total.added + revoked.added, ..revoked };
+    }
+    Ok(total)
+}
+
+fn summary(certificates: &[Revocation], revoked: Revoked, user: Option<&MqttUser>) -> String {
+    let mut text = match (certificates, revoked.added) {
+        ([one], 0) => format!("certificate {} was revoked before, or has expired", one.serial),
+        ([one], _) => format!("revoked certificate {}", one.serial),
+        (all, added) if added == all.len() => format!("revoked {added} certificates"),
+        (all, added) => format!(
+            "revoked {added} of {} certificates; the others were revoked before, or have expired",
+            all.len()
+        ),
+    };
+    text.push_str(match revoked.enforced {
+        true => ". Every broker enforces the list",
+        false => ". A broker has not confirmed it yet: run this again to see when it has",
+    });
+    if user.is_some_and(|user| user.given_secret().is_some()) {
+        text.push_str(". Store a signing request for a new key to get a new one");
+    } else if let Some(user) = user {
+        text.push_str(&format!(
+            ". The operator puts a new one into the Secret {}",
+            user.secret_name()
+        ));
+    }
+    text
+}
+
+async fn of_user(session: &Session, user: &MqttUser, reason: Reason) -> Vec<Revocation> {
+    let secret = session.platform.secret(&session.namespace, &user.secret_name()).await;
+    if let Err(error) = &secret {
+        session.progress.note(&format!("only the certificate in the status is known: {error:#}"));
+    }
+    certificates_of(user, secret.as_ref().ok(), reason)
+}
+
+/// The clients' certificates in a file. Those of CAs, as in a chain, are passed over.
+fn of_file(file: &Path, reason: Reason) -> Result<Vec<Revocation>> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(file)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "it is longer than 256 MiB: split it");
+    let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(&bytes);
+    let blocks: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
+    let mut blocks = blocks.map_err(|_| anyhow!("its PEM text is damaged"))?;
+    if blocks.is_empty() {
+        blocks.push(CertificateDer::from(bytes.to_vec()));
+    }
+    let mut found = Vec::new();
+    for (number, der) in (1..).zip(&blocks) {
+        match Revocation::of_certificate(der, reason) {
+            Ok(entry) => found.push(entry),
+            Err(NotRevocable::Authority) => {}
+            Err(problem) if blocks.len() == 1 => return Err(anyhow!("{problem}")),
+            Err(problem) => return Err(anyhow!("certificate {number}: {problem}")),
+        }
+    }
+    ensure!(!found.is_empty(), "it holds only certificates of CAs: give that of a client");
+    Ok(found)
+}
+
+async fn list(session: &Session) -> Result<Answer> {
+    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
+    let (broker, mut list) = (brokers.newest().await?, List::default());
+    loop {
+        let changes = brokers.ask(broker, path::REVOCATIONS_LIST, &list.query()).await?;
+        if list.apply(changes) {
+            break;
+        }
+    }
+    let mut entries: Vec<&Revocation> = list.entries().collect();
+    entries.sort_by(|a, b| (a.revoked_at, &a.serial).cmp(&(b.revoked_at, &b.serial)));
+    let rows = entries.iter().map(|entry| {
+        [
+            entry.serial.to_string(),
+            entry.issuer.map_or_else(|| "any".to_owned(), |issuer| issuer.to_string()),
+            entry.reason.as_str().to_owned(),
+            entry.revoked_at.map_or_else(|| "in the spec".to_owned(), relative),
+            or_dash(entry.expires_at.map(relative)),
+        ]
+    });
+    let text = match entries.is_empty() {
+        true => "no certificate is revoked\n".to_owned(),
+        false => columns(["SERIAL", "ISSUER", "REASON", "REVOKED", "EXPIRES"], rows),
+    };
+    Ok(Answer { text, json: json!({"items": entries}), is_yes: true })
+}

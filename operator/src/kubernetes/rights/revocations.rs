@@ -1,0 +1,189 @@
+//! A worker's part in revocation: it follows the list, publishes the CRL, and lists the certificates
+//! of deleted users. IO, all of it beside the passes.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use broker_revocation::{List, Reason, Revocation};
+use jiff::Timestamp;
+use operator_api::{MqttCluster, MqttUser};
+use operator_core::rights::Driver;
+
+use super::super::apply::ensure_controlled_by;
+use super::super::cluster::brokers::{Prepared, endpoint};
+use super::super::cluster::data_of;
+use super::super::events;
+use super::super::scope::Scope;
+use super::beside::Beside;
+use super::credentials::own_secret;
+use super::crl;
+use super::statuses::Objects;
+use super::worker::Worker;
+use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
+use crate::revocation::{CrlInput, CrlSchedule, Follower, certificates_of, revoke_deleted};
+
+/// What a worker knows of revoked certificates.
+#[derive(Debug, Default)]
+pub(super) struct Revocations {
+    follower: Follower,
+    following: Beside<Follower>,
+    /// The mark of the list that the users' certificates were last compared with.
+    compared: u64,
+    schedule: CrlSchedule,
+    publishing: Beside<CrlSchedule>,
+    /// When a CRL that is no longer wanted may be deleted next, in Unix seconds.
+    withdraw_at: i64,
+    /// The certificates of suspended users, by the user's name and behind the version of its Secret.
+    holds: HashMap<String, (Option<String>, Vec<Revocation>)>,
+}
+
+impl Revocations {
+    /// The newest list, and whether it has changed since the last call.
+    pub(super) fn take_list(&mut self) -> (Arc<List>, bool) {
+        self.take_outcomes();
+        let list = Arc::clone(self.follower.list());
+        let is_news = std::mem::replace(&mut self.compared, list.mark()) != self.compared;
+        (list, is_news)
+    }
+
+    fn take_outcomes(&mut self) {
+        if let Some(follower) = self.following.ended() {
+            self.follower = follower;
+        }
+        if let Some(schedule) = self.publishing.ended() {
+            self.schedule = schedule;
+        }
+    }
+
+    fn holds(&mut self, scope: &Scope, objects: &Objects) -> Vec<Revocation> {
+        let mut before = std::mem::take(&mut self.holds);
+        for user in objects.users.iter().filter(|user| user.spec.suspended) {
+            let name = user.metadata.name.clone().unwrap_or_default();
+            let version = scope.caches.own_secrets.version(&own_secret(user));
+            let known = before.remove(&name).filter(|known| known.0 == version);
+            let read = || (version, certificates(scope, user, Reason::CertificateHold));
+            self.holds.insert(name, known.unwrap_or_else(read));
+        }
+        let mut all: Vec<_> = self.holds.values().flat_map(|held| held.1.iter().cloned()).collect();
+        all.sort_by(|one, other| one.serial.cmp(&other.serial));
+        all
+    }
+}
+
+/// Only a Secret that the user controls is believed.
+fn certificates(scope: &Scope, user: &MqttUser, reason: Reason) -> Vec<Revocation> {
+    let uid = user.metadata.uid.as_deref().unwrap_or_default();
+    let secret = scope.caches.own_secrets.get(&own_secret(user));
+    let secret = secret.filter(|secret| ensure_controlled_by(&**secret, uid).is_ok());
+    certificates_of(user, secret.map(|secret| data_of(&secret)).as_ref(), reason)
+}
+
+/// The leader and the mark of its list.
+fn source(scope: &Scope, prepared: &Prepared, driver: &Driver) -> Option<(BrokerEndpoint, u64)> {
+    let source = driver.list_source()?;
+    let ordinal = prepared.cluster.names.ordinal(&source.broker)?;
+    Some((endpoint(scope, &prepared.cluster, ordinal)?, source.mark))
+}
+
+impl Worker {
+    /// Begins to read the list and to publish the CRL, where that is due.
+    pub(super) fn tend_revocations(
+        &mut self,
+        cluster: &Arc<MqttCluster>,
+        prepared: &Prepared,
+        objects: &Objects,
+    ) {
+        let (state, now) = (&mut self.revocations, Timestamp::now());
+        state.take_outcomes();
+        if state.following.is_free()
+            && let Some((broker, mark)) = source(&self.scope, prepared, &self.driver)
+            && state.follower.is_due(mark, now)
+        {
+            let (mut follower, admin) = (state.follower.clone(), Arc::clone(&prepared.admin));
+            state.following.begin(&self.permits.writes, &self.wake, async move {
+                follower.follow(&*admin, &broker, mark, now).await;
+                follower
+            });
+        }
+        if !state.publishing.is_free() {
+            return;
+        }
+        let spec = cluster.spec.tls.revocation.as_ref().and_then(|spec| spec.crl.clone());
+        let (scope, cluster) = (Arc::clone(&self.scope), Arc::clone(cluster));
+        let Some(spec) = spec else {
+            if now.as_second() >= state.withdraw_at && crl::is_published(&scope, &cluster) {
+                state.withdraw_at = now.as_second() + 10;
+                state.publishing.begin(&self.permits.writes, &self.wake, withdraw(scope, cluster));
+            }
+            return;
+        };
+        let (authority, list) =
+            (Arc::clone(&prepared.authority), Arc::clone(state.follower.list()));
+        let input = CrlInput { spec, authority, list, holds: state.holds(&scope, objects) };
+        if state.follower.is_read() && state.schedule.is_due(&input, now) {
+            state.publishing.begin(
+                &self.permits.writes,
+                &self.wake,
+                publish(scope, cluster, input),
+            );
+        }
+    }
+
+    /// What lists the certificates of deleted users; `None` where the brokers keep no list.
+    pub(super) fn revoker(&self, prepared: &Prepared) -> Option<Revoker> {
+        let broker = source(&self.scope, prepared, &self.driver).map(|source| source.0);
+        self.driver.can_revoke().then(|| Revoker { admin: Arc::clone(&prepared.admin), broker })
+    }
+}
+
+async fn publish(scope: Arc<Scope>, cluster: Arc<MqttCluster>, input: CrlInput) -> CrlSchedule {
+    let (now, mut schedule) = (Timestamp::now(), CrlSchedule::default());
+    let published = crl::publish(&scope, &cluster, input.clone(), now).await;
+    if let Err(problem) = &published {
+        tracing::warn!(problem, "the CRL was not published");
+        let note = format!("the CRL was not published: {problem}");
+        events::warning(&scope, &*cluster, None, "CrlNotPublished", &note).await;
+    }
+    schedule.note(input, published.as_ref().ok(), now);
+    schedule
+}
+
+async fn withdraw(scope: Arc<Scope>, cluster: Arc<MqttCluster>) -> CrlSchedule {
+    if let Err(error) = crl::withdraw(&scope, &cluster).await {
+        tracing::warn!(error = error.chain(), "the CRL was not deleted");
+    }
+    CrlSchedule::default()
+}
+
+/// Lists the certificates of deleted users.
+pub(super) struct Revoker {
+    admin: Arc<dyn BrokerAdmin>,
+    /// `None` without a leader.
+    broker: Option<BrokerEndpoint>,
+}
+
+impl Revoker {
+    /// Returns whether that is done. Otherwise the users with certificates are taken out of `leaving`,
+    /// because their Secrets would go with them.
+    pub(super) async fn revoke(&self, scope: &Scope, leaving: &mut Vec<Arc<MqttUser>>) -> bool {
+        let of = |user: &Arc<MqttUser>| certificates(scope, user, Reason::CessationOfOperation);
+        let all: Vec<Revocation> = leaving.iter().flat_map(of).collect();
+        let is_done = match &self.broker {
+            None => all.is_empty(),
+            Some(broker) => {
+                let revoked = revoke_deleted(&*self.admin, broker, &all).await;
+                if let Err(error) = &revoked {
+                    tracing::warn!(
+                        error = error.chain(),
+                        "deleted users wait for their revocation"
+                    );
+                }
+                revoked.is_ok()
+            }
+        };
+        if !is_done {
+            leaving.retain(|user| of(user).is_empty());
+        }
+        is_done
+    }
+}

@@ -1,0 +1,132 @@
+//! Revocation on this machine: deleted users' certificates, the copy of the list, and the CRL file. IO.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use broker_revocation::{Reason, Revocation};
+use operator_api::MqttUser;
+
+use super::super::state::write_private;
+use super::{ClusterTask, now};
+use crate::broker_admin::BrokerAdmin;
+use crate::error_chain::chain;
+use crate::revocation::{CrlInput, CrlSchedule, Follower, certificates_in, revoke_deleted};
+
+/// The certificates of deleted users that the brokers don't list yet. The file stands in for a finalizer.
+const PENDING: &str = "revoking.json";
+const CRL: &str = "crl.pem";
+
+/// What a cluster's task knows of revoked certificates.
+#[derive(Debug, Default)]
+pub(super) struct Revocations {
+    pub(super) follower: Follower,
+    schedule: CrlSchedule,
+    /// The certificates of suspended users, behind the compilation that they were read at.
+    holds: (u64, Vec<Revocation>),
+}
+
+impl ClusterTask {
+    fn revocation_file(&self, name: &str) -> PathBuf {
+        self.platform.state.path(format!("clusters/{}/{name}", self.scoped_name))
+    }
+
+    fn cluster_id(&self) -> &str {
+        self.record.as_ref().map_or("", |record| &record.cluster_id)
+    }
+
+    /// Those of an earlier cluster of this name don't count: a restore may bring their users back.
+    fn pending_revocations(&self) -> Vec<Revocation> {
+        let text = std::fs::read(self.revocation_file(PENDING)).unwrap_or_default();
+        let pending = serde_json::from_slice::<(String, Vec<Revocation>)>(&text).ok();
+        pending.filter(|(id, _)| id == self.cluster_id()).map(|(_, all)| all).unwrap_or_default()
+    }
+
+    fn certificates_of_user(&self, name: &str, reason: Reason) -> Vec<Revocation> {
+        let data = self.platform.store.secret(&self.namespace, &MqttUser::secret_name_of(name));
+        data.map(|data| certificates_in(&data, reason)).unwrap_or_default()
+    }
+
+    /// Notes the certificates of deleted users, before their Secrets go.
+    pub(super) fn note_deleted<'a>(&self, users: impl Iterator<Item = &'a str>) {
+        let of = |name| self.certificates_of_user(name, Reason::CessationOfOperation);
+        let mut all: Vec<Revocation> = users.flat_map(of).collect();
+        if all.is_empty() {
+            return;
+        }
+        all.extend(self.pending_revocations());
+        let json = serde_json::to_vec(&(self.cluster_id(), all)).unwrap_or_default();
+        if let Err(error) = write_private(&self.revocation_file(PENDING), &json) {
+            self.say(&format!(
+                "the certificates of deleted users are not revoked: {}",
+                chain(&error)
+            ));
+        }
+    }
+
+    /// Sends the pending revocations, follows the list, and writes the CRL.
+    pub(super) async fn tend_revocations(&mut self, admin: &dyn BrokerAdmin) {
+        let source = self.rights.driver().list_source().cloned();
+        if let Some(source) = source
+            && let Some(broker) = self.brokers.endpoint(&source.broker).cloned()
+        {
+            let can_revoke = self.rights.driver().can_revoke();
+            let pending = if can_revoke { self.pending_revocations() } else { Vec::new() };
+            if !pending.is_empty() && revoke_deleted(admin, &broker, &pending).await.is_ok() {
+                // If it stays, the next pass revokes them again, which changes nothing.
+                let _ = std::fs::remove_file(self.revocation_file(PENDING));
+            }
+            let follower = &mut self.revocations.follower;
+            if follower.is_due(source.mark, now()) {
+                follower.follow(admin, &broker, source.mark, now()).await;
+                if self.rights.credentials.expire_revoked(follower.list()) {
+                    self.certificates_at = None;
+                }
+            }
+        }
+        self.write_crl().await;
+    }
+
+    async fn write_crl(&mut self) {
+        let (path, revocation) =
+            (self.revocation_file(CRL), &self.desired.cluster.spec.tls.revocation);
+        let Some(spec) = revocation.as_ref().and_then(|revocation| revocation.crl.clone()) else {
+            // It would go stale. Usually there is none.
+            let _ = std::fs::remove_file(&path);
+            self.revocations.schedule = CrlSchedule::default();
+            return;
+        };
+        let Some(made) = &self.certificates else { return };
+        let authority = Arc::new(made.authority.clone());
+        let list = Arc::clone(self.revocations.follower.list());
+        let input = CrlInput { spec, authority, list, holds: self.holds() };
+        if !self.revocations.follower.is_read() || !self.revocations.schedule.is_due(&input, now())
+        {
+            return;
+        }
+        let before = std::fs::read_to_string(&path).unwrap_or_default();
+        let published = input.clone().sign(before.clone(), now()).await.and_then(|crls| {
+            if crls.pem != before {
+                write_private(&path, crls.pem.as_bytes()).map_err(|error| chain(&error))?;
+            }
+            Ok(crls)
+        });
+        if let Err(problem) = &published {
+            self.say(&format!("the CRL was not published: {problem}"));
+        }
+        self.revocations.schedule.note(input, published.as_ref().ok(), now());
+    }
+
+    /// Users and their Secrets change only with a compilation.
+    fn holds(&mut self) -> Vec<Revocation> {
+        let compilations = self.rights.compilations();
+        if self.revocations.holds.0 != compilations {
+            let suspended = self.desired.users.iter().filter(|user| user.spec.suspended);
+            let names = suspended.filter_map(|user| user.metadata.name.as_deref());
+            let of = |name| self.certificates_of_user(name, Reason::CertificateHold);
+            let mut all: Vec<Revocation> = names.flat_map(of).collect();
+            all.sort_by(|one, other| one.serial.cmp(&other.serial));
+            self.revocations.holds = (compilations, all);
+        }
+        self.revocations.holds.1.clone()
+    }
+}

@@ -1,0 +1,93 @@
+//! What goes onto the published CRL, and when it is looked at.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_revocation::{IssuerId, List, Revocation};
+use jiff::Timestamp;
+use operator_api::cluster::Crl;
+use operator_api::measure;
+use operator_pki::{Authority, CrlEntry, Crls, ensure_crls};
+
+use crate::error_chain::chain;
+
+/// How often the published CRL is read, in case somebody has changed or deleted it.
+const LOOK_EVERY_SECONDS: i64 = 600;
+/// The pause after a failure.
+const RETRY_SECONDS: i64 = 10;
+/// The pause after a publication is a second for so many bytes, because each one rewrites all of them.
+const BYTES_PER_SECOND: usize = 250_000;
+
+/// All that a CRL depends on.
+#[derive(Debug, Clone)]
+pub(crate) struct CrlInput {
+    pub(crate) spec: Crl,
+    pub(crate) authority: Arc<Authority>,
+    pub(crate) list: Arc<List>,
+    /// The certificates of suspended users, sorted by serial number.
+    pub(crate) holds: Vec<Revocation>,
+}
+
+impl CrlInput {
+    /// The `published` text if it still serves, or a new one. A long list takes a while, so this runs
+    /// on a thread of its own.
+    ///
+    /// # Errors
+    /// Why nothing can be signed, in words.
+    pub(crate) async fn sign(self, published: String, now: Timestamp) -> Result<Crls, String> {
+        let signing = tokio::task::spawn_blocking(move || {
+            let lifetime =
+                measure::duration(&self.spec.lifetime).unwrap_or(Duration::from_hours(168));
+            ensure_crls(&published, &self.authority, |name| self.entries(name), lifetime, now)
+        });
+        signing.await.map_err(|error| chain(&error))?.map_err(|error| chain(&error))
+    }
+
+    /// A revocation comes before a hold of the same certificate.
+    fn entries(&self, issuer: &[u8]) -> Vec<CrlEntry> {
+        let issuer = IssuerId::of_name(issuer);
+        let all = self.list.entries().chain(&self.holds);
+        let own = all.filter(|entry| entry.issuer.is_none_or(|named| named == issuer));
+        own.map(|entry| CrlEntry {
+            serial: entry.serial.as_bytes().to_vec(),
+            reason: entry.reason.code(),
+            revoked_at: entry.revoked_at,
+        })
+        .collect()
+    }
+
+    fn is_like(&self, other: &Self) -> bool {
+        (&self.spec, self.list.mark(), &self.holds)
+            == (&other.spec, other.list.mark(), &other.holds)
+            && self.authority == other.authority
+    }
+}
+
+/// When a platform publishes next. Times are Unix seconds.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct CrlSchedule {
+    published: Option<CrlInput>,
+    look_at: i64,
+    not_before: i64,
+}
+
+impl CrlSchedule {
+    /// Whether the published CRL may differ from this one.
+    pub(crate) fn is_due(&self, input: &CrlInput, now: Timestamp) -> bool {
+        let is_same = self.published.as_ref().is_some_and(|published| published.is_like(input));
+        now.as_second() >= self.not_before && (!is_same || now.as_second() >= self.look_at)
+    }
+
+    /// Notes an attempt; `None` if it failed.
+    pub(crate) fn note(&mut self, input: CrlInput, published: Option<&Crls>, now: Timestamp) {
+        let now = now.as_second();
+        *self = match published {
+            None => Self { not_before: now + RETRY_SECONDS, ..Self::default() },
+            Some(crls) => Self {
+                published: Some(input),
+                look_at: crls.renew_at.as_second().min(now + LOOK_EVERY_SECONDS),
+                not_before: now + (crls.pem.len() / BYTES_PER_SECOND) as i64,
+            },
+        };
+    }
+}

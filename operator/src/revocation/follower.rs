@@ -1,0 +1,91 @@
+//! The operator's copy of the brokers' list. IO.
+
+use std::sync::Arc;
+
+use broker_revocation::{EXPIRY_GRACE_SECONDS, List, RevokeRequest, SHARD_COUNT};
+use jiff::Timestamp;
+
+use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
+
+/// The pause after a reading that did not reach the leader's mark.
+const RETRY_SECONDS: i64 = 1;
+/// The shortest time between two requests to remove lapsed entries.
+const PRUNE_EVERY_SECONDS: i64 = 3_600;
+
+/// Follows the list by the mark in the leader's status. An unchanged list costs no request.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Follower {
+    list: Arc<List>,
+    /// Whether `list` has ever been the brokers'.
+    is_read: bool,
+    /// Unix seconds, as are the others.
+    retry_at: i64,
+    /// When the first entry has lapsed.
+    prune_at: Option<i64>,
+    pruned_at: i64,
+}
+
+impl Follower {
+    /// The list; empty until it is read.
+    pub(crate) const fn list(&self) -> &Arc<List> {
+        &self.list
+    }
+
+    /// Whether the list is complete, so that it may be signed.
+    pub(crate) const fn is_read(&self) -> bool {
+        self.is_read
+    }
+
+    /// Notes the leader's mark. Returns whether to [`follow`](Self::follow) now.
+    pub(crate) fn is_due(&mut self, mark: u64, now: Timestamp) -> bool {
+        let is_same = self.list.mark() == mark;
+        self.is_read |= is_same;
+        now.as_second() >= self.retry_at && (!is_same || self.must_prune(now.as_second()))
+    }
+
+    fn must_prune(&self, now: i64) -> bool {
+        self.prune_at.is_some_and(|at| now > at.max(self.pruned_at + PRUNE_EVERY_SECONDS))
+    }
+
+    /// Has lapsed entries removed, and reads what has changed. After a failure the old copy stays.
+    pub(crate) async fn follow(
+        &mut self,
+        admin: &dyn BrokerAdmin,
+        broker: &BrokerEndpoint,
+        mark: u64,
+        now: Timestamp,
+    ) {
+        if let Err(error) = self.read(admin, broker, now.as_second()).await {
+            tracing::warn!(error = error.chain(), "the list of revoked certificates was not read");
+        }
+        if self.list.mark() != mark {
+            self.retry_at = now.as_second() + RETRY_SECONDS;
+        }
+    }
+
+    async fn read(
+        &mut self,
+        admin: &dyn BrokerAdmin,
+        broker: &BrokerEndpoint,
+        now: i64,
+    ) -> Result<(), AdminError> {
+        if self.must_prune(now) {
+            self.pruned_at = now;
+            admin
+                .revoke(broker, &RevokeRequest { certificates: Vec::new(), no_wait: true })
+                .await?;
+        }
+        let mut list = List::clone(&self.list);
+        // Each answer brings at least one shard.
+        for _ in 0..=SHARD_COUNT {
+            let changes = admin.revocations(broker, &list.query()).await?;
+            if list.apply(changes) {
+                let first_end = list.entries().filter_map(|entry| entry.expires_at).min();
+                self.prune_at = first_end.map(|end| end.saturating_add(EXPIRY_GRACE_SECONDS));
+                (self.list, self.is_read) = (Arc::new(list), true);
+                break;
+            }
+        }
+        Ok(())
+    }
+}

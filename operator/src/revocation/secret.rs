@@ -1,0 +1,84 @@
+//! The certificates in a user's Secret. Pure.
+
+use broker_revocation::{List, Reason, Revocation};
+use jiff::Timestamp;
+use operator_api::MqttUser;
+use operator_api::user::CertificateReport;
+use operator_core::user::SecretData;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+
+/// The entry that lists the replaced certificates that are still valid, as JSON.
+const EARLIER: &str = "earlierCertificates";
+/// Most of them that are kept. The oldest leaves.
+const EARLIER_MAX: usize = 32;
+/// The entry that says that `tls.crt` is revoked. It outlives the entry on the list.
+const REVOKED: &str = "revoked";
+
+fn present(data: &SecretData) -> Option<Revocation> {
+    let der = CertificateDer::from_pem_slice(data.get("tls.crt")?).ok()?;
+    Revocation::of_certificate(&der, Reason::Unspecified).ok()
+}
+
+/// The certificates that a Secret knows of, the present one first.
+pub(crate) fn certificates_in(data: &SecretData, reason: Reason) -> Vec<Revocation> {
+    let earlier = data.get(EARLIER).and_then(|json| serde_json::from_slice(json).ok());
+    let earlier: Vec<Revocation> = earlier.unwrap_or_default();
+    let earlier = earlier.into_iter().filter(|entry| entry.issuer.is_some()).take(EARLIER_MAX);
+    present(data).into_iter().chain(earlier).map(|entry| Revocation { reason, ..entry }).collect()
+}
+
+/// The certificates of a user. Its status stands in for a Secret that is gone or can't be read.
+pub(crate) fn certificates_of(
+    user: &MqttUser,
+    data: Option<&SecretData>,
+    reason: Reason,
+) -> Vec<Revocation> {
+    let mut all = data.map(|data| certificates_in(data, reason)).unwrap_or_default();
+    let report = user.status.as_ref().and_then(|status| status.certificate.as_ref());
+    let reported = report.and_then(|report| {
+        let entry = Revocation::of_serial(report.serial_number.as_ref()?.parse().ok()?, reason);
+        let expires_at = report.not_after.as_ref().map(|end| end.0.as_second());
+        entry.check().ok().map(|()| Revocation { expires_at, ..entry })
+    });
+    let reported = reported.filter(|entry| all.iter().all(|known| known.serial != entry.serial));
+    all.extend(reported);
+    all
+}
+
+/// Whether the list has the serial number of a user's certificate, so that its Secret needs a look.
+pub(crate) fn is_listed(report: Option<&CertificateReport>, list: &List) -> bool {
+    let serial = report.and_then(|report| report.serial_number.as_ref()?.parse().ok());
+    serial.is_some_and(|serial| list.with_serial(&serial).next().is_some())
+}
+
+/// Drops the key of a revoked certificate, so that the next certificate gets a new one.
+pub(crate) fn without_revoked_key(mut data: SecretData, list: &List) -> SecretData {
+    if !list.is_empty() && present(&data).is_some_and(|certificate| list.covers(&certificate)) {
+        data.remove("tls.key");
+        data.insert(REVOKED.to_owned(), b"true".to_vec());
+    }
+    data
+}
+
+/// Whether this public key is that of a revoked certificate in the Secret. A device that keeps its
+/// key must not get it signed again.
+pub(crate) fn is_revoked_key(data: &SecretData, key: &[u8]) -> bool {
+    let certificate = data.get("tls.crt").filter(|_| data.contains_key(REVOKED));
+    certificate.and_then(|pem| operator_pki::public_key_of(pem)).is_some_and(|own| own == key)
+}
+
+/// Notes in the `next` content of a Secret which certificates it replaces, so that they can be revoked
+/// with their user.
+pub(crate) fn note_earlier(before: Option<&SecretData>, next: &mut SecretData, now: Timestamp) {
+    let Some(before) = before else { return };
+    let kept = present(next);
+    let mut earlier = certificates_in(before, Reason::Unspecified);
+    earlier.retain(|entry| Some(entry) != kept.as_ref() && !entry.has_lapsed(now.as_second()));
+    earlier.truncate(EARLIER_MAX);
+    if !earlier.is_empty()
+        && let Ok(json) = serde_json::to_vec(&earlier)
+    {
+        next.insert(EARLIER.to_owned(), json);
+    }
+}

@@ -1,0 +1,209 @@
+//! Revoked certificates: of the spec, of deleted users, their replacements, and the published CRL.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_revocation::{REVOCATION_LEVEL, Reason, Revocation, Serial};
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
+use serde_json::{Value, json};
+
+use super::rotation::{load, until_phase};
+use super::world::{Running, World};
+
+const SERIAL: &str = "4F:0A:1C:77:D2:03:9E:B5";
+
+async fn ready(level: u32, revocation: Value) -> (World, Running) {
+    let world = World::new();
+    world.brokers.set_feature_level(level);
+    world.apply_quickstart();
+    declare(&world, revocation);
+    let running = world.start();
+    world.until("everything is ready", World::is_all_ready).await;
+    (world, running)
+}
+
+fn declare(world: &World, revocation: Value) {
+    world.server.put(&world.cluster_path(), |cluster| {
+        cluster["spec"]["tls"] = json!({"revocation": revocation});
+    });
+}
+
+fn entry_of_secret(world: &World, key: &str) -> Vec<u8> {
+    let secret = world.secret("pump-2-mqtt");
+    STANDARD.decode(secret["data"][key].as_str().expect(key)).expect("base64")
+}
+
+/// The certificate in the Secret of `pump-2`.
+fn certificate(world: &World) -> Revocation {
+    let der = CertificateDer::from_pem_slice(&entry_of_secret(world, "tls.crt")).expect("PEM");
+    Revocation::of_certificate(&der, Reason::KeyCompromise).expect("a certificate")
+}
+
+fn crl_part(world: &World, name: &str) -> Value {
+    let map = world.server.object(&format!("/api/v1/namespaces/iot/configmaps/{name}"));
+    map.unwrap_or_default()["data"].clone()
+}
+
+fn crl(world: &World) -> String {
+    crl_part(world, "fleet-crl")["crl.pem"].as_str().unwrap_or_default().to_owned()
+}
+
+fn lists(pem: &str, serial: &Serial) -> bool {
+    let der = CertificateRevocationListDer::from_pem_slice(pem.as_bytes());
+    let serial = serial.as_bytes();
+    der.is_ok_and(|der| der.windows(serial.len()).any(|bytes| bytes == serial))
+}
+
+#[tokio::test]
+async fn a_serial_number_in_the_spec_replaces_the_users_key_and_leaves_with_its_line() {
+    let (world, running) = ready(REVOCATION_LEVEL, json!({})).await;
+    let (old, key) = (certificate(&world), entry_of_secret(&world, "tls.key"));
+    let serial = old.serial.to_string().to_uppercase();
+    declare(&world, json!({"certificates": [{"serialNumber": serial, "reason": "KeyCompromise"}]}));
+    world.until("the user has another certificate", |world| certificate(world) != old).await;
+    assert!(world.brokers.revoked().covers(&old));
+    assert_ne!(entry_of_secret(&world, "tls.key"), key);
+    assert!(!world.brokers.revoked().covers(&certificate(&world)));
+    declare(&world, json!({}));
+    world.until("the list is empty", |world| world.brokers.revoked().is_empty()).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_restarted_operator_lifts_nothing_and_replaces_what_was_revoked_meanwhile() {
+    let spec = json!({"certificates": [{"serialNumber": SERIAL}], "crl": {}});
+    let (world, running) = ready(REVOCATION_LEVEL, spec).await;
+    let declared: Serial = SERIAL.parse().unwrap();
+    world.until("the CRL has it", |world| lists(&crl(world), &declared)).await;
+    running.stop().await;
+    let (old, changes) = (certificate(&world), world.brokers.changes().len());
+    assert!(world.brokers.revoke_by_hand(std::slice::from_ref(&old)));
+    let running = world.start();
+    world.until("the user has another certificate", |world| certificate(world) != old).await;
+    world.until("the CRL has that too", |world| lists(&crl(world), &old.serial)).await;
+    assert!(lists(&crl(&world), &declared));
+    let later = world.brokers.changes().split_off(changes);
+    assert!(later.iter().all(|change| change.ends_with(" -0")), "{later:?}");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_deleted_user_stays_until_its_present_and_earlier_certificates_are_listed() {
+    let (world, running) = ready(REVOCATION_LEVEL, json!({})).await;
+    let first = certificate(&world);
+    world.server.put(&world.user_path("pump-2"), |user| {
+        user["spec"]["authentication"]["x509"]["lifetime"] = json!("48h");
+    });
+    world.until("it is renewed", |world| certificate(world) != first).await;
+    world.until("everything is ready", World::is_all_ready).await;
+    let second = certificate(&world);
+    let is_held = |world: &World, name: &str| {
+        world.user(name)["metadata"]["finalizers"].as_array().is_some_and(|all| !all.is_empty())
+    };
+    world.brokers.fail_revocations(true);
+    world.delete(&world.user_path("pump-2"));
+    world.delete(&world.user_path("pump-1"));
+    world.until("the user with a password goes", |world| !is_held(world, "pump-1")).await;
+    assert!(is_held(&world, "pump-2"));
+    world.brokers.fail_revocations(false);
+    world.until("the other one goes", |world| !is_held(world, "pump-2")).await;
+    let list = world.brokers.revoked();
+    assert!(list.covers(&first) && list.covers(&second));
+    assert!(list.entries().all(|entry| entry.reason == Reason::CessationOfOperation));
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_suspended_user_is_on_the_crl_until_it_is_resumed_and_keeps_its_certificate() {
+    let (world, running) = ready(REVOCATION_LEVEL, json!({"crl": {}})).await;
+    let held = certificate(&world);
+    for is_suspended in [false, true, false] {
+        world.server.put(&world.user_path("pump-2"), |user| {
+            user["spec"]["suspended"] = json!(is_suspended);
+        });
+        let follows = |world: &World| {
+            let pem = crl(world);
+            !pem.is_empty() && lists(&pem, &held.serial) == is_suspended
+        };
+        world.until("the CRL follows", follows).await;
+    }
+    assert_eq!(certificate(&world), held);
+    declare(&world, json!({}));
+    world.until("the CRL is gone", |world| crl_part(world, "fleet-crl").is_null()).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_retiring_intermediate_has_a_list_of_its_own() {
+    let (world, running) = ready(REVOCATION_LEVEL, json!({"crl": {}})).await;
+    let old = certificate(&world);
+    assert!(world.brokers.revoke_by_hand(std::slice::from_ref(&old)));
+    load(&world, &[0, 1, 2]);
+    world.server.put(&world.cluster_path(), |cluster| {
+        cluster["spec"]["tls"]["authority"] = json!({"rotation": {"client": 1}});
+    });
+    until_phase(&world, "Retiring", &[0, 1, 2]).await;
+    let is_on_the_second_only = |world: &World| {
+        let pem = crl(world);
+        let blocks = pem.trim().split_inclusive("-----END X509 CRL-----");
+        blocks.map(|block| lists(block, &old.serial)).eq([false, true])
+    };
+    world.until("the old intermediate lists it", is_on_the_second_only).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_crl_above_the_size_of_a_config_map_comes_in_parts() {
+    let world = World::new();
+    world.brokers.set_feature_level(REVOCATION_LEVEL);
+    let serial =
+        |n: u32| Serial::from_bytes(&[&[0x41; 60][..], &n.to_be_bytes()].concat()).unwrap();
+    let all: Vec<_> =
+        (0..9_000).map(|n| Revocation::of_serial(serial(n), Reason::KeyCompromise)).collect();
+    assert!(world.brokers.revoke_by_hand(&all));
+    world.apply_quickstart();
+    declare(&world, json!({"crl": {}}));
+    let running = world.start();
+    world.until("the last part is there", |world| !crl_part(world, "fleet-crl-1").is_null()).await;
+    let parts = [("fleet-crl", "crl.pem.000"), ("fleet-crl-1", "crl.pem.001")];
+    let whole = parts.map(|(name, key)| crl_part(&world, name)[key].as_str().unwrap().to_owned());
+    assert!(crl(&world).is_empty() && whole.iter().all(|part| part.len() < 1 << 20));
+    assert!(lists(&whole.concat(), &serial(0)) && lists(&whole.concat(), &serial(8_999)));
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn the_entry_of_a_certificate_that_has_long_expired_is_removed() {
+    let world = World::new();
+    world.brokers.set_feature_level(REVOCATION_LEVEL);
+    let undated = Revocation::of_serial(SERIAL.parse().unwrap(), Reason::Unspecified);
+    let serial = "1122334455667788".parse().unwrap();
+    let expired = Revocation { serial, expires_at: Some(1), ..undated.clone() };
+    assert!(world.brokers.revoke_by_hand(&[undated.clone(), expired.clone()]));
+    assert!(world.brokers.revoked().covers(&expired));
+    world.apply_quickstart();
+    let running = world.start();
+    world.until("it is gone", |world| !world.brokers.revoked().covers(&expired)).await;
+    assert!(world.brokers.revoked().covers(&undated));
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn old_brokers_and_a_short_serial_number_are_not_said_to_be_enforced() {
+    let (world, running) = ready(REVOCATION_LEVEL - 1, json!({})).await;
+    let says = |part: &'static str| {
+        move |world: &World| world.cluster_message("PolicyInSync").contains(part)
+    };
+    declare(&world, json!({"certificates": [{"serialNumber": SERIAL}]}));
+    world
+        .until("the cluster says so", says("is not enforced: the brokers need feature level 5"))
+        .await;
+    assert!(world.brokers.revoked().is_empty());
+
+    world.brokers.set_feature_level(REVOCATION_LEVEL);
+    let short = json!({"serialNumber": "0000000000000001"});
+    declare(&world, json!({"certificates": [{"serialNumber": SERIAL}, short]}));
+    world.until("the entry is named", says("certificates[1].serialNumber")).await;
+    world.until("the other holds", |world| world.brokers.revoked().entries().count() == 1).await;
+    running.stop().await;
+}
