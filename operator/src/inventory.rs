@@ -5,7 +5,7 @@
 
 use operator_core::cluster::{SecretFiles, ValidatedCluster};
 use operator_core::expiry::{Certificate, Inventory, Place, Role, Validity};
-use operator_pki::{CertificateDates, SecretData, certificate_dates};
+use operator_pki::{CertificateDates, SecretData, certificate_dates, revocation_list_dates};
 
 /// Finds a Secret by its name.
 pub(crate) type FindSecret<'a> = &'a dyn Fn(&str) -> Option<SecretData>;
@@ -56,6 +56,13 @@ pub(crate) fn gather(cluster: &ValidatedCluster, holders: &Holders<'_>) -> Inven
         });
     }
     search.inventory
+}
+
+/// Adds the CRLs that begin in a part of the text that the operator publishes.
+pub(crate) fn add_revocation_lists(inventory: &mut Inventory, text: &str) {
+    for (not_before, not_after) in revocation_list_dates(text) {
+        inventory.add_revocation_list(Validity { not_before, not_after });
+    }
 }
 
 struct Search<'a> {

@@ -1,13 +1,20 @@
 //! The dates of all certificates in a Secret's entry, whoever issued them. Pure.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
+use x509_parser::asn1_rs::{Any, FromDer as _, Header};
+use x509_parser::time::ASN1Time;
 
 use crate::certificate::{hex, parse};
 
 /// Characters of a name that messages show.
 const NAME_LENGTH_MAX: usize = 80;
+
+/// Lines of a revocation list that hold its dates, with room for a long issuer's name.
+const LIST_HEAD_LINES: usize = 32;
 
 /// When a certificate is valid.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,4 +55,27 @@ fn dates(der: &CertificateDer<'static>) -> Option<CertificateDates> {
         not_before: Timestamp::from_second(parsed.validity().not_before.timestamp()).ok()?,
         not_after: not_after.unwrap_or(Timestamp::MAX),
     })
+}
+
+/// `thisUpdate` and `nextUpdate` of each revocation list that begins in this PEM text. It reads only
+/// the start of a list, which may have megabytes or be cut into parts.
+#[must_use]
+pub fn revocation_list_dates(text: &str) -> Vec<(Timestamp, Timestamp)> {
+    text.split("-----BEGIN X509 CRL-----").skip(1).filter_map(list_dates).collect()
+}
+
+/// Spec: RFC 5280 section 5.1, version 2.
+fn list_dates(block: &str) -> Option<(Timestamp, Timestamp)> {
+    let lines = block.split_ascii_whitespace().take_while(|line| !line.starts_with('-'));
+    let der = STANDARD.decode(lines.take(LIST_HEAD_LINES).collect::<String>()).ok()?;
+    let (signed, _) = Header::from_der(&der).ok()?;
+    let (mut fields, _) = Header::from_der(signed).ok()?;
+    // The version, the algorithm and the issuer come first.
+    for _ in 0..3 {
+        fields = Any::from_der(fields).ok()?.0;
+    }
+    let (rest, start) = ASN1Time::from_der(fields).ok()?;
+    let (_, end) = ASN1Time::from_der(rest).ok()?;
+    let time = |time: ASN1Time| Timestamp::from_second(time.timestamp()).ok();
+    time(start).zip(time(end))
 }

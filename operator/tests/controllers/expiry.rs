@@ -303,3 +303,26 @@ async fn a_certificate_past_two_thirds_is_renewed_without_a_restart_or_a_warning
     assert!(world.deleted_pods().is_empty() && !world.has_event("Warning Certificate"));
     running.stop().await;
 }
+
+#[tokio::test]
+async fn the_next_update_of_a_signed_crl_ends_the_budget() {
+    let world = World::new();
+    world.brokers.set_feature_level(broker_revocation::REVOCATION_LEVEL);
+    world.apply_quickstart();
+    // More than the start of the list that is read.
+    let serials = (1000..1100).map(|number| json!({"serialNumber": format!("4F0A1C77{number}")}));
+    let revocation =
+        json!({"crl": {"lifetime": "48h"}, "certificates": serials.collect::<Value>()});
+    world.server.put(&world.cluster_path(), |cluster| {
+        cluster["spec"]["tls"] = json!({"revocation": revocation});
+    });
+    let started = Timestamp::now().as_second();
+    let running = world.start();
+    until_reason(&world, "InTime").await;
+    let budget = || world.cluster()["status"]["operatorDownBudget"].clone();
+    world.until("the CRL is named", |_| budget().to_string().contains("CRL")).await;
+    let until: Timestamp = budget()["until"].as_str().unwrap().parse().unwrap();
+    let signed = until.as_second() - 48 * HOUR;
+    assert!((started - HOUR..=Timestamp::now().as_second()).contains(&signed), "{until}");
+    running.stop().await;
+}

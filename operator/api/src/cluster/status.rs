@@ -101,7 +101,7 @@ pub struct BrokerReport {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OperatorDownBudget {
-    /// No certificate expires before this time.
+    /// No certificate or CRL expires before this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
     /// What breaks then, and the certificate that causes it.

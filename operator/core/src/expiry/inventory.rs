@@ -106,6 +106,8 @@ pub struct Inventory {
     pub(super) certificates: BTreeMap<(Option<Place>, String), Certificate>,
     /// Those of MqttUsers. Their own statuses name them.
     pub(super) users: Vec<Validity>,
+    /// The CRLs that the operator signs, up to their next update.
+    pub(super) lists: Vec<Validity>,
 }
 
 impl Inventory {
@@ -130,6 +132,11 @@ impl Inventory {
                 known.validity = validity;
             }
         }
+    }
+
+    /// Adds a CRL that the operator signs for others. It counts for the budget alone.
+    pub fn add_revocation_list(&mut self, validity: Validity) {
+        self.lists.push(validity);
     }
 
     /// Adds the certificate that a user's status reports. A suspended or deleted user has none in use.

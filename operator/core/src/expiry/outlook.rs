@@ -77,6 +77,15 @@ impl Inventory {
         let (role, validity, first) = valid.min_by_key(|(role, validity, one)| {
             (validity.not_after, *role, one.map(|one| &one.place))
         })?;
+        let lists = self.lists.iter().filter(|list| list.not_after > now);
+        if let Some(list) = lists.min_by_key(|list| list.not_after)
+            && list.not_after < validity.not_after
+        {
+            let breaks_first =
+                "systems that read the cluster's CRL find it past its next update".to_owned();
+            let until = Some(Time(list.rounded_end()));
+            return Some(OperatorDownBudget { until, breaks_first });
+        }
         let (until, cause) = match first {
             Some(first) => (validity.not_after, format!("{} expires", named(first))),
             None => (validity.rounded_end(), "their certificates begin to expire".to_owned()),

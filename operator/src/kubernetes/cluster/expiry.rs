@@ -9,9 +9,9 @@ use operator_core::expiry::Outlook;
 
 use super::super::error::Error;
 use super::super::scope::{ClusterKey, Scope};
-use super::super::{events, fleet};
+use super::super::{events, fleet, rights};
 use super::{data_of, given_secret, report};
-use crate::inventory::{Holders, gather};
+use crate::inventory::{Holders, add_revocation_lists, gather};
 
 /// Writes the status `after` with what the certificates add to it, and tells of each threshold that
 /// was passed since the last one.
@@ -24,7 +24,7 @@ pub(super) async fn write_status(
     now: Timestamp,
 ) -> Result<Outlook, Error> {
     let before = object.status.clone().unwrap_or_default();
-    let outlook = outlook(scope, key, cluster, now);
+    let outlook = outlook(scope, key, object, cluster, now);
     outlook.report(&mut after, object.metadata.generation, now);
     scope.metrics.note_certificates(&key.namespace, &key.name, &outlook);
     report::write(scope, object, &before, &after).await?;
@@ -44,7 +44,13 @@ pub(super) async fn write_status(
 }
 
 /// It reads the caches alone, and of a user only the dates in its status.
-fn outlook(scope: &Scope, key: &ClusterKey, cluster: &ValidatedCluster, now: Timestamp) -> Outlook {
+fn outlook(
+    scope: &Scope,
+    key: &ClusterKey,
+    object: &MqttCluster,
+    cluster: &ValidatedCluster,
+    now: Timestamp,
+) -> Outlook {
     let own = |name: &str| {
         let secret = scope.caches.own_secrets.get(&ObjectRef::new(name).within(&key.namespace))?;
         Some(data_of(&secret))
@@ -60,6 +66,10 @@ fn outlook(scope: &Scope, key: &ClusterKey, cluster: &ValidatedCluster, now: Tim
     });
     for user in &users {
         inventory.add_user(user, user.status.as_ref());
+    }
+    for part in rights::published_crl(scope, object) {
+        let texts = part.data.iter().flat_map(|data| data.values());
+        texts.for_each(|text| add_revocation_lists(&mut inventory, text));
     }
     inventory.outlook(now)
 }

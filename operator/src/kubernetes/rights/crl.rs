@@ -4,6 +4,8 @@
 //! keys `crl.pem.000`, `crl.pem.001` and so on. No part is called `crl.pem`, so nobody takes one for
 //! the whole.
 
+use std::sync::Arc;
+
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -36,6 +38,16 @@ fn is_ours(cluster: &MqttCluster, map: &ConfigMap) -> bool {
 pub(super) fn is_published(scope: &Scope, cluster: &MqttCluster) -> bool {
     let at = ObjectRef::new(&name(cluster, 0)).within(&cluster.namespace().unwrap_or_default());
     scope.caches.config_maps.get(&at).is_some_and(|map| is_ours(cluster, &map))
+}
+
+/// The parts of the CRL that the cache shows.
+pub(crate) fn published_crl(scope: &Scope, cluster: &MqttCluster) -> Vec<Arc<ConfigMap>> {
+    let namespace = cluster.namespace().unwrap_or_default();
+    let parts = (0..).map_while(|part| {
+        let at = ObjectRef::new(&name(cluster, part)).within(&namespace);
+        scope.caches.config_maps.get(&at).filter(|map| is_ours(cluster, map))
+    });
+    parts.collect()
 }
 
 /// Signs the CRL where that is due, and writes the parts that differ.

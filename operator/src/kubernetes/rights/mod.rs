@@ -31,6 +31,7 @@ mod statuses;
 mod worker;
 
 pub(super) use credentials::own_secret;
+pub(super) use crl::published_crl;
 pub(super) use finalizer::FINALIZER;
 use worker::Worker;
 pub(super) use worker::objects;

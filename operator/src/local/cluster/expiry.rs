@@ -10,7 +10,7 @@ use operator_core::expiry::Outlook;
 use operator_core::user::SecretData;
 
 use super::ClusterTask;
-use crate::inventory::{Holders, gather};
+use crate::inventory::{Holders, add_revocation_lists, gather};
 
 /// How often the files are read. Passes come far more often.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -50,6 +50,7 @@ impl ClusterTask {
         for user in &self.desired.users {
             inventory.add_user(user, self.statuses.users.get(&user.name_any()));
         }
+        add_revocation_lists(&mut inventory, &self.published_crl());
         inventory.outlook(now)
     }
 }

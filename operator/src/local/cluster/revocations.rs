@@ -30,6 +30,11 @@ impl ClusterTask {
         self.platform.state.path(format!("clusters/{}/{name}", self.scoped_name))
     }
 
+    /// The CRL in PEM; empty without one.
+    pub(super) fn published_crl(&self) -> String {
+        std::fs::read_to_string(self.revocation_file(CRL)).unwrap_or_default()
+    }
+
     fn cluster_id(&self) -> &str {
         self.record.as_ref().map_or("", |record| &record.cluster_id)
     }
