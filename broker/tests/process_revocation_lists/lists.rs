@@ -1,6 +1,9 @@
 //! Lists by file and by URL.
 
+use broker::tls::revoked::{CertificateId, Revoked};
 use broker_config::{Config, RevocationChecks, WhenStale};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 use crate::server::{Server, Serves};
 use crate::support::broker::Broker;
@@ -94,6 +97,23 @@ fn a_new_file_in_der_closes_the_connections_that_it_names() {
     assert!(show(&broker, &pump).is_none());
     ca.run("mv a.der ca.crl");
     eventually("a file may take a revocation back", || show(&broker, &pump));
+}
+
+#[test]
+fn a_root_with_the_serial_number_of_a_revoked_device_locks_no_other_device_out() {
+    let ca = Ca::new(
+        "openssl req -new -x509 -key ca.key -days 60 -set_serial 0x1000 -out ca.crt -subj /CN=Works
+        issue lost; issue pump",
+    );
+    let [root, lost, pump] = ["ca", "lost", "pump"]
+        .map(|name| CertificateDer::from_pem_file(ca.path(&format!("{name}.crt"))).unwrap());
+    assert_eq!(CertificateId::of(&root), CertificateId::of(&lost));
+    let revoked = Revoked::default();
+    revoked.replace("works", CertificateId::of(&lost).into_iter().collect());
+    assert!(!revoked.listed().refuses(&[pump.clone(), root.clone()]));
+    assert!(revoked.listed().refuses(&[lost.clone(), root.clone()]));
+    assert!(revoked.listed().refuses(&[pump, lost]), "as an intermediate");
+    assert!(revoked.listed().refuses(&[root]), "as a device that is its own issuer");
 }
 
 #[test]

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use broker_revocation::{CertificateId, SHARD_COUNT};
 use rustls::pki_types::CertificateDer;
 
+use crate::tls::facts::Facts;
+
 /// Certificates, at 24 bytes each. Collect it from [`CertificateId`]s. A clone shares them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RevokedSet(Arc<[CertificateId]>);
@@ -56,11 +58,16 @@ impl Listed {
         own.chain(self.sources.values()).any(|set| set.covers(id))
     }
 
-    /// Whether a source lists any certificate of a client's chain.
+    /// Whether a source lists any certificate of a client's chain. A root that the client sends along
+    /// doesn't count: many have the serial number 1, as the first certificate that they issue has.
     #[must_use]
     pub fn refuses(&self, chain: &[CertificateDer<'_>]) -> bool {
-        let mut ids = chain.iter().filter_map(|certificate| CertificateId::of(certificate));
-        !self.is_empty() && ids.any(|id| self.contains(id))
+        !self.is_empty()
+            && chain.iter().enumerate().any(|(at, certificate)| {
+                let is_root = || Facts::of(certificate).is_some_and(|facts| facts.is_self_issued());
+                CertificateId::of(certificate).is_some_and(|id| self.contains(id))
+                    && (at == 0 || !is_root())
+            })
     }
 
     /// The mark of the cluster's own list, by which a reader sees that its copy is stale.
