@@ -96,6 +96,7 @@ fn a_bad_download_is_named_and_leaves_the_list_in_force() {
         (certificate(&ca, "ca").to_vec(), "something else"),
         (Ca::new("list a").read("a.der"), "not signed by a trusted CA"),
         (ca.read("old.der"), "older than the one in use"),
+        (der.repeat(20_000), "over 64 lists"),
         (ca.read("delta.der"), "a delta list"),
         (ca.read("ahead.der"), "set the clock"),
     ] {

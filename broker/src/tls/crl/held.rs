@@ -208,7 +208,12 @@ pub(in crate::tls) fn merge(
 ) -> Result<Vec<Arc<List>>, String> {
     let is_trusted = |list: &List| authorities.iter().any(|one| list.is_of(one));
     let old: Vec<_> = old.iter().filter(|list| is_trusted(list)).collect();
+    let too_many = || format!("it holds over {LISTS_MAX} lists: spread them over several URLs");
     let mut lists = List::all_of(download)?;
+    // Each costs a signature, and a comparison with all others.
+    if lists.len() > LISTS_MAX {
+        return Err(too_many());
+    }
     for list in &mut lists {
         if let Some(same) = old.iter().find(|old| old.der == list.der) {
             *list = Arc::clone(same);
@@ -237,6 +242,6 @@ pub(in crate::tls) fn merge(
     lists.extend(others.cloned());
     match lists.len() <= LISTS_MAX {
         true => Ok(lists),
-        false => Err(format!("it holds over {LISTS_MAX} lists: spread them over several URLs")),
+        false => Err(too_many()),
     }
 }
