@@ -152,7 +152,10 @@ impl Desk {
         } else if previous.value.is_none() || factory.value.is_none() {
             return Err(NO_FILES);
         } else {
-            return refused("is not from a CA that is trusted here, or is revoked");
+            return refused(
+                "is not from a CA that is trusted here, or is revoked, or its CA has no current \
+                 revocation list",
+            );
         };
         if self.tls.revoked().listed().refuses(chain) {
             return refused("is revoked");

@@ -15,7 +15,7 @@ use rustls::{
 };
 
 use super::authorities::Authorities;
-use super::checks::Checker;
+use super::checks::{Checker, unix_now};
 use super::clients::Trusted;
 use super::config::{certified_key, provider};
 use super::crl::read_lists;
@@ -96,12 +96,17 @@ impl ClientCertVerifier for HoldsItsKey {
 pub(crate) struct Anchors(Trusted);
 
 impl Anchors {
-    /// The CAs of a file, with their revocation lists.
+    /// The CAs of a file, with their revocation lists. A list with the wrong signature is an error,
+    /// because it would lock all devices of its CA out.
     pub(crate) fn read(ca_file: &Path, crl_file: Option<&Path>) -> Result<Self, TlsError> {
         let mut authorities = Authorities::default();
         authorities.add(ca_file)?;
         let checker = Checker::new("enrolment".to_owned(), &Default::default(), crl_file, None);
         checker.trust(&authorities.certificates, &read_lists(crl_file)?);
+        let failure = checker.report(unix_now()).into_iter().find_map(|check| check.failure);
+        if let Some((reason, path)) = failure.zip(crl_file) {
+            return Err(TlsError::Pem { path: path.to_owned(), what: "revocation list", reason });
+        }
         let trusted = Trusted::listed(&authorities.certificates);
         let trusted = trusted.map(|trusted| trusted.checked_by(&checker));
         trusted.map(Self).map_err(|reason| TlsError::Anchor { path: ca_file.to_owned(), reason })

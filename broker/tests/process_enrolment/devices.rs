@@ -9,6 +9,7 @@ use broker_revocation::{Reason, Revocation, RevokeRequest, Revoked};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
+use crate::support::ca::Ca;
 use crate::support::client::DISCONNECT;
 use crate::support::eventually;
 use crate::{Folder, Site, TOKEN, WITH_TOKEN, showing};
@@ -59,6 +60,26 @@ fn a_factory_certificate_gets_its_own_name_and_nothing_else() {
     site.reenrol("own", &showing("made")).is(403, "needs the certificate");
     site.enrol("own", &showing("made")).is(200, "");
     site.log_in("own").unwrap().ping();
+}
+
+#[test]
+fn a_factory_list_refuses_what_it_names_and_outlasts_one_of_a_wrong_signer() {
+    let Some(folder) = Folder::new() else { return };
+    let works = Ca::new("issue d-1; issue d-2; revoke d-2; list a");
+    folder.run(&format!("cp {}* .; request one d-1; request two d-2", works.path("d-").display()));
+    let site = Site::with(folder, |raw| {
+        let enrolment = raw.enrolment.as_mut().unwrap();
+        enrolment.factory_ca_file = Some(works.path("ca.crt"));
+        enrolment.factory_crl_file = Some(works.path("a.pem"));
+    });
+    std::fs::write(works.path("a.pem"), Ca::new("list a").read("a.pem")).unwrap();
+    eventually("the list is refused", || {
+        let error = site.broker.status().certificates.last_reload_error;
+        error
+            .filter(|error| error.message.contains("a.pem") && error.message.contains("not signed"))
+    });
+    site.enrol("one", &showing("d-1")).is(200, "");
+    site.enrol("two", &showing("d-2")).is(403, "or is revoked");
 }
 
 #[test]
