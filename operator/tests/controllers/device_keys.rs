@@ -154,6 +154,22 @@ async fn an_issuer_counts_once_the_cluster_offers_it_and_brokers_pin_the_key() {
 }
 
 #[tokio::test]
+async fn an_issuer_replaces_a_revoked_certificate_with_a_new_key() {
+    let (world, running, company) = offering().await;
+    apply_valve(&world, &json!({"issuerRef": {"name": "company"}}));
+    let first = asked(&world).await;
+    answer(&world, json!({"certificate": encoded(&company.client("valve", &first, 0))}));
+    until_certified(&world, &first).await;
+    revoke(&world);
+    let next = asked(&world).await;
+    assert_ne!(key_of(&next), key_of(&first));
+    answer(&world, json!({"certificate": encoded(&company.client("valve", &next, 0))}));
+    until_certified(&world, &next).await;
+    assert_eq!(pinned(&world), Some(Digest::of(&key_of(&next))));
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn a_renewal_keeps_the_key_and_a_failed_one_keeps_the_certificate() {
     let (world, running, company) = offering().await;
     apply_valve(&world, &json!({"issuerRef": {"name": "company"}}));
