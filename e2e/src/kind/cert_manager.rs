@@ -39,8 +39,7 @@ async fn check(cluster: &Cluster, version: &str) -> Result<()> {
     run("kubectl", &["create", "namespace", NAMESPACE])?;
     let root = create_issuers(cluster).await.context("the issuers")?;
     create_cluster(cluster, version).await.context("the cluster")?;
-    let forward = cluster.forward(BROKER)?;
-    let broker = Broker { cluster, forward, root };
+    let broker = Broker { cluster, root };
     users(&broker).await.context("the users")?;
     renewals(&broker).await.context("the renewals")
 }
@@ -111,10 +110,12 @@ async fn create_cluster(cluster: &Cluster, version: &str) -> Result<()> {
 /// The way to the only broker.
 struct Broker<'a> {
     cluster: &'a Cluster,
-    forward: Forward,
     /// The company's root.
     root: Vec<u8>,
 }
+
+/// A device with its way to the broker. A connection that is reset ends its forwarding, so each has its own.
+type Connected = (Device, Tunnel, Forward);
 
 impl Broker<'_> {
     /// The chain and the key in a Secret.
@@ -123,7 +124,7 @@ impl Broker<'_> {
     }
 
     /// Connects and publishes as a device that trusts only the company's root.
-    async fn connect(&self, pair: (Vec<u8>, Vec<u8>)) -> Result<(Device, Tunnel)> {
+    async fn connect(&self, pair: (Vec<u8>, Vec<u8>)) -> Result<Connected> {
         self.connect_by("localhost", self.root.clone(), pair).await
     }
 
@@ -132,14 +133,15 @@ impl Broker<'_> {
         name: &str,
         ca: Vec<u8>,
         pair: (Vec<u8>, Vec<u8>),
-    ) -> Result<(Device, Tunnel)> {
+    ) -> Result<Connected> {
         let credentials = Credentials { ca, certificate: Some(pair) };
-        let tunnel = Tunnel::open(self.forward.address(), name, &credentials).await?;
+        let forward = self.cluster.forward(BROKER)?;
+        let tunnel = Tunnel::open(forward.address(), name, &credentials).await?;
         let client_id = format!("device-{}", tunnel.port);
         let identity = Identity { client_id: &client_id, login: None, session_expiry_seconds: 0 };
         let mut device = Device::connect(tunnel.port, identity).await?;
         publish(&mut device).await?;
-        Ok((device, tunnel))
+        Ok((device, tunnel, forward))
     }
 
     /// Checks that the chain for a server name has the first certificate of a Secret.
@@ -149,7 +151,6 @@ impl Broker<'_> {
         self.cluster.kubectl(&["annotate", "--overwrite", "pod", BROKER, &now])?;
         let chain = String::from_utf8(self.cluster.secret(secret, "tls.crt")?)?;
         let first = chain.split("-----END").next().unwrap_or_default().trim();
-        // A connection that is cut ends its forwarding, which must not be that of the devices.
         let forward = self.cluster.forward(BROKER)?;
         let address = forward.address().to_string();
         let shown =
@@ -200,9 +201,7 @@ async fn users(broker: &Broker<'_>) -> Result<()> {
             "secretName": secret, "issuerRef": company});
         cluster.apply(&theirs("Certificate", &secret, spec))?;
         cluster.wait("certificate", &secret, "Ready", WITHIN).await?;
-        let other =
-            Broker { cluster, forward: cluster.forward(BROKER)?, root: broker.root.clone() };
-        let error = other.connect(other.pair(&secret)?).await.err();
+        let error = broker.connect(broker.pair(&secret)?).await.err();
         let error = error.with_context(|| format!("another certificate for {name} is accepted"))?;
         ensure!(
             refusal(&error) == Some(ConnectReturnCode::BadUserNamePassword),
@@ -221,7 +220,7 @@ async fn renewals(broker: &Broker<'_>) -> Result<()> {
         ordered.split(' ').find(|name| name.starts_with("fleet-server-")).context("no order")?;
     // ACME tells no root, so this device trusts the intermediate.
     let trusted = cluster.secret(acme, "tls.crt")?;
-    let (mut device, _tunnel) =
+    let (mut device, _tunnel, _forward) =
         broker.connect_by(PUBLIC_NAME, trusted, broker.pair("valve-mqtt")?).await?;
     let pump = broker.pair("pump-mqtt")?;
     for (name, secret) in [(PUBLIC_NAME, acme), ("localhost", "fleet-issued-ca")] {
