@@ -8,7 +8,7 @@ use kube::api::{Patch, PatchParams};
 use operator_api::cluster::WhenDeleted;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::volumes::{Claim, is_authority_of};
-use operator_pki::{SecretData, is_authority_entry};
+use operator_pki::{Authority, SecretData, is_authority_entry};
 use serde_json::{Value, json};
 
 use super::super::apply::{apply, ensure_controlled_by};
@@ -65,6 +65,21 @@ impl KeptAuthority {
     /// Another Secret that outlives its cluster by further `owners`.
     pub(super) fn owned_by(secret: Option<Secret>, owners: Vec<OwnerReference>) -> Self {
         Self { secret, owners }
+    }
+
+    /// As [`Self::store`]. Intermediates that were brought along go with the cluster: no volume names
+    /// their root, so the next cluster could not take the Secret up.
+    pub(super) async fn store_authority(
+        mut self,
+        scope: &Scope,
+        cluster: &ValidatedCluster,
+        authority: &Authority,
+    ) -> Result<(), Error> {
+        if cluster.authority_secret.is_some() && authority.has_foreign_intermediates() {
+            self.owners.clear();
+        }
+        let name = crate::rotation::secret_name(cluster);
+        self.store(scope, cluster, &name, &authority.secret_data()).await
     }
 
     /// Writes it where it differs.

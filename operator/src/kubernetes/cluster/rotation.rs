@@ -43,7 +43,7 @@ pub(super) async fn keep(
         home = read_live(scope, key, cluster).await?;
         kept = decide(scope, key, cluster, &home, now).await?;
     }
-    home.store(scope, cluster, &name, &kept.authority.secret_data()).await?;
+    home.store_authority(scope, cluster, &kept.authority).await?;
     if let Some(reason) = &kept.issued {
         events::certificate_issued(scope, cluster, &name, reason).await;
     }
@@ -195,7 +195,7 @@ async fn step(
     if !holds(&home, &prepared.authority) {
         return Ok(());
     }
-    home.store(scope, cluster, &secret_name(cluster), &after.secret_data()).await?;
+    home.store_authority(scope, cluster, after).await?;
     events::rotation(scope, cluster, news).await;
     Ok(())
 }
