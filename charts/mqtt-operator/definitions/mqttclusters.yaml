@@ -97,8 +97,17 @@ spec:
                             required:
                               - "name"
                             type: "object"
+                          crlRefresh:
+                            description: "The longest time between two fetches of a list; default: 1h."
+                            maxLength: 32
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be a duration of whole seconds from 1s to 604800s, as in 30s or 1m"
+                                rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('604800s')"
                           crlSecretRef:
-                            description: "The CA's revocation lists in PEM; default key: `ca.crl`."
+                            description: "The CA's revocation lists in PEM or DER; default key: `ca.crl`."
                             properties:
                               "key":
                                 description: "The key within the Secret."
@@ -112,6 +121,18 @@ spec:
                             required:
                               - "name"
                             type: "object"
+                          crlURLs:
+                            description: "Where brokers fetch revocation lists. Who signs them must be in `caSecretRef`."
+                            items:
+                              maxLength: 1024
+                              minLength: 1
+                              type: "string"
+                              x-kubernetes-validations:
+                                -
+                                  message: "must be a URL without credentials, as in https://login.example/mqtt"
+                                  rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                            maxItems: 16
+                            type: "array"
                           groups:
                             description: "Groups that every holder of a certificate has, beside the source's `groups`."
                             items:
@@ -124,6 +145,65 @@ spec:
                                   rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
                             maxItems: 32
                             type: "array"
+                          issuerRef:
+                            description: "The cert-manager issuer of this CA, which MqttUsers may then name in `x509.issuerRef`. The source admits only\nthose users, each with its own key, and no other holder of a certificate."
+                            properties:
+                              group:
+                                description: "The API group of the issuer; default: cert-manager.io."
+                                maxLength: 253
+                                type: "string"
+                              kind:
+                                description: "The kind of the issuer; default: Issuer."
+                                maxLength: 63
+                                type: "string"
+                              name:
+                                description: "The name of the issuer."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          ocsp:
+                            description: "The CA's OCSP responder."
+                            properties:
+                              cacheEntriesMax:
+                                description: "How many certificates each broker watches; default: 100,000."
+                                maximum: 10000000.0
+                                minimum: 1.0
+                                type: "integer"
+                              refresh:
+                                description: "The longest time between two questions about a certificate; default: 24h."
+                                maxLength: 32
+                                minLength: 1
+                                type: "string"
+                                x-kubernetes-validations:
+                                  -
+                                    message: "must be a duration of whole seconds from 1s to 604800s, as in 30s or 1m"
+                                    rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('604800s')"
+                              requestsPerSecond:
+                                description: "How many questions each broker asks in a second at most; default: 20."
+                                maximum: 1000.0
+                                minimum: 1.0
+                                type: "integer"
+                              "url":
+                                description: "The responder."
+                                maxLength: 1024
+                                minLength: 1
+                                type: "string"
+                                x-kubernetes-validations:
+                                  -
+                                    message: "must be a URL without credentials, as in https://login.example/mqtt"
+                                    rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                              urlFromCertificate:
+                                default: false
+                                description: "Whether a responder that a verified certificate names is asked in place of `url`."
+                                type: "boolean"
+                            type: "object"
+                            x-kubernetes-validations:
+                              -
+                                message: "name the responder in url, or set urlFromCertificate"
+                                rule: "has(self.url) || (has(self.urlFromCertificate) && self.urlFromCertificate)"
                           usernameFrom:
                             default: "CommonName"
                             description: "The part of the certificate that is the user name."
@@ -131,9 +211,22 @@ spec:
                               - "CommonName"
                               - "Subject"
                             type: "string"
+                          whenStale:
+                            description: "What a revocation list past its next update means."
+                            enum:
+                              - "Keep"
+                              - "Refuse"
+                            type: "string"
                         required:
                           - "caSecretRef"
                         type: "object"
+                        x-kubernetes-validations:
+                          -
+                            message: "crlRefresh is about crlURLs: set those too, or leave it out"
+                            rule: "!has(self.crlRefresh) || has(self.crlURLs)"
+                          -
+                            message: "whenStale is about revocation lists: set crlURLs or crlSecretRef, or leave it out"
+                            rule: "!has(self.whenStale) || has(self.crlURLs) || has(self.crlSecretRef)"
                       continueOnRefusal:
                         default: false
                         description: "Whether the next source is asked after a refusal or a failure."
@@ -1892,7 +1985,7 @@ spec:
                       description: "Who issues them."
                       properties:
                         issuerRef:
-                          description: "An issuer of certificates outside the operator. Not supported yet: the cluster says\nNotSupported and is not acted upon."
+                          description: "A cert-manager issuer that signs an intermediate CA for this cluster. An ACME issuer can't:\nname it in `serverCertificates`."
                           properties:
                             group:
                               description: "The API group of the issuer; default: cert-manager.io."
@@ -1980,6 +2073,27 @@ spec:
                         -
                           message: "must be a duration from 1h to 87600h (ten years), as in 2160h"
                           rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && duration(self) <= duration('87600h')"
+                    ocspStapling:
+                      description: "Staples OCSP responses to the server certificates; default: none."
+                      properties:
+                        "url":
+                          description: "The responder."
+                          maxLength: 1024
+                          minLength: 1
+                          type: "string"
+                          x-kubernetes-validations:
+                            -
+                              message: "must be a URL without credentials, as in https://login.example/mqtt"
+                              rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                        urlFromCertificate:
+                          default: false
+                          description: "Whether a responder that a certificate names is asked in place of `url`."
+                          type: "boolean"
+                      type: "object"
+                      x-kubernetes-validations:
+                        -
+                          message: "name the responder in url, or set urlFromCertificate"
+                          rule: "has(self.url) || (has(self.urlFromCertificate) && self.urlFromCertificate)"
                     revocation:
                       description: "Revoked client certificates, and the CRL for others."
                       properties:
@@ -2026,6 +2140,63 @@ spec:
                                   rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && duration(self) <= duration('87600h')"
                           type: "object"
                       type: "object"
+                    serverCertificates:
+                      description: "Further certificate chains, which brokers show to clients that ask for their server names."
+                      items:
+                        description: "A certificate chain for the clients that ask for certain server names."
+                        properties:
+                          issuerRef:
+                            description: "A cert-manager issuer, such as one for ACME, that issues and renews the certificate."
+                            properties:
+                              group:
+                                description: "The API group of the issuer; default: cert-manager.io."
+                                maxLength: 253
+                                type: "string"
+                              kind:
+                                description: "The kind of the issuer; default: Issuer."
+                                maxLength: 63
+                                type: "string"
+                              name:
+                                description: "The name of the issuer."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          secretRef:
+                            description: "A Secret with the chain in `tls.crt` and its key in `tls.key`. It needs the label\n`mqtt.dunlin.io/watch=true`."
+                            properties:
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          serverNames:
+                            description: "The names that it is shown for; default with `secretRef`: the DNS names in the certificate."
+                            items:
+                              maxLength: 253
+                              minLength: 1
+                              type: "string"
+                              x-kubernetes-validations:
+                                -
+                                  message: "must be a DNS name, with or without a leading *.: clients send no IP address as a server name"
+                                  rule: "self.matches('^(\\\\*\\\\.)?([A-Za-z0-9][A-Za-z0-9-]*\\\\.)*[A-Za-z]([A-Za-z0-9-]*[A-Za-z0-9])?$')"
+                            maxItems: 16
+                            type: "array"
+                        type: "object"
+                        x-kubernetes-validations:
+                          -
+                            message: "a server certificate takes exactly one of secretRef and issuerRef: set one and leave the other out"
+                            rule: "has(self.secretRef) != has(self.issuerRef)"
+                          -
+                            message: "issuerRef needs serverNames: list the DNS names that the certificate is for"
+                            rule: "!has(self.issuerRef) || has(self.serverNames) && self.serverNames.size() > 0"
+                      maxItems: 8
+                      type: "array"
                     subjectAltNames:
                       description: "Names in the server certificate beside those of the Services."
                       items:
@@ -2239,7 +2410,7 @@ spec:
                       description: "What breaks then, and the certificate that causes it."
                       type: "string"
                     until:
-                      description: "No certificate expires before this time."
+                      description: "No certificate or CRL expires before this time."
                       format: "date-time"
                       type: "string"
                   type: "object"

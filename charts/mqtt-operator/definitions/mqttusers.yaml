@@ -104,7 +104,7 @@ spec:
                       description: "By a client certificate."
                       properties:
                         csrSecretRef:
-                          description: "Where a certificate signing request stands; the key's default is `tls.csr`. Not supported\nyet: the user says CredentialsMissing."
+                          description: "Where a certificate signing request stands; the key's default is `tls.csr`. The device\nkeeps its private key, and the user's Secret holds none. The Secret with the request needs the\nlabel `mqtt.dunlin.io/watch=true`."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -112,6 +112,25 @@ spec:
                               type: "string"
                             name:
                               description: "The name of the Secret."
+                              maxLength: 253
+                              minLength: 1
+                              type: "string"
+                          required:
+                            - "name"
+                          type: "object"
+                        issuerRef:
+                          description: "The cert-manager issuer that signs the certificate; default: the cluster's own CA. The cluster\nmust offer it in `spec.authentication[].certificates.issuerRef`."
+                          properties:
+                            group:
+                              description: "The API group of the issuer; default: cert-manager.io."
+                              maxLength: 253
+                              type: "string"
+                            kind:
+                              description: "The kind of the issuer; default: Issuer."
+                              maxLength: 63
+                              type: "string"
+                            name:
+                              description: "The name of the issuer."
                               maxLength: 253
                               minLength: 1
                               type: "string"
