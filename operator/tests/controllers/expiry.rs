@@ -310,7 +310,8 @@ async fn the_next_update_of_a_signed_crl_ends_the_budget() {
     world.brokers.set_feature_level(broker_revocation::REVOCATION_LEVEL);
     world.apply_quickstart();
     // More than the start of the list that is read.
-    let serials = (1000..1100).map(|number| json!({"serialNumber": format!("4F0A1C77{number}")}));
+    let serials =
+        (1000..1100).map(|number| json!({"serialNumber": format!("4F0A1C77D203{number}")}));
     let revocation =
         json!({"crl": {"lifetime": "48h"}, "certificates": serials.collect::<Value>()});
     world.server.put(&world.cluster_path(), |cluster| {
