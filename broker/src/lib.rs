@@ -13,6 +13,7 @@ pub mod latency;
 pub mod listener;
 pub mod login;
 pub mod metrics;
+mod network;
 pub mod records;
 pub mod run;
 pub mod shutdown;

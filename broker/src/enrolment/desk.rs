@@ -18,7 +18,7 @@ use super::tokens::Tokens;
 use crate::telemetry::LineLimit;
 use crate::threads::Gate;
 use crate::tls::enrolment::{Anchors, out_of_date};
-use crate::tls::{TlsStore, common_name};
+use crate::tls::{TlsStore, common_name, unix_now};
 
 static REFUSALS: LineLimit = LineLimit::new("more enrolments were refused");
 
@@ -39,10 +39,6 @@ pub(super) struct Desk {
     tls: Arc<TlsStore>,
     gate: Gate,
     started: Instant,
-}
-
-pub(super) fn unix_now() -> i64 {
-    jiff::Timestamp::now().as_second()
 }
 
 impl Desk {

@@ -1,6 +1,6 @@
 //! Who may ask for which name, and how often. Pure.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use broker_config::EnrolmentLimits;
 use super::rate::RateLimit;
 use super::refusal::Refusal;
 use super::tokens::Tokens;
+use crate::network::network_of;
 
 /// A moment on both clocks.
 #[derive(Debug, Clone, Copy)]
@@ -155,14 +156,6 @@ impl Registrar {
     #[must_use]
     pub fn remembered(&self) -> usize {
         self.by_name.keys() + self.failures.keys()
-    }
-}
-
-/// One host has a whole /64 of IPv6.
-fn network_of(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
-        address => address,
     }
 }
 

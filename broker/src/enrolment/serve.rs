@@ -18,7 +18,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
-use super::desk::{Desk, Peer, unix_now};
+use super::desk::{Desk, Peer};
 use super::files::Files;
 use super::http::answer;
 use crate::listener::bind_tcp;
@@ -26,7 +26,7 @@ use crate::run::StartError;
 use crate::sync::lock;
 use crate::threads::Gate;
 use crate::tls::enrolment::server_config;
-use crate::tls::{TlsStore, WATCH_INTERVAL};
+use crate::tls::{TlsStore, WATCH_INTERVAL, unix_now};
 
 /// Longest life of a connection, which carries one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);

@@ -45,7 +45,7 @@ mod own_test;
 #[cfg(test)]
 mod store_test;
 
-pub(crate) use checks::start as start_revocation_checks;
+pub(crate) use checks::{start as start_revocation_checks, unix_now};
 pub(crate) use client::client_config;
 pub use error::TlsError;
 pub use files::TlsFiles;

@@ -41,6 +41,7 @@ pub fn clamp_priority(priority: i64) -> i32 {
 /// One record of a policy: the unit of change and of comparison.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::large_enum_variant, reason = "most records are clients")]
 pub enum Record {
     /// A user and what it may authenticate with.
     Client(Client),

@@ -162,7 +162,7 @@ fn issuer_of(
 }
 
 /// The time in Unix seconds.
-pub(super) fn unix_now() -> i64 {
+pub(crate) fn unix_now() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
 }

@@ -6,7 +6,9 @@
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
+
+use crate::network::network_of;
 
 /// Waiting handshakes of one worker, beyond which an address that has its share gets no more places.
 pub(super) const WAITING_MAX: usize = 16_384;
@@ -25,10 +27,7 @@ pub(super) struct Site(Option<IpAddr>);
 
 impl Site {
     pub(super) fn of(address: Option<IpAddr>) -> Self {
-        Self(address.map(|address| match address.to_canonical() {
-            IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() & (u128::MAX << 64)).into(),
-            v4 => v4,
-        }))
+        Self(address.map(network_of))
     }
 }
 

@@ -15,8 +15,6 @@ pub enum ProblemReason {
     CertificatePending,
     /// Some fields wait for an upgrade of the brokers.
     BrokersTooOld,
-    /// The spec asks for what this version doesn't do yet.
-    NotSupported,
     /// `podTemplate` can't be merged.
     InvalidPodTemplate,
     /// The brokers would refuse the configuration.
@@ -42,7 +40,6 @@ impl ProblemReason {
             Self::CertificateNotIssued => "CertificateNotIssued",
             Self::CertificatePending => "CertificatePending",
             Self::BrokersTooOld => "BrokersTooOld",
-            Self::NotSupported => "NotSupported",
             Self::InvalidPodTemplate => "InvalidPodTemplate",
             Self::InvalidConfiguration => "InvalidConfiguration",
             Self::InvalidValue => "InvalidValue",
