@@ -37,7 +37,8 @@ fn put_secret(world: &World, name: &str, entries: &[(&str, &str)]) {
 }
 
 fn text(base64: &Value) -> String {
-    String::from_utf8(STANDARD.decode(base64.as_str().expect("an entry")).unwrap()).unwrap()
+    let bytes = STANDARD.decode(base64.as_str().expect("an entry")).expect("base 64");
+    String::from_utf8(bytes).expect("text")
 }
 
 /// The brokers' copy of an entry, by a part of its name.

@@ -23,7 +23,7 @@ const DAY: i64 = 24 * HOUR;
 const CONDITION: &str = "CertificatesRenewed";
 
 fn at(second: i64) -> Timestamp {
-    Timestamp::from_second(second).unwrap()
+    Timestamp::from_second(second).expect("a time")
 }
 
 fn valid(from: i64, to: i64) -> Validity {
@@ -46,8 +46,8 @@ fn user_with(validity: Validity) -> (MqttUser, MqttUserStatus) {
     let spec = json!({"clusterRef": {"name": "fleet"}, "authentication": {"x509": {}}});
     let status = json!({"certificate": {"notBefore": validity.not_before.to_string(),
         "notAfter": validity.not_after.to_string()}});
-    let user = MqttUser::new("pump", serde_json::from_value(spec).unwrap());
-    (user, serde_json::from_value(status).unwrap())
+    let user = MqttUser::new("pump", serde_json::from_value(spec).expect("a spec"));
+    (user, serde_json::from_value(status).expect("a status"))
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn days_ago(days: u64) -> Timestamp {
 /// An authority whose intermediates, which live for five years, have so many days left.
 fn authority(days_left: u64) -> Authority {
     let wanted = AuthorityRequest { cluster_name: "factory".into() };
-    ensure_authority(None, &wanted, days_ago(5 * 365 - days_left)).unwrap().into_value()
+    ensure_authority(None, &wanted, days_ago(5 * 365 - days_left)).expect("a CA").into_value()
 }
 
 #[test]
