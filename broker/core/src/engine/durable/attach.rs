@@ -202,6 +202,7 @@ impl Engine {
         let (attachment, sent_to) = (view.attachment, view.next_seq.saturating_sub(1));
         let has_group = session.subscriptions.iter().any(|one| is_shared(&one.filter));
         let is_quiet = !view.has_will && !has_group && session.expiry_seconds > 0;
+        let drops_will = view.has_will && fate == WillFate::Dropped;
         let (client_id, claim) = (session.client_id.clone(), session.claim);
         let expiry_seconds = Some(session.expiry_seconds);
         let live = self.registry().live_groups(slot);
@@ -214,6 +215,10 @@ impl Engine {
             live,
             is_quiet,
         });
+        if drops_will {
+            // Once the identifier is free, another worker's Attach could come first and publish the will.
+            self.proposals().hand_over_batches();
+        }
         self.registry().remove_session(slot);
         self.effects.push(Effect::Release { client_id, claim });
     }

@@ -163,6 +163,18 @@ fn a_client_that_comes_again_before_its_end_is_known_has_said_goodbye_all_the_sa
 }
 
 #[test]
+fn a_dropped_will_is_proposed_before_the_client_identifier_is_free() {
+    let mut rig = Rig::durable();
+    let (id, _) = with_will(&mut rig);
+    rig.engine.kick(rig.now, id);
+    let mut effects = Vec::new();
+    rig.engine.take_effects(&mut effects);
+    let proposed = effects.iter().position(|it| matches!(it, Effect::ProposeSessions { .. }));
+    let released = effects.iter().position(|it| matches!(it, Effect::Release { .. }));
+    assert!(proposed.unwrap() < released.unwrap(), "{effects:?}");
+}
+
+#[test]
 fn a_session_that_begins_after_its_client_was_refused_has_nobody() {
     for is_late in [false, true] {
         let mut rig = Rig::durable();
