@@ -193,6 +193,8 @@ impl Metrics {
             for (role, end) in &outlook.ends {
                 ends.with_label_values(&[namespace, name, role.label()]).set(end.as_second());
             }
+            // One series always exists, so that a query can tell health from a missing metric.
+            expiring.with_label_values(&[namespace, name, "server", "0", "", ""]).set(0);
             for alike in outlook.warnings.chunk_by(|a, b| (a.stage, a.role) == (b.stage, b.role)) {
                 let [first, ..] = alike else { continue };
                 let place = first.place.as_ref();

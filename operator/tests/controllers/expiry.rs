@@ -244,7 +244,10 @@ async fn the_ca_of_a_source_is_named_by_its_own_secret_and_told_once_across_a_re
     let replaced = world.deleted_pods();
     put_ca(1000);
     until_reason(&world, "InTime").await;
-    assert!(!restarted.metrics.text().unwrap().contains("certificates_expiring{"));
+    let text = restarted.metrics.text().unwrap();
+    let expiring: Vec<_> =
+        text.lines().filter(|it| it.contains("certificates_expiring{")).collect();
+    assert!(matches!(expiring[..], [only] if only.ends_with("} 0")), "{expiring:?}");
     assert_eq!(world.deleted_pods(), replaced);
     restarted.stop().await;
 }

@@ -175,7 +175,7 @@ fn certificates(lifetime: Duration) -> [Alert; 3] {
     let either = |days: &str, served: String| {
         format!(
             r#"max by (certificate, secret, entry)
-            (mqtt_operator_certificates_expiring{{$cluster,days=~"{days}"}})
+            (mqtt_operator_certificates_expiring{{$cluster,days=~"{days}"}} > 0)
             or on (certificate) ({served})"#
         )
     };
