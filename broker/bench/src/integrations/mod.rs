@@ -32,7 +32,7 @@ const FILTER: &str = "devices/+/telemetry";
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench integrations
-  mqtt-bench integrations postgresql --messages 1000000 --rounds 1")]
+  mqtt-bench integrations bridge --messages 1000000 --rounds 1")]
 pub struct IntegrationsArgs {
     /// The parts to measure; default: all.
     #[arg(value_enum)]
@@ -40,8 +40,8 @@ pub struct IntegrationsArgs {
     /// The folder with mqtt-broker; default: that of this program.
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
-    /// Messages in a round.
-    #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(100..=1_000_000))]
+    /// Messages in a round. The consumer's session drops messages if it falls 65,535 behind.
+    #[arg(long, default_value_t = 60_000, value_parser = value_parser!(u32).range(100..=1_000_000))]
     messages: u32,
     /// Rounds. The rows of a table take turns, and the median counts.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
