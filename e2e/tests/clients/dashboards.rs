@@ -92,6 +92,15 @@ fn free_address() -> Result<String> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
 }
 
+/// The Secret `factory`, with a new CA.
+fn factory_ca() -> Result<Value> {
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let ca = params.self_signed(&rcgen::KeyPair::generate()?)?.pem();
+    Ok(json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"ca.crt": ca},
+        "metadata": {"name": "factory", "labels": {"mqtt.dunlin.io/watch": "true"}}}))
+}
+
 /// Queues a message for an absent client and edits a rule, so that no histogram is empty.
 async fn use_cluster(up: &LocalUp) -> Result<()> {
     let people = People::of(up)?;
@@ -172,10 +181,14 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     let (manifests, state) = (quickstart(folder.path())?, folder.path().join("state"));
     // Only a cluster with a source has the metrics of sources. Nobody asks this one.
     let file = manifests.join("cluster.yaml");
-    let source = "  authentication: [{name: staff, jwt: {sharedSecretRef: {name: signing}}}]\n";
-    // The same holds for revocation checks. The server's certificate names no responder to ask.
-    let stapling = "  tls: {ocspStapling: {urlFromCertificate: true}}\n";
-    std::fs::write(&file, std::fs::read_to_string(&file)? + source + stapling)?;
+    let staff = json!({"name": "staff", "jwt": {"sharedSecretRef": {"name": "signing"}}});
+    // The same holds for revocation checks. No client has a certificate to ask the responder about.
+    let ocsp = json!({"url": format!("http://{}/", free_address()?)});
+    let factory = json!({"name": "factory",
+        "certificates": {"caSecretRef": {"name": "factory"}, "ocsp": ocsp}});
+    let sources = format!("  authentication: {}\n", json!([staff, factory]));
+    std::fs::write(&file, std::fs::read_to_string(&file)? + sources.as_str())?;
+    std::fs::write(manifests.join("factory.yaml"), factory_ca()?.to_string())?;
     std::fs::write(manifests.join("secret.yaml"), secret(SIGNING_KEY).to_string())?;
     std::fs::write(manifests.join("rule.yaml"), crate::plugin::RULE)?;
     let _turn = turn();
