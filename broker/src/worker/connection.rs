@@ -27,7 +27,6 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         return;
     }
     let AcceptedSocket { socket, address, accepted, listener: id, slot, mut place } = accepted;
-    place.waits_for_client();
     let stream = match Stream::try_from(socket) {
         Ok(stream) => stream,
         Err(error) => {
@@ -37,6 +36,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
     };
     let listener = &worker.shared.listeners[usize::from(id.0)];
     if !listener.has_handshake() {
+        place.waits_for_client();
         let (listener, refusal) = (id.0, place.refusal());
         let origin = ConnectionOrigin { listener, refusal, ..ConnectionOrigin::default() };
         let since = worker.shared.clock.at(accepted);
@@ -45,6 +45,9 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
     }
     let (spawner, worker) = (worker, Rc::clone(worker));
     spawner.spawn("handshake", async move {
+        // Only now: else listeners hand over sockets faster than their tasks start, and connected
+        // clients wait behind all of those tasks.
+        place.waits_for_client();
         let listener = &worker.shared.listeners[usize::from(id.0)];
         let time = ClientTime::new(accepted);
         let handshake = contained(shake_hands(&worker, stream, id, listener, &mut place, &time));

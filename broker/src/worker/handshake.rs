@@ -21,8 +21,11 @@ const HANDSHAKE_RECORD: u8 = 22;
 /// WebSocket subprotocols, the one that is preferred first.
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 
+/// A client after its handshakes: its transport, and what its certificate says of it.
+type Greeted = (Transport, ConnectionOrigin, Option<Box<OutsideCertificate>>);
+
 /// Shakes hands with a client that has just connected: the proxy's header, TLS and WebSocket, as
-/// far as the listener has them. Gives what the client's certificate says of it.
+/// far as the listener has them.
 ///
 /// # Errors
 /// The client breaks off, or does not speak what the listener expects.
@@ -33,7 +36,7 @@ pub(super) async fn shake_hands(
     listener: &Listener,
     place: &mut ConnectionPermit,
     time: &ClientTime,
-) -> std::io::Result<(Transport, ConnectionOrigin, Option<Box<OutsideCertificate>>)> {
+) -> std::io::Result<Greeted> {
     // Nothing is set up for a client that says nothing.
     first_byte(&stream).await?;
     if listener.proxy_protocol {
@@ -45,18 +48,30 @@ pub(super) async fn shake_hands(
             first_byte(&stream).await?;
         }
     }
+    // The state of TLS and WebSocket takes kilobytes. It is boxed, so that those who wait hold none.
     if !listener.protocol.is_tls() {
-        let (stream, websocket) = upgrade(worker, stream, listener).await?;
+        let (stream, websocket) = Box::pin(upgrade(worker, stream, listener)).await?;
         return Ok((Transport::new(stream, None, websocket), ConnectionOrigin::default(), None));
     }
     let address = place.proxied().or_else(|| stream.address());
     let who = Newcomer { address: address.map(|address| address.ip()), time };
     worker.handshakes.begin(&who, place.admission(), left_after_hello(&stream)).await?;
+    Box::pin(secure(worker, stream, id, listener, &who)).await
+}
+
+/// The TLS handshake of a client whose turn has come, and WebSocket's within it.
+async fn secure(
+    worker: &Worker,
+    stream: Stream,
+    id: ListenerId,
+    listener: &Listener,
+    who: &Newcomer<'_>,
+) -> std::io::Result<Greeted> {
     let asks = listener.client_certificates;
     let config = worker.shared.tls.listener(id.0, asks);
     let config = config.ok_or_else(|| std::io::Error::other("no trust anchors for clients"))?;
     let accept = TlsAcceptor::from(config).accept(stream);
-    let tls = worker.handshakes.drive(&who, accept, || worker.flush.set()).await?;
+    let tls = worker.handshakes.drive(who, accept, || worker.flush.set()).await?;
     let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
     let issuers = worker.shared.tls.issuers(id.0, chain)?;
     let resumed = tls.get_ref().1.handshake_kind() == Some(rustls::HandshakeKind::Resumed);
