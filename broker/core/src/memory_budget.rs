@@ -7,7 +7,8 @@
 //! That account drifts: an allocator that gives memory back late and takes it again makes the process
 //! grow where nothing new is held. So when messages have taken next to nothing for a while, and the
 //! process hasn't grown, holding publishers back can't free anything more, and the rest is taken to
-//! be free; if it isn't, the process grows, and that counts off.
+//! be free; if it isn't, the process grows, and that counts off. The buffers of those who are held back
+//! are no reason to wait: only reading them again frees those.
 
 /// How scarce memory is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -48,6 +49,8 @@ pub struct MemoryUse {
     /// What messages and buffers of the broker take of that, as far as it is known; a message may
     /// count more than once.
     pub held: u64,
+    /// The part of `held` in the buffers of publishers who are held back.
+    pub pressed: u64,
 }
 
 /// What the process may use, and how scarce that was when it was looked at last.
@@ -113,7 +116,8 @@ impl MemoryBudget {
             .saturating_sub(taken.saturating_sub(grown))
             .saturating_sub(grown)
             .min(now.resident.saturating_sub(now.held));
-        let is_quiet = grown == 0 && now.held < self.mark(LITTLE_PERCENT);
+        let is_quiet =
+            grown == 0 && now.held.saturating_sub(now.pressed) < self.mark(LITTLE_PERCENT);
         self.quiet = if is_quiet { self.quiet.saturating_add(1) } else { 0 };
         self.presume(now);
     }
@@ -138,6 +142,10 @@ impl MemoryBudget {
 mod tests {
     use super::*;
 
+    fn used(resident: u64, held: u64) -> MemoryUse {
+        MemoryUse { resident, held, pressed: 0 }
+    }
+
     #[test]
     fn each_mark_is_passed_upwards_at_once_and_left_only_well_below_it() {
         let mut budget = MemoryBudget::new(1_000);
@@ -158,7 +166,7 @@ mod tests {
             (660, Pressure::Slow),
         ];
         for (resident, expected) in steps {
-            assert_eq!(budget.observe(MemoryUse { resident, held: 300 }), expected, "{resident}");
+            assert_eq!(budget.observe(used(resident, 300)), expected, "{resident}");
         }
     }
 
@@ -166,12 +174,12 @@ mod tests {
     fn a_wait_ends_when_there_is_nothing_left_to_wait_for() {
         let waiting = |resident| {
             let mut budget = MemoryBudget::new(1_000);
-            budget.observe(MemoryUse { resident: 600, held: 500 });
+            budget.observe(used(600, 500));
             for _ in 0..2 * QUIET_LOOKS_REFUSING {
-                let pressure = budget.observe(MemoryUse { resident, held: 400 });
+                let pressure = budget.observe(used(resident, 400));
                 assert_ne!(pressure, Pressure::None, "messages wait");
             }
-            let now = MemoryUse { resident, held: 0 };
+            let now = used(resident, 0);
             // What was let go is not counted as free: it was taken and let go again unseen.
             budget.last = Some(now);
             (1..1_000).position(|_| budget.observe(now) == Pressure::None)
@@ -183,9 +191,20 @@ mod tests {
     }
 
     #[test]
+    fn publishers_do_not_wait_for_their_own_buffers() {
+        let ends = |pressed| {
+            let mut budget = MemoryBudget::new(1_000);
+            let now = MemoryUse { pressed, ..used(800, 100) };
+            (0..QUIET_LOOKS_REFUSING).any(|_| budget.observe(now) == Pressure::None)
+        };
+        assert!(ends(100));
+        assert!(!ends(0), "messages wait");
+    }
+
+    #[test]
     fn what_is_presumed_to_be_free_and_is_not_makes_the_process_grow_and_counts_off() {
         let mut budget = MemoryBudget::new(1_000);
-        let mut at = |resident, held| budget.observe(MemoryUse { resident, held });
+        let mut at = |resident, held| budget.observe(used(resident, held));
         let looks = (0..=QUIET_LOOKS).map(|_| at(800, 0)).last();
         assert_eq!(looks, Some(Pressure::None));
         assert_eq!(at(830, 30), Pressure::Slow);
@@ -194,7 +213,7 @@ mod tests {
     #[test]
     fn what_is_freed_within_the_process_is_not_scarce_and_growth_beyond_it_is() {
         let mut budget = MemoryBudget::new(1_000);
-        let mut at = |resident, held| budget.observe(MemoryUse { resident, held });
+        let mut at = |resident, held| budget.observe(used(resident, held));
         assert_eq!(at(600, 500), Pressure::None);
         assert_eq!(at(900, 800), Pressure::Refuse);
         assert_eq!(at(900, 600), Pressure::Slow, "700 in use");
@@ -207,7 +226,7 @@ mod tests {
     #[test]
     fn messages_that_count_many_times_do_not_hide_that_the_process_grows() {
         let mut budget = MemoryBudget::new(1_000);
-        let mut at = |resident, held| budget.observe(MemoryUse { resident, held });
+        let mut at = |resident, held| budget.observe(used(resident, held));
         at(800, 1_000_000);
         assert_eq!(at(800, 0), Pressure::None);
         let steps = (0..=5).map(|step| at(800 + 50 * step, 0));

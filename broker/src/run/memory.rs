@@ -97,8 +97,8 @@ pub(super) async fn watch(
         interval = pause(bytes, used, workers.len());
         counters.set_resident(used);
         let wants_held = budget.wants_held(used);
-        let held = if wants_held { held(&workers, &kept) } else { 0 };
-        let pressure = budget.observe(MemoryUse { resident: used, held });
+        let (held, pressed) = if wants_held { held(&workers, &kept) } else { (0, 0) };
+        let pressure = budget.observe(MemoryUse { resident: used, held, pressed });
         if pressure != before {
             report(before, pressure, used, bytes);
             counters.set_pressure(pressure);
@@ -112,17 +112,20 @@ pub(super) async fn watch(
     }
 }
 
-/// What the broker knows that it holds, in bytes; of buffers as of the last look.
-fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> u64 {
-    let of_worker = |worker: &WorkerHandle| {
-        let engine = worker.counters.read().engine;
-        engine.queued_bytes + engine.in_flight_bytes + engine.delayed_bytes + engine.buffered_bytes
-    };
+/// What the broker knows that it holds, and how much of it for publishers who are held back, in bytes.
+/// Buffers count as of the last look.
+fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> (u64, u64) {
+    let (mut of_workers, mut pressed) = (0, 0);
+    for engine in workers.iter().map(|worker| worker.counters.read().engine) {
+        of_workers += engine.queued_bytes + engine.in_flight_bytes;
+        of_workers += engine.delayed_bytes + engine.buffered_bytes;
+        pressed += engine.pressed_bytes;
+    }
     let durable = kept.sessions.totals();
     let (messages, bytes) = kept.sessions.feeds().totals();
     let queued = kept.spill.memory_bytes(durable.messages + messages, durable.bytes + bytes);
     let replicated = kept.retained.totals().bytes + queued + durable.delayed_bytes;
-    workers.iter().map(of_worker).sum::<u64>() + replicated
+    (of_workers + replicated, pressed)
 }
 
 fn report(before: Pressure, pressure: Pressure, used: u64, budget: u64) {

@@ -68,6 +68,8 @@ pub struct Counters {
     pub in_flight_bytes: u64,
     /// Bytes in clients' buffers, in and out, when memory was looked at last.
     pub buffered_bytes: u64,
+    /// The part of those that came from publishers who wait until memory is not scarce.
+    pub pressed_bytes: u64,
     /// Packets on their way to clients, not written yet, when values were told last.
     pub output_packets: u64,
     /// Their bytes.

@@ -28,6 +28,8 @@ impl Engine {
         } else {
             self.press_heaviest();
         }
+        let pressed = self.pressure.pressed.iter().filter_map(|id| self.connections.get(*id));
+        self.counters.pressed_bytes = pressed.map(|waits| waits.input.capacity() as u64).sum();
     }
 
     /// A PUBLISH while memory is scarce: counts for its sender.

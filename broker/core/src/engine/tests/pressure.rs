@@ -33,8 +33,11 @@ fn the_heaviest_publishers_wait_until_memory_is_not_scarce_any_more() {
     assert_eq!(rig.received(watch), [r#"PUBLISH t q0 "small""#]);
     assert_eq!(rig.engine.counters().pressure_pauses, 1);
     assert_eq!(rig.resumed, []);
+    rig.engine.set_pressure(rig.now, Pressure::Slow);
+    assert!(rig.engine.counters().pressed_bytes >= 1000, "what it has sent waits in its buffer");
 
     rig.engine.set_pressure(rig.now, Pressure::None);
+    assert_eq!(rig.engine.counters().pressed_bytes, 0);
     rig.settle();
     assert_eq!(rig.received(watch).len(), 2, "what was held up comes, nothing is lost");
     assert_eq!(rig.resumed, [heavy]);
