@@ -121,6 +121,7 @@ fn start(
         monitoring: Default::default(),
         concurrency: 8,
         fleet: Default::default(),
+        clock: operator::kubernetes::Clock::system(),
     };
     let (stop, stopped) = watch::channel(false);
     let namespace = Some(namespace.to_owned());

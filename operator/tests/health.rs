@@ -35,6 +35,7 @@ impl Operator {
                 monitoring: Default::default(),
                 concurrency: 1,
                 fleet: Default::default(),
+                clock: operator::kubernetes::Clock::system(),
             },
             namespaces: vec!["a".into(), "b".into()],
             lease: Some("mqtt-operator".into()),

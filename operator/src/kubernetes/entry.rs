@@ -53,6 +53,7 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
             concurrency: args.concurrency,
             fleet: super::Fleet::new(args.concurrent_rollouts),
             signs_personal_certificates: args.personal_certificates,
+            clock: super::Clock::system(),
         },
         namespaces: args.watch_namespaces.clone(),
         lease: Some(LEASE.into()),

@@ -5,6 +5,7 @@ mod backoff;
 pub(crate) mod backup;
 mod cache;
 mod cert_manager;
+mod clock;
 mod cluster;
 mod connect;
 mod dirty;
@@ -24,6 +25,7 @@ mod signer;
 mod status_writer;
 
 pub use apply::APPLIED_ANNOTATION;
+pub use clock::Clock;
 pub(crate) use cluster::data_of;
 pub(crate) use cluster::observe::failure as pod_failure;
 pub use connect::{Clients, clients};

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
@@ -82,6 +83,8 @@ pub struct Settings {
     pub fleet: super::Fleet,
     /// Whether it answers requests for personal certificates, which takes cluster-wide rights.
     pub signs_personal_certificates: bool,
+    /// What tells it the date.
+    pub clock: super::Clock,
 }
 
 /// What was last seen of every kind that the operator looks at; nothing is asked for twice.
@@ -179,6 +182,11 @@ impl Scope {
             status_writer: super::StatusWriter::default(),
             counters_written: Mutex::default(),
         }
+    }
+
+    /// The present moment. No controller asks another clock.
+    pub(super) fn now(&self) -> Timestamp {
+        self.settings.clock.now()
     }
 
     /// The API of a kind in a namespace.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use broker_admin_api::{AdminRole, cluster_organisation};
 use futures::StreamExt as _;
-use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::certificates::v1::{
     CertificateSigningRequest, CertificateSigningRequestCondition,
@@ -136,6 +135,6 @@ async fn sign(
         organisation: cluster_organisation(&cluster.cluster_id),
         lifetime: applicant.lifetime(),
     };
-    sign_personal(&prepared.authority, &String::from_utf8_lossy(request), &holder, Timestamp::now())
+    sign_personal(&prepared.authority, &String::from_utf8_lossy(request), &holder, scope.now())
         .map_err(|error| Denial::NotSigned(crate::error_chain::chain(&error)))
 }

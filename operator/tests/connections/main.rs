@@ -50,6 +50,7 @@ impl Operator {
                 monitoring: Default::default(),
                 concurrency: 4,
                 fleet: Default::default(),
+                clock: operator::kubernetes::Clock::system(),
             },
             namespaces,
             lease: Some("mqtt-operator".into()),

@@ -225,6 +225,7 @@ impl World {
             monitoring: Default::default(),
             concurrency: 4,
             fleet: Default::default(),
+            clock: operator::kubernetes::Clock::system(),
         };
         let (stop, stopped) = watch::channel(false);
         let (client, namespace) = (self.operator.clone(), Some(self.namespace.clone()));

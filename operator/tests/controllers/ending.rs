@@ -29,6 +29,7 @@ async fn a_namespace_that_is_deleted_keeps_no_user_and_is_looked_after_when_it_i
         monitoring: Default::default(),
         concurrency: 4,
         fleet: Default::default(),
+        clock: operator::kubernetes::Clock::system(),
     };
     let (_stop, stopped) = watch::channel(false);
     let client = world.server.client();

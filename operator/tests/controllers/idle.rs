@@ -16,8 +16,8 @@ use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config, ResourceExt as _};
 use mock_api::MockApi;
-use operator::kubernetes::Fleet;
 use operator::kubernetes::lease::{Election, LEASE_DURATION};
+use operator::kubernetes::{Clock, Fleet};
 use operator::test_support::FakeBrokers;
 use operator_api::MqttCluster;
 use serde_json::{from_value, json};
@@ -88,7 +88,7 @@ async fn count(
     create_clusters(client).await?;
     let calls = Calls::default();
     let counted = counting(client.clone(), Arc::clone(&calls));
-    let running = Running::start(counted.clone(), None, brokers, Fleet::default());
+    let running = Running::start(counted.clone(), None, brokers, Fleet::default(), Clock::system());
     timeout(Duration::from_mins(10), until_ready(client, &kubelet)).await??;
     // In this time the monitoring objects follow the last cluster.
     for _ in 0..3 {

@@ -23,7 +23,7 @@ fn path(key: &str) -> String {
     format!("{GROUP}/mqtt{}", key.replace('/', "s/"))
 }
 
-fn apply(world: &World, key: &str, fields: &str) {
+pub(super) fn apply(world: &World, key: &str, fields: &str) {
     let kind = ["Sink", "Rule", "Bridge"].into_iter().find(|k| key.starts_with(&k.to_lowercase()));
     let kind = format!("Mqtt{}", kind.expect("a kind"));
     world.server.put(&path(key), |object| fill(object, &kind, spec(fields)));

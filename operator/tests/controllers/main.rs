@@ -16,6 +16,7 @@ mod api_server_waits;
 mod backups;
 mod capacity;
 mod certificates;
+mod clock;
 mod company;
 mod device_keys;
 mod ending;

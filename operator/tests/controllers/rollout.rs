@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use operator::kubernetes::Fleet;
+use operator::kubernetes::{Clock, Fleet};
 use operator::test_support::FakeBrokers;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -138,7 +138,13 @@ async fn a_bad_image_reaches_one_cluster_of_two_namespaces_although_the_operator
         let fleet = Fleet::new(1);
         fleet.await_scopes(2);
         [("lab", &brokers), ("iot", &world.brokers)].map(|(namespace, brokers)| {
-            Running::start(world.server.client(), Some(namespace), brokers, fleet.clone())
+            Running::start(
+                world.server.client(),
+                Some(namespace),
+                brokers,
+                fleet.clone(),
+                Clock::system(),
+            )
         })
     };
     let lab = || world.server.object(LAB).unwrap_or_default();

@@ -1,12 +1,13 @@
 //! A Kubernetes in memory: API server, StatefulSet controller with kubelet, brokers.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use mock_api::MockApi;
 use operator::health::Readiness;
-use operator::kubernetes::{AdminFactory, Fleet, Process, Settings, run_scope};
+use operator::kubernetes::{AdminFactory, Clock, Fleet, Process, Settings, run_scope};
 use operator::metrics::Metrics;
 use operator::test_support::FakeBrokers;
 use serde_json::{Value, json};
@@ -24,6 +25,8 @@ pub(crate) const MISSING_VERSION: &str = "0.1.99";
 pub(crate) struct World {
     pub(crate) server: MockApi,
     pub(crate) brokers: Arc<FakeBrokers>,
+    /// Seconds by which the operator's clock is ahead of this machine's.
+    pub(crate) ahead: Arc<AtomicI64>,
     kubelet: JoinHandle<()>,
 }
 
@@ -41,6 +44,7 @@ impl Running {
         namespace: Option<&str>,
         brokers: &Arc<FakeBrokers>,
         fleet: Fleet,
+        clock: Clock,
     ) -> Self {
         let metrics = Metrics::new().expect("metrics");
         let brokers = Arc::clone(brokers);
@@ -53,6 +57,7 @@ impl Running {
             monitoring: Default::default(),
             concurrency: 4,
             fleet,
+            clock,
         };
         let (stop, stopped) = watch::channel(false);
         let (metrics, readiness) = (metrics, Readiness::default());
@@ -100,11 +105,11 @@ impl World {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let brokers = Arc::new(FakeBrokers::new("", &names));
         let kubelet = tokio::spawn(kubelet(server.clone(), Arc::clone(&brokers), "iot"));
-        Self { server, brokers, kubelet }
+        Self { server, brokers, ahead: Arc::default(), kubelet }
     }
 
     pub(crate) fn start(&self) -> Running {
-        Running::start(self.server.client(), None, &self.brokers, Fleet::default())
+        Running::start(self.server.client(), None, &self.brokers, Fleet::default(), self.clock())
     }
 
     pub(crate) async fn until(&self, what: &str, holds: impl Fn(&Self) -> bool) {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource as _, ResourceExt as _};
@@ -90,7 +89,7 @@ async fn pass(
     let (namespace, name) = (backup.namespace().unwrap_or_default(), backup.name_any());
     let key = ClusterKey { namespace, name: backup.spec.cluster_ref.name.clone() };
     let prepared = ready_cluster(scope, &key, backup);
-    let (mut after, now) = (written.clone(), Timestamp::now());
+    let (mut after, now) = (written.clone(), scope.now());
     status::advance(&mut after, backup, prepared.as_ref().err(), now);
     // An attempt is recorded before its Job exists, so a restarted operator finds the same Job.
     report(scope, backup, written, &after).await?;

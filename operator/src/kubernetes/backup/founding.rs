@@ -33,8 +33,9 @@ impl Founding {
         &self,
         mut status: MqttClusterStatus,
         object: &MqttCluster,
+        now: Timestamp,
     ) -> MqttClusterStatus {
-        founding::explain(&mut status, self.report.as_ref(), object, Timestamp::now());
+        founding::explain(&mut status, self.report.as_ref(), object, now);
         status
     }
 

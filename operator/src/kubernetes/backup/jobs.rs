@@ -1,6 +1,5 @@
 //! Starts, follows and removes Jobs. IO.
 
-use jiff::Timestamp;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt as _};
 use operator_core::backup::job::{self, JobRequest, Progress, Work};
@@ -23,7 +22,7 @@ pub(super) fn progress<T: DeserializeOwned>(
     let at = ObjectRef::new(name).within(&owner.namespace()?);
     let job = scope.caches.backups.jobs.get(&at).filter(|job| is_owned_by(&**job, owner))?;
     let pod = scope.caches.pods.find(|pod| is_owned_by(pod, &*job));
-    Some(job::progress(&job, pod.as_deref(), Timestamp::now()))
+    Some(job::progress(&job, pod.as_deref(), scope.now()))
 }
 
 /// Makes a Job, after the objects that give it access.

@@ -1,6 +1,5 @@
 //! Copies the entries that brokers read from users' Secrets into a Secret of the cluster. IO.
 
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
@@ -63,7 +62,7 @@ fn chains<'a>(
     cluster: &'a ValidatedCluster,
 ) -> ServerChains<'a, impl Fn(&str) -> Option<SecretData>> {
     let secret = move |name: &str| given_secret(scope, key, name);
-    ServerChains { cluster, secret, now: Timestamp::now() }
+    ServerChains { cluster, secret, now: scope.now() }
 }
 
 /// Brings the copies of sinks and bridges up to date.

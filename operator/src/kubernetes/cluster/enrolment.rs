@@ -3,7 +3,6 @@
 //! The Secret of the cluster's authority owns it too, so it stays with retained volumes as long as
 //! that one does. It also stays when `spec.enrolment` is removed: devices still hold its certificates.
 
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
@@ -34,7 +33,7 @@ pub(super) async fn ensure(
         ensure_controlled_by(secret, &cluster.uid)?;
     }
     let existing = handover::enrolment_ca(scope, cluster, secret.as_ref().map(data_of));
-    let ensured = ensure_enrolment_ca(existing.as_ref(), &cluster.name, Timestamp::now())
+    let ensured = ensure_enrolment_ca(existing.as_ref(), &cluster.name, scope.now())
         .map_err(|source| Error::Certificate { secret: name.clone(), source })?;
     // The cache may be behind, and an owner that is left out would be removed.
     let mut before = secret.iter().flat_map(|secret| secret.owner_references());

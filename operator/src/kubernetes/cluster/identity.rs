@@ -35,7 +35,7 @@ pub(super) async fn issue(
         format!("takes up the volumes of the earlier cluster {id}: {}", names.join(", "))
     });
     let cluster_id = left.map_or_else(
-        || new_cluster_id(jiff::Timestamp::now().as_millisecond(), random::bytes()),
+        || new_cluster_id(scope.now().as_millisecond(), random::bytes()),
         str::to_owned,
     );
     let before = cluster.status.clone().unwrap_or_default();

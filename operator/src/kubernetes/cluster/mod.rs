@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
 use operator_api::{MqttCluster, MqttClusterStatus};
@@ -87,7 +86,7 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
     let Some(cluster_id) = before.cluster_id.clone() else {
         return identity::issue(scope, &key, cluster).await;
     };
-    let now = Timestamp::now();
+    let now = scope.now();
     let (in_force, alarms) = match orders::find_in_force(scope, &key, cluster, cluster_id).await {
         Ok(found) => found,
         Err(problems) => {
@@ -99,7 +98,8 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
     };
     let founding = Founding::advance(scope, cluster, &in_force.cluster).await?;
     if founding.is_blocking {
-        report::write(scope, cluster, &before, &founding.explain(before.clone(), cluster)).await?;
+        report::write(scope, cluster, &before, &founding.explain(before.clone(), cluster, now))
+            .await?;
         return Ok(Action::requeue(BUSY));
     }
     let mut certificates = certificates::ensure(scope, &key, &in_force.cluster, now).await;
@@ -125,7 +125,7 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
     let acted = act::act(scope, cluster, &prepared, &plan).await;
     let problems = report::Problems { in_force, certificates: certificates.problems, applied };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };
-    let after = founding.explain(problems.status(&plan, cluster, &base, now), cluster);
+    let after = founding.explain(problems.status(&plan, cluster, &base, now), cluster, now);
     let is_ready =
         operator_core::condition::is_true(&after.conditions, "Ready", cluster.metadata.generation);
     let outlook = expiry::write_status(scope, &key, cluster, &prepared.cluster, after, now).await?;

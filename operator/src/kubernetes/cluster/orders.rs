@@ -6,7 +6,6 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
@@ -186,8 +185,7 @@ async fn fill(
     let is_unchanged = apply(scope, &wanted, live).await? == Applied::Unchanged;
     let live = live.filter(|_| is_unchanged);
     let status = live.and_then(|live| live.status.as_ref()).unwrap_or(&Value::Null);
-    let delay =
-        order.delay(live.and_then(|live| live.metadata.generation), status, Timestamp::now());
+    let delay = order.delay(live.and_then(|live| live.metadata.generation), status, scope.now());
     Ok(delay.map(|delay| issuer.and_then(|issuer| order.obstacle_of(&issuer)).unwrap_or(delay)))
 }
 

@@ -36,7 +36,7 @@ impl Plan {
         brokers: Vec<Observed>,
         is_applied: bool,
     ) -> Option<Self> {
-        let now = Timestamp::now();
+        let now = scope.now();
         let desired = Desired {
             cluster_id: cluster.cluster_id.clone(),
             brokers: (0..cluster.replicas).map(|ordinal| cluster.names.broker(ordinal)).collect(),

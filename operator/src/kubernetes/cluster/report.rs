@@ -90,7 +90,7 @@ pub(super) async fn failed(scope: &Scope, cluster: &MqttCluster, error: &Error) 
     let before = cluster.status.clone().unwrap_or_default();
     let mut after = before.clone();
     let generation = cluster.metadata.generation;
-    refused::refuse(&mut after, error.as_str(), &error.chain(), generation, Timestamp::now());
+    refused::refuse(&mut after, error.as_str(), &error.chain(), generation, scope.now());
     if let Err(error) = write(scope, cluster, &before, &after).await {
         tracing::debug!(error = error.chain(), "that a pass failed was not written either");
     }

@@ -158,7 +158,7 @@ pub(super) async fn advance(
     if authority.is_plain() && (cluster.rotation.is_unset() || is_recalled) {
         return Advanced::default();
     }
-    let now = Timestamp::now();
+    let now = scope.now();
     let users =
         if authority.is_rotating() { rights::objects(scope, key).users } else { Vec::new() };
     let leaves = certificates.leaves.as_deref();

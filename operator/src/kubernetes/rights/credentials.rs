@@ -173,7 +173,7 @@ impl AllCredentials {
             password_uri: uri(&prepared.cluster, AuthenticationMethod::Password).into(),
             x509_uri: uri(&prepared.cluster, AuthenticationMethod::X509).into(),
         };
-        let now = Timestamp::now();
+        let now = scope.now();
         let staying = users.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
         let due = staying.filter_map(|user| {
             let inputs = inputs(scope, &common, user);

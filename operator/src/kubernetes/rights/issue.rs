@@ -54,7 +54,7 @@ pub(super) async fn issue_all(
             let (is_held, mut made) =
                 tokio::join!(finalizer::add(scope, &due.user), issue(scope, prepared, &due));
             if !is_held {
-                made.renew_at = retry_at();
+                made.renew_at = retry_at(scope);
             }
             (due.user.name_any(), made)
         })
@@ -76,12 +76,14 @@ async fn issue(scope: &Scope, prepared: &Prepared, due: &Due) -> Credentials {
     let namespace = due.user.namespace().unwrap_or_default();
     let found = match scope.api::<Secret>(&namespace).get_opt(&due.user.secret_name()).await {
         Ok(found) => found,
-        Err(error) => return failed(due, format!("its Secret can't be read: {error}"), None),
+        Err(error) => {
+            return failed(scope, due, format!("its Secret can't be read: {error}"), None);
+        }
     };
     let own = found.as_ref().map_or(Own::NotThere, Own::Live);
     issue_from(scope, prepared, due, own)
         .await
-        .unwrap_or_else(|Unseen| failed(due, "its Secret can't be written".to_owned(), None))
+        .unwrap_or_else(|Unseen| failed(scope, due, "its Secret can't be written".to_owned(), None))
 }
 
 /// What is known of a user's own Secret.
@@ -111,7 +113,7 @@ async fn issue_from(
         && let Err(error) = ensure_controlled_by(live, user.metadata.uid.as_deref().unwrap_or(""))
     {
         let known = kept(user, None, None);
-        return Ok(Credentials { credential: known, ..failed(due, error.chain(), None) });
+        return Ok(Credentials { credential: known, ..failed(scope, due, error.chain(), None) });
     }
     let existing = match &due.handover {
         Some(handover) => handover.identities.secret_of(user, live.map(data_of)),
@@ -128,12 +130,12 @@ async fn issue_from(
     let mut issued = match make(scope, prepared, &request, live).await {
         Ok(issued) => issued,
         Err(problem) => {
-            let failed = failed(due, String::new(), existing.as_ref());
-            let renew_at = Timestamp::now().checked_add(LOOK_AGAIN).ok();
+            let failed = failed(scope, due, String::new(), existing.as_ref());
+            let renew_at = scope.now().checked_add(LOOK_AGAIN).ok();
             return Ok(Credentials { problem: Some(problem), renew_at, ..failed });
         }
     };
-    note_earlier(existing.as_ref(), &mut issued.data, Timestamp::now());
+    note_earlier(existing.as_ref(), &mut issued.data, scope.now());
     let secret = secret(user, &issued.data);
     let mut inputs = due.inputs.clone();
     let written = match own {
@@ -143,7 +145,7 @@ async fn issue_from(
     match written {
         Ok(()) if matches!(own, Own::NotShown) && inputs.own.is_none() => return Err(Unseen),
         Ok(()) => {}
-        Err(error) => return Ok(failed(due, error.chain(), existing.as_ref())),
+        Err(error) => return Ok(failed(scope, due, error.chain(), existing.as_ref())),
     }
     Ok(Credentials {
         credential: issued.credential,
@@ -152,7 +154,7 @@ async fn issue_from(
         renew_at: issued.renew_at,
         inputs,
         generation: due.user.metadata.generation,
-        written_at: Timestamp::now(),
+        written_at: scope.now(),
     })
 }
 
@@ -162,7 +164,7 @@ async fn make(
     of: &IssueRequest<'_>,
     live: Option<&Secret>,
 ) -> Result<Issued, Problem> {
-    let (given, now) = (given(scope, of.user).await, Timestamp::now());
+    let (given, now) = (given(scope, of.user).await, scope.now());
     if of.user.spec.authentication.x509.is_none() {
         return issue_password(of, given?.as_deref());
     }
@@ -186,20 +188,20 @@ async fn make(
     }
 }
 
-fn failed(due: &Due, message: String, existing: Option<&SecretData>) -> Credentials {
+fn failed(scope: &Scope, due: &Due, message: String, existing: Option<&SecretData>) -> Credentials {
     Credentials {
         credential: kept(&due.user, due.before.clone(), existing),
         problem: Some(missing(message)),
         certificate: None,
-        renew_at: retry_at(),
+        renew_at: retry_at(scope),
         inputs: due.inputs.clone(),
         generation: due.user.metadata.generation,
-        written_at: Timestamp::now(),
+        written_at: scope.now(),
     }
 }
 
-fn retry_at() -> Option<Timestamp> {
-    Timestamp::now().checked_add(RETRY).ok()
+fn retry_at(scope: &Scope) -> Option<Timestamp> {
+    scope.now().checked_add(RETRY).ok()
 }
 
 /// Creates a Secret, by server-side apply as all that follows, in one request. Returns its version; `None`: there is one of

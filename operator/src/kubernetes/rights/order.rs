@@ -129,7 +129,7 @@ pub(super) fn wake_at(
     cluster: &ValidatedCluster,
     times: impl Iterator<Item = Timestamp>,
 ) {
-    let pause = times.min().map(|at| at.duration_since(Timestamp::now()));
+    let pause = times.min().map(|at| at.duration_since(scope.now()));
     let pause = pause.map(|pause| pause.try_into().unwrap_or_default());
     let Some(pause) = pause.filter(|pause| *pause < super::worker::CHECK_EVERY) else { return };
     let (rights, key) = (Arc::clone(&scope.rights), key_of(cluster));

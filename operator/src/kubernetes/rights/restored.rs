@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use jiff::Timestamp;
 use operator_api::{MqttCluster, MqttUser};
 use operator_core::backup::Handover;
 
@@ -81,7 +80,7 @@ impl Restored {
                 is_leaving(user)
                     || self.issued(user, all).is_some_and(|known| known.problem.is_none())
             });
-            open.settled(&prepared.cluster, claimed, Timestamp::now())
+            open.settled(&prepared.cluster, claimed, scope.now())
         };
         if let Some(settled) = settled {
             handover::settle(scope, cluster, &prepared.cluster, &settled).await;

@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_revocation::{List, Reason, Revocation};
-use jiff::Timestamp;
 use operator_api::{MqttCluster, MqttUser};
 use operator_core::rights::Driver;
 
@@ -93,7 +92,7 @@ impl Worker {
         prepared: &Prepared,
         objects: &Objects,
     ) {
-        let (state, now) = (&mut self.revocations, Timestamp::now());
+        let (state, now) = (&mut self.revocations, self.scope.now());
         state.take_outcomes();
         if state.following.is_free()
             && let Some((broker, mark)) = source(&self.scope, prepared, &self.driver)
@@ -137,7 +136,7 @@ impl Worker {
 }
 
 async fn publish(scope: Arc<Scope>, cluster: Arc<MqttCluster>, input: CrlInput) -> CrlSchedule {
-    let (now, mut schedule) = (Timestamp::now(), CrlSchedule::default());
+    let (now, mut schedule) = (scope.now(), CrlSchedule::default());
     let published = crl::publish(&scope, &cluster, input.clone(), now).await;
     if let Err(problem) = &published {
         tracing::warn!(problem, "the CRL was not published");

@@ -150,8 +150,12 @@ impl Statuses {
     }
 
     /// What says of all users and rules that nothing can be done with them, and why.
-    pub(super) fn refusals(&mut self, objects: &Objects, problem: &Problem) -> Changes {
-        let now = Timestamp::now();
+    pub(super) fn refusals(
+        &mut self,
+        objects: &Objects,
+        problem: &Problem,
+        now: Timestamp,
+    ) -> Changes {
         let (reason, message) = (problem.reason.as_str(), problem.message.clone());
         let enforcement = &Enforcement::Pending { reason, message };
         let user = |user: &MqttUser, before: Option<&MqttUserStatus>| {

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttCluster;
 use operator_core::cluster::configuration::Placement;
@@ -268,7 +267,7 @@ impl Worker {
         let written = self.reporting.end().await;
         let statuses = self.statuses.get_or_insert_with(|| written.unwrap_or_default());
         loop {
-            let changes = statuses.refusals(objects, problem);
+            let changes = statuses.refusals(objects, problem, self.scope.now());
             if changes.is_empty() {
                 return;
             }
@@ -344,7 +343,7 @@ impl Worker {
         let find = |name: &str| given_secret(&self.scope, &self.key, name);
         let folder = Path::new(Placement::KUBERNETES_FOLDER);
         let mut wanted = Wanted::of(&prepared.cluster, integrations, folder, &find);
-        wanted.await_restored(&prepared.cluster, object, Timestamp::now());
+        wanted.await_restored(&prepared.cluster, object, self.scope.now());
         self.driver.integrate(wanted);
     }
 
@@ -376,7 +375,7 @@ impl Worker {
         if !self.reporting.is_free() {
             return;
         }
-        let Some(mut report) = self.driver.report(Timestamp::now()) else { return };
+        let Some(mut report) = self.driver.report(self.scope.now()) else { return };
         if reached == Reached::Interrupted && !self.driver.is_overdue(now()) {
             report.skip_waiting();
         }
