@@ -5,7 +5,9 @@
 
 use operator_core::cluster::{SecretFiles, ValidatedCluster};
 use operator_core::expiry::{Certificate, Inventory, Place, Role, Validity};
-use operator_pki::{CertificateDates, SecretData, certificate_dates, revocation_list_dates};
+use operator_pki::{
+    CertificateDates, SecretData, certificate_dates, next_updates, revocation_list_dates,
+};
 
 /// Finds a Secret by its name.
 pub(crate) type FindSecret<'a> = &'a dyn Fn(&str) -> Option<SecretData>;
@@ -20,7 +22,7 @@ pub(crate) struct Holders<'a> {
     pub(crate) config_map: SecretData,
 }
 
-/// All certificates but those of MqttUsers.
+/// All certificates but those of MqttUsers, and the revocation lists that brokers need.
 pub(crate) fn gather(cluster: &ValidatedCluster, holders: &Holders<'_>) -> Inventory {
     let names = &cluster.names;
     let (name, authority) = match &cluster.authority_secret {
@@ -54,6 +56,12 @@ pub(crate) fn gather(cluster: &ValidatedCluster, holders: &Holders<'_>) -> Inven
             let (name, entry) = origin.unwrap_or_else(|| (name.clone(), entry.to_owned()));
             Place::secret(&name, &entry)
         });
+    }
+    let copies = (holders.own)(&names.copies_secret()).unwrap_or_default();
+    for list in cluster.needed_lists() {
+        for next_update in copies.get(&list.copy).into_iter().flat_map(|copy| next_updates(copy)) {
+            search.inventory.add_needed_list(list.clone(), next_update);
+        }
     }
     search.inventory
 }

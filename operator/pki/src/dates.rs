@@ -1,11 +1,13 @@
 //! The dates of all certificates in a Secret's entry, whoever issued them. Pure.
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
-use x509_parser::asn1_rs::{Any, FromDer as _, Header};
+use x509_parser::asn1_rs::{Any, FromDer as _, Header, Tag};
 use x509_parser::time::ASN1Time;
 
 use crate::certificate::{hex, parse};
@@ -61,21 +63,46 @@ fn dates(der: &CertificateDer<'static>) -> Option<CertificateDates> {
 /// the start of a list, which may have megabytes or be cut into parts.
 #[must_use]
 pub fn revocation_list_dates(text: &str) -> Vec<(Timestamp, Timestamp)> {
-    text.split("-----BEGIN X509 CRL-----").skip(1).filter_map(list_dates).collect()
+    pem_heads(text).filter_map(|head| Some((head.this_update, head.next_update?))).collect()
 }
 
-/// Spec: RFC 5280 section 5.1, version 2.
-fn list_dates(block: &str) -> Option<(Timestamp, Timestamp)> {
-    let lines = block.split_ascii_whitespace().take_while(|line| !line.starts_with('-'));
-    let der = STANDARD.decode(lines.take(LIST_HEAD_LINES).collect::<String>()).ok()?;
-    let (signed, _) = Header::from_der(&der).ok()?;
-    let (mut fields, _) = Header::from_der(signed).ok()?;
-    // The version, the algorithm and the issuer come first.
-    for _ in 0..3 {
+/// `nextUpdate` of the newest revocation list of each issuer in PEM text, or of the one in DER.
+#[must_use]
+pub fn next_updates(content: &[u8]) -> Vec<Timestamp> {
+    let mut heads: Vec<_> = pem_heads(&String::from_utf8_lossy(content)).collect();
+    heads.extend(list_head(content));
+    heads.sort_by_key(|head| head.this_update);
+    let mut newest = BTreeMap::new();
+    newest.extend(heads.into_iter().map(|head| (head.issuer, head.next_update)));
+    newest.into_values().flatten().collect()
+}
+
+/// The start of a revocation list.
+struct ListHead {
+    issuer: Vec<u8>,
+    this_update: Timestamp,
+    next_update: Option<Timestamp>,
+}
+
+fn pem_heads(text: &str) -> impl Iterator<Item = ListHead> {
+    text.split("-----BEGIN X509 CRL-----").skip(1).filter_map(|block| {
+        let lines = block.split_ascii_whitespace().take_while(|line| !line.starts_with('-'));
+        list_head(&STANDARD.decode(lines.take(LIST_HEAD_LINES).collect::<String>()).ok()?)
+    })
+}
+
+/// Spec: RFC 5280 section 5.1.
+fn list_head(der: &[u8]) -> Option<ListHead> {
+    let (signed, _) = Header::from_der(der).ok()?;
+    let (fields, _) = Header::from_der(signed).ok()?;
+    // The version and the algorithm come first. Version 1 has the algorithm alone.
+    let (mut fields, first) = Any::from_der(fields).ok()?;
+    if first.tag() == Tag::Integer {
         fields = Any::from_der(fields).ok()?.0;
     }
-    let (rest, start) = ASN1Time::from_der(fields).ok()?;
-    let (_, end) = ASN1Time::from_der(rest).ok()?;
+    let (fields, issuer) = Any::from_der(fields).ok()?;
+    let (fields, start) = ASN1Time::from_der(fields).ok()?;
     let time = |time: ASN1Time| Timestamp::from_second(time.timestamp()).ok();
-    time(start).zip(time(end))
+    let next_update = ASN1Time::from_der(fields).ok().and_then(|(_, end)| time(end));
+    Some(ListHead { issuer: issuer.data.to_vec(), this_update: time(start)?, next_update })
 }

@@ -47,7 +47,7 @@ pub use authority::{Authority, AuthorityRequest, ensure_authority};
 pub use certificate::{CertificateFacts, KeyPairPem};
 pub use chain::{check_client_chain, check_server_chain, public_key_of};
 pub use crl::{CrlEntry, Crls, ensure_crls};
-pub use dates::{CertificateDates, certificate_dates, revocation_list_dates};
+pub use dates::{CertificateDates, certificate_dates, next_updates, revocation_list_dates};
 pub use device_request::{DeviceRequest, ensure_requested_leaf};
 pub use enrolment::ensure_enrolment_ca;
 pub use ensure::{Ensured, IssueReason, SecretData};

@@ -12,8 +12,10 @@ use operator_core::policy::{Enforcement, Problem, ProblemReason, UserFacts};
 use operator_core::user::status::{UserStatusInput, changed};
 use operator_pki::{
     Authority, AuthorityRequest, LeafRequest, Purpose, certificate_dates, ensure_authority,
-    ensure_leaf, given_authority, renew_at,
+    ensure_crls, ensure_leaf, given_authority, renew_at,
 };
+use rustls_pki_types::CertificateRevocationListDer;
+use rustls_pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 
 use super::world::World;
@@ -328,5 +330,40 @@ async fn the_next_update_of_a_signed_crl_ends_the_budget() {
     let until: Timestamp = budget()["until"].as_str().unwrap().parse().unwrap();
     let signed = until.as_second() - 48 * HOUR;
     assert!((started - HOUR..=Timestamp::now().as_second()).contains(&signed), "{until}");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn the_next_update_of_a_list_in_a_secret_ends_the_budget_where_it_locks_devices_out() {
+    let ((world, running), works) = (World::ready_at(5).await, authority(1000));
+    let today = Timestamp::now().as_second();
+    let list = |age: i64| {
+        let (lifetime, signed) = (Duration::from_hours(10 * 24), at(today - age * DAY));
+        ensure_crls("", &works, |_| Vec::new(), lifetime, signed).unwrap().pem.into_bytes()
+    };
+    let editions = [list(5), list(1), list(3)].concat();
+    let der = CertificateRevocationListDer::from_pem_slice(&list(2)).unwrap().to_vec();
+    for (content, mut source, days_left) in [
+        (&editions, json!({}), Some(9)),
+        (&editions, json!({"whenStale": "Keep"}), None),
+        (&der, json!({"whenStale": "Refuse"}), Some(8)),
+        (&der, json!({"crlURLs": ["http://pki.example/works.crl"]}), None),
+    ] {
+        let ca = works.trust_anchor_pem(Purpose::Client).as_bytes().to_vec();
+        put_secret(&world, "works", [("ca.crt".into(), ca), ("ca.crl".into(), content.clone())]);
+        source["caSecretRef"] = json!({"name": "works"});
+        source["crlSecretRef"] = json!({"name": "works"});
+        world.set_spec("authentication", json!([{"name": "plant", "certificates": source}]));
+        let wanted = days_left.map(|days| {
+            json!({"until": at(today + days * DAY).to_string(), "breaksFirst":
+                "brokers refuse the devices of the source \"plant\": the revocation list in \
+                 Secret works, entry ca.crl, passes its next update"})
+        });
+        let is_as_wanted = |world: &World| {
+            let budget = world.cluster()["status"]["operatorDownBudget"].take();
+            budget.to_string().contains("ca.crl").then_some(budget) == wanted
+        };
+        world.until(&source.to_string(), is_as_wanted).await;
+    }
     running.stop().await;
 }

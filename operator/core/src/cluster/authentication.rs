@@ -271,7 +271,8 @@ fn certificates(
     let lists = spec.crl_secret_ref.as_ref();
     config::CertificateSource {
         ca_file: files.key(&spec.ca_secret_ref, "ca.crt", CERTIFICATE),
-        crl_file: lists.map(|at| files.key(at, "ca.crl", Content::RevocationList)),
+        crl_file: lists
+            .map(|at| files.key(at, super::revocation_checks::LIST_KEY, Content::RevocationList)),
         revocation: super::revocation_checks::of_source(spec),
         username_from: match spec.username_from {
             api::UsernameFrom::CommonName => config::CertificateUsername::CommonName,

@@ -37,6 +37,7 @@ pub use enrolment::ENROLMENT;
 pub use identity::new_cluster_id;
 pub use names::ClusterNames;
 pub use problem::{Problem, ProblemReason};
+pub use revocation_checks::NeededList;
 pub use secret_files::SecretFiles;
 pub use server_certificates::ServerChain;
 pub use validate::{ClusterFacts, ValidatedCluster, validate};

@@ -6,13 +6,29 @@ use operator_api::cluster as api;
 use operator_api::cluster::authentication::CertificateSource;
 
 use super::authentication::seconds;
+use super::secret_files::{Content, SecretFiles};
 use super::status::REVOCATION_CURRENT;
 use super::{Problem, ProblemReason, ValidatedCluster, configuration};
 use crate::condition::Finding;
+use crate::expiry::Place;
 use crate::rollout::History;
 
 /// The feature level of the first brokers that know these settings.
 const LEVEL: u32 = 5;
+
+/// The entry of `crlSecretRef`, unless it names another.
+pub(super) const LIST_KEY: &str = "ca.crl";
+
+/// Revocation lists that brokers get only through the operator, and can't do without.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NeededList {
+    /// The source of identity whose devices are refused once they are stale.
+    pub source: String,
+    /// Where their owner puts them.
+    pub place: Place,
+    /// The entry with the brokers' copy.
+    pub copy: String,
+}
 
 /// `[authentication.certificates.revocation]`.
 pub(super) fn of_source(spec: &CertificateSource) -> config::RevocationChecks {
@@ -56,6 +72,24 @@ pub(super) fn is_used(cluster: &ValidatedCluster) -> bool {
 }
 
 impl ValidatedCluster {
+    /// The lists of `crlSecretRef` that fail closed. With `crlURLs` brokers get the next ones themselves.
+    #[must_use]
+    pub fn needed_lists(&self) -> Vec<NeededList> {
+        let needed = self.authentication.iter().filter_map(|source| {
+            let spec = source.certificates.as_ref().filter(|spec| {
+                spec.when_stale != Some(api::WhenStale::Keep) && spec.crl_urls.is_empty()
+            })?;
+            let at = spec.crl_secret_ref.as_ref()?;
+            let copy = SecretFiles::default().key(at, LIST_KEY, Content::RevocationList);
+            Some(NeededList {
+                source: source.name.clone(),
+                place: Place::secret(&at.name, at.key.as_deref().unwrap_or(LIST_KEY)),
+                copy: copy.to_string_lossy().into_owned(),
+            })
+        });
+        needed.collect()
+    }
+
     /// Removes these settings while the brokers are too old for them. The sources stay: without
     /// them a fleet would be locked out.
     pub(super) fn hold_back_revocation_checks(&mut self, history: &History) -> Option<Problem> {

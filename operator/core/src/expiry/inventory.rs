@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use jiff::Timestamp;
 use operator_api::{MqttUser, MqttUserStatus};
 
 use super::stage::Validity;
 use super::user::validity_of_user;
+use crate::cluster::NeededList;
 
 /// An entry with more certificates than this is a general trust store, such as a system's.
 const BUNDLE_MAX: usize = 16;
@@ -108,6 +110,8 @@ pub struct Inventory {
     pub(super) users: Vec<Validity>,
     /// The CRLs that the operator signs, up to their next update.
     pub(super) lists: Vec<Validity>,
+    /// The lists of other CAs that brokers need, each behind its next update.
+    pub(super) needed_lists: Vec<(Timestamp, NeededList)>,
 }
 
 impl Inventory {
@@ -137,6 +141,11 @@ impl Inventory {
     /// Adds a CRL that the operator signs for others. It counts for the budget alone.
     pub fn add_revocation_list(&mut self, validity: Validity) {
         self.lists.push(validity);
+    }
+
+    /// Adds a list of another CA, as the brokers have it. It counts for the budget alone.
+    pub fn add_needed_list(&mut self, list: NeededList, next_update: Timestamp) {
+        self.needed_lists.push((next_update, list));
     }
 
     /// Adds the certificate that a user's status reports. A suspended or deleted user has none in use.

@@ -71,29 +71,46 @@ impl Inventory {
         own.chain(self.users.iter().map(|validity| (Role::User, *validity, None)))
     }
 
-    /// Certificates that others renew count too: only the operator brings them to the brokers.
+    /// What others renew counts too: only the operator brings it to the brokers.
     fn budget(&self, now: Timestamp) -> Option<OperatorDownBudget> {
+        let own_lists = self.lists.iter().map(|list| Break {
+            at: list.not_after,
+            shown: list.rounded_end(),
+            what: "systems that read the cluster's CRL find it past its next update".to_owned(),
+        });
+        let needed_lists = self.needed_lists.iter().map(|(at, list)| {
+            let what = format!(
+                "brokers refuse the devices of the source {:?}: the revocation list in {}, passes \
+                 its next update",
+                list.source, list.place
+            );
+            Break { at: *at, shown: *at, what }
+        });
+        let all = self.first_expiry(now).into_iter().chain(needed_lists).chain(own_lists);
+        let first = all.filter(|one| one.at > now).min_by_key(|one| one.at)?;
+        Some(OperatorDownBudget { until: Some(Time(first.shown)), breaks_first: first.what })
+    }
+
+    fn first_expiry(&self, now: Timestamp) -> Option<Break> {
         let valid = self.all().filter(|(_, validity, _)| validity.not_after > now);
         let (role, validity, first) = valid.min_by_key(|(role, validity, one)| {
             (validity.not_after, *role, one.map(|one| &one.place))
         })?;
-        let lists = self.lists.iter().filter(|list| list.not_after > now);
-        if let Some(list) = lists.min_by_key(|list| list.not_after)
-            && list.not_after < validity.not_after
-        {
-            let breaks_first =
-                "systems that read the cluster's CRL find it past its next update".to_owned();
-            let until = Some(Time(list.rounded_end()));
-            return Some(OperatorDownBudget { until, breaks_first });
-        }
-        let (until, cause) = match first {
+        let (shown, cause) = match first {
             Some(first) => (validity.not_after, format!("{} expires", named(first))),
             None => (validity.rounded_end(), "their certificates begin to expire".to_owned()),
         };
         let effect = effect(role, first.is_some_and(|first| first.is_authority));
-        let breaks_first = format!("{effect}: {cause}");
-        Some(OperatorDownBudget { until: Some(Time(until)), breaks_first })
+        Some(Break { at: validity.not_after, shown, what: format!("{effect}: {cause}") })
     }
+}
+
+/// Something that breaks without the operator.
+struct Break {
+    at: Timestamp,
+    /// The time for the status: rounded down where `at` moves often.
+    shown: Timestamp,
+    what: String,
 }
 
 impl Outlook {
