@@ -227,6 +227,10 @@ impl Metrics {
             Opts::new("mqtt_operator_failing_backups", "Scheduled MqttBackups that fail."),
             &["mqtt_namespace", "mqtt_cluster"],
         )?;
+        let rotations = IntGaugeVec::new(
+            Opts::new("mqtt_operator_rotation_waiting", "1 while a rotation of CAs waits."),
+            &["mqtt_namespace", "mqtt_cluster"],
+        )?;
         for backup in self.backups.read() {
             let namespace = backup.metadata.namespace.as_deref().unwrap_or_default();
             let labels = [namespace, &backup.spec.cluster_ref.name];
@@ -237,6 +241,9 @@ impl Metrics {
             let name = cluster.metadata.name.as_deref().unwrap_or_default();
             // A cluster without backups reports 0.
             failing.with_label_values(&[namespace, name]);
+            let authority = cluster.status.as_ref().and_then(|status| status.authority.as_ref());
+            let is_waiting = authority.is_some_and(crate::rotation::is_waiting);
+            rotations.with_label_values(&[namespace, name]).set(is_waiting.into());
             for found in cluster.status.iter().flat_map(|status| &status.conditions) {
                 let labels = [namespace, name, &found.type_, &found.status, &found.reason];
                 conditions.with_label_values(&labels).set(1);
@@ -245,6 +252,7 @@ impl Metrics {
         let registry = Registry::new();
         registry.register(Box::new(conditions))?;
         registry.register(Box::new(failing))?;
+        registry.register(Box::new(rotations))?;
         Ok(registry)
     }
 

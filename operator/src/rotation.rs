@@ -105,6 +105,11 @@ fn broker(observed: &Observed) -> Broker {
     Broker { name: observed.name.clone(), seen }
 }
 
+/// Whether a rotation waits for brokers or for a person. `Retiring` ends by itself.
+pub(crate) fn is_waiting(report: &AuthorityReport) -> bool {
+    matches!(&*report.phase, "Trusting" | "Issuing")
+}
+
 /// `status.authority`.
 pub(crate) fn report(authority: &Authority, progress: &Progress) -> AuthorityReport {
     let phase = match progress.phase {

@@ -189,6 +189,15 @@
   minute: 6
   quiet: [MqttRolloutStopped]
 
+- name: a rotation is held, also across a restart of the operator
+  series: ['operator rotation_waiting{} 1x30 stale _x2 1x40']
+  minute: 62
+  fires: [MqttRotationHeld]
+- name: a rotation takes ten minutes
+  series: ['operator rotation_waiting{} 1x10 0x60']
+  minute: 62
+  quiet: [MqttRotationHeld]
+
 - name: a backup keeps failing, also across a restart of the operator
   series: ['operator failing_backups{} 1x30 stale _ 1x40']
   minute: 61

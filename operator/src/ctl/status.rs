@@ -158,6 +158,9 @@ pub(super) fn summary(evidence: &Evidence) -> String {
         ("Capacity", or_dash(status.capacity)),
         ("Endpoints", endpoints.join(", ")),
     ];
+    // In the phase Stable a message says why a raised counter has no effect.
+    let rotation = status.authority.filter(|report| !report.message.is_empty());
+    lines.extend(rotation.map(|it| ("Rotation", format!("{}: {}", it.phase, it.message))));
     let budget = status.operator_down_budget;
     lines.extend(budget.map(|budget| ("Unattended", budget.to_string())));
     lines.extend(backups(evidence).map(|backup| ("Backup", backup_line(backup))));

@@ -78,6 +78,13 @@ pub(super) async fn until_phase(world: &World, phase: &str, loading: &[u16]) {
     world.until(phase, is_reached).await;
 }
 
+/// Waits until the metric of a waiting rotation has this value.
+async fn until_waiting(world: &World, running: &Running, value: u8) {
+    let labels = r#"{mqtt_cluster="fleet",mqtt_namespace="iot"}"#;
+    let line = format!("mqtt_operator_rotation_waiting{labels} {value}");
+    world.until(&line, |_| running.metrics.text().expect("metrics").contains(&line)).await;
+}
+
 /// Kills the operator when `cause` has made it write the first broker's Secret and not the second's.
 async fn kill_half_way(world: &World, running: Running, cause: impl Fn(&World)) -> Running {
     let data = |world: &World| world.secret("fleet-peer-0")["data"].clone();
@@ -139,6 +146,7 @@ async fn a_rotation_of_the_root_outlives_a_kill_in_each_phase() {
     let next_root = entry(&world, "fleet-ca", "next.root.crt");
     until_phase(&world, "Trusting", &[0, 1]).await;
     assert_eq!(status(&world)["message"], "fleet-2 has not loaded the bundles of CAs yet");
+    until_waiting(&world, &running, 1).await;
     assert_eq!(entry(&world, "fleet-server", "tls.crt"), server, "nothing is issued yet");
     let pod = world.server.object("/api/v1/namespaces/iot/pods/fleet-2").expect("the pod");
     assert!(pod["metadata"]["annotations"]["mqtt.dunlin.io/certificates-refreshed"].is_string());
@@ -150,12 +158,14 @@ async fn a_rotation_of_the_root_outlives_a_kill_in_each_phase() {
     load(&world, &[2]);
     let running = kill_half_way(&world, running, |_| {}).await;
     until_phase(&world, "Issuing", &[0, 2]).await;
+    until_waiting(&world, &running, 1).await;
     assert_eq!(entry(&world, "fleet-ca", "root.crt"), next_root);
     assert_eq!(count(&world, "fleet-peer-0", "ca.crt"), 2, "fleet-1 still shows an old leaf");
     world.until("the user has a new one", |w| entry(w, "pump-2-mqtt", "tls.crt") != user).await;
 
     let running = kill_half_way(&world, running, |world| load(world, &[1])).await;
     until_phase(&world, "Retiring", &[0, 1, 2]).await;
+    until_waiting(&world, &running, 0).await;
     assert_eq!(count(&world, "fleet-peer-2", "ca.crt"), 1);
     assert_eq!(entry(&world, "fleet-ca-bundle", "ca.crt"), both);
 

@@ -140,6 +140,14 @@ fn a_brought_ca_is_replaced_in_phases_and_a_half_written_secret_changes_nothing(
     until_phase(&desk, "Retiring");
     assert_eq!((old.admitted(), Device::new(&desk).admitted()), (3, 3));
     desk.is_ready_within("60s");
+
+    set_authority(&desk, &json!({}));
+    desk.until("the status says what holds the way back to an own root", || {
+        let output = desk.ctl("status").output().unwrap();
+        String::from_utf8_lossy(&output.stdout).lines().any(|line| {
+            line.starts_with("Rotation:") && line.contains("Trusting: devices need the next root")
+        })
+    });
 }
 
 #[test]

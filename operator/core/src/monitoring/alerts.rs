@@ -81,6 +81,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     if subject.is_founded {
         alerts.extend(consensus());
         alerts.extend(changes());
+        alerts.push(rotation());
         alerts.push(backups());
     }
     alerts.extend(certificates(subject.leaf_lifetime));
@@ -287,6 +288,17 @@ fn changes() -> [Alert; 2] {
             summary: "A rollout has stopped or was reverted.",
         },
     ]
+}
+
+fn rotation() -> Alert {
+    Alert {
+        name: "MqttRotationHeld",
+        severity: WARNING,
+        // The range bridges a restart of the operator, which would restart the pending time.
+        expression: "max(max_over_time(mqtt_operator_rotation_waiting{$cluster}[5m])) > 0".into(),
+        pending_seconds: HOUR,
+        summary: "A rotation of CAs waits for a broker or for you, so the old keys stay in use.",
+    }
 }
 
 fn backups() -> Alert {
