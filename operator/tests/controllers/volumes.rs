@@ -1,5 +1,6 @@
 //! Volumes that outlive their cluster, and their size.
 
+use super::rotation::{load, until_phase};
 use super::world::{CLAIMS, World};
 use serde_json::{Value, json};
 
@@ -73,6 +74,30 @@ async fn a_cluster_that_is_deleted_and_applied_again_has_its_volumes_and_its_aut
         world.until("it is kept again", is_kept).await;
         running.stop().await;
     }
+}
+
+#[tokio::test]
+async fn the_authority_is_taken_up_although_the_operator_died_right_after_a_switch_of_the_root() {
+    let (world, running) = World::ready_at(5).await;
+    world.until("volumes and authority are kept", is_kept).await;
+    world.set_spec("tls", json!({"authority": {"rotation": {"root": 1}}}));
+    until_phase(&world, "Trusting", &[0, 1]).await;
+    let root = |world: &World| world.secret("fleet-ca")["data"]["root.crt"].take();
+    let next = world.secret("fleet-ca")["data"]["next.root.crt"].take();
+    // This is the first write of the pass after the switch.
+    world.server.hold("PATCH /api/v1/namespaces/iot/secrets/fleet-server");
+    load(&world, &[2]);
+    world.until("the next root issues", |world| root(world) == next).await;
+    running.kill().await;
+    world.server.release_all();
+
+    let spec = world.cluster()["spec"].take();
+    world.delete(&world.cluster_path());
+    world.apply_cluster(spec);
+    let running = world.start();
+    world.until("everything is ready again", World::is_all_ready).await;
+    assert_eq!(root(&world), next);
+    running.stop().await;
 }
 
 #[tokio::test]

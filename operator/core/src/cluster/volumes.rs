@@ -19,6 +19,9 @@ pub const CLUSTER_ID_ANNOTATION: &str = "mqtt.dunlin.io/cluster-id";
 /// The annotation of a claim with the fingerprint of the cluster's own root certificate. Only a Secret that holds
 /// this certificate is taken up as the authority of an earlier cluster.
 pub const AUTHORITY_ANNOTATION: &str = "mqtt.dunlin.io/authority";
+/// The same of a root that is about to replace it. It is written before the Secret, so a claim names the Secret's root
+/// wherever the operator stops.
+pub const NEXT_AUTHORITY_ANNOTATION: &str = "mqtt.dunlin.io/next-authority";
 
 /// The claim of a broker's volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +36,8 @@ pub struct Claim {
     pub cluster_id: Option<String>,
     /// The authority of that cluster.
     pub authority: Option<String>,
+    /// The one that is about to replace it, or has just done so.
+    pub next_authority: Option<String>,
     /// When the claim was made.
     pub created: Timestamp,
     /// How much room it asks for.
@@ -56,6 +61,7 @@ impl Claim {
             uid: metadata.uid.clone().unwrap_or_default(),
             cluster_id: note(CLUSTER_ID_ANNOTATION),
             authority: note(AUTHORITY_ANNOTATION),
+            next_authority: note(NEXT_AUTHORITY_ANNOTATION),
             created: metadata.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |at| at.0),
             size: asked
                 .and_then(|asked| asked.get("storage"))
@@ -72,6 +78,12 @@ impl Claim {
     {
         let claim = |ordinal| Some(Self::of(ordinal, &*find(&names.volume_claim(ordinal))?));
         (0..REPLICAS_MAX).filter_map(claim).collect()
+    }
+
+    /// Whether it names the root with this fingerprint.
+    #[must_use]
+    pub fn names_root(&self, fingerprint: &str) -> bool {
+        self.authority.iter().chain(&self.next_authority).any(|named| named == fingerprint)
     }
 
     /// How it compares with a size in bytes; `None` for one that can't be read.
@@ -114,7 +126,7 @@ pub fn brokers_of(claims: &[Claim], cluster_id: &str) -> u16 {
 /// Whether this authority is one that went with a volume of the cluster's name.
 #[must_use]
 pub fn is_authority_of(claims: &[Claim], fingerprint: &str) -> bool {
-    claims.iter().any(|claim| claim.authority.as_deref() == Some(fingerprint))
+    claims.iter().any(|claim| claim.names_root(fingerprint))
 }
 
 /// What to say of `storage.size` where it is less than a volume has: that nothing shrinks.

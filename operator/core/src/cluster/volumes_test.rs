@@ -22,6 +22,7 @@ fn claim(ordinal: u16, cluster_id: Option<&str>) -> Claim {
         uid: format!("uid-{ordinal}"),
         cluster_id: cluster_id.map(str::to_owned),
         authority: cluster_id.map(|id| format!("root of {id}")),
+        next_authority: None,
         created: at(100),
         size: "10Gi".into(),
         is_terminating: false,

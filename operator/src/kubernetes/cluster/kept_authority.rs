@@ -78,6 +78,7 @@ impl KeptAuthority {
         if cluster.authority_secret.is_some() && authority.has_foreign_intermediates() {
             self.owners.clear();
         }
+        volumes::announce_root(scope, cluster, &self.owners, authority).await?;
         let name = crate::rotation::secret_name(cluster);
         self.store(scope, cluster, &name, &authority.secret_data()).await
     }

@@ -3,10 +3,11 @@
 use std::cmp::Ordering;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::volumes::{
-    AUTHORITY_ANNOTATION, CLUSTER_ID_ANNOTATION, Claim, Known, Obstacles,
+    AUTHORITY_ANNOTATION, CLUSTER_ID_ANNOTATION, Claim, Known, NEXT_AUTHORITY_ANNOTATION, Obstacles,
 };
 use operator_core::cluster::{ClusterNames, ValidatedCluster};
 use operator_core::rollout::Observed;
@@ -93,7 +94,36 @@ async fn note(
     let mut annotations = json!({CLUSTER_ID_ANNOTATION: cluster_id});
     if let Some(authority) = authority {
         annotations[AUTHORITY_ANNOTATION] = authority.as_str().into();
+        if claim.next_authority.is_some() {
+            annotations[NEXT_AUTHORITY_ANNOTATION] = Value::Null;
+        }
     }
+    annotate(scope, key, claim, &annotations).await
+}
+
+/// Names a root on the claims among `owners`, before their Secret gets it. A later cluster takes up no other root.
+pub(super) async fn announce_root(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    owners: &[OwnerReference],
+    authority: &Authority,
+) -> Result<(), Error> {
+    let Some(root) = fingerprint(authority.root_pem().as_bytes()) else { return Ok(()) };
+    let key = ClusterKey { namespace: cluster.namespace.clone(), name: cluster.name.clone() };
+    for claim in claims(scope, &key) {
+        if owners.iter().any(|owner| owner.uid == claim.uid) && !claim.names_root(&root) {
+            annotate(scope, &key, &claim, &json!({NEXT_AUTHORITY_ANNOTATION: root})).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn annotate(
+    scope: &Scope,
+    key: &ClusterKey,
+    claim: &Claim,
+    annotations: &Value,
+) -> Result<Applied, Error> {
     patch(scope, key, claim, &json!({"metadata": {"annotations": annotations}}))
         .await
         .map_err(kubernetes::<PersistentVolumeClaim>("annotate", &key.namespace, &claim.name))
