@@ -16,7 +16,9 @@ const USERS: &str =
 {apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttUser, metadata: {name: gate}, \
     spec: {clusterRef: {name: fleet}, authentication: {x509: {issuerRef: {name: company}}}}}";
 const SPEC: &str = "replicas: 1\n  tls: {authority: {issuerRef: {name: company}}, serverCertificates: \
-    [{secretRef: {name: files}}, {issuerRef: {name: acme}, serverNames: [new.example]}]}";
+    [{secretRef: {name: files}}, {issuerRef: {name: acme}, serverNames: [new.example]}]}\n  \
+    authentication: [{name: company, certificates: \
+    {caSecretRef: {name: files, key: tls.crt}, issuerRef: {name: company}}}]";
 
 #[test]
 fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
@@ -45,7 +47,8 @@ fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
     desk.up();
     desk.is_ready_within("60s");
     desk.until_printed(
-        "spec.tls.authority.issuerRef, spec.tls.serverCertificates[].issuerRef mean nothing",
+        "spec.tls.authority.issuerRef, spec.tls.serverCertificates[].issuerRef, \
+         spec.authentication[].certificates.issuerRef mean nothing",
     );
     desk.until_printed("spec.authentication.x509.issuerRef mean");
     assert!(!desk.state("secrets/valve-mqtt/tls.key").exists());

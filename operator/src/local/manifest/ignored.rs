@@ -19,27 +19,35 @@ const CLUSTER_FIELDS: [&str; 13] = [
     "podTemplate",
 ];
 
+/// The same in the items of lists: the list, and the field of an item.
+const LIST_FIELDS: [(&str, &str); 3] = [
+    ("listeners", "service"),
+    ("tls.serverCertificates", "issuerRef"),
+    ("authentication", "certificates.issuerRef"),
+];
+
 /// The fields of a manifest, as it was written, that are accepted and have no effect here.
 pub(super) fn fields(manifest: &Value) -> Vec<String> {
     let spec = &manifest["spec"];
     let mut found: Vec<String> = CLUSTER_FIELDS
         .iter()
         .filter(|field| {
-            let value = field.split('.').fold(spec, |value, part| &value[part]);
+            let value = at(spec, field);
             !value.is_null() && *value != Value::Object(serde_json::Map::new())
         })
         .map(|field| format!("spec.{field}"))
         .collect();
-    let listeners = spec["listeners"].as_array().map(Vec::as_slice).unwrap_or_default();
-    if listeners.iter().any(|listener| !listener["service"].is_null()) {
-        found.push("spec.listeners[].service".to_owned());
-    }
-    let chains =
-        spec["tls"]["serverCertificates"].as_array().map(Vec::as_slice).unwrap_or_default();
-    if chains.iter().any(|chain| !chain["issuerRef"].is_null()) {
-        found.push("spec.tls.serverCertificates[].issuerRef".to_owned());
+    for (list, field) in LIST_FIELDS {
+        let mut items = at(spec, list).as_array().into_iter().flatten();
+        if items.any(|item| !at(item, field).is_null()) {
+            found.push(format!("spec.{list}[].{field}"));
+        }
     }
     found
+}
+
+fn at<'a>(value: &'a Value, path: &str) -> &'a Value {
+    path.split('.').fold(value, |value, part| &value[part])
 }
 
 #[cfg(test)]
@@ -57,6 +65,11 @@ mod tests {
         assert_eq!(
             fields(&manifest),
             ["spec.image", "spec.storage.size", "spec.discovery", "spec.listeners[].service"]
+        );
+        let sources = json!([{"name": "a"}, {"certificates": {"issuerRef": {"name": "company"}}}]);
+        assert_eq!(
+            fields(&json!({"spec": {"authentication": sources}})),
+            ["spec.authentication[].certificates.issuerRef"]
         );
         assert!(fields(&json!({"spec": {"version": "0.1.0"}})).is_empty());
     }
