@@ -16,7 +16,7 @@ struct Args {
 enum Command {
     /// The scenarios on a kind cluster that e2e/kind.sh made.
     Kind(e2e::kind::KindArgs),
-    /// The operator's figures, on loopback: start, edits, many users. Those of the broker: mqtt-bench compare.
+    /// The operator's figures, on loopback: start, edits, revocations, many users. Those of the broker: mqtt-bench compare.
     Bench(e2e::bench::BenchArgs),
     /// Real brokers under faults that a seed draws, with clients that lose nothing; a checker reads what they saw.
     Chaos(e2e::chaos::ChaosArgs),

@@ -2,6 +2,7 @@
 
 mod backup;
 mod edits;
+mod revocations;
 mod users;
 
 use std::path::PathBuf;
@@ -14,10 +15,10 @@ pub struct BenchArgs {
     /// The folder with the release binaries mqtt-operator and mqtt-broker.
     #[arg(long, default_value = "target/release")]
     pub binaries: PathBuf,
-    /// Only the parts whose names contain one of these words (comma-separated): start, edits, users, backup.
+    /// Only the parts whose names contain one of these words (comma-separated): start, edits, revocations, users, backup.
     #[arg(long, default_value = "")]
     pub only: String,
-    /// How many edits of a rule are timed.
+    /// How many edits of a rule are timed, and how many revocations of each kind.
     #[arg(long, default_value_t = 100)]
     pub edits: usize,
     /// Numbers of users in the memory runs.
@@ -45,6 +46,9 @@ impl BenchArgs {
 pub async fn run(args: BenchArgs) -> Result<bool> {
     if args.wants("start") || args.wants("edits") {
         edits::run(&args).await?;
+    }
+    if args.wants("revocations") {
+        revocations::run(&args).await?;
     }
     if args.wants("users") {
         for count in &args.users {

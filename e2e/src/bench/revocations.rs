@@ -1,0 +1,133 @@
+//! Laptop mode: the time from the edit that shuts a user out to DISCONNECT 0x98 on all three brokers.
+//!
+//! A deletion includes the second that the operator waits for a missing file to come back.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rumqttc::v5::mqttbytes::v5::DisconnectReasonCode;
+use serde_json::{Value, json};
+
+use super::{BenchArgs, quantile};
+use crate::device::{Device, Identity};
+use crate::local::LocalUp;
+use crate::tunnel::{Credentials, Tunnel};
+
+/// An edit that ends the connections of a user.
+#[derive(Clone, Copy)]
+enum Edit {
+    Delete,
+    Suspend,
+    ListSerial,
+}
+
+impl Edit {
+    const ALL: [Self; 3] = [Self::Delete, Self::Suspend, Self::ListSerial];
+
+    fn text(self) -> &'static str {
+        match self {
+            Self::Delete => "a user is deleted",
+            Self::Suspend => "a user is suspended",
+            Self::ListSerial => "a serial number is added to the spec",
+        }
+    }
+
+    /// The users that it is applied to. Each round has its own, so nothing needs to be undone.
+    fn users(self, rounds: usize) -> impl Iterator<Item = String> {
+        (0..rounds).map(move |round| format!("device-{}-{round}", self as u8))
+    }
+
+    /// Makes the edit, and says when.
+    fn apply(self, up: &LocalUp, name: &str) -> Result<Instant> {
+        match self {
+            Self::Delete => {
+                let edited = Instant::now();
+                std::fs::remove_file(up.manifests.join(format!("{name}.yaml")))?;
+                Ok(edited)
+            }
+            Self::Suspend => save(&up.manifests, &user(name, true)),
+            Self::ListSerial => {
+                let object = up.get("mqttuser", name)?;
+                let serial = object["status"]["certificate"]["serialNumber"].as_str();
+                let listed = json!([{"serialNumber": serial.context("no serial number")?}]);
+                save(&up.manifests, &cluster(&json!({"revocation": {"certificates": listed}})))
+            }
+        }
+    }
+}
+
+/// Times each kind of edit, and prints the times.
+pub(super) async fn run(args: &BenchArgs) -> Result<()> {
+    ensure!(args.edits > 0, "--edits must be at least 1");
+    let folder = tempfile::tempdir()?;
+    let (manifests, state) = (folder.path().join("manifests"), folder.path().join("state"));
+    std::fs::create_dir(&manifests)?;
+    save(&manifests, &cluster(&json!({})))?;
+    for name in Edit::ALL.iter().flat_map(|edit| edit.users(args.edits)) {
+        save(&manifests, &user(&name, false))?;
+    }
+    let up = LocalUp::start(&args.operator(), &manifests, &state)?;
+    up.until("ready", Duration::from_secs(120), async || up.wait_ready(2)).await?;
+    for edit in Edit::ALL {
+        let mut times = Vec::new();
+        for name in edit.users(args.edits) {
+            let time = round(&up, edit, &name).await;
+            times.push(time.with_context(|| format!("{name}: {}", up.printed()))?);
+        }
+        times.sort_by(f64::total_cmp);
+        let [p50, p99, max] = [0.5, 0.99, 1.0].map(|q| quantile(&times, q));
+        println!(
+            "revocations: {}, to 0x98 on all three, {} rounds: p50 {p50:.0} ms, p99 {p99:.0} ms, max {max:.0} ms",
+            edit.text(),
+            args.edits,
+        );
+    }
+    Ok(())
+}
+
+/// Connects the user to every broker and makes the edit. Milliseconds until the last one is closed.
+async fn round(up: &LocalUp, edit: Edit, name: &str) -> Result<f64> {
+    let secret = up.get("secret", &format!("{name}-mqtt"))?;
+    let entry = |key: &str| -> Result<Vec<u8>> {
+        Ok(STANDARD.decode(secret["data"][key].as_str().context("secret data")?)?)
+    };
+    let certificate = Some((entry("tls.crt")?, entry("tls.key")?));
+    let credentials = Credentials { ca: entry("ca.crt")?, certificate };
+    let mut devices = Vec::new();
+    for (n, address) in up.endpoints("fleet")?.into_iter().enumerate() {
+        let tunnel = Tunnel::open(address, "localhost", &credentials).await?;
+        let client_id = &format!("{name}-{n}");
+        let who = Identity { client_id, login: None, session_expiry_seconds: 0 };
+        devices.push((Device::connect(tunnel.port, who).await?, tunnel));
+    }
+    ensure!(devices.len() == 3, "{} endpoints", devices.len());
+    let edited = edit.apply(up, name)?;
+    for (device, _) in &mut devices {
+        let reason = device.until_closed(Duration::from_secs(20)).await?;
+        ensure!(reason == Some(DisconnectReasonCode::AdministrativeAction), "{reason:?}");
+    }
+    Ok(edited.elapsed().as_secs_f64() * 1e3)
+}
+
+fn cluster(tls: &Value) -> Value {
+    json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttCluster",
+        "metadata": {"name": "fleet"}, "spec": {"version": "0.1.0", "replicas": 3, "tls": tls}})
+}
+
+fn user(name: &str, suspended: bool) -> Value {
+    json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttUser", "metadata": {"name": name},
+        "spec": {"clusterRef": {"name": "fleet"}, "authentication": {"x509": {}}, "suspended": suspended}})
+}
+
+/// Puts a new file in place of the object's old one, as editors do, and says when.
+fn save(manifests: &Path, object: &Value) -> Result<Instant> {
+    let file = manifests.join(object["metadata"]["name"].as_str().context("no name")?);
+    // Without the line end, the operator takes the file for half written and waits.
+    std::fs::write(file.with_extension("tmp"), format!("{object}\n"))?;
+    let edited = Instant::now();
+    std::fs::rename(file.with_extension("tmp"), file.with_extension("yaml"))?;
+    Ok(edited)
+}
