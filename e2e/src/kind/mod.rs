@@ -83,6 +83,7 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     r.scenario(name, edits_take, policy::edits(c, args.edits)).await;
     r.scenario("monitoring installs itself", minutes(5), monitoring::run(c)).await;
     r.scenario("a deleted user is refused", minutes(3), policy::deleted_user(c)).await;
+    r.scenario("the plugin revokes a certificate", minutes(4), plugin::revoke(c)).await;
     let fault = faults::under_traffic(c, faults::kill_pod(c));
     r.scenario("a killed broker comes back", minutes(10), fault).await;
     let fault = faults::under_traffic(c, faults::lose_disk(c));

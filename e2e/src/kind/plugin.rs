@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use rumqttc::v5::mqttbytes::v5::{ConnectReturnCode, DisconnectReasonCode};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, NAME};
+use super::upgrade::listener;
+use crate::device::{Device, Identity, refusal};
 use crate::program::{self, eventually};
+use crate::tunnel::Tunnel;
 
 const TOPIC: &str = "fleet/pump-17/telemetry/plugin";
 
@@ -19,7 +23,7 @@ fn says(cluster: &Cluster, line: &str, parts: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Every command except `restore`.
+/// Every command except `restore` and `revoke`.
 pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     let says = |line: &str, parts: &[&str]| says(cluster, line, parts);
     let is_healthy = async || says("status fleet", &["fleet is Healthy", "Leader", "Serving"]);
@@ -77,4 +81,37 @@ fn forget(cluster: &Cluster) -> Result<()> {
     says("forget leaver --audit-term 0s", &["MqttUser leaver", "retained messages: 1"])?;
     cluster.kubectl(&["wait", "--for=delete", "--timeout=60s", "secret/leaver-mqtt"])?;
     says("forget leaver -t fleet/leaver/# --dry-run", &["nothing of"])
+}
+
+/// `revoke` closes a user's connection and shuts its certificate out. Its next certificate gets in.
+pub(super) async fn revoke(cluster: &Cluster) -> Result<()> {
+    let address = listener(cluster).await?;
+    let user = serde_json::json!({
+        "apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttUser",
+        "metadata": {"name": "robbed", "labels": {"kind": "pump"}},
+        "spec": {"clusterRef": {"name": NAME}, "authentication": {"x509": {}}},
+    });
+    cluster.apply(&user.to_string())?;
+    cluster.wait("mqttuser", "robbed", "Ready", Duration::from_secs(60)).await?;
+    let (stolen, _) = cluster.credentials("robbed")?;
+    let server_name = format!("{NAME}-tls.{}.svc", cluster.namespace);
+    let tunnel = Tunnel::open(address, &server_name, &stolen).await?;
+    let who = Identity { client_id: "thief", login: None, session_expiry_seconds: 0 };
+    let mut thief = Device::connect(tunnel.port, who.clone()).await?;
+    // The device must be reading when the broker says why it ends.
+    let closed = tokio::spawn(async move { thief.until_closed(Duration::from_secs(60)).await });
+
+    let done = ["revoked certificate", "Every broker enforces", "robbed-mqtt"];
+    says(cluster, "revoke robbed --reason keyCompromise", &done)?;
+    let reason = closed.await??;
+    ensure!(reason == Some(DisconnectReasonCode::AdministrativeAction), "closed with {reason:?}");
+    let error = Device::connect(tunnel.port, who).await.err().context("the thief got in again")?;
+    ensure!(refusal(&error) == Some(ConnectReturnCode::NotAuthorized), "{error:#}");
+    says(cluster, "-c fleet revoke --list", &["keyCompromise"])?;
+
+    let owner = eventually("a new certificate gets in", Duration::from_secs(60), async || {
+        cluster.device_at("robbed", "owner", address, 0).await
+    });
+    owner.await?.device.leave().await;
+    cluster.kubectl(&["delete", "mqttuser", "robbed", "--timeout=60s"]).map(drop)
 }

@@ -156,11 +156,8 @@ pub(super) async fn deleted_user(cluster: &Cluster) -> Result<()> {
     cluster.kubectl(&["delete", "mqttuser", "pump-17", "--wait=false"])?;
     let reason = pump.until_closed(Duration::from_secs(30)).await?;
     ensure!(
-        matches!(
-            reason,
-            Some(DisconnectReasonCode::AdministrativeAction | DisconnectReasonCode::NotAuthorized)
-        ),
-        "DISCONNECT with 0x87 or 0x98 was to come, not {reason:?}"
+        reason == Some(DisconnectReasonCode::AdministrativeAction),
+        "DISCONNECT with 0x98 was to come, not {reason:?}"
     );
     cluster.kubectl(&["wait", "mqttuser/pump-17", "--for=delete", "--timeout=60s"])?;
     let tunnel = Tunnel::open(address, &server_name, &old.0).await?;

@@ -6,8 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 
-use super::cluster::{Cluster, NAME, OPERATOR_NAMESPACE};
+use super::cluster::{Cluster, Connected, NAME, OPERATOR_NAMESPACE};
 use super::traffic::Traffic;
 use super::upgrade::listener;
 use crate::device::{Device, Identity};
@@ -24,6 +26,12 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     cluster.wait_all_ready(Duration::from_secs(120)).await?;
     let (old, _) = cluster.credentials(USER)?;
     let traffic = Traffic::start(cluster, address).await?;
+    let (end, ended) = watch::channel(false);
+    let mut held = JoinSet::new();
+    for broker in cluster.brokers() {
+        let connected = cluster.device(USER, &format!("held-{broker}"), &broker).await?;
+        held.spawn(hold(connected, broker, ended.clone()));
+    }
     let (reconnects, pods) = (traffic.reconnects(), pods_and_restarts(cluster)?);
     let object = cluster.get("mqttcluster", NAME)?;
     // A kept cluster has been rotated before.
@@ -67,11 +75,30 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     traffic.flowing(Duration::from_secs(30)).await?;
     let lost = traffic.reconnects() - reconnects;
     ensure!(lost == 0, "{lost} connections were lost");
+    end.send_replace(true);
+    held.join_all().await.into_iter().collect::<Result<()>>()?;
     ensure!(pods_and_restarts(cluster)? == pods, "a broker was restarted");
     traffic.stop().await?;
     // As in the manifests. A lower counter replaces nothing.
     set_rotation(cluster, &Value::Null)?;
     cluster.wait_all_ready(Duration::from_secs(60)).await
+}
+
+/// Publishes on one connection, for the last time after the rotation has `ended`.
+async fn hold(
+    mut connected: Connected,
+    broker: String,
+    ended: watch::Receiver<bool>,
+) -> Result<()> {
+    loop {
+        let is_last = *ended.borrow();
+        let answer = connected.device.publish("fleet/held/commands/wait", b"", false).await;
+        answer.with_context(|| format!("the connection to {broker} was lost"))?;
+        if is_last {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
 }
 
 fn set_rotation(cluster: &Cluster, rotation: &Value) -> Result<()> {

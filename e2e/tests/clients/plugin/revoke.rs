@@ -16,7 +16,7 @@ use crate::cluster::{binaries, quickstart, secret_entry, turn, wait_until_ready}
 const WITH_CRL: &str = "  tls:\n    revocation:\n      crl: {}\n";
 
 #[test]
-fn certificates_are_revoked_by_user_file_spec_and_deletion_and_stay_so() -> Result<()> {
+fn certificates_are_revoked_by_user_file_serial_spec_and_deletion_and_stay_so() -> Result<()> {
     let (first_turn, folder) = (turn(), tempfile::tempdir()?);
     let manifests = quickstart(folder.path())?;
     let file = manifests.join("cluster.yaml");
@@ -31,6 +31,7 @@ fn certificates_are_revoked_by_user_file_spec_and_deletion_and_stay_so() -> Resu
         bad_input_is_named(&ctl, &up)?;
         let stolen = by_user(&ctl, &up).await?;
         by_file(&ctl, &up).await?;
+        by_serial(&ctl, &up).await?;
         by_spec(&ctl, &up).await?;
         anyhow::Ok(stolen)
     })?;
@@ -159,9 +160,8 @@ async fn by_file(ctl: &Ctl, up: &LocalUp) -> Result<()> {
     is_replaced(up, &lost).await
 }
 
-async fn by_spec(ctl: &Ctl, up: &LocalUp) -> Result<()> {
-    let lost = held(up)?;
-    let device = connect(up, 1, &lost).await?;
+/// The serial number in the status of `control-room`, once it is no revoked one.
+async fn present_serial(ctl: &Ctl, up: &LocalUp) -> Result<String> {
     let revoked = ctl.json("revoke --list")?.to_string();
     let mut serial = String::new();
     up.until("the status has the new serial number", WITHIN, async || {
@@ -171,6 +171,23 @@ async fn by_spec(ctl: &Ctl, up: &LocalUp) -> Result<()> {
         Ok(())
     })
     .await?;
+    Ok(serial)
+}
+
+async fn by_serial(ctl: &Ctl, up: &LocalUp) -> Result<()> {
+    let (lost, serial) = (held(up)?, present_serial(ctl, up).await?);
+    let device = connect(up, 0, &lost).await?;
+    let line = format!("revoke --serial {} --reason privilegeWithdrawn", serial.to_uppercase());
+    ctl.says(&line, 0, &["revoked certificate", &serial])?;
+    is_sent_away(device).await?;
+    is_refused_everywhere(up, &lost).await?;
+    ctl.says("revoke --list", 0, &[&serial, "any", "privilegeWithdrawn"])?;
+    is_replaced(up, &lost).await
+}
+
+async fn by_spec(ctl: &Ctl, up: &LocalUp) -> Result<()> {
+    let (lost, serial) = (held(up)?, present_serial(ctl, up).await?);
+    let device = connect(up, 1, &lost).await?;
     let file = up.manifests.join("cluster.yaml");
     let line =
         format!("      certificates: [{{serialNumber: \"{serial}\", reason: Superseded}}]\n");
