@@ -25,9 +25,15 @@ fn no_handshake_waits_for_the_responder_and_revoked_closes_the_connection() {
     let ca = Arc::new(Ca::new(&format!("issue good; issue lost; revoke lost; {DELEGATE}")));
     let server = Server::new(Serves::Silence);
     let ocsp = ClientOcsp { url: Some(server.url()), ..ClientOcsp::default() };
-    let broker = with_source(&ca, &asking(ocsp));
-    let [good, lost] = ["good", "lost"].map(|name| device(&broker, &ca, name));
-    let [mut stays, mut goes] = [&good, &lost].map(|one| show(&broker, one).unwrap());
+    let checks = asking(ocsp);
+    // A handshake that waits outlasts its question on every new broker. A stalled machine does so once.
+    let (broker, [good, lost], [mut stays, mut goes]) =
+        eventually("both are in before a question has failed", || {
+            let broker = with_source(&ca, &checks);
+            let devices = ["good", "lost"].map(|name| device(&broker, &ca, name));
+            let clients = devices.each_ref().map(|one| show(&broker, one).unwrap());
+            (questions(&broker, "failed") == 0).then_some((broker, devices, clients))
+        });
     server.set(Serves::Ocsp(Arc::clone(&ca), "good"));
     until_failure(&broker, "signed neither");
     goes.ping();

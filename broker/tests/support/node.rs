@@ -240,6 +240,11 @@ impl Node {
         self.workers.iter().map(|worker| worker.counters.read()).collect()
     }
 
+    /// Waiting handshakes, as far as they count as load.
+    pub(crate) fn handshakes_waiting(&self) -> u64 {
+        self.workers.iter().map(|worker| worker.counters.handshakes_waiting()).sum()
+    }
+
     /// Of the plain listener.
     pub(crate) fn plain_reading(&self) -> ListenerReading {
         self.listeners[0].read()

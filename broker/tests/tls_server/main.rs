@@ -5,6 +5,7 @@
 mod support;
 
 mod bad_files;
+mod fairness;
 mod names;
 mod rig;
 mod storm;
