@@ -157,6 +157,7 @@ async fn a_new_cluster_gets_its_ca_from_cert_manager_but_not_by_acme() {
     let (path, order) = the_order(&world).await;
     world.until("it waits", says("CertificatePending", "fleet-issued-ca")).await;
     assert_eq!(order["spec"]["isCA"], true);
+    assert_eq!(order["spec"]["privateKey"]["rotationPolicy"], "Always", "a renewal has a new key");
     assert_eq!(world.secret("fleet-ca"), Value::Null, "no CA of its own is made meanwhile");
     let company = Company::new().0.secret_data();
     let entries = [("tls.crt", "root.crt"), ("tls.key", "root.key"), ("ca.crt", "root.crt")];

@@ -3,7 +3,7 @@
 use broker_config::{Config, SourceKind, WhenStale};
 
 use super::configuration::{Placement, render};
-use super::fixture::validated;
+use super::fixture::{cluster, validated};
 use super::{ProblemReason, SecretFiles};
 use crate::rollout::History;
 
@@ -31,6 +31,22 @@ fn the_fields_reach_the_brokers_and_a_spec_without_them_has_no_new_key() {
     assert_eq!(checks.crl_urls, ["http://ca/crl"]);
     assert_eq!((checks.crl_refresh_seconds, checks.when_stale), (Some(300), Some(WhenStale::Keep)));
     assert_eq!(checks.ocsp.unwrap().refresh_seconds, Some(3_600));
+}
+
+#[test]
+fn the_list_in_a_secret_is_copied_to_the_file_that_the_source_names() {
+    let valid = validated(PLAIN);
+    let text = render(&valid, &Placement::kubernetes(&valid)).unwrap().text;
+    let config = Config::parse(&text).unwrap();
+    let SourceKind::Certificates(source) = &config.authentication[0].kind else { panic!() };
+    let file = source.crl_file.as_ref().unwrap();
+    assert_eq!(file.parent(), source.ca_file.parent());
+
+    let list = &b"-----BEGIN X509 CRL-----"[..];
+    let entries = [("ca.crt", &b"-----BEGIN CERTIFICATE-----"[..]), ("ca.crl", list)];
+    let secret = |_: &str| Some(entries.map(|(key, value)| (key.into(), value.into())).into());
+    let copies = SecretFiles::of(&valid).copy(&cluster(PLAIN), [].into(), secret);
+    assert_eq!(copies[file.file_name().unwrap().to_str().unwrap()], list);
 }
 
 #[test]
