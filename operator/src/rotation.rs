@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_revocation::Revocation;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::cluster::{AuthorityReport, CaReport};
@@ -11,7 +12,7 @@ use operator_api::{MqttUser, measure};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::Observed;
 use operator_pki::{
-    Authority, Broker, Counters, Facts, Phase, PkiError, Progress, SecretData, Seen, Source,
+    Authority, Broker, Counters, Facts, News, Phase, PkiError, Progress, SecretData, Seen, Source,
     Standing, Wish, advance_rotation,
 };
 
@@ -70,6 +71,8 @@ pub(crate) struct Situation<'a> {
     pub(crate) brokers: &'a [Observed],
     /// The cluster's users. They matter only while the authority is rotating.
     pub(crate) users: &'a [Arc<MqttUser>],
+    /// The present and earlier certificates of a user.
+    pub(crate) issued: &'a dyn Fn(&MqttUser) -> Vec<Revocation>,
 }
 
 impl Situation<'_> {
@@ -87,7 +90,20 @@ impl Situation<'_> {
             trusted_root: self.cluster.rotation.trusted_root.as_deref(),
             counters: counters(self.cluster),
         };
-        advance_rotation(self.authority, &facts, now)
+        let progress = advance_rotation(self.authority, &facts, now)?;
+        // Only this step sets the dates of old CAs, so only it reads the Secrets of all users.
+        if !matches!(progress.step, Some((_, News::Served))) {
+            return Ok(progress);
+        }
+        let leaf_lifetime_max = facts.leaf_lifetime_max.max(self.longest_rest(now));
+        advance_rotation(self.authority, &Facts { leaf_lifetime_max, ..facts }, now)
+    }
+
+    /// How long the last certificate of any user lasts. Its user's lifetime may be shorter by now.
+    fn longest_rest(&self, now: Timestamp) -> Duration {
+        let all = self.users.iter().flat_map(|user| (self.issued)(user));
+        let last = all.filter_map(|certificate| certificate.expires_at).max().unwrap_or(0);
+        Duration::from_secs(u64::try_from(last.saturating_sub(now.as_second())).unwrap_or(0))
     }
 }
 

@@ -1,5 +1,7 @@
 //! The certificates in a user's Secret. Pure.
 
+use std::cmp::Reverse;
+
 use broker_revocation::{List, Reason, Revocation};
 use jiff::Timestamp;
 use operator_api::MqttUser;
@@ -10,7 +12,7 @@ use rustls_pki_types::pem::PemObject as _;
 
 /// The entry that lists the replaced certificates that are still valid, as JSON.
 const EARLIER: &str = "earlierCertificates";
-/// Most of them that are kept. The oldest leaves.
+/// Most of them that are kept. The one that ends first leaves.
 const EARLIER_MAX: usize = 32;
 /// The entry that says that `tls.crt` is revoked. It outlives the entry on the list.
 const REVOKED: &str = "revoked";
@@ -75,6 +77,7 @@ pub(crate) fn note_earlier(before: Option<&SecretData>, next: &mut SecretData, n
     let kept = present(next);
     let mut earlier = certificates_in(before, Reason::Unspecified);
     earlier.retain(|entry| Some(entry) != kept.as_ref() && !entry.has_lapsed(now.as_second()));
+    earlier.sort_by_key(|entry| Reverse(entry.expires_at));
     earlier.truncate(EARLIER_MAX);
     if !earlier.is_empty()
         && let Ok(json) = serde_json::to_vec(&earlier)

@@ -27,6 +27,7 @@ mod idle;
 mod imported;
 mod integrations;
 mod monitoring;
+mod old_authorities;
 mod peer_discovery;
 mod refusals;
 mod revocation;

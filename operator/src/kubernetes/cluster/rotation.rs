@@ -1,8 +1,10 @@
 //! The authority of a cluster in its Secret, and the steps of its rotation. IO.
 
+use broker_revocation::Reason;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::runtime::reflector::ObjectRef;
+use operator_api::MqttUser;
 use operator_api::cluster::AuthorityReport;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::Observed;
@@ -162,14 +164,17 @@ pub(super) async fn advance(
     let users =
         if authority.is_rotating() { rights::objects(scope, key).users } else { Vec::new() };
     let leaves = certificates.leaves.as_deref();
+    let issued = |user: &MqttUser| rights::certificates(scope, user, Reason::Unspecified);
     let progress =
-        match (Situation { cluster, authority, leaves, brokers, users: &users }).advance(now) {
-            Ok(progress) => progress,
-            Err(source) => {
-                certificates.problems.push(error(scope, key, cluster, source));
-                return Advanced::default();
-            }
-        };
+        Situation { cluster, authority, leaves, brokers, users: &users, issued: &issued }
+            .advance(now);
+    let progress = match progress {
+        Ok(progress) => progress,
+        Err(source) => {
+            certificates.problems.push(error(scope, key, cluster, source));
+            return Advanced::default();
+        }
+    };
     let answering = brokers.iter().filter(|broker| broker.status.is_ok());
     let mut behind: Vec<String> = answering.map(|broker| broker.name.clone()).collect();
     behind.retain(|name| progress.waiting_for.contains(name));

@@ -33,6 +33,7 @@ mod worker;
 pub(super) use credentials::own_secret;
 pub(super) use crl::published_crl;
 pub(super) use finalizer::FINALIZER;
+pub(super) use revocations::certificates;
 use worker::Worker;
 pub(super) use worker::objects;
 

@@ -69,8 +69,8 @@ impl Revocations {
     }
 }
 
-/// Only a Secret that the user controls is believed.
-fn certificates(scope: &Scope, user: &MqttUser, reason: Reason) -> Vec<Revocation> {
+/// The certificates of a user. Only a Secret that the user controls is believed.
+pub(crate) fn certificates(scope: &Scope, user: &MqttUser, reason: Reason) -> Vec<Revocation> {
     let uid = user.metadata.uid.as_deref().unwrap_or_default();
     let secret = scope.caches.own_secrets.get(&own_secret(user));
     let secret = secret.filter(|secret| ensure_controlled_by(&**secret, uid).is_ok());

@@ -46,7 +46,7 @@ impl ClusterTask {
         pending.filter(|(id, _)| id == self.cluster_id()).map(|(_, all)| all).unwrap_or_default()
     }
 
-    fn certificates_of_user(&self, name: &str, reason: Reason) -> Vec<Revocation> {
+    pub(super) fn certificates_of_user(&self, name: &str, reason: Reason) -> Vec<Revocation> {
         let data = self.platform.store.secret(&self.namespace, &MqttUser::secret_name_of(name));
         data.map(|data| certificates_in(&data, reason)).unwrap_or_default()
     }

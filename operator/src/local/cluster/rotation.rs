@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use broker_revocation::Reason;
 use jiff::Timestamp;
+use kube::ResourceExt as _;
+use operator_api::MqttUser;
 use operator_core::cluster::ValidatedCluster;
 use operator_pki::{Authority, Kept, PkiError, SecretData, Stored, Wish, keep_authority};
 
@@ -115,7 +118,10 @@ impl ClusterTask {
         }
         let (leaves, brokers, users) =
             (Some(&made.leaves[..]), &found.observed, &self.desired.users);
-        let progress = Situation { cluster, authority, leaves, brokers, users }.advance(now());
+        let issued =
+            &|user: &MqttUser| self.certificates_of_user(&user.name_any(), Reason::Unspecified);
+        let progress =
+            Situation { cluster, authority, leaves, brokers, users, issued }.advance(now());
         let home =
             Home::new(&self.platform.store, &self.platform.state, &self.scoped_name, cluster);
         let is_founded = self.record.as_ref().is_some_and(|record| record.founded);
