@@ -136,6 +136,24 @@ fn a_file_of_a_wrong_signer_leaves_the_list_before_in_force() {
 }
 
 #[test]
+fn a_wrong_signature_is_verified_once_for_each_issuer() {
+    let [ca, namesake] = [(); 2].map(|()| Ca::new("issue good; list a"));
+    let verdict = |ca: &Ca, lists: &[Arc<List>]| {
+        let settings = RevocationChecks::default();
+        let checker = Checker::new("tls".into(), &settings, Some(Path::new("ca.crl")), None);
+        checker.trust(&[certificate(ca, "ca")], lists);
+        check(&checker, ca, "good", unix_now())
+    };
+    let mut lists = List::all_of(&namesake.read("a.der")).unwrap();
+    assert_eq!(verdict(&ca, &lists), Some(UnknownRevocationStatus));
+    // A second verification would find these bytes, and take them.
+    Arc::get_mut(&mut lists[0]).unwrap().der = ca.read("a.der");
+    assert_eq!(verdict(&ca, &lists), Some(UnknownRevocationStatus));
+    Arc::get_mut(&mut lists[0]).unwrap().der = namesake.read("a.der");
+    assert_eq!(verdict(&namesake, &lists), None);
+}
+
+#[test]
 fn a_list_of_one_distribution_point_vouches_only_for_its_certificates() {
     let ca = Ca::new(
         "issue one crlDistributionPoints=URI:http://ca.example/1.crl; issue plain

@@ -1,7 +1,7 @@
 //! One revocation list, of X.509 version 1 or 2, from PEM or DER. Pure.
 
 use std::collections::HashSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -13,10 +13,13 @@ use x509_parser::oid_registry::OID_X509_EXT_DELTA_CRL_INDICATOR;
 use x509_parser::prelude::FromDer as _;
 use x509_parser::revocation_list::CertificateRevocationList;
 
+use crate::sync::lock;
 use crate::tls::facts::Facts;
 use crate::tls::signature::is_signed_by;
 
 const BROKEN: &str = "a list in it is cut short or damaged: publish the whole list";
+/// Most keys that a list remembers as not its signer's. Only CAs with its issuer's name are tried.
+const REFUTED_MAX: usize = 1_024;
 
 /// Which of its issuer's certificates a list is about. Source: RFC 5280 section 5.2.5.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -42,6 +45,8 @@ pub(in crate::tls) struct List {
     scope: Scope,
     /// The key that has signed it. A list may be megabytes long, so it is verified once.
     signer: OnceLock<Vec<u8>>,
+    /// The keys that were tried, and have not signed it.
+    refuted: Mutex<HashSet<Vec<u8>>>,
 }
 
 impl List {
@@ -87,6 +92,7 @@ impl List {
             number: parsed.crl_number().cloned(),
             scope,
             signer: OnceLock::new(),
+            refuted: Mutex::default(),
         }
     }
 
@@ -97,10 +103,23 @@ impl List {
 
     /// Whether the holder of this name and key has signed it.
     pub(super) fn is_signed_as(&self, name: &[u8], key: &[u8]) -> bool {
-        if self.issuer == name && self.signer().is_none() && is_signed_by(&self.der, key) {
-            self.signer.get_or_init(|| key.to_vec());
+        if self.issuer == name && self.signer().is_none() {
+            self.try_key(key);
         }
         self.issuer == name && self.signer() == Some(key)
+    }
+
+    /// Verifies the signature once for each key. Other threads wait for the verdict.
+    fn try_key(&self, key: &[u8]) {
+        let mut refuted = lock(&self.refuted);
+        if self.signer().is_some() || refuted.contains(key) {
+            return;
+        }
+        if is_signed_by(&self.der, key) {
+            self.signer.get_or_init(|| key.to_vec());
+        } else if refuted.len() < REFUTED_MAX {
+            refuted.insert(key.to_vec());
+        }
     }
 
     /// Whether it is a list of this authority.
