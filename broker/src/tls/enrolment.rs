@@ -4,26 +4,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_config::ClientCertificates;
-use rustls::client::danger::HandshakeSignatureValid;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::sign::CertifiedKey;
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
-    SignatureScheme,
-};
 
 use super::authorities::Authorities;
 use super::checks::{Checker, unix_now};
-use super::clients::Trusted;
+use super::clients::{Trusted, key_verifier};
 use super::config::{certified_key, provider};
 use super::crl::read_lists;
 use super::error::TlsError;
 use super::facts::{Facts, date};
 use super::files::{FilesMark, read};
 use super::pem::{certificates, private_key};
-use super::signature::{is_signed_by, verify_handshake};
+use super::signature::is_signed_by;
 use super::store::TlsStore;
 
 /// The configuration of the endpoint, with the certificate that the listeners show now.
@@ -35,61 +30,11 @@ pub(crate) fn server_config(store: &TlsStore, is_tls13_only: bool) -> Option<Arc
         false => rustls::DEFAULT_VERSIONS,
     };
     let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(versions);
-    let builder = builder.ok()?.with_client_cert_verifier(Arc::new(HoldsItsKey));
+    let builder = builder.ok()?.with_client_cert_verifier(key_verifier());
     let mut config = builder.with_cert_resolver(resolver);
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Some(Arc::new(config))
-}
-
-/// Verifies only that a client has the key of its certificate. The request's handler judges the
-/// chain: it can explain a refusal, and a device with an expired certificate can still use a token.
-#[derive(Debug)]
-struct HoldsItsKey;
-
-fn key_of(certificate: &CertificateDer<'_>) -> Result<Vec<u8>, Error> {
-    Ok(Facts::of(certificate).ok_or(CertificateError::BadEncoding)?.key)
-}
-
-impl ClientCertVerifier for HoldsItsKey {
-    fn client_auth_mandatory(&self) -> bool {
-        false
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        Ok(ClientCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_handshake(message, &key_of(certificate)?, signed, false)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_handshake(message, &key_of(certificate)?, signed, true)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
 }
 
 /// CAs whose client certificates are trusted.

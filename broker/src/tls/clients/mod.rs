@@ -165,8 +165,21 @@ impl Trusted {
             outside: outside.to_vec(),
             is_required,
             has_hints,
+            judges_chain: true,
         })
     }
+}
+
+/// Verifies only that a client has the key of its certificate. Enrolment judges the chain with the
+/// request: it can explain a refusal, and a device with an expired certificate can still use a token.
+pub(super) fn key_verifier() -> Arc<dyn ClientCertVerifier> {
+    Arc::new(Verifier {
+        trusted: Trusted::default(),
+        outside: Vec::new(),
+        is_required: false,
+        has_hints: false,
+        judges_chain: false,
+    })
 }
 
 fn webpki<'a>(
@@ -219,6 +232,8 @@ struct Verifier {
     outside: Vec<Arc<OutsideCa>>,
     is_required: bool,
     has_hints: bool,
+    /// `false`: any certificate passes whose key the client has.
+    judges_chain: bool,
 }
 
 impl fmt::Debug for Verifier {
@@ -235,6 +250,9 @@ impl Verifier {
         sent: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
+        if !self.judges_chain {
+            return Ok(());
+        }
         let Err(mut reason) = self.trusted.verify(certificate, sent, now) else { return Ok(()) };
         for authority in &self.outside {
             match authority.trusted.load().verify(certificate, sent, now) {
@@ -259,7 +277,7 @@ impl Verifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         let takes_version_1 = self.trusted.listed.is_some() || !self.outside.is_empty();
         let verdict = verdict.or_else(|error| match Facts::of(certificate) {
-            Some(facts) if facts.is_version_1 && takes_version_1 => {
+            Some(facts) if !self.judges_chain || (facts.is_version_1 && takes_version_1) => {
                 verify_handshake(message, &facts.key, signed, is_tls13)
             }
             _ => Err(error),
