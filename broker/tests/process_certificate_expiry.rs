@@ -56,6 +56,8 @@ fn each_file_has_a_metric_and_one_warning_and_both_follow_what_is_in_use() {
     std::fs::copy(broker.path("other.crt"), broker.path("server.crt")).unwrap();
     broker.log("new TLS files are refused");
     assert_eq!(end_of(&broker, "server.crt"), Some(server), "the old one serves");
+    let next = write(&broker, "ca", 200);
+    eventually("other files go on", || end_of(&broker, "ca.crt").filter(|end| *end == next));
 
     let renewed = write(&broker, "server", 300);
     eventually("the metric follows", || {

@@ -51,7 +51,7 @@ impl Desk {
 
     /// Reads the files that have changed.
     pub(super) fn reload(&mut self) {
-        self.files.reload(&self.config, unix_now());
+        self.files.reload(&self.config, &self.tls);
         self.publish();
     }
 

@@ -11,8 +11,8 @@ use super::authority::Authority;
 use super::tokens::Tokens;
 use crate::telemetry::Chain;
 use crate::text_file::read_text;
-use crate::tls::TlsError;
-use crate::tls::enrolment::{Anchors, Mark, read_pair};
+use crate::tls::enrolment::{Anchors, Mark, note_dates, read_pair};
+use crate::tls::{TlsError, TlsStore, unix_now};
 
 /// A file of `[enrolment]` can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -38,8 +38,8 @@ pub enum EnrolmentFileError {
     },
 }
 
-/// Reads some files at a Unix second.
-type Read<T> = fn(&Enrolment, i64) -> Result<T, EnrolmentFileError>;
+/// Reads some files.
+type Read<T> = fn(&Enrolment, &TlsStore) -> Result<T, EnrolmentFileError>;
 
 /// What some files hold.
 pub(super) struct Watched<T> {
@@ -62,18 +62,19 @@ impl<T> Watched<T> {
 
 /// The part of [`Watched`] that is the same for every content.
 trait Reload {
-    fn read(&mut self, config: &Enrolment, now: i64) -> Result<(), EnrolmentFileError>;
+    fn read(&mut self, config: &Enrolment, tls: &TlsStore) -> Result<(), EnrolmentFileError>;
     /// Whether the files have changed and then stood still: a pair is written one after the other.
     fn is_due(&mut self) -> bool;
     fn error(&self) -> Option<&ReloadError>;
 }
 
 impl<T> Reload for Watched<T> {
-    fn read(&mut self, config: &Enrolment, now: i64) -> Result<(), EnrolmentFileError> {
+    fn read(&mut self, config: &Enrolment, tls: &TlsStore) -> Result<(), EnrolmentFileError> {
         self.marks.0 = self.marks.1.clone();
-        let read = (self.read)(config, now).map(|value| self.value = Some(value));
+        let read = (self.read)(config, tls).map(|value| self.value = Some(value));
         let error = read.as_ref().err();
-        self.error = error.map(|error| ReloadError { message: Chain(error).to_string(), at: now });
+        let at = unix_now();
+        self.error = error.map(|error| ReloadError { message: Chain(error).to_string(), at });
         read
     }
 
@@ -100,21 +101,21 @@ impl Files {
     pub(super) fn load(
         config: &Enrolment,
         is_alone: bool,
-        now: i64,
+        tls: &TlsStore,
     ) -> Result<Self, EnrolmentFileError> {
         let factory = config.factory_ca_file.iter().chain(&config.factory_crl_file);
         let mut files = Self {
             authority: Watched::new([&config.ca_certificate, &config.ca_key], authority),
-            previous: Watched::new(&config.previous_ca_file, |config, _| {
-                anchors(config.previous_ca_file.as_deref(), None)
+            previous: Watched::new(&config.previous_ca_file, |config, tls| {
+                anchors(config.previous_ca_file.as_deref(), None, tls)
             }),
-            factory: Watched::new(factory, |config, _| {
-                anchors(config.factory_ca_file.as_deref(), config.factory_crl_file.as_deref())
+            factory: Watched::new(factory, |config, tls| {
+                anchors(config.factory_ca_file.as_deref(), config.factory_crl_file.as_deref(), tls)
             }),
             tokens: Watched::new(&config.token_file, |config, _| tokens(config)),
         };
         for watched in files.all() {
-            match watched.read(config, now) {
+            match watched.read(config, tls) {
                 Ok(()) => {}
                 Err(error) if is_alone => return Err(error),
                 Err(error) => tell(&error),
@@ -124,10 +125,10 @@ impl Files {
     }
 
     /// Reads what has changed.
-    pub(super) fn reload(&mut self, config: &Enrolment, now: i64) {
+    pub(super) fn reload(&mut self, config: &Enrolment, tls: &TlsStore) {
         for watched in self.all() {
             if watched.is_due() {
-                match watched.read(config, now) {
+                match watched.read(config, tls) {
                     Ok(()) => tracing::info!("changed files of enrolment are in use"),
                     Err(error) => tell(&error),
                 }
@@ -151,14 +152,19 @@ fn tell(error: &EnrolmentFileError) {
     tracing::error!(error, "a file of enrolment is refused, the old one stays in use");
 }
 
-fn authority(config: &Enrolment, now: i64) -> Result<Authority, EnrolmentFileError> {
+fn authority(config: &Enrolment, tls: &TlsStore) -> Result<Authority, EnrolmentFileError> {
     let path = &config.ca_certificate;
-    Authority::new(read_pair(path, &config.ca_key)?, now)
+    Authority::new(read_pair(path, &config.ca_key)?, unix_now())
+        .inspect(|authority| note_dates(tls, path, &authority.chain))
         .map_err(|reason| EnrolmentFileError::Authority { path: path.clone(), reason })
 }
 
-fn anchors(ca: Option<&Path>, crl: Option<&Path>) -> Result<Option<Anchors>, EnrolmentFileError> {
-    Ok(ca.map(|ca| Anchors::read(ca, crl)).transpose()?)
+fn anchors(
+    ca: Option<&Path>,
+    crl: Option<&Path>,
+    tls: &TlsStore,
+) -> Result<Option<Anchors>, EnrolmentFileError> {
+    Ok(ca.map(|ca| Anchors::read(ca, crl, tls)).transpose()?)
 }
 
 fn tokens(config: &Enrolment) -> Result<Tokens, EnrolmentFileError> {

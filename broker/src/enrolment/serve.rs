@@ -26,7 +26,7 @@ use crate::run::StartError;
 use crate::sync::lock;
 use crate::threads::Gate;
 use crate::tls::enrolment::server_config;
-use crate::tls::{TlsStore, WATCH_INTERVAL, unix_now};
+use crate::tls::{TlsStore, WATCH_INTERVAL};
 
 /// Longest life of a connection, which carries one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,9 +50,9 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     /// Reads the files and binds the port; `None`: enrolment is off.
-    pub(crate) fn open(broker: &Config) -> Result<Option<Self>, StartError> {
+    pub(crate) fn open(broker: &Config, tls: &TlsStore) -> Result<Option<Self>, StartError> {
         let Some(config) = broker.enrolment.clone() else { return Ok(None) };
-        let files = Files::load(&config, broker.cluster.is_none(), unix_now())
+        let files = Files::load(&config, broker.cluster.is_none(), tls)
             .map_err(|source| StartError::Enrolment { source })?;
         let address = config.listen;
         let socket = bind_tcp(address)

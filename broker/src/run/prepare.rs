@@ -93,7 +93,7 @@ pub(super) async fn prepare(
         };
         listeners.push(patiently(bind).await?);
     }
-    let enrolment = patiently(|| Endpoint::open(&config)).await?;
+    let enrolment = patiently(|| Endpoint::open(&config, &tls)).await?;
     let mut pid_file = None;
     if let Some(user) = rights.user() {
         pid_file = config.pid_file.clone().and_then(|path| PidFile::open(path, rights));

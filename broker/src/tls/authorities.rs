@@ -8,6 +8,7 @@ use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use super::error::TlsError;
+use super::expiry::Expiry;
 use super::files::read;
 use super::pem::authorities;
 
@@ -17,6 +18,8 @@ pub(super) struct Authorities {
     /// What the files hold, to be compared with a later reading.
     pub(super) text: Zeroizing<Vec<u8>>,
     pub(super) certificates: Vec<CertificateDer<'static>>,
+    /// Those of each file or folder that was added.
+    by_path: Vec<(PathBuf, Vec<CertificateDer<'static>>)>,
     known: HashSet<CertificateDer<'static>>,
 }
 
@@ -27,6 +30,7 @@ impl Authorities {
     /// The file is no PEM file with certificates, or the folder has none. A file of a folder that can't be
     /// used is left out, with a warning.
     pub(super) fn add(&mut self, path: &Path) -> Result<(), TlsError> {
+        self.by_path.push((path.to_owned(), Vec::new()));
         if !path.is_dir() {
             let text = read(path)?;
             self.take(authorities(path, &text)?);
@@ -58,9 +62,19 @@ impl Authorities {
         }
     }
 
+    /// They are in use from now on, so their dates count.
+    pub(super) fn note_in(&self, expiry: &Expiry) {
+        for (path, certificates) in &self.by_path {
+            expiry.note(path, certificates);
+        }
+    }
+
     /// A folder of OpenSSL names most certificates twice.
     fn take(&mut self, found: impl IntoIterator<Item = CertificateDer<'static>>) {
         for certificate in found {
+            if let Some((_, of_path)) = self.by_path.last_mut() {
+                of_path.push(certificate.clone());
+            }
             if self.known.insert(certificate.clone()) {
                 self.certificates.push(certificate);
             }

@@ -43,7 +43,11 @@ pub(crate) struct Anchors(Trusted);
 impl Anchors {
     /// The CAs of a file, with their revocation lists. A list with the wrong signature is an error,
     /// because it would lock all devices of its CA out.
-    pub(crate) fn read(ca_file: &Path, crl_file: Option<&Path>) -> Result<Self, TlsError> {
+    pub(crate) fn read(
+        ca_file: &Path,
+        crl_file: Option<&Path>,
+        store: &TlsStore,
+    ) -> Result<Self, TlsError> {
         let mut authorities = Authorities::default();
         authorities.add(ca_file)?;
         let checker = Checker::new("enrolment".to_owned(), &Default::default(), crl_file, None);
@@ -52,9 +56,10 @@ impl Anchors {
         if let Some((reason, path)) = failure.zip(crl_file) {
             return Err(TlsError::Pem { path: path.to_owned(), what: "revocation list", reason });
         }
-        let trusted = Trusted::listed(&authorities.certificates);
-        let trusted = trusted.map(|trusted| trusted.checked_by(&checker));
-        trusted.map(Self).map_err(|reason| TlsError::Anchor { path: ca_file.to_owned(), reason })
+        let trusted = Trusted::listed(&authorities.certificates)
+            .map_err(|reason| TlsError::Anchor { path: ca_file.to_owned(), reason })?;
+        authorities.note_in(&store.surroundings.expiry);
+        Ok(Self(trusted.checked_by(&checker)))
     }
 
     /// One CA. The error is rustls' own text.
@@ -76,6 +81,11 @@ pub(crate) fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, 
         key: key.to_owned(),
         reason,
     })
+}
+
+/// These certificates of a file are in use from now on, so the store warns of their end.
+pub(crate) fn note_dates(store: &TlsStore, path: &Path, certificates: &[CertificateDer<'_>]) {
+    store.surroundings.expiry.note(path, certificates);
 }
 
 /// Why a certificate is not valid at this Unix second, in words that follow its name.

@@ -24,8 +24,6 @@ pub struct TlsFiles {
     pub(super) own: Vec<(u8, TlsPaths)>,
     /// Those of sources of identity.
     pub(super) outside: Vec<OutsideFiles>,
-    /// The CAs of enrolment, which reads them itself. Only their dates are watched here.
-    pub(super) enrolment: Vec<PathBuf>,
     /// The names of all listeners, by their numbers.
     pub(super) listener_names: Vec<String>,
     /// `None`: the broker stands alone, without peers and admin API.
@@ -52,7 +50,6 @@ impl TlsFiles {
             server: server.cloned(),
             own: Vec::new(),
             outside: Vec::new(),
-            enrolment: Vec::new(),
             listener_names: Vec::new(),
             cluster,
         })
@@ -68,16 +65,7 @@ impl TlsFiles {
     #[must_use]
     pub fn with_sources(self, config: &Config) -> Self {
         let listener_names = config.listeners.iter().map(|one| one.name.to_string()).collect();
-        let enrolment = config.enrolment.iter().flat_map(|files| {
-            let others = files.previous_ca_file.iter().chain(&files.factory_ca_file);
-            others.chain([&files.ca_certificate]).cloned()
-        });
-        Self {
-            outside: OutsideFiles::of(config),
-            enrolment: enrolment.collect(),
-            listener_names,
-            ..self
-        }
+        Self { outside: OutsideFiles::of(config), listener_names, ..self }
     }
 
     /// Whose listeners have them.

@@ -16,9 +16,11 @@ use super::checks::Checker;
 use super::clients::Trusted;
 use super::crl;
 use super::error::TlsError;
+use super::expiry::Expiry;
 use super::files::FilesMark;
 use super::identity::{not_after, username};
 use super::store::report;
+use super::surroundings::Surroundings;
 use crate::sync::lock;
 
 /// The files of one source, and the numbers of the listeners that ask it.
@@ -45,21 +47,18 @@ impl OutsideFiles {
         sources.collect()
     }
 
-    pub(super) const fn ca_file(&self) -> &PathBuf {
-        &self.source.ca_file
-    }
-
     fn paths(&self) -> impl Iterator<Item = &PathBuf> {
         std::iter::once(&self.source.ca_file).chain(&self.source.crl_file)
     }
 
-    fn read(&self, checker: &Arc<Checker>) -> Result<Trusted, TlsError> {
+    fn read(&self, checker: &Arc<Checker>, expiry: &Expiry) -> Result<Trusted, TlsError> {
         let mut authorities = Authorities::default();
         authorities.add(&self.source.ca_file)?;
         let lists = crl::read_lists(self.source.crl_file.as_deref())?;
         let trusted = Trusted::listed(&authorities.certificates)
             .map_err(|reason| TlsError::Anchor { path: self.source.ca_file.clone(), reason })?;
         checker.trust(&authorities.certificates, &lists);
+        authorities.note_in(expiry);
         Ok(trusted.checked_by(checker))
     }
 }
@@ -69,24 +68,29 @@ pub(super) struct OutsideCa {
     files: OutsideFiles,
     pub(super) trusted: ArcSwap<Trusted>,
     pub(super) checker: Arc<Checker>,
+    surroundings: Surroundings,
     state: Mutex<(FilesMark, Option<ReloadError>)>,
 }
 
 impl OutsideCa {
     /// A member of a cluster starts without the files, because their Secret may come later.
-    pub(super) fn load(files: OutsideFiles, is_alone: bool) -> Result<Arc<Self>, TlsError> {
+    pub(super) fn load(
+        files: OutsideFiles,
+        surroundings: &Surroundings,
+    ) -> Result<Arc<Self>, TlsError> {
         let mark = FilesMark::of(files.paths());
         let (scope, source) = (format!("source {}", files.name), &files.source);
         let checker = Checker::new(scope, &source.revocation, source.crl_file.as_deref(), None);
-        let (trusted, error) = match files.read(&checker) {
+        let (trusted, error) = match files.read(&checker, &surroundings.expiry) {
             Ok(trusted) => (trusted, None),
-            Err(error) if is_alone => return Err(error),
+            Err(error) if surroundings.is_alone => return Err(error),
             Err(error) => (Trusted::default(), Some(report("source", &error))),
         };
         Ok(Arc::new(Self {
             files,
             trusted: ArcSwap::from_pointee(trusted),
             checker,
+            surroundings: surroundings.clone(),
             state: Mutex::new((mark, error)),
         }))
     }
@@ -106,7 +110,7 @@ impl OutsideCa {
     pub(super) fn reload(&self, force: bool) {
         let (mark, is_new) = self.look();
         if force || is_new {
-            let read = self.files.read(&self.checker).map(|trusted| {
+            let read = self.files.read(&self.checker, &self.surroundings.expiry).map(|trusted| {
                 self.trusted.store(Arc::new(trusted));
                 tracing::info!(source = self.files.name, "a source's trust anchors are in use");
             });

@@ -14,6 +14,7 @@ use super::clients::Trusted;
 use super::config::{ServerParts, server_config};
 use super::crl;
 use super::error::TlsError;
+use super::expiry::Expiry;
 use super::files::read;
 use super::identity::not_after;
 use super::key::unusable_key;
@@ -79,6 +80,16 @@ pub(super) struct PeerSide {
     pub(super) served: ServedCertificate,
     pub(super) trust_digest: String,
     pub(super) standing: Standing,
+    chain: Vec<CertificateDer<'static>>,
+    authorities: Vec<CertificateDer<'static>>,
+}
+
+impl PeerSide {
+    /// It is in use from now on, so its dates count.
+    pub(super) fn note_in(&self, paths: &PeerTlsPaths, expiry: &Expiry) {
+        expiry.note(&paths.certificate, &self.chain);
+        expiry.note(&paths.ca, &self.authorities);
+    }
 }
 
 pub(super) fn served(
@@ -152,12 +163,13 @@ pub(super) fn read_server(
             })
         }
     };
-    let admin = match admin {
+    let callers = admin.map(|(path, pem)| authorities(path, &pem).map(|found| (path, found)));
+    let callers = callers.transpose()?;
+    let admin = match &callers {
         None => None,
-        Some((path, pem)) => {
-            let trusted = Trusted::strict(&authorities(path, &pem)?);
-            let trusted =
-                trusted.map_err(|reason| TlsError::Anchor { path: path.clone(), reason })?;
+        Some((path, certificates)) => {
+            let trusted = Trusted::strict(certificates)
+                .map_err(|reason| TlsError::Anchor { path: path.to_path_buf(), reason })?;
             let verifier = trusted.verifier(ClientCertificates::Optional, &[]);
             Some(build(Some(verifier), Audience::Admin, &[b"http/1.1"])?)
         }
@@ -166,6 +178,10 @@ pub(super) fn read_server(
     // Last, so that a reading that fails changes nothing.
     if let Some(clients) = &clients {
         shown.checker.trust(&clients.certificates, &lists);
+        clients.note_in(&shown.surroundings.expiry);
+    }
+    if let Some((path, certificates)) = &callers {
+        shown.surroundings.expiry.note(path, certificates);
     }
     Ok(ServerSide { listeners, admin, trust })
 }
@@ -214,8 +230,9 @@ pub(super) fn read_peer(paths: &PeerTlsPaths) -> Result<PeerSide, TlsError> {
     let key = private_key(&paths.key, &key_pem)?;
     let trusted = anchors(&paths.ca, &trust_pem)?;
     let served = served(&paths.certificate, &chain[0])?;
-    let standing = Standing::of_peer(&chain, &authorities(&paths.ca, &trust_pem)?, &paths.ca);
-    let tls = PeerTls::new(chain, key, trusted).map_err(|error| match error {
+    let authorities = authorities(&paths.ca, &trust_pem)?;
+    let standing = Standing::of_peer(&chain, &authorities, &paths.ca);
+    let tls = PeerTls::new(chain.clone(), key, trusted).map_err(|error| match error {
         PeerTlsError::Pair { reason } => TlsError::Pair {
             certificate: paths.certificate.clone(),
             key: paths.key.clone(),
@@ -225,5 +242,6 @@ pub(super) fn read_peer(paths: &PeerTlsPaths) -> Result<PeerSide, TlsError> {
         },
         PeerTlsError::Anchors { reason } => TlsError::Anchor { path: paths.ca.clone(), reason },
     })?;
-    Ok(PeerSide { tls, served, trust_digest: Digest::of(&trust_pem).to_string(), standing })
+    let trust_digest = Digest::of(&trust_pem).to_string();
+    Ok(PeerSide { tls, served, trust_digest, standing, chain, authorities })
 }

@@ -31,6 +31,8 @@ use crate::telemetry::Chain;
 /// A chain and its key, as they were read.
 pub(super) struct Pair {
     pub(super) certified: Arc<CertifiedKey>,
+    /// The chain without what other files add to it.
+    in_file: Vec<CertificateDer<'static>>,
     served: ServedCertificate,
     standing: Standing,
     share: KeyShare,
@@ -90,6 +92,7 @@ impl Shown {
             checker: Checker::of_files(scope, files),
         };
         this.staple(&reading.issuers);
+        this.note_dates(files);
         Ok((this, first_error))
     }
 
@@ -109,10 +112,21 @@ impl Shown {
             outcome = outcome.and(new.map(|new| *slot = Some(new)));
         }
         self.staple(&reading.issuers);
+        self.note_dates(files);
         self.refused = reading.refused;
         self.tickets.follow(&self.main.share);
         self.chains.store(Arc::new(chains(&self.main, &self.named)));
         outcome
+    }
+
+    fn note_dates(&self, files: &TlsPaths) {
+        let expiry = &self.surroundings.expiry;
+        expiry.note(&files.server_certificate, &self.main.in_file);
+        for (entry, pair) in files.named_certificates.iter().zip(&self.named) {
+            if let Some(pair) = pair {
+                expiry.note(&entry.certificate, &pair.in_file);
+            }
+        }
     }
 
     /// Has OCSP responses fetched for the certificates in use, where that is configured.
@@ -173,6 +187,7 @@ impl Reading {
     ) -> Result<Pair, TlsError> {
         let mut chain = certificates(certificate, &read(certificate)?)?;
         let key_der = private_key(key, &read(key)?)?;
+        let in_file = chain.clone();
         complete(&mut chain, &self.issuers, self.now);
         let in_use = old.map_or(&[][..], |old| &old.certified.cert[..]);
         let (standing, share) = (Standing::of_server(&chain, in_use), KeyShare::of(&key_der));
@@ -182,7 +197,14 @@ impl Reading {
             reason,
         })?;
         let served = served(certificate, &certified.cert[0])?;
-        Ok(Pair { certified: Arc::new(certified), served, standing, share, names: Vec::new() })
+        Ok(Pair {
+            certified: Arc::new(certified),
+            in_file,
+            served,
+            standing,
+            share,
+            names: Vec::new(),
+        })
     }
 
     fn named(&self, entry: &NamedCertificate, old: Option<&Pair>) -> Result<Pair, TlsError> {

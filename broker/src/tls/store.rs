@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use broker_admin_api::{CertificateStatus, ReloadError, RevocationCheck};
-use broker_config::ClientCertificates;
+use broker_config::{ClientCertificates, PeerTlsPaths};
 use broker_core::cluster_state::SharedSecret;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
@@ -13,13 +13,12 @@ use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 
 use super::checks::Checker;
 use super::error::TlsError;
-use super::expiry::Expiry;
 use super::files::{FilesMark, TlsFiles};
 use super::ocsp::OcspCounts;
 use super::outside::{Issuers, OutsideCa};
 use super::own::OwnTls;
 use super::peer::PeerTls;
-use super::read::{ListenerTls, read_peer, read_server};
+use super::read::{ListenerTls, PeerSide, read_peer, read_server};
 use super::revoked::Revoked;
 use super::shown::Shown;
 use super::standing::Standing;
@@ -29,7 +28,6 @@ use crate::telemetry::Chain;
 
 /// What is in use. Shared by everything that opens or accepts TLS connections.
 pub struct TlsStore {
-    expiry: Expiry,
     files: TlsFiles,
     listeners: ArcSwap<ListenerTls>,
     /// Of listeners with files of their own.
@@ -38,7 +36,7 @@ pub struct TlsStore {
     outside: Vec<Arc<OutsideCa>>,
     admin: ArcSwapOption<ServerConfig>,
     peer: Option<Arc<ArcSwap<PeerTls>>>,
-    surroundings: Surroundings,
+    pub(super) surroundings: Surroundings,
     state: Mutex<State>,
 }
 
@@ -102,10 +100,15 @@ impl TlsStore {
         // Marks are taken before reading: a change in between is seen as one, never missed.
         let (server_mark, peer_mark) = (files.server_mark(), files.peer_mark());
         let is_alone = files.cluster.is_none();
-        let outside = files.outside.iter().map(|files| OutsideCa::load(files.clone(), is_alone));
+        let surroundings = Surroundings {
+            clock,
+            is_alone,
+            secret: Arc::default(),
+            revoked: Arc::default(),
+            expiry: Arc::default(),
+        };
+        let outside = files.outside.iter().map(|one| OutsideCa::load(one.clone(), &surroundings));
         let outside = outside.collect::<Result<Vec<_>, _>>()?;
-        let surroundings =
-            Surroundings { clock, is_alone, secret: Arc::default(), revoked: Arc::default() };
         let shown =
             files.server.as_ref().map(|server| Shown::load(server, "tls".into(), &surroundings));
         let (shown, server_error) = shown.transpose()?.unzip();
@@ -113,10 +116,8 @@ impl TlsStore {
             None => None,
             Some((server, shown)) => Some(read_server(server, files.serves(), &outside, shown)?),
         };
-        let peer = match &files.cluster {
-            None => None,
-            Some(cluster) => Some(read_peer(&cluster.peer)?),
-        };
+        let peer = files.cluster.as_ref().map(|cluster| load_peer(&cluster.peer, &surroundings));
+        let peer = peer.transpose()?;
         let peer_standing = peer.as_ref().map(|peer| peer.standing.clone());
         let (peer, peer_status) = peer.map(|p| (p.tls, (p.served, p.trust_digest))).unzip();
         let (peer_served, peer_trust_digest) = peer_status.unzip();
@@ -139,7 +140,6 @@ impl TlsStore {
         });
         let own = own.collect::<Result<_, _>>()?;
         Ok(Self {
-            expiry: Expiry::of(&files),
             files,
             own,
             outside,
@@ -284,15 +284,14 @@ impl TlsStore {
     }
 
     /// For each certificate file in use, the earliest end in it as Unix time.
-    pub(crate) fn file_ends(&self) -> Vec<(String, u64)> {
-        self.expiry.ends()
+    #[must_use]
+    pub fn file_ends(&self) -> Vec<(String, u64)> {
+        self.surroundings.expiry.ends()
     }
 
     /// Warns of certificates that have passed a threshold.
     pub(super) fn look_at_dates(&self) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let are_in_use = || self.pending().is_none() && self.status().last_reload_error.is_none();
-        self.expiry.look(i64::try_from(now).unwrap_or(i64::MAX), are_in_use);
+        self.surroundings.expiry.look(self.surroundings.now());
     }
 
     /// Whether there is any file that could change.
@@ -354,6 +353,7 @@ impl TlsStore {
                     not_after = peer.served.not_after,
                     "peer certificate and trust anchors are in use"
                 );
+                peer.note_in(&cluster.peer, &self.surroundings.expiry);
                 in_use.store(Arc::new(peer.tls));
                 state.status.peer = Some(peer.served);
                 state.status.peer_trust_digest = Some(peer.trust_digest);
@@ -367,6 +367,11 @@ impl TlsStore {
     fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
     }
+}
+
+/// A start has nothing to keep, so it takes what it can read.
+fn load_peer(paths: &PeerTlsPaths, surroundings: &Surroundings) -> Result<PeerSide, TlsError> {
+    read_peer(paths).inspect(|peer| peer.note_in(paths, &surroundings.expiry))
 }
 
 pub(super) fn report(side: &'static str, error: &TlsError) -> ReloadError {

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use broker_core::cluster_state::{ClusterSecret, SharedSecret};
 use rustls::time_provider::TimeProvider;
 
+use super::expiry::Expiry;
 use super::revoked::Revoked;
 
 /// The same for all listeners of a broker.
@@ -18,6 +19,8 @@ pub(super) struct Surroundings {
     pub(super) secret: Arc<OnceLock<SharedSecret>>,
     /// The revoked client certificates.
     pub(super) revoked: Arc<Revoked>,
+    /// The dates of the certificates in use.
+    pub(super) expiry: Arc<Expiry>,
 }
 
 impl Surroundings {

@@ -3,6 +3,7 @@
 use broker::tls::TlsStore;
 use broker_config::ClientCertificates;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rustls::time_provider::TimeProvider as _;
 use rustls::version::TLS13;
 
 use crate::rig::{ALWAYS, Ca, DAY, Files, HOUR, Leaf, der, listener, only_for, reload, shake};
@@ -166,4 +167,28 @@ fn authorities_that_are_reissued_with_their_keys_cost_no_client_its_way_in_or_it
     }
     assert_eq!(reload(&store), None);
     assert!(comes(&known) && !comes(&new));
+}
+
+#[test]
+fn a_refused_file_keeps_its_dates_and_holds_up_those_of_no_other() {
+    let files = Files::new();
+    files.put("old", &files.servers.localhost((-DAY, DAY)));
+    let store =
+        files.member("[[tls.named_certificates]]\ncertificate = '@/old.crt'\nkey = '@/old.key'");
+    let days_left = |name: &str| {
+        let ends = store.file_ends();
+        let (_, end) = ends.iter().find(|(file, _)| file.ends_with(name)).unwrap();
+        (end.cast_signed() - files.clock.current_time().unwrap().as_secs().cast_signed()) / DAY
+    };
+    files.put("old", &files.servers.localhost((HOUR, 9 * DAY)));
+    files.put("tls", &files.servers.localhost((-DAY, 2 * DAY)));
+    files.put("peer", &files.servers.localhost((-DAY, 3 * DAY)));
+    files.write("client-ca.crt", &files.root.intermediate("clients", (-DAY, 4 * DAY)).pem);
+    files.write("admin-ca.crt", &files.root.intermediate("admins", (-DAY, 5 * DAY)).pem);
+    assert!(reload(&store).unwrap().contains("old.crt"));
+    let all = ["old.crt", "tls.crt", "peer.crt", "client-ca.crt", "admin-ca.crt"];
+    assert_eq!(all.map(days_left), [1, 2, 3, 4, 5]);
+    files.clock.set(HOUR);
+    store.reload(false);
+    assert_eq!(days_left("old.crt"), 8);
 }
