@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Instant;
 
 use broker_config::Enrolment;
 use rustls::pki_types::CertificateDer;
@@ -18,7 +17,7 @@ use super::tokens::Tokens;
 use crate::telemetry::LineLimit;
 use crate::threads::Gate;
 use crate::tls::enrolment::{Anchors, out_of_date};
-use crate::tls::{TlsStore, common_name, unix_now};
+use crate::tls::{TlsStore, common_name};
 
 static REFUSALS: LineLimit = LineLimit::new("more enrolments were refused");
 
@@ -38,13 +37,12 @@ pub(super) struct Desk {
     registrar: Registrar,
     tls: Arc<TlsStore>,
     gate: Gate,
-    started: Instant,
 }
 
 impl Desk {
     pub(super) fn new(config: Enrolment, files: Files, tls: Arc<TlsStore>, gate: Gate) -> Self {
         let registrar = Registrar::new(config.names.clone(), &config.limits);
-        let desk = Self { config, files, registrar, tls, gate, started: Instant::now() };
+        let desk = Self { config, files, registrar, tls, gate };
         desk.publish();
         desk
     }
@@ -77,7 +75,8 @@ impl Desk {
         token: Option<&[u8]>,
         body: &[u8],
     ) -> Result<String, Refusal> {
-        let now = Now { unix: unix_now(), steady: self.started.elapsed() };
+        let clock = self.tls.clock();
+        let now = Now { unix: clock.unix(), steady: clock.steady() };
         // A broker that has not caught up may not know of a revocation.
         if !self.gate.is_open() {
             return Err(Refusal::Unavailable("it is starting, stopping or without a quorum"));
@@ -136,10 +135,12 @@ impl Desk {
         let Some(leaf) = chain.first() else { return Ok(Shown::Nothing) };
         let Files { previous, factory, .. } = &self.files;
         let accepts = |file: &Watched<Option<Anchors>>| {
-            file.value.iter().flatten().any(|anchors| anchors.accept(chain))
+            file.value.iter().flatten().any(|anchors| anchors.accept(chain, now))
         };
         let refused = |reason: &str| Ok(Shown::Refused(reason.to_owned()));
-        let kind: fn(Arc<str>) -> Shown = if authority.anchors.accept(chain) || accepts(previous) {
+        let kind: fn(Arc<str>) -> Shown = if authority.anchors.accept(chain, now)
+            || accepts(previous)
+        {
             Shown::Enrolled
         } else if accepts(factory) {
             Shown::Factory

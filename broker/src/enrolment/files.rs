@@ -12,7 +12,7 @@ use super::tokens::Tokens;
 use crate::telemetry::Chain;
 use crate::text_file::read_text;
 use crate::tls::enrolment::{Anchors, Mark, note_dates, read_pair};
-use crate::tls::{TlsError, TlsStore, unix_now};
+use crate::tls::{TlsError, TlsStore};
 
 /// A file of `[enrolment]` can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -73,7 +73,7 @@ impl<T> Reload for Watched<T> {
         self.marks.0 = self.marks.1.clone();
         let read = (self.read)(config, tls).map(|value| self.value = Some(value));
         let error = read.as_ref().err();
-        let at = unix_now();
+        let at = tls.clock().unix();
         self.error = error.map(|error| ReloadError { message: Chain(error).to_string(), at });
         read
     }
@@ -154,7 +154,7 @@ fn tell(error: &EnrolmentFileError) {
 
 fn authority(config: &Enrolment, tls: &TlsStore) -> Result<Authority, EnrolmentFileError> {
     let path = &config.ca_certificate;
-    Authority::new(read_pair(path, &config.ca_key)?, unix_now())
+    Authority::new(read_pair(path, &config.ca_key)?, tls.clock().unix())
         .inspect(|authority| note_dates(tls, path, &authority.chain))
         .map_err(|reason| EnrolmentFileError::Authority { path: path.clone(), reason })
 }

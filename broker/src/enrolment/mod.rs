@@ -20,5 +20,5 @@ pub use files::EnrolmentFileError;
 pub use refusal::Refusal;
 pub use registrar::{Applicant, Grant, Now, Operation, Registrar, Shown};
 pub(crate) use report::{Report, report};
-pub(crate) use serve::Endpoint;
+pub use serve::Endpoint;
 pub use tokens::Tokens;

@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,7 +16,6 @@ use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 use super::desk::{Desk, Peer};
@@ -26,7 +26,7 @@ use crate::run::StartError;
 use crate::sync::lock;
 use crate::threads::Gate;
 use crate::tls::enrolment::server_config;
-use crate::tls::{TlsStore, WATCH_INTERVAL};
+use crate::tls::{TlsClock, TlsStore, WATCH_INTERVAL};
 
 /// Longest life of a connection, which carries one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,7 +41,7 @@ const HEAD_BYTES_MAX: usize = 16 * 1024;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The bound port and the files, before the thread runs.
-pub(crate) struct Endpoint {
+pub struct Endpoint {
     config: Enrolment,
     is_tls13_only: bool,
     files: Files,
@@ -50,7 +50,10 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     /// Reads the files and binds the port; `None`: enrolment is off.
-    pub(crate) fn open(broker: &Config, tls: &TlsStore) -> Result<Option<Self>, StartError> {
+    ///
+    /// # Errors
+    /// The port can't be bound, or a broker that stands alone can't use a file.
+    pub fn open(broker: &Config, tls: &TlsStore) -> Result<Option<Self>, StartError> {
         let Some(config) = broker.enrolment.clone() else { return Ok(None) };
         let files = Files::load(&config, broker.cluster.is_none(), tls)
             .map_err(|source| StartError::Enrolment { source })?;
@@ -62,13 +65,16 @@ impl Endpoint {
         Ok(Some(Self { config, is_tls13_only, files, socket }))
     }
 
-    /// Starts the thread. It and a task of `tasks` end together.
-    pub(crate) fn start(
+    /// Starts the thread. It and a task of `tasks` end together. Gives the port's address.
+    ///
+    /// # Errors
+    /// The system gives no thread.
+    pub fn start(
         self,
         tasks: &mut JoinSet<()>,
         tls: &Arc<TlsStore>,
         gate: &Gate,
-    ) -> Result<(), StartError> {
+    ) -> Result<SocketAddr, StartError> {
         let failed = |source| StartError::Thread { name: "enrolment", source };
         let address = self.socket.local_addr().map_err(failed)?;
         let places = Places::new(self.config.limits.connections);
@@ -98,7 +104,7 @@ impl Endpoint {
             let _ = ended.await;
         });
         tracing::info!(%address, "enrolment is served");
-        Ok(())
+        Ok(address)
     }
 }
 
@@ -119,8 +125,8 @@ async fn watch(desk: &Mutex<Desk>) {
 /// The places of connections. A crowd waits its turn, and a client that stalls loses its place.
 struct Places {
     free: Arc<Semaphore>,
-    /// Oldest first.
-    taken: VecDeque<(Instant, AbortHandle)>,
+    /// Since when, on the steady clock. Oldest first.
+    taken: VecDeque<(Duration, AbortHandle)>,
 }
 
 impl Places {
@@ -128,15 +134,16 @@ impl Places {
         Self { free: Arc::new(Semaphore::new(count as usize)), taken: VecDeque::new() }
     }
 
-    async fn take(&mut self) -> Option<OwnedSemaphorePermit> {
+    async fn take(&mut self, clock: &dyn TlsClock) -> Option<OwnedSemaphorePermit> {
         self.taken.retain(|(_, task)| !task.is_finished());
         let mut place = std::pin::pin!(Arc::clone(&self.free).acquire_owned());
         if let Some((since, oldest)) = self.taken.front()
             && self.free.available_permits() == 0
         {
-            match timeout_at(*since + CROWDED_TIMEOUT, &mut place).await {
-                Ok(place) => return place.ok(),
-                Err(_) => oldest.abort(),
+            tokio::select! {
+                biased;
+                place = &mut place => return place.ok(),
+                () = clock.until(*since + CROWDED_TIMEOUT) => oldest.abort(),
             }
         }
         place.await.ok()
@@ -153,14 +160,20 @@ async fn accept(listener: TcpListener, shared: &Arc<Shared>, mut places: Places)
                 continue;
             }
         };
-        let (place, shared) = (places.take().await, Arc::clone(shared));
+        let clock = Arc::clone(shared.tls.clock());
+        let (place, shared) = (places.take(&*clock).await, Arc::clone(shared));
+        let since = clock.steady();
         let task = tokio::spawn(async move {
             let _place = place;
-            if let Ok(Err(error)) = timeout(CONNECTION_TIMEOUT, connection(socket, shared)).await {
+            let ended = tokio::select! {
+                ended = connection(socket, shared) => ended,
+                () = clock.until(since + CONNECTION_TIMEOUT) => Ok(()),
+            };
+            if let Err(error) = ended {
                 tracing::debug!(%error, "a connection to the port of enrolment ended");
             }
         });
-        places.taken.push_back((Instant::now(), task.abort_handle()));
+        places.taken.push_back((since, task.abort_handle()));
     }
 }
 

@@ -280,7 +280,7 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     crate::tls::start_revocation_checks(&mut broker.tasks, &broker.tls, &config.data_dir);
     broker.tasks.spawn(crate::audit::run(broker.cluster.meta.clone(), config.cluster.is_none()));
     control::start(&broker, &config, commands)?;
-    prepared.enrolment.map_or(Ok(()), |it| it.start(&mut broker.tasks, &broker.tls, &gate))?;
+    prepared.enrolment.map(|it| it.start(&mut broker.tasks, &broker.tls, &gate)).transpose()?;
     watch.start(&mut broker);
     if config.cluster.is_some() {
         let Cluster { totals, links, .. } = &broker.cluster;

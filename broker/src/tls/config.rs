@@ -43,7 +43,7 @@ pub(super) fn server_config(parts: ServerParts<'_>) -> Result<Arc<ServerConfig>,
         Some(verifier) => builder.with_client_cert_verifier(verifier),
     };
     let mut config = builder.with_cert_resolver(shown.resolver(audience != Audience::Admin));
-    config.time_provider = Arc::clone(&shown.surroundings.clock);
+    config.time_provider = shown.surroundings.clock.clone();
     config.ticketer = Arc::new(Ticketer { keys: Arc::clone(&shown.tickets), audience, verifier });
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = TICKETS_PER_HANDSHAKE;

@@ -10,7 +10,7 @@ use rustls::server::NoServerSessionStorage;
 use rustls::sign::CertifiedKey;
 
 use super::authorities::Authorities;
-use super::checks::{Checker, unix_now};
+use super::checks::Checker;
 use super::clients::{Trusted, key_verifier};
 use super::config::{certified_key, provider};
 use super::crl::read_lists;
@@ -52,7 +52,8 @@ impl Anchors {
         authorities.add(ca_file)?;
         let checker = Checker::new("enrolment".to_owned(), &Default::default(), crl_file, None);
         checker.trust(&authorities.certificates, &read_lists(crl_file)?);
-        let failure = checker.report(unix_now()).into_iter().find_map(|check| check.failure);
+        let failure =
+            checker.report(store.clock().unix()).into_iter().find_map(|check| check.failure);
         if let Some((reason, path)) = failure.zip(crl_file) {
             return Err(TlsError::Pem { path: path.to_owned(), what: "revocation list", reason });
         }
@@ -67,9 +68,9 @@ impl Anchors {
         Trusted::strict(std::slice::from_ref(certificate)).map(Self)
     }
 
-    /// Whether a client's certificate, followed by its intermediates, is trusted now.
-    pub(crate) fn accept(&self, chain: &[CertificateDer<'_>]) -> bool {
-        self.0.accepts(chain)
+    /// Whether a client's certificate, followed by its intermediates, is trusted at this Unix second.
+    pub(crate) fn accept(&self, chain: &[CertificateDer<'_>], now: i64) -> bool {
+        self.0.accepts(chain, now)
     }
 }
 

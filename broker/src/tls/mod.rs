@@ -9,6 +9,7 @@ mod chain;
 mod checks;
 mod client;
 mod clients;
+mod clock;
 mod config;
 mod crl;
 pub(crate) mod enrolment;
@@ -45,12 +46,14 @@ mod own_test;
 #[cfg(test)]
 mod store_test;
 
-pub(crate) use checks::{start as start_revocation_checks, unix_now};
+pub use checks::start as start_revocation_checks;
 pub(crate) use client::client_config;
+pub use clock::TlsClock;
 pub use error::TlsError;
 pub use files::TlsFiles;
 pub(crate) use identity::username;
 pub use identity::{common_name, subject_name, valid_from};
+pub use ocsp::OcspCounts;
 pub(crate) use outside::OutsideCertificate;
 pub(crate) use peer::{CertificateNames, alert_received, certificate_names, refused_certificate};
 pub use peer::{PeerTls, PeerTlsError, peer_server_name};

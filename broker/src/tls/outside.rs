@@ -84,7 +84,7 @@ impl OutsideCa {
         let (trusted, error) = match files.read(&checker, &surroundings.expiry) {
             Ok(trusted) => (trusted, None),
             Err(error) if surroundings.is_alone => return Err(error),
-            Err(error) => (Trusted::default(), Some(report("source", &error))),
+            Err(error) => (Trusted::default(), Some(report("source", &error, surroundings.now()))),
         };
         Ok(Arc::new(Self {
             files,
@@ -114,7 +114,8 @@ impl OutsideCa {
                 self.trusted.store(Arc::new(trusted));
                 tracing::info!(source = self.files.name, "a source's trust anchors are in use");
             });
-            *lock(&self.state) = (mark, read.err().map(|error| report("source", &error)));
+            let error = read.err().map(|error| report("source", &error, self.surroundings.now()));
+            *lock(&self.state) = (mark, error);
         }
     }
 
@@ -124,10 +125,10 @@ impl OutsideCa {
         listener: u8,
         chain: &[CertificateDer<'static>],
     ) -> Option<Box<OutsideCertificate>> {
-        let trusted = self.trusted.load_full();
+        let (trusted, now) = (self.trusted.load_full(), self.surroundings.now());
         let leaf = chain
             .first()
-            .filter(|_| self.files.listeners.contains(&listener) && trusted.accepts(chain))?;
+            .filter(|_| self.files.listeners.contains(&listener) && trusted.accepts(chain, now))?;
         Some(Box::new(OutsideCertificate {
             name: username(self.files.source.username_from, leaf)?,
             expires_at: not_after(leaf).and_then(|end| u64::try_from(end + 1).ok()),
@@ -168,7 +169,8 @@ impl OutsideCertificate {
     /// Verifies the certificate again if the source's files have changed.
     pub(crate) fn is_still_trusted(&mut self) -> bool {
         let trusted = self.authority.trusted.load_full();
-        let holds = Arc::ptr_eq(&trusted, &self.verified_by) || trusted.accepts(&self.chain);
+        let now = self.authority.surroundings.now();
+        let holds = Arc::ptr_eq(&trusted, &self.verified_by) || trusted.accepts(&self.chain, now);
         if holds {
             self.verified_by = trusted;
         }

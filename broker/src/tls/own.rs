@@ -43,7 +43,7 @@ impl OwnTls {
         let is_alone = surroundings.is_alone;
         let (shown, error) = Shown::load(&files, format!("listener {name}"), surroundings)?;
         let server = read_server(&files, serves(is_alone), outside, &shown)?;
-        let error = error.map(|error| report("listener", &error));
+        let error = error.map(|error| report("listener", &error, surroundings.now()));
         Ok(Self {
             listener,
             files,
@@ -84,7 +84,8 @@ impl OwnTls {
         let shown = state.shown.reload(&self.files);
         let trusted = read_server(&self.files, serves(self.is_alone), outside, &state.shown);
         let trusted = trusted.map(|server| self.in_use.store(Arc::new(server.listeners)));
-        let errors = [shown, trusted].map(|read| read.err().map(|e| report("listener", &e)));
+        let now = state.shown.surroundings.now();
+        let errors = [shown, trusted].map(|read| read.err().map(|e| report("listener", &e, now)));
         state.error = errors.into_iter().flatten().next();
         if state.error.is_none() {
             tracing::info!(

@@ -24,6 +24,7 @@ use super::pem::{anchors, authorities, certificates, private_key};
 use super::refusal::name_of;
 use super::shown::Shown;
 use super::standing::Standing;
+use super::surroundings::Surroundings;
 use super::tickets::Audience;
 
 /// The configuration of MQTT listeners, one for each way to ask for client certificates.
@@ -50,8 +51,8 @@ impl std::fmt::Debug for Asking {
 
 impl ListenerTls {
     /// Whether the listener's own authorities vouch for a client's chain.
-    pub(super) fn trusts(&self, chain: &[CertificateDer<'_>]) -> bool {
-        self.asking.as_ref().is_some_and(|asking| asking.trusted.accepts(chain))
+    pub(super) fn trusts(&self, chain: &[CertificateDer<'_>], now: i64) -> bool {
+        self.asking.as_ref().is_some_and(|asking| asking.trusted.accepts(chain, now))
     }
 
     /// The configuration for a listener; `None` when there is no certificate, or when it asks for
@@ -222,7 +223,10 @@ fn trusted(
     trusted.map_err(|reason| TlsError::Anchor { path: path.unwrap_or_default(), reason })
 }
 
-pub(super) fn read_peer(paths: &PeerTlsPaths) -> Result<PeerSide, TlsError> {
+pub(super) fn read_peer(
+    paths: &PeerTlsPaths,
+    surroundings: &Surroundings,
+) -> Result<PeerSide, TlsError> {
     let chain_pem = read(&paths.certificate)?;
     let key_pem = read(&paths.key)?;
     let trust_pem = read(&paths.ca)?;
@@ -232,7 +236,7 @@ pub(super) fn read_peer(paths: &PeerTlsPaths) -> Result<PeerSide, TlsError> {
     let served = served(&paths.certificate, &chain[0])?;
     let authorities = authorities(&paths.ca, &trust_pem)?;
     let standing = Standing::of_peer(&chain, &authorities, &paths.ca);
-    let tls = PeerTls::new(chain.clone(), key, trusted).map_err(|error| match error {
+    let mut tls = PeerTls::new(chain.clone(), key, trusted).map_err(|error| match error {
         PeerTlsError::Pair { reason } => TlsError::Pair {
             certificate: paths.certificate.clone(),
             key: paths.key.clone(),
@@ -242,6 +246,8 @@ pub(super) fn read_peer(paths: &PeerTlsPaths) -> Result<PeerSide, TlsError> {
         },
         PeerTlsError::Anchors { reason } => TlsError::Anchor { path: paths.ca.clone(), reason },
     })?;
+    Arc::make_mut(&mut tls.client).time_provider = surroundings.clock.clone();
+    Arc::make_mut(&mut tls.server).time_provider = surroundings.clock.clone();
     let trust_digest = Digest::of(&trust_pem).to_string();
     Ok(PeerSide { tls, served, trust_digest, standing, chain, authorities })
 }

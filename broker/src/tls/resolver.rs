@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
+use super::clock::TlsClock;
 use super::ocsp::Stapler;
 
 /// The chains of one set of files.
@@ -58,6 +59,8 @@ pub(super) struct Resolver {
     pub(super) goes_by_name: bool,
     /// `None`: no OCSP response is stapled.
     pub(super) stapler: Option<Arc<Stapler>>,
+    /// A staple ends by it.
+    pub(super) clock: Arc<dyn TlsClock>,
 }
 
 impl ResolvesServerCert for Resolver {
@@ -66,7 +69,7 @@ impl ResolvesServerCert for Resolver {
         let chain = Arc::clone(self.chains.load().choose(name));
         Some(match &self.stapler {
             None => chain,
-            Some(stapler) => stapler.staple(chain),
+            Some(stapler) => stapler.staple(chain, self.clock.unix()),
         })
     }
 }

@@ -148,8 +148,8 @@ impl Shown {
 
     /// What a server takes its chain from; it follows every reload.
     pub(super) fn resolver(&self, goes_by_name: bool) -> Arc<Resolver> {
-        let stapler = self.checker.stapler.clone();
-        Arc::new(Resolver { chains: Arc::clone(&self.chains), goes_by_name, stapler })
+        let (stapler, clock) = (self.checker.stapler.clone(), Arc::clone(&self.surroundings.clock));
+        Arc::new(Resolver { chains: Arc::clone(&self.chains), goes_by_name, stapler, clock })
     }
 }
 

@@ -1,7 +1,6 @@
 //! The TLS configurations in use, and what the status report says of them.
 
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use broker_admin_api::{CertificateStatus, ReloadError, RevocationCheck};
@@ -9,9 +8,9 @@ use broker_config::{ClientCertificates, PeerTlsPaths};
 use broker_core::cluster_state::SharedSecret;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
-use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 
 use super::checks::Checker;
+use super::clock::{SystemClock, TlsClock};
 use super::error::TlsError;
 use super::files::{FilesMark, TlsFiles};
 use super::ocsp::OcspCounts;
@@ -86,17 +85,14 @@ impl TlsStore {
     /// # Errors
     /// The first file that is missing, unreadable or does not fit the others.
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
-        Self::load_with_clock(files, Arc::new(DefaultTimeProvider))
+        Self::load_with_clock(files, Arc::new(SystemClock::start()))
     }
 
-    /// Reads all files. Handshakes of clients, their tickets and reloads go by `clock`.
+    /// Reads all files. Handshakes, tickets, reloads, revocation checks and enrolment go by `clock`.
     ///
     /// # Errors
     /// As [`TlsStore::load`].
-    pub fn load_with_clock(
-        files: TlsFiles,
-        clock: Arc<dyn TimeProvider>,
-    ) -> Result<Self, TlsError> {
+    pub fn load_with_clock(files: TlsFiles, clock: Arc<dyn TlsClock>) -> Result<Self, TlsError> {
         // Marks are taken before reading: a change in between is seen as one, never missed.
         let (server_mark, peer_mark) = (files.server_mark(), files.peer_mark());
         let is_alone = files.cluster.is_none();
@@ -134,6 +130,7 @@ impl TlsStore {
             }
         };
         (status.peer, status.peer_trust_digest) = (peer_served, peer_trust_digest);
+        let server_error = server_error.flatten().map(|e| report("server", &e, surroundings.now()));
         let own = files.own.iter().cloned().map(|(number, paths)| {
             let name = files.listener_names.get(usize::from(number)).map_or("", String::as_str);
             OwnTls::load(number, paths, name, &surroundings, &outside)
@@ -149,7 +146,7 @@ impl TlsStore {
             surroundings,
             state: Mutex::new(State {
                 status,
-                server_error: server_error.flatten().map(|error| report("server", &error)),
+                server_error,
                 peer_error: None,
                 server_mark,
                 peer_mark,
@@ -196,7 +193,7 @@ impl TlsStore {
         if self.outside.is_empty() || chain.is_empty() {
             return Ok(Issuers { is_own: !chain.is_empty(), outside: None });
         }
-        let is_own = self.in_use(listener).trusts(chain);
+        let is_own = self.in_use(listener).trusts(chain, self.surroundings.now());
         let outside = self.outside.iter().find_map(|authority| authority.certify(listener, chain));
         if !is_own && outside.is_none() {
             return Err(std::io::Error::other(
@@ -209,7 +206,8 @@ impl TlsStore {
 
     /// Whether any listener would take the chain for that of one of the broker's own users.
     pub(crate) fn names_own_user(&self, chain: &[CertificateDer<'_>]) -> bool {
-        self.listeners().trusts(chain) || self.own.iter().any(|own| own.in_use().trusts(chain))
+        let trusts = |tls: Arc<ListenerTls>| tls.trusts(chain, self.surroundings.now());
+        trusts(self.listeners()) || self.own.iter().any(|own| trusts(own.in_use()))
     }
 
     /// The configuration of the admin API, to be taken at each accept: a client certificate is
@@ -225,6 +223,11 @@ impl TlsStore {
     #[must_use]
     pub fn peer(&self) -> Option<Arc<ArcSwap<PeerTls>>> {
         self.peer.clone()
+    }
+
+    /// The clock that it was loaded with.
+    pub(crate) fn clock(&self) -> &Arc<dyn TlsClock> {
+        &self.surroundings.clock
     }
 
     /// The revoked client certificates.
@@ -260,8 +263,10 @@ impl TlsStore {
     }
 
     /// The numbers of the questions to OCSP responders, by scope.
-    pub(crate) fn ocsp_counts(&self) -> Vec<(String, OcspCounts)> {
-        self.checkers().iter().filter_map(|checker| checker.ocsp_counts()).collect()
+    #[must_use]
+    pub fn ocsp_counts(&self) -> Vec<(String, OcspCounts)> {
+        let now = self.surroundings.now();
+        self.checkers().iter().filter_map(|checker| checker.ocsp_counts(now)).collect()
     }
 
     /// Reads again what has changed since it was last read; everything when `force` is set. What
@@ -322,7 +327,8 @@ impl TlsStore {
             state.status.client_trust_digest = server.trust.client.clone();
             state.status.admin_trust_digest = server.trust.admin.clone();
         });
-        let errors = [reloaded, trusted].map(|read| read.err().map(|e| report("server", &e)));
+        let now = self.surroundings.now();
+        let errors = [reloaded, trusted].map(|read| read.err().map(|e| report("server", &e, now)));
         state.server_error = errors.into_iter().flatten().next();
         if state.server_error.is_none() {
             tracing::info!(
@@ -336,7 +342,7 @@ impl TlsStore {
     fn reload_peer(&self, state: &mut State) {
         let (Some(cluster), Some(in_use)) = (&self.files.cluster, &self.peer) else { return };
         state.peer_refused = None;
-        let read = read_peer(&cluster.peer).and_then(|peer| {
+        let read = read_peer(&cluster.peer, &self.surroundings).and_then(|peer| {
             let (path, now) = (&cluster.peer.certificate, self.surroundings.now());
             if let Some(old) = &state.peer_standing
                 && let Err(error) = peer.standing.check(path, old, now)
@@ -360,7 +366,7 @@ impl TlsStore {
                 state.peer_standing = Some(peer.standing);
                 state.peer_error = None;
             }
-            Err(error) => state.peer_error = Some(report("peer", &error)),
+            Err(error) => state.peer_error = Some(report("peer", &error, self.surroundings.now())),
         }
     }
 
@@ -371,15 +377,14 @@ impl TlsStore {
 
 /// A start has nothing to keep, so it takes what it can read.
 fn load_peer(paths: &PeerTlsPaths, surroundings: &Surroundings) -> Result<PeerSide, TlsError> {
-    read_peer(paths).inspect(|peer| peer.note_in(paths, &surroundings.expiry))
+    read_peer(paths, surroundings).inspect(|peer| peer.note_in(paths, &surroundings.expiry))
 }
 
-pub(super) fn report(side: &'static str, error: &TlsError) -> ReloadError {
+pub(super) fn report(side: &'static str, error: &TlsError, at: i64) -> ReloadError {
     let mut message = Chain(error).to_string();
     if matches!(error, TlsError::Read { .. }) {
         message.push_str(": put the file there, and let the broker's user read it");
     }
     tracing::error!(side, error = message, "new TLS files are refused, the old ones stay in use");
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    ReloadError { message, at: i64::try_from(now.as_secs()).unwrap_or(i64::MAX) }
+    ReloadError { message, at }
 }

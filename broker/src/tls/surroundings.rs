@@ -3,16 +3,16 @@
 use std::sync::{Arc, OnceLock};
 
 use broker_core::cluster_state::{ClusterSecret, SharedSecret};
-use rustls::time_provider::TimeProvider;
 
+use super::clock::TlsClock;
 use super::expiry::Expiry;
 use super::revoked::Revoked;
 
 /// The same for all listeners of a broker.
 #[derive(Debug, Clone)]
 pub(super) struct Surroundings {
-    /// Certificates and session tickets are judged by it.
-    pub(super) clock: Arc<dyn TimeProvider>,
+    /// All dates and waits go by it.
+    pub(super) clock: Arc<dyn TlsClock>,
     /// The broker is no member of a cluster.
     pub(super) is_alone: bool,
     /// Set once the replicated state is open, which is after the files are read.
@@ -26,8 +26,7 @@ pub(super) struct Surroundings {
 impl Surroundings {
     /// Unix seconds.
     pub(super) fn now(&self) -> i64 {
-        let seconds = self.clock.current_time().map_or(0, |time| time.as_secs());
-        i64::try_from(seconds).unwrap_or(i64::MAX)
+        self.clock.unix()
     }
 
     /// `None` until the cluster has agreed on one.

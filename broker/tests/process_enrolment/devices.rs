@@ -1,8 +1,5 @@
 //! Devices that enrol, log in and renew; and those that may not.
 
-use std::io::Read as _;
-use std::net::TcpStream;
-
 use broker_admin_api::path;
 use broker_config::EnrolmentLimits;
 use broker_revocation::{Reason, Revocation, RevokeRequest, Revoked};
@@ -179,14 +176,4 @@ fn limits_answer_429_with_the_time_to_wait() {
     assert!(blocked.head.contains("Retry-After: "), "{blocked:?}");
     site.enrol("made", &showing("made")).is(200, "");
     assert_eq!(site.requests("limited"), 2);
-}
-
-#[test]
-fn a_silent_connection_loses_its_place_to_a_device() {
-    let Some(folder) = Folder::new() else { return };
-    let site = Site::with(folder, |raw| raw.enrolment.as_mut().unwrap().limits.connections = 1);
-    let mut silent = TcpStream::connect(&site.address).unwrap();
-    site.curl("cacerts", "").is(200, "");
-    silent.set_nonblocking(true).unwrap();
-    assert_eq!(silent.read(&mut [0]).unwrap(), 0, "it was closed first");
 }

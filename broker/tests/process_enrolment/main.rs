@@ -7,6 +7,7 @@ mod devices;
 mod files;
 #[path = "../support/mod.rs"]
 mod support;
+mod time;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

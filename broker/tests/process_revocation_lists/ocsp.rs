@@ -46,31 +46,7 @@ fn no_handshake_waits_for_the_responder_and_revoked_closes_the_connection() {
     }
     stays.ping();
     assert_eq!([questions(&broker, "good"), questions(&broker, "revoked")], [1, 1]);
-}
-
-#[test]
-fn a_connected_device_is_asked_about_again_at_the_responder_in_its_certificate() {
-    let server = Server::new(Serves::Nothing);
-    let lines = format!("issue plain; issue lost 'authorityInfoAccess=OCSP;URI:{}'", server.url());
-    let ca = Arc::new(Ca::new(&lines));
-    server.set(Serves::Ocsp(Arc::clone(&ca), "ca"));
-    let ocsp = ClientOcsp {
-        url_from_certificate: true,
-        refresh_seconds: Some(1),
-        ..ClientOcsp::default()
-    };
-    let broker = with_source(&ca, &asking(ocsp));
-    let [mut plain, lost] =
-        ["plain", "lost"].map(|name| show(&broker, &device(&broker, &ca, name)).unwrap());
-    eventually("the first answer", || (questions(&broker, "good") > 0).then_some(()));
-    // `openssl ca` renames its database, which the responder must not meet half done.
-    ca.run(
-        "cp index next; sed s/index/next/ ca.conf > next.conf
-            openssl ca -config next.conf -revoke lost.crt; mv next index",
-    );
-    assert_eq!(end_of(lost), 0x98);
-    plain.ping();
-    assert_eq!(broker.metric(r#"ocsp_entries{scope="source works"}"#), 1);
+    assert_eq!(broker.metric(r#"ocsp_entries{scope="source works"}"#), 2);
 }
 
 #[test]

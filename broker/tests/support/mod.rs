@@ -7,6 +7,7 @@ pub(crate) mod alone;
 pub(crate) mod broker;
 pub(crate) mod ca;
 pub(crate) mod client;
+pub(crate) mod clock;
 pub(crate) mod disk;
 pub(crate) mod durable;
 pub(crate) mod hub;

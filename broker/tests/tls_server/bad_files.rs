@@ -1,9 +1,8 @@
 //! What was in use stays in use, and the message says which file and what to do.
 
-use broker::tls::TlsStore;
+use broker::tls::{TlsClock as _, TlsStore};
 use broker_config::ClientCertificates;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
-use rustls::time_provider::TimeProvider as _;
 use rustls::version::TLS13;
 
 use crate::rig::{ALWAYS, Ca, DAY, Files, HOUR, Leaf, der, listener, only_for, reload, shake};
@@ -178,7 +177,7 @@ fn a_refused_file_keeps_its_dates_and_holds_up_those_of_no_other() {
     let days_left = |name: &str| {
         let ends = store.file_ends();
         let (_, end) = ends.iter().find(|(file, _)| file.ends_with(name)).unwrap();
-        (end.cast_signed() - files.clock.current_time().unwrap().as_secs().cast_signed()) / DAY
+        (end.cast_signed() - files.clock.unix()) / DAY
     };
     files.put("old", &files.servers.localhost((HOUR, 9 * DAY)));
     files.put("tls", &files.servers.localhost((-DAY, 2 * DAY)));

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use broker::tls::{TlsError, TlsFiles, TlsStore};
@@ -12,12 +11,13 @@ use rcgen::{
     date_time_ymd,
 };
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::time_provider::TimeProvider;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{
     ClientConfig, ClientConnection, HandshakeKind, RootCertStore, ServerConfig, ServerConnection,
     SupportedProtocolVersion,
 };
+
+use crate::support::clock::Clock;
 
 pub(crate) const HOUR: i64 = 3_600;
 pub(crate) const DAY: i64 = 24 * HOUR;
@@ -26,23 +26,8 @@ pub(crate) const DAY: i64 = 24 * HOUR;
 pub(crate) const ALWAYS: (i64, i64) = (-9_000 * DAY, 9_000 * DAY);
 
 /// Times are seconds from the beginning of 2030.
-fn unix(seconds: i64) -> Duration {
+pub(crate) fn unix(seconds: i64) -> Duration {
     Duration::from_secs((date_time_ymd(2030, 1, 1).unix_timestamp() + seconds).try_into().unwrap())
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Clock(AtomicI64);
-
-impl Clock {
-    pub(crate) fn set(&self, seconds: i64) {
-        self.0.store(seconds, Ordering::Relaxed);
-    }
-}
-
-impl TimeProvider for Clock {
-    fn current_time(&self) -> Option<UnixTime> {
-        Some(UnixTime::since_unix_epoch(unix(self.0.load(Ordering::Relaxed))))
-    }
 }
 
 pub(crate) fn params(names: &[&str], (from, until): (i64, i64)) -> CertificateParams {

@@ -8,7 +8,8 @@ use rustls::CertificateError::{self, ExpiredRevocationList, Revoked, UnknownRevo
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::{Checker, after_success, unix_now};
+use super::{Checker, after_success};
+use crate::tls::clock::{SystemClock, TlsClock as _};
 use crate::tls::crl::{List, merge};
 use crate::tls::facts::Facts;
 use crate::tls::ocsp::{Responder, Status};
@@ -19,6 +20,11 @@ use ca::Ca;
 
 const HOUR: i64 = 3_600;
 const DAY: i64 = 24 * HOUR;
+
+/// `openssl` dates what it makes by the system's clock.
+fn unix_now() -> i64 {
+    SystemClock::start().unix()
+}
 
 fn certificate(ca: &Ca, name: &str) -> CertificateDer<'static> {
     CertificateDer::from_pem_file(ca.path(&format!("{name}.crt"))).unwrap()

@@ -12,7 +12,6 @@ mod checks_test;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
 use broker_admin_api::RevocationCheck;
@@ -20,7 +19,7 @@ use broker_config::{OcspStapling, RevocationChecks, TlsPaths};
 use rustls::CertificateError;
 use rustls::pki_types::CertificateDer;
 
-pub(crate) use self::run::start;
+pub use self::run::start;
 pub(super) use self::schedule::{after_failure, after_success};
 pub(super) use self::web::{fetch, shown};
 use super::crl::{Held, List};
@@ -130,8 +129,8 @@ impl Checker {
     }
 
     /// The numbers of its questions about clients.
-    pub(super) fn ocsp_counts(&self) -> Option<(String, OcspCounts)> {
-        Some((self.scope.clone(), self.asker.as_ref()?.cache().counts(unix_now())))
+    pub(super) fn ocsp_counts(&self, now: i64) -> Option<(String, OcspCounts)> {
+        Some((self.scope.clone(), self.asker.as_ref()?.cache().counts(now)))
     }
 }
 
@@ -159,10 +158,4 @@ fn issuer_of(
     let issuer = *signers.first()?;
     let is_certain = sent.len() <= NAMESAKES_MAX && signers.iter().all(|one| one.key == issuer.key);
     is_certain.then(|| issuer.clone())
-}
-
-/// The time in Unix seconds.
-pub(crate) fn unix_now() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_admin_api::RevocationCheck;
 use tokio::task::JoinSet;
 
-use super::{Checker, unix_now};
+use super::Checker;
 use crate::tls::crl::{List, follow, restore};
 use crate::tls::ocsp::Asker;
 use crate::tls::revoked::{CertificateId, IssuerId, RevokedSet};
@@ -15,17 +15,20 @@ use crate::tls::watch::WATCH_INTERVAL;
 
 /// Puts the lists in force that were kept in `data_dir`, and starts the tasks. Without lists and
 /// responders there is none.
-pub(crate) fn start(tasks: &mut JoinSet<()>, store: &Arc<TlsStore>, data_dir: &Path) {
+pub fn start(tasks: &mut JoinSet<()>, store: &Arc<TlsStore>, data_dir: &Path) {
+    let clock = || Arc::clone(store.clock());
     for checker in &store.checkers() {
         restore(checker, data_dir);
         for at in 0..checker.settings.crl_urls.len() {
-            tasks.spawn(follow(Arc::clone(checker), at, data_dir.to_owned()));
+            tasks.spawn(follow(Arc::clone(checker), at, data_dir.to_owned(), clock()));
         }
         if let Some(asker) = checker.asker.clone() {
-            tasks.spawn(async move { asker.run().await });
+            let clock = clock();
+            tasks.spawn(async move { asker.run(&*clock).await });
         }
         if let Some(stapler) = checker.stapler.clone() {
-            tasks.spawn(async move { stapler.run().await });
+            let clock = clock();
+            tasks.spawn(async move { stapler.run(&*clock).await });
         }
         if checker.checks_clients() || checker.stapler.is_some() {
             tasks.spawn(watch(Arc::clone(store), Arc::clone(checker)));
@@ -38,7 +41,7 @@ async fn watch(store: Arc<TlsStore>, checker: Arc<Checker>) {
     let (mut fed, mut generation) = (Vec::<Arc<List>>::new(), 0);
     let mut told = Vec::new();
     loop {
-        let now = unix_now();
+        let now = store.clock().unix();
         let lists = checker.lists().map(|held| held.in_force(now)).unwrap_or_default();
         if !lists.iter().map(Arc::as_ptr).eq(fed.iter().map(Arc::as_ptr)) {
             store.revoked().replace(&format!("lists of {}", checker.scope), named_by(&lists));

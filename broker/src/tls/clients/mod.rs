@@ -106,11 +106,10 @@ impl Trusted {
         Self { ignores_dates, ..self }
     }
 
-    /// Whether a client's certificate, followed by its intermediates, is trusted now.
-    pub(super) fn accepts(&self, chain: &[CertificateDer<'_>]) -> bool {
-        chain
-            .split_first()
-            .is_some_and(|(leaf, sent)| self.verify(leaf, sent, UnixTime::now()).is_ok())
+    /// Whether a client's certificate, followed by its intermediates, is trusted at this Unix second.
+    pub(super) fn accepts(&self, chain: &[CertificateDer<'_>], now: i64) -> bool {
+        let now = unix_time(now);
+        chain.split_first().is_some_and(|(leaf, sent)| self.verify(leaf, sent, now).is_ok())
     }
 
     fn verify(
@@ -122,8 +121,7 @@ impl Trusted {
         match self.verify_at(certificate, sent, now) {
             Err(error) if self.ignores_dates && is_about_dates(&error) => {
                 let facts = Facts::of(certificate).ok_or(error)?;
-                let first_day = Duration::from_secs(u64::try_from(facts.not_before).unwrap_or(0));
-                self.verify_at(certificate, sent, UnixTime::since_unix_epoch(first_day))?;
+                self.verify_at(certificate, sent, unix_time(facts.not_before))?;
             }
             verdict => verdict?,
         }
@@ -191,6 +189,10 @@ fn webpki<'a>(
     }
     let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
     builder.build().map(|verifier| verifier as _).map_err(|error| error.to_string())
+}
+
+fn unix_time(seconds: i64) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
 }
 
 fn seconds(time: UnixTime) -> i64 {

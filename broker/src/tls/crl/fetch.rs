@@ -11,7 +11,8 @@ use super::held::merge;
 use super::{BYTES_MAX, read_lists};
 use crate::storage::write_file_atomically;
 use crate::telemetry::Chain;
-use crate::tls::checks::{Checker, after_failure, after_success, fetch, shown, unix_now};
+use crate::tls::checks::{Checker, after_failure, after_success, fetch, shown};
+use crate::tls::clock::TlsClock;
 use crate::tls::pem::plain;
 
 /// Longest download.
@@ -48,7 +49,12 @@ pub(in crate::tls) fn restore(checker: &Checker, data_dir: &Path) {
 }
 
 /// Follows the URL with this number for as long as it is polled.
-pub(in crate::tls) async fn follow(checker: Arc<Checker>, at: usize, data_dir: PathBuf) {
+pub(in crate::tls) async fn follow(
+    checker: Arc<Checker>,
+    at: usize,
+    data_dir: PathBuf,
+    clock: Arc<dyn TlsClock>,
+) {
     let Some(url) = checker.settings.crl_urls.get(at).cloned() else { return };
     let refresh = checker.settings.crl_refresh_seconds.unwrap_or(REFRESH_SECONDS);
     let path = kept_at(&data_dir, &checker, &url);
@@ -57,8 +63,8 @@ pub(in crate::tls) async fn follow(checker: Arc<Checker>, at: usize, data_dir: P
         let result = match fetch(&url, None, BYTES_MAX, TIMEOUT).await {
             Err(failure) => Err(failure),
             Ok(download) => {
-                let (checker, path) = (Arc::clone(&checker), path.clone());
-                let work = move || take(&checker, at, download, &path);
+                let (checker, path, now) = (Arc::clone(&checker), path.clone(), clock.unix());
+                let work = move || take(&checker, at, download, &path, now);
                 let done = tokio::task::spawn_blocking(work).await;
                 done.unwrap_or_else(|error| Err(error.to_string()))
             }
@@ -67,7 +73,7 @@ pub(in crate::tls) async fn follow(checker: Arc<Checker>, at: usize, data_dir: P
             Ok(()) => {
                 failures = 0;
                 let end = checker.lists().and_then(|held| held.next_update(at));
-                after_success(end, refresh, unix_now())
+                after_success(end, refresh, clock.unix())
             }
             Err(failure) => {
                 failures = failures.saturating_add(1);
@@ -75,15 +81,21 @@ pub(in crate::tls) async fn follow(checker: Arc<Checker>, at: usize, data_dir: P
                 after_failure(failures).min(refresh)
             }
         };
-        tokio::time::sleep(Duration::from_secs(wait.into())).await;
+        clock.after(Duration::from_secs(wait.into())).await;
     }
 }
 
 /// Verifies a download, keeps it and puts it in force. A disk that fails does not hold it up.
-fn take(checker: &Checker, at: usize, download: Vec<u8>, path: &Path) -> Result<(), String> {
+fn take(
+    checker: &Checker,
+    at: usize,
+    download: Vec<u8>,
+    path: &Path,
+    now: i64,
+) -> Result<(), String> {
     let old = checker.lists().map(|held| held.of_url(at).to_vec()).unwrap_or_default();
     let download = plain(Zeroizing::new(download));
-    let lists = merge(&old, &download, &checker.authorities(), unix_now())?;
+    let lists = merge(&old, &download, &checker.authorities(), now)?;
     let bytes: Vec<u8> = lists.iter().map(|list| &list.der[..]).collect::<Vec<_>>().concat();
     if std::fs::read(path).ok().as_ref() != Some(&bytes) {
         let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);

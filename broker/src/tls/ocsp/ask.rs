@@ -10,7 +10,8 @@ use futures::StreamExt as _;
 use super::cache::{Cache, Question};
 use super::message::Responder;
 use crate::sync::lock;
-use crate::tls::checks::{shown, unix_now};
+use crate::tls::checks::shown;
+use crate::tls::clock::TlsClock;
 use crate::tls::facts::Facts;
 
 const REFRESH_SECONDS: u32 = 86_400;
@@ -59,19 +60,19 @@ impl Asker {
     }
 
     /// Asks for as long as it is polled.
-    pub(in crate::tls) async fn run(&self) {
+    pub(in crate::tls) async fn run(&self, clock: &dyn TlsClock) {
         let per_second = self.settings.requests_per_second.unwrap_or(REQUESTS_PER_SECOND);
         let pause = Duration::from_secs(1) / per_second.max(1);
         let questions = futures::stream::unfold((), |()| async move {
             tokio::time::sleep(pause).await;
-            Some((self.next_question().await, ()))
+            Some((self.next_question(clock).await, ()))
         });
-        questions.for_each_concurrent(REQUESTS_MAX, |question| self.ask(question)).await;
+        questions.for_each_concurrent(REQUESTS_MAX, |question| self.ask(question, clock)).await;
     }
 
-    async fn next_question(&self) -> Question {
+    async fn next_question(&self, clock: &dyn TlsClock) -> Question {
         loop {
-            let next = self.cache().next_question(unix_now());
+            let next = self.cache().next_question(clock.unix());
             match next {
                 Some(question) => return question,
                 None => tokio::time::sleep(IDLE).await,
@@ -79,8 +80,8 @@ impl Asker {
         }
     }
 
-    async fn ask(&self, question: Question) {
-        let result = super::ask(&question.responder, &question.serial).await;
-        self.cache().answer(&question, result.map(|(answer, _)| answer), unix_now());
+    async fn ask(&self, question: Question, clock: &dyn TlsClock) {
+        let result = super::ask(&question.responder, &question.serial, clock).await;
+        self.cache().answer(&question, result.map(|(answer, _)| answer), clock.unix());
     }
 }

@@ -32,23 +32,23 @@ struct Entry {
     failures: u32,
 }
 
-/// What is counted.
+/// The numbers of the questions to OCSP responders.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct OcspCounts {
+pub struct OcspCounts {
     /// Certificates that are watched.
-    pub(crate) entries: u64,
+    pub entries: u64,
     /// Those whose question is due.
-    pub(crate) waiting: u64,
+    pub waiting: u64,
     /// Those that were forgotten to make room.
-    pub(crate) evicted: u64,
+    pub evicted: u64,
     /// Answers `good`.
-    pub(crate) good: u64,
+    pub good: u64,
     /// Answers `revoked`.
-    pub(crate) revoked: u64,
+    pub revoked: u64,
     /// Answers `unknown`.
-    pub(crate) unknown: u64,
+    pub unknown: u64,
     /// Questions without a valid answer.
-    pub(crate) failed: u64,
+    pub failed: u64,
 }
 
 /// The certificates that are watched. A full cache forgets the one that has not connected for the

@@ -12,13 +12,14 @@ mod cache_test;
 use std::time::Duration;
 
 pub(super) use self::ask::Asker;
-pub(crate) use self::cache::OcspCounts;
+pub use self::cache::OcspCounts;
 use self::message::Answer;
 pub(super) use self::message::Responder;
 #[cfg(test)]
 pub(super) use self::message::Status;
 pub(super) use self::staple::Stapler;
-use super::checks::{fetch, shown, unix_now};
+use super::checks::{fetch, shown};
+use super::clock::TlsClock;
 
 /// Longest response. One with its signer's certificate has about 2 KiB.
 const BYTES_MAX: usize = 32 * 1024;
@@ -26,11 +27,15 @@ const BYTES_MAX: usize = 32 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Asks about one certificate. Gives the verified answer, and the response as it came.
-async fn ask(responder: &Responder, serial: &[u8]) -> Result<(Answer, Vec<u8>), String> {
+async fn ask(
+    responder: &Responder,
+    serial: &[u8],
+    clock: &dyn TlsClock,
+) -> Result<(Answer, Vec<u8>), String> {
     let located = |failure: String| format!("{}: {failure}", shown(&responder.url));
     let request = responder.request(serial)?;
     let response =
         fetch(&responder.url, Some(request), BYTES_MAX, TIMEOUT).await.map_err(located)?;
-    let answer = responder.verify(&response, serial, unix_now()).map_err(located)?;
+    let answer = responder.verify(&response, serial, clock.unix()).map_err(located)?;
     Ok((answer, response))
 }

@@ -11,7 +11,8 @@ use rustls::sign::CertifiedKey;
 
 use super::message::{Answer, Responder, Status};
 use crate::sync::lock;
-use crate::tls::checks::{after_failure, after_success, unix_now};
+use crate::tls::checks::{after_failure, after_success};
+use crate::tls::clock::TlsClock;
 use crate::tls::facts::Facts;
 use crate::tls::refusal::name_of;
 use crate::tls::signature::is_signed_by;
@@ -142,10 +143,14 @@ impl Stapler {
     }
 
     /// The same certificate and key with their staple, if there is a current one.
-    pub(in crate::tls) fn staple(&self, identity: Arc<CertifiedKey>) -> Arc<CertifiedKey> {
+    pub(in crate::tls) fn staple(
+        &self,
+        identity: Arc<CertifiedKey>,
+        now: i64,
+    ) -> Arc<CertifiedKey> {
         let staples = self.staples.load();
         let staple = staples.iter().find(|staple| staple.identity.cert == identity.cert);
-        let stapled = staple.and_then(|staple| lock(&staple.state).stapled(unix_now()).cloned());
+        let stapled = staple.and_then(|staple| lock(&staple.state).stapled(now).cloned());
         stapled.unwrap_or(identity)
     }
 
@@ -171,18 +176,19 @@ impl Stapler {
     }
 
     /// Refreshes the staples for as long as it is polled.
-    pub(in crate::tls) async fn run(&self) {
+    pub(in crate::tls) async fn run(&self, clock: &dyn TlsClock) {
         loop {
             let staples = self.staples.load_full();
             for staple in staples.iter() {
                 let Ok((responder, serial)) = &staple.question else { continue };
-                let is_due = lock(&staple.state).due <= unix_now();
+                let is_due = lock(&staple.state).due <= clock.unix();
                 if is_due {
-                    let result = super::ask(responder, serial).await.map(|(answer, response)| {
+                    let asked = super::ask(responder, serial, clock).await;
+                    let result = asked.map(|(answer, response)| {
                         let identity = CertifiedKey::clone(&staple.identity);
                         (answer, Arc::new(CertifiedKey { ocsp: Some(response), ..identity }))
                     });
-                    lock(&staple.state).answer(result, unix_now());
+                    lock(&staple.state).answer(result, clock.unix());
                 }
             }
             tokio::time::sleep(IDLE).await;

@@ -1,0 +1,55 @@
+//! The one clock of certificates, tickets, revocation checks and enrolment.
+
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+use rustls::pki_types::UnixTime;
+use rustls::time_provider::TimeProvider;
+
+/// The date, by which rustls judges too, and a steady time for waits and limits.
+pub trait TlsClock: TimeProvider {
+    /// The time since any fixed moment. It never goes back.
+    fn steady(&self) -> Duration;
+
+    /// Ready when [`Self::steady`] has reached `moment`.
+    fn until(&self, moment: Duration) -> BoxFuture<'_, ()>;
+
+    /// Ready when the steady time is `wait` later than at this call.
+    fn after(&self, wait: Duration) -> BoxFuture<'_, ()> {
+        self.until(self.steady() + wait)
+    }
+
+    /// The date in Unix seconds.
+    fn unix(&self) -> i64 {
+        let seconds = self.current_time().map_or(0, |time| time.as_secs());
+        i64::try_from(seconds).unwrap_or(i64::MAX)
+    }
+}
+
+/// The system's clocks.
+#[derive(Debug)]
+pub(super) struct SystemClock {
+    started: Instant,
+}
+
+impl SystemClock {
+    pub(super) fn start() -> Self {
+        Self { started: Instant::now() }
+    }
+}
+
+impl TimeProvider for SystemClock {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(UnixTime::now())
+    }
+}
+
+impl TlsClock for SystemClock {
+    fn steady(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    fn until(&self, moment: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(tokio::time::sleep_until((self.started + moment).into()))
+    }
+}
