@@ -50,17 +50,22 @@ impl Anchors {
     ) -> Result<Self, TlsError> {
         let mut authorities = Authorities::default();
         authorities.add(ca_file)?;
-        let checker = Checker::new("enrolment".to_owned(), &Default::default(), crl_file, None);
-        checker.trust(&authorities.certificates, &read_lists(crl_file)?);
-        let failure =
-            checker.report(store.clock().unix()).into_iter().find_map(|check| check.failure);
-        if let Some((reason, path)) = failure.zip(crl_file) {
-            return Err(TlsError::Pem { path: path.to_owned(), what: "revocation list", reason });
-        }
         let trusted = Trusted::listed(&authorities.certificates)
             .map_err(|reason| TlsError::Anchor { path: ca_file.to_owned(), reason })?;
+        let Some(path) = crl_file else {
+            authorities.note_in(&store.surroundings.expiry);
+            return Ok(Self(trusted));
+        };
+        let (lists, trial) = (read_lists(crl_file)?, Checker::of_factory(crl_file));
+        trial.trust(&authorities.certificates, &lists);
+        let mut checks = trial.report(store.clock().unix()).into_iter();
+        if let Some(reason) = checks.find_map(|check| check.failure) {
+            return Err(TlsError::Pem { path: path.to_owned(), what: "revocation list", reason });
+        }
+        // The store raises the alarm when one goes stale.
+        store.factory.trust(&authorities.certificates, &lists);
         authorities.note_in(&store.surroundings.expiry);
-        Ok(Self(trusted.checked_by(&checker)))
+        Ok(Self(trusted.checked_by(&store.factory)))
     }
 
     /// One CA. The error is rustls' own text.

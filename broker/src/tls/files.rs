@@ -24,6 +24,8 @@ pub struct TlsFiles {
     pub(super) own: Vec<(u8, TlsPaths)>,
     /// Those of sources of identity.
     pub(super) outside: Vec<OutsideFiles>,
+    /// The revocation lists of factory certificates. Enrolment reads them itself.
+    pub(super) factory_crl: Option<PathBuf>,
     /// The names of all listeners, by their numbers.
     pub(super) listener_names: Vec<String>,
     /// `None`: the broker stands alone, without peers and admin API.
@@ -50,6 +52,7 @@ impl TlsFiles {
             server: server.cloned(),
             own: Vec::new(),
             outside: Vec::new(),
+            factory_crl: None,
             listener_names: Vec::new(),
             cluster,
         })
@@ -65,7 +68,8 @@ impl TlsFiles {
     #[must_use]
     pub fn with_sources(self, config: &Config) -> Self {
         let listener_names = config.listeners.iter().map(|one| one.name.to_string()).collect();
-        Self { outside: OutsideFiles::of(config), listener_names, ..self }
+        let factory_crl = config.enrolment.as_ref().and_then(|it| it.factory_crl_file.clone());
+        Self { outside: OutsideFiles::of(config), factory_crl, listener_names, ..self }
     }
 
     /// Whose listeners have them.

@@ -33,6 +33,8 @@ pub struct TlsStore {
     own: Vec<OwnTls>,
     /// Of sources of identity, in their order.
     outside: Vec<Arc<OutsideCa>>,
+    /// Of the factory certificates that enrolment takes.
+    pub(super) factory: Arc<Checker>,
     admin: ArcSwapOption<ServerConfig>,
     peer: Option<Arc<ArcSwap<PeerTls>>>,
     pub(super) surroundings: Surroundings,
@@ -137,6 +139,7 @@ impl TlsStore {
         });
         let own = own.collect::<Result<_, _>>()?;
         Ok(Self {
+            factory: Checker::of_factory(files.factory_crl.as_deref()),
             files,
             own,
             outside,
@@ -250,11 +253,12 @@ impl TlsStore {
         status
     }
 
-    /// The revocation checks of all files and sources.
+    /// The revocation checks of all files and sources, and of enrolment.
     pub(super) fn checkers(&self) -> Vec<Arc<Checker>> {
         let shared = self.state().shown.as_ref().map(|shown| Arc::clone(&shown.checker));
         let outside = self.outside.iter().map(|authority| Arc::clone(&authority.checker));
-        shared.into_iter().chain(self.own.iter().map(OwnTls::checker)).chain(outside).collect()
+        let listeners = shared.into_iter().chain(self.own.iter().map(OwnTls::checker));
+        listeners.chain(outside).chain([Arc::clone(&self.factory)]).collect()
     }
 
     /// The state of each file and URL of revocation lists, each responder and each staple.

@@ -77,6 +77,14 @@ fn a_factory_list_refuses_what_it_names_and_outlasts_one_of_a_wrong_signer() {
     });
     site.enrol("one", &showing("d-1")).is(200, "");
     site.enrol("two", &showing("d-2")).is(403, "or is revoked");
+
+    let stale = r#"revocation_check_stale{check="list",scope="enrolment"}"#;
+    assert_eq!(site.broker.metric(stale), 0);
+    works.run(
+        "list b -crl_lastupdate $(at '-3 days') -crl_nextupdate $(at '-1 hour'); mv b.pem a.pem",
+    );
+    site.broker.process.log("a revocation check is out of date");
+    assert_eq!(site.broker.metric(stale), 1);
 }
 
 #[test]

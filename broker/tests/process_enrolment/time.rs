@@ -13,6 +13,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
+use crate::support::ca::Ca;
 use crate::support::client::Client;
 use crate::support::clock::Clock;
 use crate::{Answer, Folder, WITH_TOKEN, showing};
@@ -23,6 +24,7 @@ const HOUR: i64 = 3_600;
 struct Running {
     address: SocketAddr,
     clock: Arc<Clock>,
+    store: Arc<TlsStore>,
     _tasks: JoinSet<()>,
     _runtime: Runtime,
     folder: Folder,
@@ -54,7 +56,7 @@ impl Running {
         let endpoint = Endpoint::open(&config, &store).unwrap().unwrap();
         let address =
             runtime.block_on(async { endpoint.start(&mut tasks, &store, &gate) }).unwrap();
-        Self { address, clock, _tasks: tasks, _runtime: runtime, folder }
+        Self { address, clock, store, _tasks: tasks, _runtime: runtime, folder }
     }
 
     /// Sends the request `d.b64` at this second of the clock.
@@ -113,4 +115,20 @@ fn a_silent_connection_loses_its_place_to_a_device_and_ends_without_one() {
     let mut silent = site.silent();
     site.clock.advance(30);
     silent.until_closed();
+}
+
+#[test]
+fn a_factory_list_that_goes_stale_refuses_all_and_raises_the_alarm() {
+    let Some(folder) = Folder::new() else { return };
+    let works = Ca::new("issue d-1; issue d-2; revoke d-2; list a");
+    let works = works.path("").display().to_string();
+    folder.run(&format!("cp {works}/d-* {works}/a.pem .; cp {works}/ca.crt factory.crt"));
+    folder.run("request d d-1");
+    let site = Running::new(folder, "factory_crl_file = '@/a.pem'");
+    let check = || site.store.status().revocation_checks.remove(0);
+    site.enrol_at(0, &showing("d-1")).is(200, "");
+    site.enrol_at(0, &showing("d-2")).is(403, "or is revoked");
+    assert_eq!((&*check().scope, check().revoked, check().stale), ("enrolment", 1, None));
+    site.enrol_at(49 * HOUR, &showing("d-1")).is(403, "no current revocation list");
+    assert!(check().stale.unwrap().contains("all its certificates are refused"));
 }

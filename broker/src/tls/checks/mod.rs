@@ -32,7 +32,7 @@ const NAMESAKES_MAX: usize = 8;
 
 /// The checks of one set of TLS files, or of one source of identity. It outlives their reloads.
 pub(super) struct Checker {
-    /// `tls`, `listener NAME` or `source NAME`.
+    /// `tls`, `listener NAME`, `source NAME` or `enrolment`.
     pub(super) scope: String,
     pub(super) settings: RevocationChecks,
     authorities: ArcSwap<Vec<Facts>>,
@@ -63,6 +63,11 @@ impl Checker {
     pub(super) fn of_files(scope: String, files: &TlsPaths) -> Arc<Self> {
         let (file, stapling) = (files.client_crl.as_deref(), files.ocsp_stapling.as_ref());
         Self::new(scope, &files.client_revocation, file, stapling)
+    }
+
+    /// The checks of the factory certificates that enrolment takes.
+    pub(super) fn of_factory(file: Option<&Path>) -> Arc<Self> {
+        Self::new("enrolment".to_owned(), &RevocationChecks::default(), file, None)
     }
 
     /// Whether it has anything to say of clients' certificates.
