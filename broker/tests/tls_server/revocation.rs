@@ -200,3 +200,17 @@ fn each_named_certificate_has_its_own_staple_until_that_ends() {
         broker.checks().iter().all(|one| one.stale.is_some()).then_some(())
     });
 }
+
+#[test]
+fn a_list_of_100_000_entries_refuses_its_first_and_its_last_and_no_other() {
+    let files = Files::new();
+    std::fs::write(files.path("ca.crl"), list(&files, 100_000, ALWAYS)).unwrap();
+    let [first, last, good] = [1, 100_000, 100_001].map(|serial| device(&files, serial));
+    let broker = Running::new(files, "client_crl = '@/ca.crl'");
+    assert_eq!(broker.checks()[0].revoked, 100_000);
+    eventually("the workers know it", || broker.closes(&last).then_some(()));
+    for (device, is_revoked) in [(&first, true), (&last, true), (&good, false)] {
+        assert_eq!(broker.refusal(device), is_revoked.then_some(Revoked));
+        assert_eq!(broker.closes(device), is_revoked);
+    }
+}

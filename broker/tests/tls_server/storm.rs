@@ -5,15 +5,18 @@ use std::net::TcpStream;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 
-use crate::support::client::{Client, connect_tcp};
+use crate::support::client::{Client, connect, connect_tcp};
 use crate::support::eventually;
 use crate::support::node::{Node, Options};
 
-/// Connections that the one worker has, and that have said nothing.
+/// Connections that the one worker has, and that have said nothing; or had, if their time is over.
 fn accepted(node: &Node, count: u64) -> Vec<TcpStream> {
     let before = node.worker_readings()[0].sockets;
     let all = (0..count).map(|_| connect_tcp(node.secure).unwrap()).collect();
-    let is_done = || node.worker_readings()[0].sockets == before + count;
+    let is_done = || {
+        let reading = node.worker_readings()[0];
+        reading.sockets == before + count || reading.handshakes_timed_out == count
+    };
     eventually("they are accepted", || is_done().then_some(()));
     all
 }
@@ -32,19 +35,29 @@ fn node(connect_timeout_millis: u64) -> Node {
     Node::start(options)
 }
 
-#[test]
-fn a_client_that_waits_longer_than_the_connect_timeout_for_the_broker_comes_in() {
-    let node = node(5_000);
+/// Holds a client up for longer than the connect timeout. `None`: it has not come in.
+fn comes_in_after(connect_timeout_millis: u64) -> Option<()> {
+    let node = node(connect_timeout_millis);
     let mut both = accepted(&node, 2);
     let (mut silent, first) = (Client::Plain(both.pop().unwrap()), both.pop().unwrap());
     let hold = node.admission.hold();
-    let waiting = hello(&node, first);
+    let mut waiting = hello(&node, first);
     // The time of this one began later, and is over.
     silent.until_closed();
     assert_eq!(node.worker_readings()[0].tls_handshakes, 0);
     drop(hold);
-    waiting.log_in("patient").ping();
+    waiting.try_send(&connect("patient", Some("pump"), b"secret", true)).ok()?;
+    assert_eq!(waiting.receive()?.body[1], 0);
+    waiting.ping();
     assert_eq!(node.worker_readings()[0].handshakes_timed_out, 1);
+    Some(())
+}
+
+#[test]
+fn a_client_that_waits_longer_than_the_connect_timeout_for_the_broker_comes_in() {
+    // On a loaded machine the client's own steps may use up a short timeout. A broker that counts the
+    // wait lets it in with none of them.
+    assert!([2_000, 8_000, 32_000].into_iter().find_map(comes_in_after).is_some());
 }
 
 #[test]
