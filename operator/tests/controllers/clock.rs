@@ -119,6 +119,12 @@ async fn stuck_renewals_of_brokers_and_of_a_user_are_told_at_30_14_and_7_days() 
     assert_eq!(of_user(&world), "CertificateAboutToExpire");
     let users = "MqttUsers report CertificateAboutToExpire";
     world.until_cluster_says(CONDITION, "CertificateAboutToExpire", users).await;
+    let is_counted = |line: &str| {
+        line.contains(r#"certificates_expiring{certificate="user",days="7","#)
+            && line.ends_with("} 1")
+    };
+    let metrics = || running.metrics.text().unwrap();
+    world.until("the alert has its series", |_| metrics().lines().any(is_counted)).await;
 
     world.restore("fleet-ca", "server.key", &key);
     world.until_cluster_says("CertificatesValid", "Valid", "").await;
