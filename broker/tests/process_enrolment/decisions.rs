@@ -7,7 +7,7 @@ use broker::enrolment::{Applicant, Grant, Now, Operation, Refusal, Registrar, Sh
 use broker_config::{Config, EnrolmentLimits};
 
 const TOKENS: &str =
-    "token-for-anybody\ntoken-for-a-while name=pump-* expires=1970-01-01T00:01:40Z";
+    "token-for-anybody name=*\ntoken-for-a-while name=pump-* expires=1970-01-01T00:01:40Z\n";
 
 fn at(seconds: u32) -> Now {
     Now { unix: seconds.into(), steady: Duration::from_secs(seconds.into()) }
@@ -112,12 +112,29 @@ fn a_wrong_line_of_the_token_file_is_named_and_not_quoted() {
         ("secret-and-long-enough expires=2030-01-01", "with its zone"),
         ("secret-and-long-enough pump-1", "name=PATTERN"),
         ("secret-and-long-enough name=a name=b", "only one"),
-        ("secret-of-line-one", "line 1 has the same token"),
+        ("secret-and-long-enough\n", "name=* allows all"),
+        ("secret-and-long-enough name=a", "half written"),
+        ("secret-of-line-one name=a", "line 1 has the same token"),
     ] {
-        let error = Tokens::parse(&format!("secret-of-line-one # note\n\n{line}")).err().unwrap();
+        let error =
+            Tokens::parse(&format!("secret-of-line-one name=* # note\n\n{line}")).err().unwrap();
         let error = error.to_string();
         assert!(error.starts_with("line 3: ") && error.contains(advice), "{line}: {error}");
         assert!(!error.contains("secret"), "{error}");
+    }
+}
+
+#[test]
+fn a_token_file_that_is_cut_anywhere_allows_no_more_than_the_whole_one() {
+    let whole = "token-of-the-north name=*.north expires=2030-01-31T00:00:00+10:00\r\n\
+                 token-of-one-device name=d-17 # its line break is lost";
+    let rights = |text| {
+        let lines = broker_config::token_lines(text).unwrap_or_default();
+        lines.iter().map(|line| (line.names, line.expires_at)).collect::<Vec<_>>()
+    };
+    assert_eq!(rights(whole).len(), 2);
+    for end in 0..whole.len() {
+        assert!(rights(whole).starts_with(&rights(&whole[..end])), "{}", &whole[..end]);
     }
 }
 

@@ -55,7 +55,7 @@ impl Folder {
             return None;
         }
         let folder = Self(tempfile::tempdir().unwrap());
-        folder.run(&format!("ca enrolment; ca factory; echo {TOKEN} > tokens"));
+        folder.run(&format!("ca enrolment; ca factory; echo '{TOKEN} name=*' > tokens"));
         Some(folder)
     }
 

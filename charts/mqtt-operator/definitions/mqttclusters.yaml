@@ -1287,7 +1287,7 @@ spec:
                           message: "nodePort needs service.type NodePort or LoadBalancer"
                           rule: "!has(self.nodePort) || self.type != 'ClusterIP'"
                     tokensSecretRef:
-                      description: "The tokens that devices may show, one `TOKEN [name=PATTERN] [expires=TIME]` a line; default\nkey: `tokens`."
+                      description: "The tokens that devices may show, one `TOKEN name=PATTERN [expires=TIME]` a line; default\nkey: `tokens`."
                       properties:
                         "key":
                           description: "The key within the Secret."

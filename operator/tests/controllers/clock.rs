@@ -176,7 +176,7 @@ async fn brought_certificates_of_every_kind_are_told_at_30_14_and_7_days() {
 async fn the_operators_enrolment_ca_is_renewed_and_is_told_of_when_it_can_not_be() {
     const CA: &str = "fleet-enrolment-ca";
     let (world, running) = World::ready_at(5).await;
-    world.give("tokens", &entries(&[("tokens", b"0123456789abcdef")]));
+    world.give("tokens", &entries(&[("tokens", b"0123456789abcdef name=*\n")]));
     world.set_spec("enrolment", json!({"tokensSecretRef": {"name": "tokens"}}));
     world.until("it is rolled out", World::is_all_ready).await;
     let first = dates(&world, CA, "tls.crt");

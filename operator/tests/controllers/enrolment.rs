@@ -63,7 +63,7 @@ async fn the_operator_makes_a_ca_opens_the_port_and_passes_on_good_tokens() {
     let (world, running) = ready(5).await;
     enrol(&world, "0.1.0", json!({"tokensSecretRef": {"name": "tokens"}, "groups": ["devices"]}));
     until_said(&world, "SecretMissing").await;
-    put_secret(&world, "tokens", &[("tokens", "0123456789abcdef")]);
+    put_secret(&world, "tokens", &[("tokens", "0123456789abcdef name=*\n")]);
     world.until("it is rolled out", |world| world.is_all_ready() && is_configured(world)).await;
     let ca = world.secret(CA);
     assert_eq!(copy(&world, "tls.key"), Some(text(&ca["data"]["tls.key"])));
@@ -77,9 +77,9 @@ async fn the_operator_makes_a_ca_opens_the_port_and_passes_on_good_tokens() {
     let names = CertificateFacts::from_pem(server.as_bytes()).unwrap().names;
     assert!(names.contains(&"fleet-enrolment.iot.svc".to_owned()), "{names:?}");
 
-    put_secret(&world, "tokens", &[("tokens", "0123456789abcdef\nshort")]);
+    put_secret(&world, "tokens", &[("tokens", "0123456789abcdef name=*\nshort")]);
     until_said(&world, "line 2: a token has at least 16").await;
-    assert_eq!(copy(&world, "tokens.tokens").unwrap(), "0123456789abcdef");
+    assert_eq!(copy(&world, "tokens.tokens").unwrap(), "0123456789abcdef name=*\n");
     put_secret(&world, "tokens", &[("tokens", "")]);
     let is_empty = |world: &World| copy(world, "tokens.tokens").is_some_and(|it| it.is_empty());
     world.until("all tokens are withdrawn", is_empty).await;

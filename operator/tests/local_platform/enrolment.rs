@@ -9,7 +9,7 @@ const ACL: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata
     spec: {clusterRef: {name: fleet}, subjects: [{group: devices}], \
     rules: [{effect: Allow, actions: [Publish], topics: ['devices/%u']}]}}";
 const TOKENS: &str = "{apiVersion: v1, kind: Secret, metadata: {name: tokens, \
-    labels: {mqtt.dunlin.io/watch: 'true'}}, stringData: {tokens: 0123456789abcdef}}";
+    labels: {mqtt.dunlin.io/watch: 'true'}}, stringData: {tokens: '0123456789abcdef name=d-* #'}}";
 const SPEC: &str = "replicas: 1\n  enrolment: {tokensSecretRef: {name: tokens}, groups: [devices]}";
 
 fn desk(spec: &str) -> Option<Desk> {

@@ -1,7 +1,10 @@
 //! The token file of enrolment. Pure.
 //!
-//! A line is `TOKEN [name=PATTERN] [expires=TIME]`. `sha256:` and 64 hex digits may stand for the
+//! A line is `TOKEN name=PATTERN [expires=TIME]`. `sha256:` and 64 hex digits may stand for the
 //! token. `#` begins a comment. Errors never quote a line, because it holds a secret.
+//!
+//! A line that is cut short could allow more than the whole one: other names, or all time. So a line
+//! counts only with its line break or a comment behind it.
 
 use std::collections::HashMap;
 
@@ -46,13 +49,19 @@ pub struct TokenFileError {
 /// The first line that is wrong.
 pub fn token_lines(text: &str) -> Result<Vec<TokenLine<'_>>, TokenFileError> {
     let (mut lines, mut seen) = (Vec::new(), HashMap::new());
-    for (number, text) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+    for (number, text) in (1..).zip(text.trim_start_matches('\u{feff}').split_inclusive('\n')) {
         let wrong = |advice: String| TokenFileError { line: number, advice };
         let mut words = text.split_whitespace().take_while(|word| !word.starts_with('#'));
         let Some(token) = words.next() else { continue };
         let line = line(number, token, words).map_err(|advice| wrong(advice.to_owned()))?;
         if let Some(first) = seen.insert(line.secret, number) {
             return Err(wrong(format!("line {first} has the same token: remove one of them")));
+        }
+        let has_comment = text.split_whitespace().any(|word| word.starts_with('#'));
+        if !text.ends_with('\n') && !has_comment {
+            let advice =
+                "the file may be half written: end the line with a line break, or with \" #\"";
+            return Err(wrong(advice.to_owned()));
         }
         lines.push(line);
     }
@@ -79,7 +88,8 @@ fn line<'a>(
             _ => return Err("only one name=PATTERN and one expires=TIME may follow the token"),
         }
     }
-    Ok(TokenLine { number, secret, names: names.unwrap_or("*"), expires_at })
+    let names = names.ok_or("write name=PATTERN behind the token; name=* allows all names")?;
+    Ok(TokenLine { number, secret, names, expires_at })
 }
 
 fn secret(token: &str) -> Result<TokenSecret<'_>, &'static str> {

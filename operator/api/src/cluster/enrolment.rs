@@ -17,7 +17,7 @@ use crate::schema;
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct Enrolment {
-    /// The tokens that devices may show, one `TOKEN [name=PATTERN] [expires=TIME]` a line; default
+    /// The tokens that devices may show, one `TOKEN name=PATTERN [expires=TIME]` a line; default
     /// key: `tokens`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tokens_secret_ref: Option<SecretKeyRef>,
