@@ -118,3 +118,31 @@ fn a_broker_that_stands_alone_enrols_and_needs_good_files_to_start() {
     });
     until_status(200, || folder.curl(&address, "simpleenroll", &format!("-u :{TOKEN} -d @d.b64")));
 }
+
+#[test]
+fn the_commands_of_the_manual_show_a_refusal_and_keep_the_key_of_the_device() {
+    let Some(folder) = Folder::new() else { return };
+    let site = Site::with(folder, |raw| {
+        raw.enrolment.as_mut().unwrap().limits.per_name_per_hour = 1;
+    });
+    // Without -e, as in a terminal.
+    let run = |operation: &str| {
+        let page = include_str!("../../../docs/enrolment.md");
+        let mut blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+        let block = blocks.find(|block| block.contains(operation)).unwrap();
+        std::fs::write(site.folder.path("block"), block).unwrap();
+        site.folder.run(&format!(
+            "cp server.crt ca.crt
+             no_proxy='*' TOKEN={TOKEN} EST=https://{}/.well-known/est sh block 2>&1 || echo FAILED",
+            site.address
+        ))
+    };
+    eventually("it enrols", || (!run("/simpleenroll").contains("FAILED")).then_some(()));
+    let pair = || ["device.key", "device.crt"].map(|name| site.folder.read(name));
+    let before = pair();
+    for operation in ["/simplereenroll", "/simpleenroll"] {
+        let said = run(operation);
+        assert!(said.contains("too many certificates") && said.contains("FAILED"), "{said}");
+        assert_eq!(pair(), before);
+    }
+}
