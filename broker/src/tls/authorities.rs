@@ -37,7 +37,7 @@ impl Authorities {
             self.text.extend_from_slice(&text);
             return Ok(());
         }
-        let before = self.certificates.len();
+        let mut has_any = false;
         for file in files_of(path)? {
             let Ok(text) = read(&file).inspect_err(|error| left_out(&file, error)) else {
                 continue;
@@ -47,18 +47,22 @@ impl Authorities {
                 continue;
             }
             match authorities(&file, &text) {
-                Ok(found) => self.take(found.into_iter().filter(|der| is_readable(&file, der))),
+                Ok(mut found) => {
+                    found.retain(|der| is_readable(&file, der));
+                    has_any |= !found.is_empty();
+                    self.take(found);
+                }
                 Err(error) => left_out(&file, &error),
             }
             self.text.extend_from_slice(&text);
         }
-        match self.certificates.len() == before {
-            true => Err(TlsError::Pem {
+        match has_any {
+            false => Err(TlsError::Pem {
                 path: path.to_owned(),
                 what: "trust anchor",
                 reason: "none of the folder's files is a PEM file with a certificate".to_owned(),
             }),
-            false => Ok(()),
+            true => Ok(()),
         }
     }
 

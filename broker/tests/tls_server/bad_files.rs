@@ -191,3 +191,11 @@ fn a_refused_file_keeps_its_dates_and_holds_up_those_of_no_other() {
     store.reload(false);
     assert_eq!(days_left("old.crt"), 8);
 }
+
+#[test]
+fn an_authority_may_be_in_the_file_and_in_the_folder() {
+    let files = Files::new();
+    std::fs::create_dir(files.path("folder")).unwrap();
+    files.write("folder/root.pem", &files.root.pem);
+    files.alone("client_ca_folder = '@/folder'").unwrap();
+}
