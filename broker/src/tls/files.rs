@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::error::TlsError;
 use super::outside::OutsideFiles;
-use super::pem::plain;
+use super::pem::{damage, plain};
 use super::read::Serves;
 
 /// Longest file read: thousands of certificates, far above any chain.
@@ -108,7 +108,16 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(TlsError::TooLong { path: path.to_owned(), max: FILE_BYTES_MAX });
     }
-    Ok(plain(bytes))
+    let text = plain(bytes);
+    warn_of_damage(path, &text);
+    Ok(text)
+}
+
+/// A start goes on with the rest of such a file.
+pub(super) fn warn_of_damage(path: &Path, text: &[u8]) {
+    if let Some(damage) = damage(text) {
+        tracing::warn!(file = %path.display(), "a part of a PEM file can't be read: the file {damage}");
+    }
 }
 
 /// What tells one state of a file from another, links followed. Kubernetes replaces a mounted

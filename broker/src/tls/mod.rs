@@ -19,6 +19,7 @@ mod facts;
 mod files;
 mod identity;
 mod key;
+mod names;
 mod ocsp;
 mod outside;
 mod own;

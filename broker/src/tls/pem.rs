@@ -14,19 +14,63 @@ const CERTIFICATE: &str = "certificate";
 const ANCHOR: &str = "trust anchor";
 const KEY: &str = "private key";
 
-/// A file's bytes as ASCII: without a byte-order mark, and not in UTF-16, as editors and shells of Windows
-/// write them.
+const BEGIN: &[u8] = b"-----BEGIN ";
+const MARK: &[u8] = b"\xEF\xBB\xBF";
+
+/// A file's bytes as ASCII: without byte-order marks, and not in UTF-16, as editors and shells of Windows
+/// write them. Files that were joined have a mark each.
 pub(super) fn plain(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     let decode = |read: fn([u8; 2]) -> u16| {
         let units = bytes[2..].chunks_exact(2).map(|unit| read([unit[0], unit[1]]));
+        let units = units.filter(|unit| *unit != 0xFEFF);
         Zeroizing::new(units.map(|unit| u8::try_from(unit).unwrap_or(b'?')).collect())
     };
     match bytes[..] {
-        [0xEF, 0xBB, 0xBF, ..] => Zeroizing::new(bytes[3..].to_vec()),
         [0xFF, 0xFE, ..] => decode(u16::from_le_bytes),
         [0xFE, 0xFF, ..] => decode(u16::from_be_bytes),
-        _ => bytes,
+        _ if is_der(&bytes) => bytes,
+        _ => {
+            let mut text = Zeroizing::new(Vec::with_capacity(bytes.len()));
+            for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+                text.extend_from_slice(line.strip_prefix(MARK).unwrap_or(line));
+            }
+            text
+        }
     }
+}
+
+/// The tag of a SEQUENCE, and the long form of its length.
+const fn is_der(bytes: &[u8]) -> bool {
+    matches!(bytes, [0x30, 0x81..=0x84, ..])
+}
+
+/// Finds a section that the parser would pass over in silence. Says where it is and what to do, in words
+/// that follow the name of the file.
+pub(super) fn damage(pem: &[u8]) -> Option<String> {
+    if is_der(pem) {
+        return None;
+    }
+    let mut is_open = false;
+    for (number, whole) in (1_usize..).zip(pem.split_inclusive(|byte| *byte == b'\n')) {
+        for line in whole.split(|byte| *byte == b'\r').map(<[u8]>::trim_ascii_end) {
+            let is_damaged = if line.starts_with(BEGIN) {
+                std::mem::replace(&mut is_open, true)
+            } else if line.starts_with(b"-----END ") {
+                !std::mem::take(&mut is_open) || contains(line, "-----BEGIN")
+            } else {
+                // A whole line of dashes is somebody's ornament.
+                let is_cut = line.contains(&b'B') || whole.ends_with(b"-");
+                is_cut && !line.is_empty() && BEGIN.starts_with(line)
+            };
+            if is_damaged {
+                return Some(format!(
+                    "is half written or damaged at line {number}: write the whole file again, with \
+                     each -----BEGIN and -----END on a line of its own"
+                ));
+            }
+        }
+    }
+    None
 }
 
 /// The certificates of a PEM text, at least one.
@@ -197,8 +241,7 @@ fn labels(pem: &[u8]) -> Vec<String> {
 
 /// The file is no PEM: is it DER?
 fn without_labels(path: &Path, what: &'static str, pem: &[u8]) -> String {
-    let is_der = matches!(Any::from_der(pem), Ok((_, any)) if any.header.tag() == Tag::Sequence);
-    if !is_der {
+    if !matches!(Any::from_der(pem), Ok((_, any)) if any.header.tag() == Tag::Sequence) {
         return "it is no PEM file: it has no line that begins with -----BEGIN".to_owned();
     }
     let command = match what {

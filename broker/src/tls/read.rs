@@ -20,7 +20,7 @@ use super::identity::not_after;
 use super::key::unusable_key;
 use super::outside::OutsideCa;
 use super::peer::{PeerTls, PeerTlsError};
-use super::pem::{anchors, authorities, certificates, private_key};
+use super::pem::{anchors, authorities, certificates, damage, private_key};
 use super::refusal::name_of;
 use super::shown::Shown;
 use super::standing::Standing;
@@ -236,6 +236,9 @@ pub(super) fn read_peer(
     let served = served(&paths.certificate, &chain[0])?;
     let authorities = authorities(&paths.ca, &trust_pem)?;
     let standing = Standing::of_peer(&chain, &authorities, &paths.ca);
+    let of_ca = damage(&trust_pem)
+        .map(|damage| format!("comes with {}, which {damage}", paths.ca.display()));
+    let standing = standing.or_flawed(damage(&chain_pem).or(of_ca));
     let mut tls = PeerTls::new(chain.clone(), key, trusted).map_err(|error| match error {
         PeerTlsError::Pair { reason } => TlsError::Pair {
             certificate: paths.certificate.clone(),

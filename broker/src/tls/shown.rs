@@ -10,9 +10,6 @@ use broker_admin_api::ServedCertificate;
 use broker_config::{NamedCertificate, TlsPaths};
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
-use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::GeneralName;
-use x509_parser::prelude::FromDer as _;
 
 use super::authorities::Authorities;
 use super::chain::complete;
@@ -20,10 +17,11 @@ use super::checks::Checker;
 use super::config::certified_key;
 use super::error::TlsError;
 use super::files::read;
-use super::pem::{certificates, private_key};
+use super::names::{covers, dns_names, lost_names};
+use super::pem::{certificates, damage, private_key};
 use super::read::served;
-use super::resolver::{Chains, Resolver, wildcard_of};
-use super::standing::Standing;
+use super::resolver::{Chains, Resolver};
+use super::standing::{Standing, drops_intermediate};
 use super::surroundings::Surroundings;
 use super::tickets::{KeyShare, TicketKeys};
 use crate::telemetry::Chain;
@@ -38,6 +36,8 @@ pub(super) struct Pair {
     share: KeyShare,
     /// The server names that it is shown for; the main one has none.
     names: Vec<String>,
+    /// A part of its file can't be read.
+    is_damaged: bool,
 }
 
 /// What is in use of the certificates of one [`TlsPaths`].
@@ -70,7 +70,7 @@ impl Shown {
         reading.warn(&files.server_certificate, &main);
         let (mut named, mut first_error) = (Vec::new(), None);
         for entry in &files.named_certificates {
-            match reading.named(entry, None) {
+            match reading.named(entry, None, surroundings.is_alone) {
                 Ok(pair) => {
                     reading.warn(&entry.certificate, &pair);
                     named.push(Some(pair));
@@ -104,10 +104,11 @@ impl Shown {
         let mut reading = Reading::new(files, self.surroundings.now());
         let (path, old) = (&files.server_certificate, Some(&self.main));
         let new = reading.pair(path, &files.server_key, old);
+        let new = new.map(|new| reading.with_intermediate(new, old));
         let new = new.and_then(|new| reading.judge(path, new, old));
         let mut outcome = new.map(|new| self.main = new);
         for (entry, slot) in files.named_certificates.iter().zip(&mut self.named) {
-            let new = reading.named(entry, slot.as_ref());
+            let new = reading.named(entry, slot.as_ref(), self.surroundings.is_alone);
             let new = new.and_then(|new| reading.judge(&entry.certificate, new, slot.as_ref()));
             outcome = outcome.and(new.map(|new| *slot = Some(new)));
         }
@@ -185,12 +186,17 @@ impl Reading {
         key: &Path,
         old: Option<&Pair>,
     ) -> Result<Pair, TlsError> {
-        let mut chain = certificates(certificate, &read(certificate)?)?;
+        let text = read(certificate)?;
+        let mut chain = certificates(certificate, &text)?;
         let key_der = private_key(key, &read(key)?)?;
         let in_file = chain.clone();
         complete(&mut chain, &self.issuers, self.now);
         let in_use = old.map_or(&[][..], |old| &old.certified.cert[..]);
         let (standing, share) = (Standing::of_server(&chain, in_use), KeyShare::of(&key_der));
+        let damage = damage(&text);
+        let is_damaged = damage.is_some();
+        let standing =
+            standing.or_flawed(damage.filter(|_| old.is_some_and(|old| !old.is_damaged)));
         let certified = certified_key(chain, key_der).map_err(|reason| TlsError::Pair {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
@@ -204,14 +210,41 @@ impl Reading {
             standing,
             share,
             names: Vec::new(),
+            is_damaged,
         })
     }
 
-    fn named(&self, entry: &NamedCertificate, old: Option<&Pair>) -> Result<Pair, TlsError> {
-        let pair = self.pair(&entry.certificate, &entry.key, old)?;
+    /// Holds it against `new` if it stands alone where `old` has an intermediate.
+    fn with_intermediate(&self, new: Pair, old: Option<&Pair>) -> Pair {
+        let Some(old) = old else { return new };
+        let flaw = drops_intermediate(&new.certified.cert, &old.certified.cert, &self.issuers);
+        Pair { standing: new.standing.or_flawed(flaw), ..new }
+    }
+
+    /// A member of a cluster follows a change of issuer or names. The operator has checked the names
+    /// against its spec, and writes the file before it restarts the brokers with the new ones.
+    fn named(
+        &self,
+        entry: &NamedCertificate,
+        old: Option<&Pair>,
+        is_alone: bool,
+    ) -> Result<Pair, TlsError> {
+        let mut pair = self.pair(&entry.certificate, &entry.key, old)?;
         let own = dns_names(&pair.certified.cert[0]);
+        if let Some(old) = old.filter(|_| is_alone) {
+            let before = dns_names(&old.certified.cert[0]);
+            let mut names = entry.server_names.iter();
+            let lost = names.find(|name| covers(&before, name) && !covers(&own, name));
+            pair.standing = pair.standing.or_flawed(lost.map(|name| {
+                format!(
+                    "is not for {name}: issue one with that name, or take the name out of server_names \
+                     and restart the broker"
+                )
+            }));
+            pair = self.with_intermediate(pair, Some(old));
+        }
         for name in &entry.server_names {
-            if !own.contains(name) && wildcard_of(name).is_none_or(|any| !own.contains(&any)) {
+            if !covers(&own, name) {
                 let file = entry.certificate.display();
                 tracing::warn!(%file, name, "a certificate is shown for a name that it does not have");
             }
@@ -233,6 +266,15 @@ impl Reading {
             return Err(error);
         }
         self.warn(path, &new);
+        let lost = old.map(|old| lost_names(&old.certified.cert[0], &new.certified.cert[0]));
+        if let Some(lost) = lost.filter(|lost| !lost.is_empty()) {
+            tracing::warn!(
+                file = %path.display(),
+                names = lost.join(", "),
+                "a listener's new certificate lacks names of the one before: clients that use them \
+                 refuse it"
+            );
+        }
         Ok(new)
     }
 
@@ -242,15 +284,4 @@ impl Reading {
             tracing::warn!(%file, "clients refuse a listener's certificate, which {reason}");
         }
     }
-}
-
-/// In lower case.
-fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
-    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return Vec::new() };
-    let Ok(Some(names)) = parsed.subject_alternative_name() else { return Vec::new() };
-    let names = names.value.general_names.iter().filter_map(|name| match name {
-        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
-        _ => None,
-    });
-    names.collect()
 }

@@ -16,7 +16,15 @@ pub(super) fn is_signed_by(signed: &[u8], key: &[u8]) -> bool {
     is_signature(message, algorithm, signature, key)
 }
 
-/// The same for the parts of something signed. `algorithm`: the content of its AlgorithmIdentifier.
+/// Whether `signed` is signed by an algorithm that [`is_signed_by`] can verify.
+pub(super) fn has_known_algorithm(signed: &[u8]) -> bool {
+    let all = provider().signature_verification_algorithms.all;
+    parts(signed).is_some_and(|(_, algorithm, _)| {
+        all.iter().any(|known| known.signature_alg_id().as_ref() == algorithm)
+    })
+}
+
+/// As [`is_signed_by`], for the parts of something signed. `algorithm`: the content of its AlgorithmIdentifier.
 pub(super) fn is_signature(message: &[u8], algorithm: &[u8], signature: &[u8], key: &[u8]) -> bool {
     let algorithms = provider().signature_verification_algorithms.all;
     let of_this_kind = |known: &&&dyn SignatureVerificationAlgorithm| {

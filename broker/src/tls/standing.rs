@@ -11,11 +11,14 @@ use x509_parser::prelude::FromDer as _;
 
 use super::error::TlsError;
 use super::facts::{Facts, date};
+use super::key::unusable_key;
 use super::refusal::name_of;
-use super::signature::is_signed_by;
+use super::signature::{has_known_algorithm, is_signed_by};
 
 /// How far the broker's clock may be behind the clients', in seconds.
 const CLOCK_BEHIND_MAX: i64 = 3_600;
+/// Most certificates of a chain among which a way to an authority is looked for.
+const CHAIN_MAX: usize = 16;
 
 /// What decides whether the other side accepts a chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +30,7 @@ pub(super) struct Standing {
     ends_with: Option<String>,
     /// What no clock mends, and what to do.
     flaw: Option<String>,
-    /// Clients that have the intermediate themselves accept it despite the flaw.
+    /// Some clients accept it despite the flaw, such as those that have the intermediate themselves.
     suits_some: bool,
 }
 
@@ -46,12 +49,7 @@ impl Standing {
         anchors: &[CertificateDer<'_>],
         ca: &Path,
     ) -> Self {
-        let is_issued = |certificate: &CertificateDer<'_>| {
-            Facts::of(certificate).is_none_or(|facts| {
-                issuers(&facts, anchors).any(|(_, anchor)| is_signed_by(certificate, &anchor.key))
-            })
-        };
-        let untrusted = (!chain.iter().any(is_issued)).then(|| {
+        let untrusted = (!leads_to(chain, anchors)).then(|| {
             format!(
                 "leads to no authority in {}: add its intermediate behind it, or its authority to \
                  that file",
@@ -61,13 +59,22 @@ impl Standing {
         Self::of(chain, wrong_purpose(chain, true).or(untrusted))
     }
 
+    /// Adds a flaw that only some clients meet, unless it has one.
+    pub(super) fn or_flawed(self, flaw: Option<String>) -> Self {
+        match self.flaw.is_none() && flaw.is_some() {
+            true => Self { flaw, suits_some: true, ..self },
+            false => self,
+        }
+    }
+
     /// Certificates above the first intermediate don't count: clients often have another path from there.
     fn of(chain: &[CertificateDer<'_>], flaw: Option<String>) -> Self {
         let mut this =
             Self { from: i64::MIN, until: i64::MAX, ends_with: None, flaw, suits_some: false };
         let Some(leaf) = chain.first().and_then(Facts::of) else { return this };
         (this.from, this.until) = (leaf.not_before, leaf.not_after);
-        let above = issuers(&leaf, &chain[1..]).filter(|(_, issuer)| !issuer.is_self_issued());
+        let above =
+            signers(&chain[0], &leaf, &chain[1..]).filter(|(_, issuer)| !issuer.is_self_issued());
         if let Some((der, issuer)) = above.max_by_key(|(_, issuer)| issuer.not_after) {
             this.from = this.from.max(issuer.not_before);
             if issuer.not_after < this.until {
@@ -108,7 +115,8 @@ impl Standing {
         }
         if self.flaw.is_some() {
             let outlasts = old.until < now && now <= self.until;
-            return old.flaw.is_some() || (self.suits_some && outlasts);
+            let is_no_worse = old.flaw.is_some() && (self.suits_some || !old.suits_some);
+            return is_no_worse || (self.suits_some && outlasts);
         }
         if now > self.until {
             return old.until <= self.until || (old.flaw.is_some() && !old.suits_some);
@@ -139,6 +147,43 @@ fn issuers<'a, 'b>(
     all.filter(move |(_, issuer)| issuer.subject == of.issuer)
 }
 
+/// Those of them whose key has signed it. Clients know more algorithms than the broker, so the name
+/// decides where the signature can't be verified.
+fn signers<'a, 'b>(
+    certificate: &'a [u8],
+    facts: &'a Facts,
+    among: &'a [CertificateDer<'b>],
+) -> impl Iterator<Item = (&'a CertificateDer<'b>, Facts)> {
+    issuers(facts, among).filter(move |(der, issuer)| {
+        is_signed_by(certificate, &issuer.key)
+            || !has_known_algorithm(certificate)
+            || unusable_key(der).is_some()
+    })
+}
+
+/// Whether signatures lead from the first certificate of a chain to one of the `anchors`.
+fn leads_to(chain: &[CertificateDer<'_>], anchors: &[CertificateDer<'_>]) -> bool {
+    let chain = &chain[..chain.len().min(CHAIN_MAX)];
+    let mut reached: Vec<_> = chain.iter().take(1).collect();
+    let mut at = 0;
+    while let Some(&certificate) = reached.get(at) {
+        let Some(facts) = Facts::of(certificate) else { return true };
+        let has_signed = |issuer: &Facts| {
+            issuer.subject == facts.issuer && is_signed_by(certificate, &issuer.key)
+        };
+        if anchors.iter().filter_map(Facts::of).any(|anchor| has_signed(&anchor)) {
+            return true;
+        }
+        for der in chain {
+            if !reached.contains(&der) && Facts::of(der).is_some_and(|one| has_signed(&one)) {
+                reached.push(der);
+            }
+        }
+        at += 1;
+    }
+    false
+}
+
 /// A peer's certificate is a client's too.
 fn wrong_purpose(chain: &[CertificateDer<'_>], is_client_too: bool) -> Option<String> {
     let (_, leaf) = X509Certificate::from_der(chain.first()?).ok()?;
@@ -166,13 +211,40 @@ fn lacks_intermediate(
 ) -> Option<String> {
     let (leaf, behind) = chain.split_first()?;
     let facts = Facts::of(leaf).filter(|facts| !facts.is_self_issued())?;
-    if issuers(&facts, behind).next().is_some() {
+    if signers(leaf, &facts, behind).next().is_some() {
         return None;
+    }
+    if let Some((namesake, _)) = issuers(&facts, behind).next() {
+        return Some(format!(
+            "is followed by a certificate of {} that has another key than its issuer: put the right \
+             intermediate behind it",
+            name_of(namesake)
+        ));
     }
     let is_known = issuers(&facts, in_use).any(|(_, issuer)| !issuer.is_self_issued());
     (is_known || !behind.is_empty()).then(|| {
         "is not followed by the intermediate that issued it, so clients can't reach their root: put \
          that intermediate behind it"
+            .to_owned()
+    })
+}
+
+/// A certificate that stands alone, in place of one with an intermediate, is most often the wrong one
+/// of a CA's two files. Not so if its issuer is a root among `known`, or the one that `in_use` leads to.
+pub(super) fn drops_intermediate(
+    chain: &[CertificateDer<'_>],
+    in_use: &[CertificateDer<'_>],
+    known: &[CertificateDer<'_>],
+) -> Option<String> {
+    let [leaf] = chain else { return None };
+    let facts = Facts::of(leaf).filter(|facts| !facts.is_self_issued())?;
+    let behind = in_use.iter().skip(1).filter_map(Facts::of);
+    let intermediates: Vec<_> = behind.filter(|one| !one.is_self_issued()).collect();
+    let is_of_root = intermediates.last()?.issuer == facts.issuer
+        || signers(leaf, &facts, known).any(|(_, issuer)| issuer.is_self_issued());
+    (!is_of_root).then(|| {
+        "stands alone, while the one in use has an intermediate: put its intermediate behind it, as in \
+         fullchain.pem. If a root has issued it, put that root behind it"
             .to_owned()
     })
 }
@@ -212,6 +284,8 @@ mod tests {
             ("flawed for good", flawed(), good(), false),
             ("flawed for flawed", flawed(), flawed(), true),
             ("flawed for expired", flawed(), expired(1), false),
+            ("flawed for no intermediate", flawed(), short(), false),
+            ("no intermediate for flawed", short(), flawed(), true),
             ("no intermediate for good", short(), good(), false),
             ("no intermediate for expired", short(), expired(1), true),
             ("expired for no intermediate", expired(1), short(), false),

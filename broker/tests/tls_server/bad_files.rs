@@ -23,7 +23,15 @@ fn bad_pairs(files: &Files) -> Vec<(Leaf, &'static str)> {
     let misfit = good();
     let misfit = Leaf { chain: format!("{}{}", misfit.alone, stranger.pem), ..misfit };
     let lapsed = files.root.intermediate("lapsed", (-DAY, -1));
+    let rekeyed = files.root.intermediate("servers", ALWAYS).localhost(ALWAYS);
+    let rekeyed = Leaf { chain: format!("{}{}", rekeyed.alone, files.servers.pem), ..rekeyed };
+    let next = files.root.intermediate("next", ALWAYS).localhost(ALWAYS);
+    let longer = |leaf: Leaf, more: &str| Leaf { chain: format!("{}{more}", leaf.chain), ..leaf };
     vec![
+        (rekeyed, "intermediate behind it"),
+        (cut(next, |leaf| leaf.alone.len()), "intermediate behind it"),
+        (longer(good(), "-----BE"), "half written or damaged at line"),
+        (longer(good(), &files.root.pem[5..]), "half written or damaged at line"),
         (Leaf { key: good().key, ..good() }, "together with the key that it was issued for"),
         (files.servers.localhost((-DAY, -1)), "renew it"),
         (lapsed.localhost(ALWAYS), "has an intermediate, CN=lapsed, that is out of date"),
@@ -198,4 +206,39 @@ fn an_authority_may_be_in_the_file_and_in_the_folder() {
     std::fs::create_dir(files.path("folder")).unwrap();
     files.write("folder/root.pem", &files.root.pem);
     files.alone("client_ca_folder = '@/folder'").unwrap();
+}
+
+#[test]
+fn a_certificate_of_a_root_replaces_a_chain_once_the_root_is_known() {
+    let (files, other) = (Files::new(), Ca::root("other"));
+    let (direct, foreign) = (files.root.localhost(ALWAYS), other.localhost(ALWAYS));
+    let with_root = Leaf { chain: format!("{}{}", foreign.alone, other.pem), ..foreign };
+    files.write("known.crt", &other.pem);
+    for (lines, leaf, is_taken) in [
+        ("", &direct, true),
+        ("", &other.localhost(ALWAYS), false),
+        ("", &with_root, true),
+        ("server_issuers = ['@/known.crt']", &other.localhost(ALWAYS), true),
+    ] {
+        files.put("tls", &files.servers.localhost(ALWAYS));
+        let store = files.alone(lines).unwrap();
+        files.put("tls", leaf);
+        let error = reload(&store);
+        assert_eq!(is_in_use(&store, leaf), is_taken, "{error:?}");
+        assert!(error.is_none_or(|error| error.contains("put that root behind it")));
+    }
+}
+
+#[test]
+fn files_that_were_joined_with_their_byte_order_marks_lose_nothing() {
+    let files = Files::new();
+    let leaf = files.servers.localhost(ALWAYS);
+    files.put("tls", &leaf);
+    let joined = format!("\u{feff}{}\u{feff}{}", leaf.alone, files.servers.pem);
+    let wide: Vec<u8> = joined.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [joined.as_bytes(), &wide[..]] {
+        std::fs::write(files.path("tls.crt"), bytes).unwrap();
+        let store = files.alone("").unwrap();
+        shake(listener(&store), &files.root.client(&TLS13, None), "localhost").unwrap();
+    }
 }

@@ -8,6 +8,7 @@ use rustls::ServerConfig;
 use rustls::version::{TLS12, TLS13};
 
 use crate::rig::{ALWAYS, Ca, Files, Leaf, der, listener, params, reload, shake};
+use crate::support::alone::Alone;
 use crate::support::broker::Broker;
 use crate::support::client::Client;
 use crate::support::eventually;
@@ -115,4 +116,43 @@ fn a_running_broker_takes_a_named_certificate_up_when_its_files_come() {
     let device = old_root.client(&TLS13, None);
     eventually("it is shown", || Client::try_secure(address, &device).ok()).log_in("old").ping();
     before.ping();
+}
+
+#[test]
+fn a_named_certificate_that_loses_a_server_name_is_refused_unless_an_operator_may_have_meant_it() {
+    let (files, old_root) = (Files::new(), Ca::root("old"));
+    let lines = format!("{OLD}server_names = ['a.old.example', 'never.example']");
+    let issuer = old_root.intermediate("old servers", ALWAYS);
+    files.put("old", &issuer.issue(&params(&["a.old.example", "spare.example"], ALWAYS)));
+    let (alone, member) = (files.alone(&lines).unwrap(), files.member(&lines));
+    let wildcard = issuer.issue(&params(&["*.old.example"], ALWAYS));
+    files.put("old", &wildcard);
+    assert_eq!([reload(&alone), reload(&member)], [None, None]);
+
+    // Another name and another issuer, as cert-manager writes them after an edit of the spec.
+    files.put("old", &Ca::root("next").issue(&params(&["b.example"], ALWAYS)));
+    let error = reload(&alone).unwrap();
+    assert!(error.contains("old.crt is not for a.old.example"), "{error}");
+    assert!(shows(listener(&alone), &old_root, "a.old.example", &wildcard));
+    assert_eq!(reload(&member), None);
+}
+
+#[test]
+fn a_running_broker_warns_of_the_names_that_its_main_certificate_has_lost() {
+    let files = Files::new();
+    files.put("tls", &files.servers.issue(&params(&["localhost", "a.example", "::1"], ALWAYS)));
+    let mut broker = Alone::new(&format!(
+        "[tls]\nserver_certificate = {:?}\nserver_key = {:?}",
+        files.path("tls.crt"),
+        files.path("tls.key")
+    ));
+    broker.start();
+    let said = |words: &str| {
+        let lines = broker.lines.lock().unwrap();
+        lines.iter().find(|line| line.contains(words)).cloned()
+    };
+    eventually("it listens", || std::net::TcpStream::connect(broker.address).ok());
+    files.put("tls", &files.servers.localhost(ALWAYS));
+    let line = eventually("the warning", || said("lacks names of the one before"));
+    assert!(line.contains("a.example, ::1") && line.contains("tls.crt"), "{line}");
 }
