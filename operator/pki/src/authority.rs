@@ -202,9 +202,24 @@ fn joined(texts: Vec<&str>) -> String {
         if !all.is_empty() && !all.ends_with('\n') {
             all.push('\n');
         }
-        all.push_str(text);
+        match is_regular(text) {
+            true => all.push_str(text),
+            false => all.extend(each_certificate(text)),
+        }
     }
     all
+}
+
+/// Whether brokers read a user's text as it stands. They refuse a stray piece of a PEM block, and leave
+/// byte-order marks out of the digest that a rotation waits for.
+fn is_regular(text: &str) -> bool {
+    let edges: Vec<_> = text.split(['\r', '\n']).filter(|line| line.starts_with('-')).collect();
+    let is_block = |pair: &[&str]| {
+        matches!(pair, [begin, end] if begin.starts_with("-----BEGIN ")
+            && end.starts_with("-----END ")
+            && !end.contains("BEGIN"))
+    };
+    !text.contains('\u{feff}') && edges.chunks(2).all(is_block)
 }
 
 /// Makes the authority when `existing` is `None`, and otherwise checks and keeps it.

@@ -174,3 +174,22 @@ fn a_given_authority_is_used_as_it_is_until_it_ends() {
     let broken = given_authority(&damaged, now()).unwrap_err();
     assert!(matches!(broken, PkiError::AuthorityBroken { .. }), "{broken}");
 }
+
+#[test]
+fn brokers_get_a_given_intermediate_without_the_stray_lines_around_it() {
+    let made = made();
+    let pem = made.trust_anchor_pem(Purpose::Client);
+    let commented = format!("subject=plant\n{pem}");
+    for (given, passed_on) in [
+        (format!("{pem}-----BE"), pem),
+        (format!("{pem}-----END CERTIFICATE-----\n"), pem),
+        (format!("\u{feff}{commented}"), pem),
+        (commented.clone(), commented.as_str()),
+    ] {
+        let mut data = made.secret_data();
+        data.insert("client.crt".to_owned(), given.into_bytes());
+        let authority = given_authority(&data, now()).unwrap();
+        assert_eq!(authority.trust_bundle_pem(Purpose::Client), passed_on);
+        assert_eq!(authority.chain_pem(Purpose::Client), passed_on);
+    }
+}
