@@ -38,8 +38,8 @@ pub enum EnrolmentFileError {
     },
 }
 
-/// Reads some files.
-type Read<T> = fn(&Enrolment, &TlsStore) -> Result<T, EnrolmentFileError>;
+/// Reads some files. It is given what is in use of them.
+type Read<T> = fn(&Enrolment, &TlsStore, Option<&T>) -> Result<T, EnrolmentFileError>;
 
 /// What some files hold.
 pub(super) struct Watched<T> {
@@ -71,7 +71,8 @@ trait Reload {
 impl<T> Reload for Watched<T> {
     fn read(&mut self, config: &Enrolment, tls: &TlsStore) -> Result<(), EnrolmentFileError> {
         self.marks.0 = self.marks.1.clone();
-        let read = (self.read)(config, tls).map(|value| self.value = Some(value));
+        let read = (self.read)(config, tls, self.value.as_ref());
+        let read = read.map(|value| self.value = Some(value));
         let error = read.as_ref().err();
         let at = tls.clock().unix();
         self.error = error.map(|error| ReloadError { message: Chain(error).to_string(), at });
@@ -105,14 +106,22 @@ impl Files {
     ) -> Result<Self, EnrolmentFileError> {
         let factory = config.factory_ca_file.iter().chain(&config.factory_crl_file);
         let mut files = Self {
-            authority: Watched::new([&config.ca_certificate, &config.ca_key], authority),
-            previous: Watched::new(&config.previous_ca_file, |config, tls| {
-                anchors(config.previous_ca_file.as_deref(), None, tls)
+            authority: Watched::new([&config.ca_certificate, &config.ca_key], |config, tls, _| {
+                authority(config, tls)
             }),
-            factory: Watched::new(factory, |config, tls| {
-                anchors(config.factory_ca_file.as_deref(), config.factory_crl_file.as_deref(), tls)
+            previous: Watched::new(&config.previous_ca_file, |config, tls, in_use| {
+                anchors(
+                    config.previous_ca_file.as_deref(),
+                    None,
+                    tls,
+                    in_use.and_then(Option::as_ref),
+                )
             }),
-            tokens: Watched::new(&config.token_file, |config, _| tokens(config)),
+            factory: Watched::new(factory, |config, tls, in_use| {
+                let (ca, crl) = (&config.factory_ca_file, &config.factory_crl_file);
+                anchors(ca.as_deref(), crl.as_deref(), tls, in_use.and_then(Option::as_ref))
+            }),
+            tokens: Watched::new(&config.token_file, |config, _, _| tokens(config)),
         };
         for watched in files.all() {
             match watched.read(config, tls) {
@@ -163,8 +172,9 @@ fn anchors(
     ca: Option<&Path>,
     crl: Option<&Path>,
     tls: &TlsStore,
+    in_use: Option<&Anchors>,
 ) -> Result<Option<Anchors>, EnrolmentFileError> {
-    Ok(ca.map(|ca| Anchors::read(ca, crl, tls)).transpose()?)
+    Ok(ca.map(|ca| Anchors::read(ca, crl, tls, in_use)).transpose()?)
 }
 
 fn tokens(config: &Enrolment) -> Result<Tokens, EnrolmentFileError> {

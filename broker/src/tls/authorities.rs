@@ -10,6 +10,7 @@ use zeroize::Zeroizing;
 use super::error::TlsError;
 use super::expiry::Expiry;
 use super::files::read;
+use super::intake::Intake;
 use super::pem::authorities;
 
 /// Certificates, each once.
@@ -21,6 +22,7 @@ pub(super) struct Authorities {
     /// Those of each file or folder that was added.
     by_path: Vec<(PathBuf, Vec<CertificateDer<'static>>)>,
     known: HashSet<CertificateDer<'static>>,
+    intake: Intake,
 }
 
 impl Authorities {
@@ -34,6 +36,7 @@ impl Authorities {
         if !path.is_dir() {
             let text = read(path)?;
             self.take(authorities(path, &text)?);
+            self.intake.note_text(path, &text);
             self.text.extend_from_slice(&text);
             return Ok(());
         }
@@ -64,6 +67,15 @@ impl Authorities {
             }),
             true => Ok(()),
         }
+    }
+
+    /// The faults of all that was added.
+    pub(super) fn intake(&self) -> Intake {
+        let mut intake = self.intake.clone();
+        if let Some((path, _)) = self.by_path.first() {
+            intake.note_trusted(path, &self.certificates);
+        }
+        intake
     }
 
     /// They are in use from now on, so their dates count.

@@ -17,6 +17,7 @@ use super::crl::read_lists;
 use super::error::TlsError;
 use super::facts::{Facts, date};
 use super::files::{FilesMark, read};
+use super::intake::Intake;
 use super::pem::{certificates, private_key};
 use super::signature::is_signed_by;
 use super::store::TlsStore;
@@ -38,7 +39,7 @@ pub(crate) fn server_config(store: &TlsStore, is_tls13_only: bool) -> Option<Arc
 }
 
 /// CAs whose client certificates are trusted.
-pub(crate) struct Anchors(Trusted);
+pub(crate) struct Anchors(Trusted, Intake);
 
 impl Anchors {
     /// The CAs of a file, with their revocation lists. A list with the wrong signature is an error,
@@ -47,30 +48,35 @@ impl Anchors {
         ca_file: &Path,
         crl_file: Option<&Path>,
         store: &TlsStore,
+        in_use: Option<&Self>,
     ) -> Result<Self, TlsError> {
         let mut authorities = Authorities::default();
         authorities.add(ca_file)?;
         let trusted = Trusted::listed(&authorities.certificates)
             .map_err(|reason| TlsError::Anchor { path: ca_file.to_owned(), reason })?;
+        let mut intake = authorities.intake();
+        let lists = read_lists(crl_file, &mut intake)?;
+        intake.check(in_use.map(|in_use| &in_use.1))?;
         let Some(path) = crl_file else {
             authorities.note_in(&store.surroundings.expiry);
-            return Ok(Self(trusted));
+            return Ok(Self(trusted, intake));
         };
-        let (lists, trial) = (read_lists(crl_file)?, Checker::of_factory(crl_file));
+        let trial = Checker::of_factory(crl_file);
         trial.trust(&authorities.certificates, &lists);
         let mut checks = trial.report(store.clock().unix()).into_iter();
         if let Some(reason) = checks.find_map(|check| check.failure) {
             return Err(TlsError::Pem { path: path.to_owned(), what: "revocation list", reason });
         }
-        // The store raises the alarm when one goes stale.
+        // The store raises the alarm when one goes stale, or is missing from the file.
         store.factory.trust(&authorities.certificates, &lists);
         authorities.note_in(&store.surroundings.expiry);
-        Ok(Self(trusted.checked_by(&store.factory)))
+        Ok(Self(trusted.checked_by(&store.factory), intake))
     }
 
     /// One CA. The error is rustls' own text.
     pub(crate) fn of(certificate: &CertificateDer<'static>) -> Result<Self, String> {
-        Trusted::strict(std::slice::from_ref(certificate)).map(Self)
+        Trusted::strict(std::slice::from_ref(certificate))
+            .map(|trusted| Self(trusted, Intake::default()))
     }
 
     /// Whether a client's certificate, followed by its intermediates, is trusted at this Unix second.

@@ -50,6 +50,14 @@ pub enum TlsError {
         /// Why, and what to do.
         reason: String,
     },
+    /// A file can be read, but has a fault that the one in use does not have.
+    #[error("{} {reason}", path.display())]
+    Worse {
+        /// The file.
+        path: PathBuf,
+        /// The fault, and what to do.
+        reason: String,
+    },
     /// The trust anchors make no verifier.
     #[error("{} can't be used to verify certificates: {reason}", path.display())]
     Anchor {

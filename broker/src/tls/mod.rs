@@ -18,6 +18,7 @@ mod expiry;
 mod facts;
 mod files;
 mod identity;
+mod intake;
 mod key;
 mod names;
 mod ocsp;

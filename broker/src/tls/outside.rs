@@ -54,9 +54,11 @@ impl OutsideFiles {
     fn read(&self, checker: &Arc<Checker>, expiry: &Expiry) -> Result<Trusted, TlsError> {
         let mut authorities = Authorities::default();
         authorities.add(&self.source.ca_file)?;
-        let lists = crl::read_lists(self.source.crl_file.as_deref())?;
+        let mut intake = authorities.intake();
+        let lists = crl::read_lists(self.source.crl_file.as_deref(), &mut intake)?;
         let trusted = Trusted::listed(&authorities.certificates)
             .map_err(|reason| TlsError::Anchor { path: self.source.ca_file.clone(), reason })?;
+        checker.admit(intake)?;
         checker.trust(&authorities.certificates, &lists);
         authorities.note_in(expiry);
         Ok(trusted.checked_by(checker))

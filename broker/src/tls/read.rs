@@ -130,7 +130,8 @@ pub(super) fn read_server(
     shown: &Shown,
 ) -> Result<ServerSide, TlsError> {
     let clients = read_clients(files)?;
-    let lists = crl::read_lists(files.client_crl.as_deref())?;
+    let mut intake = clients.as_ref().map(Authorities::intake).unwrap_or_default();
+    let lists = crl::read_lists(files.client_crl.as_deref(), &mut intake)?;
     let admin = match serves {
         Serves::Member { admin_ca: Some(path) } => Some((path, read(path)?)),
         _ => None,
@@ -164,7 +165,12 @@ pub(super) fn read_server(
             })
         }
     };
-    let callers = admin.map(|(path, pem)| authorities(path, &pem).map(|found| (path, found)));
+    let callers = admin.map(|(path, pem)| {
+        let found = authorities(path, &pem)?;
+        intake.note_text(path, &pem);
+        intake.note_trusted(path, &found);
+        Ok::<_, TlsError>((path, found))
+    });
     let callers = callers.transpose()?;
     let admin = match &callers {
         None => None,
@@ -177,6 +183,7 @@ pub(super) fn read_server(
     };
     let listeners = ListenerTls { none: Some(build(None, Audience::AsksNobody, &[])?), asking };
     // Last, so that a reading that fails changes nothing.
+    shown.checker.admit(intake)?;
     if let Some(clients) = &clients {
         shown.checker.trust(&clients.certificates, &lists);
         clients.note_in(&shown.surroundings.expiry);

@@ -146,3 +146,19 @@ fn the_commands_of_the_manual_show_a_refusal_and_keep_the_key_of_the_device() {
         assert_eq!(pair(), before);
     }
 }
+
+#[test]
+fn a_certificate_that_is_no_ca_replaces_neither_the_factory_ca_nor_that_of_the_source() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run(
+        "request made d-1; sign made factory; request d d-1; cp made.crt new; mv new factory.crt",
+    );
+    until_error(&site, "factory.crt holds no CA any more");
+    site.enrol("d", &showing("made")).is(200, "");
+    site.folder.run("cp made.crt new; mv new enrolment.crt");
+    eventually("the source refuses it", || {
+        let mut lines = site.broker.process.lines().into_iter();
+        lines.find(|line| line.to_string().contains("enrolment.crt holds no CA any more"))
+    });
+    site.log_in("d").unwrap().ping();
+}

@@ -242,3 +242,35 @@ fn files_that_were_joined_with_their_byte_order_marks_lose_nothing() {
         shake(listener(&store), &files.root.client(&TLS13, None), "localhost").unwrap();
     }
 }
+
+#[test]
+fn a_file_of_authorities_that_is_damaged_or_has_none_starts_a_broker_and_replaces_no_good_one() {
+    let files = Files::new();
+    let device = files.root.localhost(ALWAYS);
+    let other = Ca::root("other").pem;
+    for (bad, words) in [
+        (format!("{other}-----BE"), "is half written or damaged at line"),
+        (format!("{other}{}", &files.root.pem[1..]), "is half written or damaged at line"),
+        (format!("{}{}", other.trim_end(), files.root.pem), "is half written or damaged at line"),
+        (device.alone.clone(), "holds no CA any more"),
+    ] {
+        let (alone, member) = (files.alone("").unwrap(), files.member(""));
+        for (name, store) in [("client-ca.crt", &alone), ("admin-ca.crt", &member)] {
+            files.write(name, &bad);
+            let error = reload(store).unwrap_or_else(|| panic!("taken despite {words:?}"));
+            assert!(error.contains(&format!("{name} {words}")), "{error}");
+            let asking = store.listener(0, ClientCertificates::Required).unwrap();
+            shake(asking, &files.root.client(&TLS13, Some(&device)), "localhost").unwrap();
+            assert_eq!(reload(&files.member("")), None, "it is what is in use");
+            files.write(name, &files.root.pem);
+            assert_eq!(reload(store), None);
+        }
+    }
+    let member = files.member("");
+    files.write("peer-ca.crt", &format!("{}-----BE", files.root.pem));
+    assert!(reload(&member).unwrap().contains("peer-ca.crt, which is half written"));
+    assert_eq!(reload(&files.member("")), None);
+    files.write("client-ca.crt", &format!("-----\n{other}-----\n"));
+    files.write("peer-ca.crt", &files.root.pem);
+    assert_eq!(reload(&member), None, "a line of dashes is no damage");
+}

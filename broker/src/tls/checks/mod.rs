@@ -11,7 +11,7 @@ mod web;
 mod checks_test;
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use broker_admin_api::RevocationCheck;
@@ -23,9 +23,12 @@ pub use self::run::start;
 pub(super) use self::schedule::{after_failure, after_success};
 pub(super) use self::web::{fetch, shown};
 use super::crl::{Held, List};
+use super::error::TlsError;
 use super::facts::Facts;
+use super::intake::Intake;
 use super::ocsp::{Asker, OcspCounts, Stapler};
 use super::signature::is_signed_by;
+use crate::sync::lock;
 
 /// Most certificates that a client may send with its issuer's name.
 const NAMESAKES_MAX: usize = 8;
@@ -36,6 +39,8 @@ pub(super) struct Checker {
     pub(super) scope: String,
     pub(super) settings: RevocationChecks,
     authorities: ArcSwap<Vec<Facts>>,
+    /// Of the files in use. `None`: they were never usable.
+    intake: Mutex<Option<Intake>>,
     lists: Option<ArcSwap<Held>>,
     asker: Option<Arc<Asker>>,
     pub(super) stapler: Option<Arc<Stapler>>,
@@ -53,6 +58,7 @@ impl Checker {
             scope,
             settings: settings.clone(),
             authorities: ArcSwap::default(),
+            intake: Mutex::default(),
             lists: Held::new(settings, file).map(ArcSwap::from_pointee),
             asker: settings.ocsp.as_ref().map(|ocsp| Arc::new(Asker::new(ocsp))),
             stapler: stapling.map(|stapling| Arc::new(Stapler::new(stapling))),
@@ -73,6 +79,17 @@ impl Checker {
     /// Whether it has anything to say of clients' certificates.
     pub(super) const fn checks_clients(&self) -> bool {
         self.lists.is_some() || self.asker.is_some()
+    }
+
+    /// Notes the faults of the files that are in use from now on.
+    ///
+    /// # Errors
+    /// They are worse than those in use, which stay.
+    pub(super) fn admit(&self, intake: Intake) -> Result<(), TlsError> {
+        let mut in_use = lock(&self.intake);
+        intake.check(in_use.as_ref())?;
+        *in_use = Some(intake);
+        Ok(())
     }
 
     /// Takes the certificates that are trusted from now on, and the lists of the file.

@@ -13,6 +13,7 @@ use crate::storage::write_file_atomically;
 use crate::telemetry::Chain;
 use crate::tls::checks::{Checker, after_failure, after_success, fetch, shown};
 use crate::tls::clock::TlsClock;
+use crate::tls::intake::Intake;
 use crate::tls::pem::plain;
 
 /// Longest download.
@@ -32,7 +33,7 @@ pub(in crate::tls) fn restore(checker: &Checker, data_dir: &Path) {
         if !path.exists() {
             continue;
         }
-        match read_lists(Some(&path)) {
+        match read_lists(Some(&path), &mut Intake::default()) {
             Ok(lists) => {
                 let authorities = checker.authorities();
                 for list in &lists {

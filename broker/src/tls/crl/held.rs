@@ -10,6 +10,7 @@ use rustls::CertificateError;
 use super::list::List;
 use crate::tls::checks::shown;
 use crate::tls::facts::{Facts, date};
+use crate::tls::pem::damage;
 
 /// How far a fetched list may be dated ahead, in seconds. It would keep all lists out until its day.
 const AHEAD_MAX: i64 = 86_400;
@@ -210,6 +211,9 @@ pub(in crate::tls) fn merge(
     let old: Vec<_> = old.iter().filter(|list| is_trusted(list)).collect();
     let too_many = || format!("it holds over {LISTS_MAX} lists: spread them over several URLs");
     let mut lists = List::all_of(download)?;
+    if let Some(damage) = damage(download) {
+        return Err(format!("it {damage}"));
+    }
     // Each costs a signature, and a comparison with all others.
     if lists.len() > LISTS_MAX {
         return Err(too_many());

@@ -16,13 +16,18 @@ pub(super) use self::held::Held;
 pub(super) use self::held::merge;
 pub(super) use self::list::List;
 use super::error::TlsError;
+use super::files::warn_of_damage;
+use super::intake::Intake;
 use super::pem::plain;
 
 /// Longest file or download: some 500,000 entries in PEM.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The lists of a file, at least one; none without a file.
-pub(super) fn read_lists(path: Option<&Path>) -> Result<Vec<Arc<List>>, TlsError> {
+pub(super) fn read_lists(
+    path: Option<&Path>,
+    intake: &mut Intake,
+) -> Result<Vec<Arc<List>>, TlsError> {
     let Some(path) = path else { return Ok(Vec::new()) };
     let failed = |source| TlsError::Read { path: path.to_owned(), source };
     let mut bytes = Vec::new();
@@ -31,6 +36,9 @@ pub(super) fn read_lists(path: Option<&Path>) -> Result<Vec<Arc<List>>, TlsError
     if bytes.len() > BYTES_MAX {
         return Err(TlsError::TooLong { path: path.to_owned(), max: BYTES_MAX as u64 });
     }
-    let (what, lists) = ("revocation list", List::all_of(&plain(Zeroizing::new(bytes))));
+    let text = plain(Zeroizing::new(bytes));
+    warn_of_damage(path, &text);
+    intake.note_text(path, &text);
+    let (what, lists) = ("revocation list", List::all_of(&text));
     lists.map_err(|reason| TlsError::Pem { path: path.to_owned(), what, reason })
 }
