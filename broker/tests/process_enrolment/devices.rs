@@ -78,6 +78,19 @@ fn a_factory_list_refuses_what_it_names_and_outlasts_one_of_a_wrong_signer() {
     site.enrol("one", &showing("d-1")).is(200, "");
     site.enrol("two", &showing("d-2")).is(403, "or is revoked");
 
+    works.run(
+        "mkdir other; cp ca.conf number other; cd other; touch index
+        openssl req -new -x509 $KEY -keyout ca.key -out ca.crt -subj /CN=Other; list b
+        mv b.pem ../a.pem",
+    );
+    eventually("the missing list is reported", || {
+        let checks = site.broker.status().certificates.revocation_checks;
+        let mut failures = checks.into_iter().filter_map(|check| check.failure);
+        failures.find(|failure| failure.contains("a.pem no longer has a list of"))
+    });
+    site.enrol("one", &showing("d-1")).is(200, "");
+    site.enrol("two", &showing("d-2")).is(403, "revoked");
+
     let stale = r#"revocation_check_stale{check="list",scope="enrolment"}"#;
     assert_eq!(site.broker.metric(stale), 0);
     works.run(

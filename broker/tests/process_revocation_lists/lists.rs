@@ -145,3 +145,45 @@ fn settings_that_cannot_work_are_refused_with_their_key() {
         assert!(error.contains(named), "{error}");
     }
 }
+
+#[test]
+fn a_file_that_loses_the_list_of_a_trusted_ca_locks_nobody_out_and_raises_the_alarm() {
+    let ca = Ca::new(
+        "issue pump; list works; mv ca.crt works.crt; mv ca.key works.key
+        openssl req -new -x509 $KEY -days 60 -keyout ca.key -out ca.crt -subj /CN=Other; list other
+        cp ca.crt other.crt; cat works.crt >> ca.crt
+        for name in other works; do printf '\\357\\273\\277'; cat $name.pem; done > ca.crl",
+    );
+    let broker = with_file(&ca, None);
+    let pump = device(&broker, &ca, "pump");
+    eventually("both lists are read", || show(&broker, &pump));
+    ca.run("(cat other.pem; printf -- -----BE) > new; mv new ca.crl");
+    eventually("the cut file is refused", || {
+        let error = broker.status().certificates.last_reload_error;
+        error.filter(|error| error.message.contains("ca.crl is half written"))
+    });
+    ca.run("cp other.pem new; mv new ca.crl");
+    until_failure(&broker, "ca.crl no longer has a list of \"CN=Works\"");
+    assert!(show(&broker, &pump).is_some());
+    ca.run("mv other.crt ca.crt");
+    until(&broker, "the alarm ends with the CA", |check| check.failure.is_none());
+    eventually("its devices are refused", || show(&broker, &pump).is_none().then_some(()));
+}
+
+#[test]
+fn the_list_of_the_root_does_not_displace_that_of_an_intermediate_which_only_clients_send() {
+    let ca = Ca::new(
+        "list root; mv ca.crt root.crt; mv ca.key root.key; echo basicConstraints=CA:TRUE > e
+        openssl req -new $KEY -keyout ca.key -subj /CN=Plant -out ca.csr
+        openssl x509 -req -in ca.csr -CA root.crt -CAkey root.key -extfile e -out ca.crt
+        issue pump; list plant; cat ca.crt >> pump.crt; cp root.crt ca.crt; cp plant.pem ca.crl",
+    );
+    let broker = with_file(&ca, None);
+    let pump = device(&broker, &ca, "pump");
+    eventually("the list admits", || show(&broker, &pump));
+    ca.run("mv root.pem ca.crl");
+    until_failure(&broker, "no longer has a list of \"CN=Plant\"");
+    assert!(show(&broker, &pump).is_some());
+    ca.run("mv plant.pem ca.crl");
+    until(&broker, "the alarm ends", |check| check.failure.is_none());
+}

@@ -39,7 +39,8 @@ fn with_source(ca: &Ca, revocation: &RevocationChecks) -> Broker {
 }
 
 fn device(broker: &Broker, ca: &Ca, name: &str) -> Arc<ClientConfig> {
-    let chain = vec![CertificateDer::from_pem_file(ca.path(&format!("{name}.crt"))).unwrap()];
+    let chain = CertificateDer::pem_file_iter(ca.path(&format!("{name}.crt"))).unwrap();
+    let chain = chain.map(Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_file(ca.path(&format!("{name}.key"))).unwrap();
     Arc::new(broker.pki.trusting().with_client_auth_cert(chain, key).unwrap())
 }

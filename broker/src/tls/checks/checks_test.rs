@@ -230,3 +230,15 @@ fn a_response_counts_only_from_the_issuer_or_its_delegate_about_this_certificate
         assert!(failure.contains(named), "{named}: {failure}");
     }
 }
+
+#[test]
+fn a_ca_may_leave_first_and_its_list_later_without_an_alarm() {
+    let old = Ca::new("list a");
+    let new = Ca::new("openssl req -new -x509 -key ca.key -out ca.crt -subj /CN=Next; list a");
+    let both = [old.read("a.pem"), new.read("a.pem")].concat();
+    let checker = by_file(&old, &both, None);
+    for bytes in [&both, &both, &new.read("a.pem")] {
+        checker.trust(&[certificate(&new, "ca")], &List::all_of(bytes).unwrap());
+        assert_eq!(checker.report(0).remove(0).failure, None);
+    }
+}

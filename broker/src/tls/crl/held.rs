@@ -31,6 +31,14 @@ pub(in crate::tls) struct Held {
     when_stale: WhenStale,
     path: Option<PathBuf>,
     file: Vec<Arc<List>>,
+    /// The name of an issuer whose list is kept, although the file no longer has one.
+    lacking: Option<String>,
+    /// Who was trusted when the file was last read.
+    authorities: Arc<[Facts]>,
+    /// The keys of those signers of its lists that are no longer trusted.
+    departed: Vec<Vec<u8>>,
+    /// The issuers of lists that came in place of a lacking one. They may go when that is undone.
+    strays: Vec<Vec<u8>>,
     fetched: Vec<Fetched>,
 }
 
@@ -43,6 +51,10 @@ impl Held {
             when_stale: settings.when_stale.unwrap_or(usual),
             path: path.map(Path::to_owned),
             file: Vec::new(),
+            lacking: None,
+            authorities: Arc::default(),
+            departed: Vec::new(),
+            strays: Vec::new(),
             fetched: settings.crl_urls.iter().map(nothing).collect(),
         })
     }
@@ -96,8 +108,10 @@ impl Held {
         }
     }
 
-    /// Takes the lists of the file. An issuer whose new list has another's signature keeps its old one.
+    /// Takes the lists of the file. An issuer keeps its old list if the new one has another's signature,
+    /// or if it is still trusted and has none.
     pub(in crate::tls) fn set_file(&mut self, mut lists: Vec<Arc<List>>, authorities: &[Facts]) {
+        self.follow(authorities);
         // Each test notes the signer that it finds. An intermediate that only clients send is known
         // from its last list.
         for list in lists.iter().chain(self.fetched.iter().flat_map(|fetched| &fetched.lists)) {
@@ -110,9 +124,35 @@ impl Held {
             let mut new = lists.iter().filter(|new| new.issuer == old.issuer).peekable();
             old.signer().is_some() && new.peek().is_some() && new.all(|new| new.signer().is_none())
         };
-        let kept: Vec<_> = self.file.iter().filter(is_unreplaced).cloned().collect();
+        let is_lacking = |old: &&Arc<List>| {
+            let mut new = lists.iter().chain(self.fetched.iter().flat_map(|one| &one.lists));
+            old.signer().is_some_and(|key| self.departed.iter().all(|gone| gone != key))
+                && !self.strays.contains(&old.issuer)
+                && !new.any(|new| new.issuer == old.issuer && new.signer() == old.signer())
+        };
+        let lacking = self.file.iter().find(is_lacking).map(|list| list.issuer_name.clone());
+        let kept = self.file.iter().filter(|old| is_unreplaced(old) || is_lacking(old));
+        let kept: Vec<_> = kept.cloned().collect();
+        let is_stray = |issuer: &Vec<u8>| {
+            self.strays.contains(issuer) || self.file.iter().all(|old| old.issuer != *issuer)
+        };
+        let issuers = lists.iter().map(|list| list.issuer.clone());
+        self.strays = issuers.filter(|issuer| lacking.is_some() && is_stray(issuer)).collect();
         lists.extend(kept);
-        self.file = lists;
+        (self.file, self.lacking) = (lists, lacking);
+    }
+
+    /// Notes which signers of the file's lists are no longer trusted. An intermediate that only clients
+    /// send counts until any authority leaves, because its root is not known here.
+    fn follow(&mut self, authorities: &[Facts]) {
+        let stays = |old: &Facts| {
+            authorities.iter().any(|new| new.subject == old.subject && new.key == old.key)
+        };
+        let has_one_left = !self.authorities.iter().all(stays);
+        let others = self.file.iter().filter(|list| !authorities.iter().any(|one| list.is_of(one)));
+        let keys = others.filter_map(|list| list.signer()).map(<[u8]>::to_vec);
+        self.departed = keys.filter(|key| has_one_left || self.departed.contains(key)).collect();
+        self.authorities = authorities.into();
     }
 
     /// The lists of the URL with this number.
@@ -143,6 +183,7 @@ impl Held {
         };
         let file = self.path.iter().map(|path| {
             let failure = self.file.iter().find(is_forged).map(|list| not_signed(list));
+            let failure = failure.or_else(|| self.lacking.as_ref().map(|name| lacks(path, name)));
             (path.display().to_string(), &self.file, failure)
         });
         let urls =
@@ -186,6 +227,14 @@ impl Held {
         };
         format!("there is no list yet: certificates whose issuer has none are {follows}")
     }
+}
+
+fn lacks(path: &Path, issuer: &str) -> String {
+    format!(
+        "{} no longer has a list of \"{issuer}\", so the last one stays in force: add its list. If \
+         that CA is no longer in use, take it out of the CA file, or restart the broker",
+        path.display()
+    )
 }
 
 fn not_signed(list: &List) -> String {
