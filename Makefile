@@ -38,7 +38,8 @@ example-pipeline example-bridge:
 test: ## unit, golden and property tests, controllers, real brokers and clients on loopback
 	./e2e/test.sh
 
-test-long: ## the tests that CI has no time for: fuzzing and chaos
+test-long: ## the tests that CI has no time for: the installation from git, fuzzing and chaos
+	$(MAKE) install-test
 	$(MAKE) fuzz
 	$(MAKE) chaos FAULTS=30
 
