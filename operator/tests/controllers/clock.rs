@@ -65,19 +65,29 @@ fn told(world: &World, reason: &str, place: &str) -> usize {
     events.iter().filter(|event| event.starts_with(&start) && event.contains(place)).count()
 }
 
-/// Moves the clock over each threshold of certificates that last until `end`. The condition and one
+/// Moves the clock over a threshold of certificates that last until `end`. The condition and one
 /// Event must name each place from then on, and no Event before.
+async fn pass_threshold(
+    world: &World,
+    running: &Running,
+    end: Timestamp,
+    (left, reason): (i64, &str),
+    places: &[&str],
+) {
+    world.move_clock(running, end - days(left) - MARGIN).await;
+    for place in places {
+        assert_eq!(told(world, reason, place), 0, "{reason} comes early for {place}");
+    }
+    world.move_clock(running, end - days(left) + MARGIN).await;
+    for place in places {
+        world.until_cluster_says(CONDITION, reason, place).await;
+        world.until(place, |world| told(world, reason, place) == 1).await;
+    }
+}
+
 async fn pass_thresholds(world: &World, running: &Running, end: Timestamp, places: &[&str]) {
-    for (left, reason) in THRESHOLDS {
-        world.move_clock(running, end - days(left) - MARGIN).await;
-        for place in places {
-            assert_eq!(told(world, reason, place), 0, "{reason} comes early for {place}");
-        }
-        world.move_clock(running, end - days(left) + MARGIN).await;
-        for place in places {
-            world.until_cluster_says(CONDITION, reason, place).await;
-            world.until(place, |world| told(world, reason, place) == 1).await;
-        }
+    for threshold in THRESHOLDS {
+        pass_threshold(world, running, end, threshold, places).await;
     }
 }
 
@@ -109,16 +119,15 @@ async fn stuck_renewals_of_brokers_and_of_a_user_are_told_at_30_14_and_7_days() 
     let end = dates(&world, "fleet-server", "tls.crt").not_after;
     let key = world.damage("fleet-ca", "server.key");
     world.until_cluster_says("CertificatesValid", "CertificateProblem", "server.key").await;
-    let places = ["Secret fleet-server,", "Secret fleet-peer-1,", "Secret fleet-admin,"];
-    pass_thresholds(&world, &running, end, &places).await;
-    for (_, reason) in THRESHOLDS {
-        let event = format!("Warning {reason} MqttUser pump-2");
-        world.until(&event, |world| world.events().contains(&event)).await;
-    }
+    let places =
+        ["Secret fleet-server,", "Secret fleet-peer-1,", "Secret fleet-admin,", "MqttUsers report"];
     let of_user = |world: &World| World::reason(&world.user("pump-2"), "CertificateRenewed");
-    assert_eq!(of_user(&world), "CertificateAboutToExpire");
-    let users = "MqttUsers report CertificateAboutToExpire";
-    world.until_cluster_says(CONDITION, "CertificateAboutToExpire", users).await;
+    for (left, reason) in THRESHOLDS {
+        pass_threshold(&world, &running, end, (left, reason), &places).await;
+        let event = format!("Warning {reason} MqttUser pump-2");
+        let is_told = |world: &World| of_user(world) == reason && world.events().contains(&event);
+        world.until(&event, is_told).await;
+    }
     let is_counted = |line: &str| {
         line.contains(r#"certificates_expiring{certificate="user",days="7","#)
             && line.ends_with("} 1")
