@@ -1,5 +1,6 @@
 //! One CA that the user brings as cert-manager writes it: `tls.crt`, `tls.key` and `ca.crt`. Pure.
 
+use jiff::Timestamp;
 use rcgen::PublicKeyData as _;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
@@ -37,7 +38,7 @@ impl Brought {
     ///
     /// # Errors
     /// [`PkiError::GivenAuthorityUnfit`].
-    pub(crate) fn read(data: &SecretData) -> Result<Self, PkiError> {
+    pub(crate) fn read(data: &SecretData, now: Timestamp) -> Result<Self, PkiError> {
         let missing = |entry: &str| {
             unfit(entry, "it is missing or empty: the Secret needs tls.crt, tls.key and ca.crt")
         };
@@ -54,7 +55,7 @@ impl Brought {
             let der = first_certificate(found.1.as_bytes());
             der.is_ok_and(|der| parse(&der).is_ok_and(|ca| ca.public_key().raw == public))
         };
-        let mut top = known.iter().find(is_of_key).cloned().ok_or_else(|| {
+        let mut top = best(known.iter().filter(is_of_key), now).ok_or_else(|| {
             unfit(KEY, "the key belongs to no certificate in tls.crt: write both entries together")
         })?;
         let signer = Signer { certificate: top.1.clone(), key };
@@ -64,8 +65,8 @@ impl Brought {
             |issuer: &str, pem: &str| is_signed_by(pem.as_bytes(), issuer.as_bytes()) == Ok(true);
         let mut chain = Vec::new();
         while !signs(&top.1, &top.1) {
-            let issuer = known.iter().find(|issuer| signs(&issuer.1, &top.1));
-            let issuer = issuer.ok_or_else(|| no_issuer(&top.1))?.clone();
+            let issuer = best(known.iter().filter(|issuer| signs(&issuer.1, &top.1)), now);
+            let issuer = issuer.ok_or_else(|| no_issuer(&top.1))?;
             chain.push(std::mem::replace(&mut top, issuer));
             if chain.len() >= PATH_MAX {
                 let problem = format!("more than {PATH_MAX} certificates lead to the root");
@@ -100,6 +101,23 @@ impl Brought {
         };
         path.map(place).collect()
     }
+}
+
+/// The first that has not ended, or a later edition of it: the one that is valid now and ends last.
+/// A certificate of the same key from another issuer is no edition, because it leads to another root.
+fn best<'a>(matches: impl Iterator<Item = &'a Found>, now: Timestamp) -> Option<Found> {
+    let read = |found: &'a Found| {
+        let der = first_certificate(found.1.as_bytes()).ok()?;
+        let ca = parse(&der).ok()?;
+        let place = (found.0, ca.subject().as_raw().to_vec(), ca.issuer().as_raw().to_vec());
+        let validity = ca.validity();
+        Some((found, place, validity.not_before.timestamp()..validity.not_after.timestamp()))
+    };
+    let (all, now) = (matches.filter_map(read).collect::<Vec<_>>(), now.as_second());
+    let (_, first, _) = all.iter().find(|(_, _, valid)| now < valid.end).or(all.first())?;
+    let editions = all.iter().rev().filter(|(_, place, _)| place == first);
+    let (found, ..) = editions.max_by_key(|(_, _, valid)| (valid.contains(&now), valid.end))?;
+    Some(Found::clone(found))
 }
 
 fn no_issuer(pem: &str) -> PkiError {

@@ -35,7 +35,8 @@ pub fn have_one_source(one: &SecretData, other: &SecretData) -> bool {
 
 fn sources(data: &SecretData) -> Vec<String> {
     if !has_four(data) {
-        return Brought::read(data).iter().map(Brought::id).collect();
+        // Every edition of a CA has the same id, so any time will do.
+        return Brought::read(data, Timestamp::MIN).iter().map(Brought::id).collect();
     }
     let Ok(authority) = layout::read(data, Keys::Ignored) else { return Vec::new() };
     let source = |hierarchy: &Hierarchy| {
@@ -73,7 +74,7 @@ impl Given {
             four.root.key = None;
             Self::Four(Box::new(four))
         } else {
-            Self::One(Box::new(Brought::read(data)?))
+            Self::One(Box::new(Brought::read(data, now)?))
         };
         check_ends(&given.places(), now)?;
         Ok(given)

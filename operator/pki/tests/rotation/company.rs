@@ -42,8 +42,17 @@ impl Ca {
 
     /// The same name and key, for two years.
     pub(crate) fn reissue(&self, ca: &Self) -> Self {
+        self.reissue_with(ca, |params| valid(params, start() - DAY, start() + DAY * 730))
+    }
+
+    /// The same name and key.
+    pub(crate) fn reissue_with(
+        &self,
+        ca: &Self,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Self {
         let mut params = ca.params.clone();
-        valid(&mut params, start() - DAY, start() + DAY * 730);
+        change(&mut params);
         self.sign(params, KeyPair::from_pem(&ca.key.serialize_pem()).unwrap())
     }
 

@@ -2,7 +2,7 @@
 
 use operator_pki::{Phase, Purpose, Standing, have_one_source};
 
-use crate::company::{Ca, put};
+use crate::company::{Ca, put, valid};
 use crate::world::{DAY, World, count, start, text};
 
 /// Gives the device the new bundle, and says so.
@@ -174,4 +174,21 @@ fn an_archive_is_recognised_by_the_ca_that_it_was_made_below() {
     assert!(have_one_source(&archived, &root.secret(&root.reissue(&plant))));
     assert!(!have_one_source(&archived, &root.secret(&root.issue("Plant", |_| {}))));
     assert!(!have_one_source(&archived, &root.four()));
+}
+
+#[test]
+fn of_several_editions_of_a_ca_the_valid_one_that_ends_last_is_taken() {
+    let root = Ca::root("Root");
+    let plant = root.issue("Plant", |_| {});
+    let edition = |ca: &Ca, from: i32, until: i32| {
+        root.reissue_with(ca, |ca| valid(ca, start() + DAY * from, start() + DAY * until)).pem
+    };
+    let editions = [(-9, -1), (-1, 100), (-1, 200), (5, 900)];
+    let chain: String = editions.map(|(from, until)| edition(&plant, from, until)).concat();
+    let mut given = root.secret(&plant);
+    given.insert("tls.crt".into(), chain.into_bytes());
+    given.insert("ca.crt".into(), (edition(&root, -9, -1) + &root.pem).into_bytes());
+    let world = World::founded(Some(given));
+    assert_eq!(world.authority().not_after(), start() + DAY * 200);
+    assert_eq!(world.bundle(), root.pem);
 }
