@@ -32,6 +32,7 @@ pub(crate) fn wish<'a>(
 ) -> Wish<'a> {
     Wish {
         cluster_name: &cluster.name,
+        cluster_id: &cluster.cluster_id,
         server_names: &cluster.server_names,
         source: match (&cluster.authority_secret, given) {
             (None, _) => Source::Own,

@@ -9,6 +9,11 @@ use crate::certificate::{first_certificate, parse};
 use crate::error::PkiError;
 use crate::purpose::Purpose;
 
+/// The extensions that rustls lets be critical: key usage, alternative names, basic constraints, name
+/// constraints, CRL distribution points and extended key usage.
+const KNOWN_EXTENSIONS: [&str; 6] =
+    ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.30", "2.5.29.31", "2.5.29.37"];
+
 /// A certificate from outside, and its place.
 pub(crate) struct Place {
     /// The entry of the Secret that holds it.
@@ -45,6 +50,50 @@ impl Place {
             Some(problem) => Err(unfit(&self.entry, format!("\"{}\" {problem}", ca.subject()))),
         }
     }
+
+    /// What in it may be the reason that a trial certificate was refused.
+    pub(crate) fn obstacle(&self) -> Option<PkiError> {
+        let der = first_certificate(self.pem.as_bytes()).ok()?;
+        let ca = parse(&der).ok()?;
+        let problem = self.purpose.and_then(|_| extension_problem(&ca));
+        let problem = problem.or_else(|| constraint_problem(&ca, self.purpose))?;
+        Some(unfit(&self.entry, format!("\"{}\" {problem}", ca.subject())))
+    }
+}
+
+fn extension_problem(ca: &X509Certificate<'_>) -> Option<String> {
+    let critical = ca.extensions().iter().filter(|extension| extension.critical);
+    let mut ids = critical.map(|extension| extension.oid.to_id_string());
+    let id = ids.find(|id| !KNOWN_EXTENSIONS.contains(&id.as_str()))?;
+    let name = match id.as_str() {
+        "2.5.29.32" => "certificatePolicies",
+        "2.5.29.33" => "policyMappings",
+        "2.5.29.36" => "policyConstraints",
+        "2.5.29.54" => "inhibitAnyPolicy",
+        other => other,
+    };
+    Some(format!(
+        "has the critical extension {name}, which brokers and the operator can't verify: have it \
+         issued without that, or with it not critical"
+    ))
+}
+
+fn constraint_problem(ca: &X509Certificate<'_>, purpose: Option<Purpose>) -> Option<String> {
+    let constraints = ca.name_constraints().ok()??.value;
+    let trees = constraints.permitted_subtrees.iter().chain(&constraints.excluded_subtrees);
+    let bases: Vec<_> = trees.flatten().map(|tree| &tree.base).collect();
+    let problem = if bases.iter().any(|base| matches!(base, GeneralName::DirectoryName(_))) {
+        "on directory names, which brokers and the operator can't verify: have it issued without them"
+    } else if bases.iter().any(|base| matches!(base, GeneralName::IPAddress(_))) {
+        "that forbid an address of the brokers: have it issued with constraints that permit their \
+         IP addresses, 127.0.0.1 and ::1 included"
+    } else if purpose == Some(Purpose::Peer) {
+        "that forbid a name of the brokers: have it issued with constraints that permit their DNS \
+         names, peer.dunlin included"
+    } else {
+        return None;
+    };
+    Some(format!("has name constraints {problem}"))
 }
 
 /// How many tiers of CAs may stand below it; `None`: any number.

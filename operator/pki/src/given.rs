@@ -14,6 +14,7 @@ use crate::hierarchy::{Ca, Counters, Hierarchy, Names, each_certificate, id, not
 use crate::keep::Wish;
 use crate::layout::{self, Keys, Marks};
 use crate::purpose::Purpose;
+use crate::trial;
 
 /// Reads a root with four intermediates, to issue with it as it is, whatever is due.
 ///
@@ -97,13 +98,46 @@ impl Given {
         server_names: &[String],
         now: Timestamp,
     ) -> Result<(), PkiError> {
+        self.new_places(in_use).iter().try_for_each(|place| place.check(server_names, now))
+    }
+
+    /// Verifies trial leaves of the `wanted` CAs, on each path with a certificate that is not
+    /// `in_use` yet.
+    ///
+    /// # Errors
+    /// [`PkiError::GivenAuthorityUnfit`].
+    pub(crate) fn try_out(
+        &self,
+        wanted: &Hierarchy,
+        in_use: Option<&Hierarchy>,
+        wish: &Wish<'_>,
+        now: Timestamp,
+    ) -> Result<(), PkiError> {
+        let new = self.new_places(in_use);
+        for purpose in Purpose::ALL {
+            let path = trial::path(wanted, purpose);
+            let suspects: Vec<&Place> = new.iter().filter(|new| path.contains(&new.pem)).collect();
+            let Some(lowest) = suspects.first() else { continue };
+            if let Some(error) = trial::refusal(wanted, purpose, wish, now) {
+                return Err(suspects.iter().find_map(|place| place.obstacle()).unwrap_or_else(|| {
+                    let problem = format!(
+                        "a {purpose} certificate below it would be refused ({error}): have it issued \
+                         without constraints, and signed with ECDSA, Ed25519 or RSA and SHA-2"
+                    );
+                    unfit(&lowest.entry, problem)
+                }));
+            }
+        }
+        Ok(())
+    }
+
+    fn new_places(&self, in_use: Option<&Hierarchy>) -> Vec<Place> {
         let known = in_use.map(places).unwrap_or_default();
         let is_new = |place: &Place| {
             let is_same = |known: &Place| known.pem == place.pem && known.purpose == place.purpose;
             !known.iter().any(is_same)
         };
-        let mut new = self.places().into_iter().filter(is_new);
-        new.try_for_each(|place| place.check(server_names, now))
+        self.places().into_iter().filter(is_new).collect()
     }
 
     /// The CAs that shall issue. What is `kept` of the same CA stays, so a CA that was reissued with

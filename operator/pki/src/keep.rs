@@ -13,6 +13,7 @@ use crate::given::Given;
 use crate::hierarchy::{Counters, Hierarchy, Names};
 use crate::purpose::Purpose;
 use crate::rotation::News;
+use crate::trial::refusal;
 
 /// What the operator's Secrets hold; `None`: there is no such Secret.
 #[derive(Clone, Copy, Default)]
@@ -41,6 +42,8 @@ pub enum Source<'a> {
 pub struct Wish<'a> {
     /// Stands in the subjects.
     pub cluster_name: &'a str,
+    /// Stands in the name that brokers know each other by.
+    pub cluster_id: &'a str,
     /// The names of the brokers' certificate for clients.
     pub server_names: &'a [String],
     /// Where the CAs come from.
@@ -143,7 +146,7 @@ fn keep_own(
         }
     }
     if kept.authority.current.root.key.is_none() {
-        kept.switch_if_ended(now)?;
+        kept.switch_if_unverifiable(wish, now)?;
     }
     kept.issued = kept.authority.current.renew(now)?.or(kept.issued);
     Ok(kept)
@@ -174,7 +177,9 @@ fn keep_given(
                 (None, _) => None,
             };
             given.check(in_use, wish.server_names, now)?;
-            Ok((given.wanted(base.as_ref(), wish, now)?, given))
+            let wanted = given.wanted(base.as_ref(), wish, now)?;
+            given.try_out(&wanted, in_use, wish, now)?;
+            Ok((wanted, given))
         }),
         Source::Own | Source::Missing => {
             Err(crate::fitness::unfit("the Secret", "it is not there: create it"))
@@ -187,7 +192,7 @@ fn keep_given(
             given.refresh(&mut base.current);
             let mut kept = Kept::of(base);
             kept.aim_at(wanted, wish);
-            kept.switch_if_ended(now)?;
+            kept.switch_if_unverifiable(wish, now)?;
             kept
         }
     })
@@ -225,9 +230,12 @@ impl Kept {
         }
     }
 
-    /// No broker can be asked once its chain has ended, so waiting for their word would never end.
-    fn switch_if_ended(&mut self, now: Timestamp) -> Result<(), PkiError> {
-        if self.authority.next.is_some() && self.authority.current.has_ended(now) {
+    /// No broker can be asked once its chain has ended, or forbids one of its names. Waiting for
+    /// their word would never end.
+    fn switch_if_unverifiable(&mut self, wish: &Wish<'_>, now: Timestamp) -> Result<(), PkiError> {
+        let Authority { current, next: Some(next), .. } = &self.authority else { return Ok(()) };
+        let is_refused = |cas: &Hierarchy| refusal(cas, Purpose::Server, wish, now).is_some();
+        if current.has_ended(now) || is_refused(current) && !is_refused(next) {
             self.news.push(News::Switched(self.authority.switch(now)?));
         }
         Ok(())

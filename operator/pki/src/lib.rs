@@ -41,6 +41,7 @@ mod renewal;
 mod retired;
 mod rotation;
 mod signing;
+mod trial;
 
 pub use adopt::{ForeignRoot, adopt_root};
 pub use authority::{Authority, AuthorityRequest, ensure_authority};

@@ -3,8 +3,8 @@
 use jiff::SignedDuration;
 use operator_pki::{Phase, Purpose, SecretData};
 use rcgen::{
-    BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa,
-    KeyUsagePurpose, NameConstraints,
+    BasicConstraints, CertificateParams, CidrSubnet, CustomExtension, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyUsagePurpose, NameConstraints,
 };
 
 use crate::company::{Ca, put, valid};
@@ -46,6 +46,66 @@ fn a_ca_that_is_unfit_is_refused_with_what_to_do() {
     }
     let fit = root.issue("Next", |ca| ca.name_constraints = Some(permitting("svc")));
     World::founded(Some(root.secret(&fit))).step();
+}
+
+#[test]
+fn a_ca_whose_certificates_would_not_verify_is_refused_also_when_it_is_reissued() {
+    type Change = fn(&mut CertificateParams);
+    let root = Ca::root("Root");
+    let plant = root.issue("Plant", |_| {});
+    let world = World::founded(Some(root.secret(&plant)));
+    let cases: [(Change, &str); 3] = [
+        (of_acme_only, "constraints on directory names"),
+        (without_addresses, "forbid an address of the brokers"),
+        (without_any_policy, "critical extension inhibitAnyPolicy"),
+    ];
+    for (change, words) in cases {
+        for ca in [root.issue("Next", change), root.reissue_with(&plant, change)] {
+            assert_refused(&world, root.secret(&ca), "tls.crt", words);
+        }
+    }
+    let four = root.four();
+    let world = World::founded(Some(four.clone()));
+    let cases: [(Purpose, Change, &str); 3] = [
+        (Purpose::Server, without_any_policy, "critical extension"),
+        (Purpose::Admin, of_acme_only, "directory names"),
+        (Purpose::Peer, |ca| ca.name_constraints = Some(permitting("svc")), "peer.dunlin"),
+    ];
+    for (purpose, change, words) in cases {
+        let mut given = four.clone();
+        put(&mut given, purpose, &root.issue("Next", change));
+        assert_refused(&world, given, &format!("{purpose}.crt"), words);
+    }
+}
+
+fn of_acme_only(ca: &mut CertificateParams) {
+    let mut name = DistinguishedName::new();
+    name.push(DnType::OrganizationName, "Acme");
+    let permitted_subtrees = vec![GeneralSubtree::DirectoryName(name)];
+    ca.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: vec![] });
+}
+
+fn without_addresses(ca: &mut CertificateParams) {
+    let excluded_subtrees = vec![GeneralSubtree::IpAddress(CidrSubnet::V4([0; 4], [0; 4]))];
+    ca.name_constraints = Some(NameConstraints { permitted_subtrees: vec![], excluded_subtrees });
+}
+
+fn without_any_policy(ca: &mut CertificateParams) {
+    let mut extension = CustomExtension::from_oid_content(&[2, 5, 29, 54], vec![2, 1, 0]);
+    extension.set_criticality(true);
+    ca.custom_extensions.push(extension);
+}
+
+#[test]
+fn a_ca_that_forbids_a_new_name_stays_until_another_comes_and_is_then_replaced_at_once() {
+    let root = Ca::root("Root");
+    let narrow = root.issue("Narrow", |ca| ca.name_constraints = Some(permitting("svc")));
+    let mut world = World::founded(Some(root.secret(&narrow)));
+    world.server_names.push("mqtt.example".into());
+    assert_eq!(world.keep().unwrap().authority, *world.authority());
+    let wide = root.issue("Wide", |_| {});
+    world.given = Some(root.secret(&wide));
+    assert_eq!(world.keep().unwrap().authority.upper_chain_pem(), wide.pem);
 }
 
 fn permitting(domain: &str) -> NameConstraints {

@@ -42,6 +42,8 @@ struct Killed;
 pub(crate) struct World {
     pub(crate) now: Timestamp,
     pub(crate) given: Option<SecretData>,
+    /// The names that the authority is told of.
+    pub(crate) server_names: Vec<String>,
     pub(crate) counters: Counters,
     pub(crate) trusted_root: Option<String>,
     pub(crate) retire: Vec<String>,
@@ -66,6 +68,7 @@ impl World {
         Self {
             now: start(),
             given,
+            server_names: vec![HOST.to_owned(), "127.0.0.1".to_owned()],
             counters: Counters::default(),
             trusted_root: None,
             retire: Vec::new(),
@@ -170,7 +173,8 @@ impl World {
         let [own, in_force, admin] = ["ca", "in-force", "admin"].map(|name| self.secrets.get(name));
         let wish = Wish {
             cluster_name: "fleet",
-            server_names: &[HOST.to_owned()],
+            cluster_id: "id",
+            server_names: &self.server_names,
             source: self.given.as_ref().map_or(Source::Own, Source::Given),
             counters: self.counters,
             retire: &self.retire,
