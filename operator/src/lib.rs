@@ -5,6 +5,7 @@ pub mod backup;
 pub mod broker_admin;
 pub mod ctl;
 mod error_chain;
+mod given_certificates;
 pub mod health;
 mod inventory;
 pub mod kubernetes;
@@ -18,7 +19,6 @@ pub mod policy_sync;
 mod random;
 mod revocation;
 mod rotation;
-mod server_chains;
 mod shell;
 pub mod telemetry;
 #[cfg(any(test, feature = "test-support"))]

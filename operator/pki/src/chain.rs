@@ -10,6 +10,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, RootCertStore};
 use rustls_pki_types::pem::{self, PemObject as _};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use x509_parser::prelude::{X509Certificate, X509Error};
 
 use crate::certificate::{self, CertificateFacts};
 use crate::ensure::SecretData;
@@ -68,7 +69,7 @@ pub fn check_server_chain(
     Ok(entries.map(|(name, content)| (name.to_owned(), content.to_vec())).into())
 }
 
-fn check_key(chain: &[CertificateDer<'static>], pem: &[u8]) -> Result<(), String> {
+pub(crate) fn check_key(chain: &[CertificateDer<'static>], pem: &[u8]) -> Result<(), String> {
     let key = PrivateKeyDer::from_pem_slice(pem).map_err(|error| match error {
         pem::Error::NoItemsFound => "tls.key holds no unencrypted private key in PEM: write one",
         _ => "tls.key is cut off or damaged: write it again",
@@ -98,18 +99,7 @@ fn check_links(chain: &[CertificateDer<'static>], now: Timestamp) -> Result<(), 
     let issuers = parsed.iter().skip(1).filter(|other| other.subject() == own.issuer());
     let issuer = issuers.max_by_key(|issuer| issuer.validity().not_after.timestamp());
     for (what, link) in [("the certificate", Some(own)), ("the intermediate", issuer)] {
-        let Some(validity) = link.map(|link| link.validity()) else { continue };
-        let [begins, ends] = [validity.not_before, validity.not_after]
-            .map(|time| Timestamp::from_second(time.timestamp()).unwrap_or(Timestamp::MAX));
-        if now >= ends {
-            return Err(format!("{what} in tls.crt expired at {ends}: write a renewed one"));
-        }
-        if begins.duration_since(now) > CLOCK_SKEW {
-            return Err(format!(
-                "{what} in tls.crt is not valid before {begins}: wait until then, or check the \
-                 clocks of the CA and the operator"
-            ));
-        }
+        link.map_or(Ok(()), |link| check_dates(what, link, now))?;
     }
     let usage = own.extended_key_usage().ok().flatten();
     if usage.is_some_and(|usage| !usage.value.server_auth) {
@@ -120,6 +110,62 @@ fn check_links(chain: &[CertificateDer<'static>], now: Timestamp) -> Result<(), 
         );
     }
     Ok(())
+}
+
+pub(crate) fn check_dates(
+    what: &str,
+    link: &X509Certificate<'_>,
+    now: Timestamp,
+) -> Result<(), String> {
+    let [begins, ends] = [link.validity().not_before, link.validity().not_after]
+        .map(|time| Timestamp::from_second(time.timestamp()).unwrap_or(Timestamp::MAX));
+    if now >= ends {
+        return Err(format!("{what} in tls.crt expired at {ends}: write a renewed one"));
+    }
+    if begins.duration_since(now) > CLOCK_SKEW {
+        return Err(format!(
+            "{what} in tls.crt is not valid before {begins}: wait until then, or check the \
+                 clocks of the CA and the operator"
+        ));
+    }
+    Ok(())
+}
+
+/// Checks that a server's chain has not lost the intermediate that the `last` one gave clients. Any
+/// chain is better than one that has expired, or that lacks it too.
+///
+/// # Errors
+/// What to do, in words.
+pub fn check_renewed_chain(pem: &[u8], last: &[u8], now: Timestamp) -> Result<(), String> {
+    let [new, old] = [pem, last].map(|pem| certificates(pem).unwrap_or_default());
+    let [new, old] = [&new, &old].map(|chain| {
+        chain.iter().filter_map(|der| certificate::parse(der).ok()).collect::<Vec<_>>()
+    });
+    let is_valid = old.first().is_some_and(|own| check_dates("", own, now).is_ok());
+    if is_valid && !lacks_intermediate(&old, &[]) && lacks_intermediate(&new, &old) {
+        return Err("the certificate in tls.crt is not followed by the intermediate that issued it: \
+                    put that behind it, as in fullchain.pem. If a root issued it, put the root there"
+            .to_owned());
+    }
+    Ok(())
+}
+
+/// A certificate may stand alone if the chain `in_use` has no intermediate, or leads to its issuer.
+fn lacks_intermediate(chain: &[X509Certificate<'_>], in_use: &[X509Certificate<'_>]) -> bool {
+    let is_root = |one: &X509Certificate<'_>| one.subject().as_raw() == one.issuer().as_raw();
+    let Some((own, behind)) = chain.split_first().filter(|(own, _)| !is_root(own)) else {
+        return false;
+    };
+    if behind.is_empty() {
+        let top = in_use.iter().skip(1).rfind(|one| !is_root(one));
+        return top.is_some_and(|top| top.issuer().as_raw() != own.issuer().as_raw());
+    }
+    // Clients know more algorithms, so the name decides where the signature can't be verified.
+    !behind.iter().any(|issuer| {
+        let verified = own.verify_signature(Some(issuer.public_key()));
+        issuer.subject().as_raw() == own.issuer().as_raw()
+            && !matches!(verified, Err(X509Error::SignatureVerificationError))
+    })
 }
 
 fn check_names(certified: &[String], wanted: &[String]) -> Result<(), String> {

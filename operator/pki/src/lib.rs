@@ -42,11 +42,12 @@ mod retired;
 mod rotation;
 mod signing;
 mod trial;
+mod trusted;
 
 pub use adopt::{ForeignRoot, adopt_root};
 pub use authority::{Authority, AuthorityRequest, ensure_authority};
 pub use certificate::{CertificateFacts, KeyPairPem};
-pub use chain::{check_client_chain, check_server_chain, public_key_of};
+pub use chain::{check_client_chain, check_renewed_chain, check_server_chain, public_key_of};
 pub use crl::{CrlEntry, Crls, ensure_crls};
 pub use dates::{CertificateDates, certificate_dates, next_updates, revocation_list_dates};
 pub use device_request::{DeviceRequest, ensure_requested_leaf};
@@ -63,6 +64,7 @@ pub use purpose::Purpose;
 pub use renewal::renew_at;
 pub use retired::{Listed, Standing};
 pub use rotation::{Broker, Facts, News, Phase, Progress, Seen, advance_rotation, trust_digest};
+pub use trusted::{check_certificates, check_enrolment_ca, check_pem, check_revocation_lists};
 
 #[cfg(test)]
 mod authority_test;

@@ -8,8 +8,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 use operator_pki::{
     Authority, AuthorityRequest, CertificateFacts, DeviceRequest, LeafRequest, SecretData,
-    check_client_chain, check_server_chain, ensure_authority, ensure_leaf, ensure_requested_leaf,
-    public_key_of,
+    check_certificates, check_client_chain, check_enrolment_ca, check_pem, check_renewed_chain,
+    check_revocation_lists, check_server_chain, ensure_authority, ensure_crls, ensure_leaf,
+    ensure_requested_leaf, public_key_of,
 };
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
@@ -203,6 +204,72 @@ fn an_issuers_answer_is_refused_where_brokers_would_refuse_it() {
         (check_client_chain(&good["tls.crt"], "pump", b"", root, day(2)).map(drop), "another key"),
     ] {
         let message = outcome.unwrap_err();
+        assert!(message.contains(says), "{says}: {message}");
+    }
+}
+
+#[test]
+fn a_renewal_may_not_lose_its_intermediate_while_the_last_chain_is_valid() {
+    let (company, other) = (authority(), authority());
+    let chain = |of: &Authority| {
+        String::from_utf8(leaf(of, &server(&["mqtt.example"]))["tls.crt"].clone()).unwrap()
+    };
+    let (last, renewed) = (chain(&company), chain(&company));
+    let alone = renewed[..renewed.rfind("-----BEGIN").unwrap()].to_owned();
+    let check =
+        |new: &str, last: &str, at| check_renewed_chain(new.as_bytes(), last.as_bytes(), day(at));
+    let namesake = other.chain_pem(operator_pki::Purpose::Server);
+    for behind in ["", company.root_pem(), &namesake] {
+        let bad = format!("{alone}{behind}");
+        assert!(check(&bad, &last, 2).unwrap_err().contains("fullchain.pem"));
+        assert_eq!((check(&bad, &last, 92), check(&bad, &bad, 2)), (Ok(()), Ok(())));
+    }
+    for good in [&renewed, &chain(&other), other.root_pem()] {
+        assert_eq!(check(good, &last, 2), Ok(()));
+    }
+}
+
+#[test]
+fn certificates_and_lists_that_are_cut_anywhere_are_refused() {
+    type Check = fn(&[u8]) -> Result<(), &'static str>;
+    let company = authority();
+    let list = ensure_crls("", &company, |_| Vec::new(), LIFETIME, day(1)).unwrap().pem;
+    let cases: [(&str, Check); 3] = [
+        (company.root_pem(), |pem| check_certificates(pem, None)),
+        (&list, check_revocation_lists),
+        (company.root_pem(), check_pem),
+    ];
+    for (one, check) in cases {
+        let two = one.repeat(2);
+        for end in one.len() + 1..two.len() - 1 {
+            assert!(check(&two.as_bytes()[..end]).is_err(), "{}", &two[..end]);
+        }
+        let windows = format!("\u{feff}{one}-----\n").replace('\n', "\r\n").repeat(2);
+        assert_eq!((check(two.trim_end().as_bytes()), check(windows.as_bytes())), (Ok(()), Ok(())));
+    }
+    let der =
+        rustls_pki_types::CertificateRevocationListDer::from_pem_slice(list.as_bytes()).unwrap();
+    assert!(check_revocation_lists(&der).is_ok() && check_revocation_lists(&der[..99]).is_err());
+}
+
+#[test]
+fn an_enrolment_ca_is_checked_for_its_key_its_dates_and_its_purpose() {
+    let company = authority();
+    let all = company.secret_data();
+    let pair = |certificate: &str, key: &str| {
+        let entries = [("tls.crt", certificate), ("tls.key", key)];
+        SecretData::from(entries.map(|(to, from)| (to.to_owned(), all[from].clone())))
+    };
+    let good = pair("client.crt", "client.key");
+    assert_eq!(check_enrolment_ca(&good, day(2)), Ok(()));
+    for (data, now, says) in [
+        (pair("client.crt", "admin.key"), day(2), "tls.key does not belong"),
+        (pair("server.crt", "server.key"), day(2), "clientAuth"),
+        (leaf(&company, &LeafRequest::client("a", LIFETIME)), day(2), "is not a CA"),
+        (good.clone(), day(2_000), "the CA in tls.crt expired at"),
+        (good.clone(), day(0) - Duration::from_hours(1), "is not valid before"),
+    ] {
+        let message = check_enrolment_ca(&data, now).unwrap_err();
         assert!(message.contains(says), "{says}: {message}");
     }
 }

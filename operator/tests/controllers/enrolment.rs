@@ -5,9 +5,10 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
-use operator_pki::{CertificateFacts, ensure_enrolment_ca};
+use operator_pki::{CertificateFacts, ensure_crls, ensure_enrolment_ca};
 use serde_json::{Value, json};
 
+use super::company::Company;
 use super::world::{Running, World};
 
 const CA: &str = "fleet-enrolment-ca";
@@ -100,10 +101,10 @@ async fn the_operator_makes_a_ca_opens_the_port_and_passes_on_good_tokens() {
 #[tokio::test]
 async fn old_brokers_are_upgraded_first_and_a_given_ca_is_trusted_without_its_issuers() {
     let (world, running) = ready(4).await;
-    let pem =
-        |name: &str| format!("-----BEGIN CERTIFICATE-----\n{name}\n-----END CERTIFICATE-----\n");
-    let (chain, previous) = (pem("devices") + &pem("company"), pem("earlier"));
-    let key = "-----BEGIN PRIVATE KEY-----";
+    let [company, earlier] = [(); 2].map(|()| Company::new().0.secret_data());
+    let pem = |entry: &str| std::str::from_utf8(&company[entry]).unwrap();
+    let (chain, key) = ([pem("client.crt"), pem("root.crt")].concat(), pem("client.key"));
+    let previous = String::from_utf8(earlier["client.crt"].clone()).unwrap();
     put_secret(
         &world,
         "mine",
@@ -117,8 +118,65 @@ async fn old_brokers_are_upgraded_first_and_a_given_ca_is_trusted_without_its_is
     world.brokers.set_feature_level(5);
     world.touch();
     world.until("it is rolled out", |world| world.is_all_ready() && is_configured(world)).await;
-    assert_eq!(copy(&world, "previous.crt"), Some(pem("devices") + &previous));
+    assert_eq!(copy(&world, "previous.crt"), Some([pem("client.crt"), &previous].concat()));
     assert_eq!(world.secret(CA), Value::Null);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_bad_secret_of_a_ca_or_a_list_replaces_no_copy() {
+    let (world, running) = ready(5).await;
+    let (company, other) = (Company::new(), Company::new().0.secret_data());
+    let own = company.0.secret_data();
+    let list =
+        ensure_crls("", &company.0, |_| Vec::new(), Duration::from_hours(240), Timestamp::now());
+    let (ca, list) = (&own["client.crt"][..], list.unwrap().pem.into_bytes());
+    let no_ca = company.server("old.example", 0)["tls.crt"].clone();
+    let no_ca = &no_ca[..String::from_utf8_lossy(&no_ca).rfind("-----BEGIN").unwrap()];
+    let good: [(&str, &str, &[u8]); 5] = [
+        ("mine", "tls.crt", ca),
+        ("mine", "tls.key", &own["client.key"]),
+        ("works", "ca.crt", ca),
+        ("works", "ca.crl", &list),
+        ("factory", "ca.crt", ca),
+    ];
+    let give = |name: &str, change: (&str, &[u8])| {
+        let entries = good.iter().filter(|entry| entry.0 == name).map(|entry| (entry.1, entry.2));
+        let entries = entries.chain([change]).map(|(key, value)| (key.to_owned(), value.to_vec()));
+        world.give(name, &entries.collect());
+    };
+    let mend = |name: &str| give(name, ("note", b"good"));
+    give("mine", ("tls.key", &other["client.key"]));
+    ["works", "factory"].into_iter().for_each(mend);
+    let source = json!({"caSecretRef": {"name": "works"}, "crlSecretRef": {"name": "works"}});
+    world.apply_cluster(json!({"version": "0.1.0", "rollout": {"minimumStable": "0s"},
+        "enrolment": {"caSecretRef": {"name": "mine"}, "factoryCaSecretRef": {"name": "factory"}},
+        "authentication": [{"name": "plant", "certificates": source}]}));
+    world.until_cluster_says("Ready", "CertificateUnusable", "Secret mine: tls.key does not").await;
+    assert!(!is_configured(&world));
+    mend("mine");
+    world.until("it is rolled out", |world| world.is_all_ready() && is_configured(world)).await;
+
+    let copies = || world.secret("fleet-secret-copies")["data"].take();
+    let (before, cut_behind) = (copies(), [ca, &ca[..300]].concat());
+    let cases: [(&str, &str, &[u8], &str); 6] = [
+        ("mine", "tls.crt", &other["client.crt"], "tls.key does not belong"),
+        ("mine", "previous.crt", &cut_behind, "previous.crt is cut off"),
+        ("works", "ca.crt", &ca[..300], "ca.crt is cut off"),
+        ("works", "ca.crt", no_ca, "ca.crt holds no CA any more"),
+        ("works", "ca.crl", &list[..100], "ca.crl is cut off"),
+        ("factory", "ca.crt", no_ca, "ca.crt holds no CA any more"),
+    ];
+    for (name, key, content, says) in cases {
+        give(name, (key, content));
+        let says = format!("Secret {name}: {says}");
+        world.until_cluster_says("CertificatesValid", "CertificateProblem", &says).await;
+        assert_eq!(copies(), before, "{says}");
+        mend(name);
+        world.until("all is well again", World::is_all_ready).await;
+    }
+    give("works", ("ca.crt", &[ca, &other["client.crt"]].concat()));
+    world.until("a good edit is copied", |_| copies() != before).await;
     running.stop().await;
 }
 

@@ -72,6 +72,13 @@ async fn a_chain_waits_for_a_good_secret_and_a_bad_renewal_never_reaches_the_bro
     assert_eq!(World::reason(&world.cluster(), "Ready"), "CertificateProblem");
     assert!(has_copy(&world, &first));
 
+    let (mut alone, chain) = (renewed.clone(), String::from_utf8_lossy(&renewed["tls.crt"]));
+    alone.insert("tls.crt".into(), chain[..chain.rfind("-----BEGIN").unwrap()].into());
+    world.give("old", &alone);
+    let says = "Secret old: the certificate in tls.crt is not followed by the intermediate";
+    world.until_cluster_says("CertificatesValid", "CertificateProblem", says).await;
+    assert!(has_copy(&world, &first));
+
     world.give("old", &renewed);
     world
         .until("the copy follows", |world| has_copy(world, &renewed) && world.is_all_ready())

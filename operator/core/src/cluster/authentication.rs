@@ -270,7 +270,7 @@ fn certificates(
 ) -> config::CertificateSource {
     let lists = spec.crl_secret_ref.as_ref();
     config::CertificateSource {
-        ca_file: files.key(&spec.ca_secret_ref, "ca.crt", CERTIFICATE),
+        ca_file: files.key(&spec.ca_secret_ref, "ca.crt", Content::ClientCas),
         crl_file: lists
             .map(|at| files.key(at, super::revocation_checks::LIST_KEY, Content::RevocationList)),
         revocation: super::revocation_checks::of_source(spec),

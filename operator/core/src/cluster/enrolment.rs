@@ -150,7 +150,7 @@ fn paths(cluster: &ValidatedCluster, spec: &Enrolment, files: &mut SecretFiles) 
         key: files.entry(&ca, "tls.key", Content::Pem("PRIVATE KEY")),
         trusted: files.entry(&ca, "previous.crt", Content::EnrolmentCas),
         tokens: spec.tokens_secret_ref.as_ref().map(|at| files.key(at, "tokens", Content::Tokens)),
-        factory: factory.as_ref().map(|at| files.key(at, "ca.crt", CERTIFICATE)),
+        factory: factory.as_ref().map(|at| files.key(at, "ca.crt", Content::ClientCas)),
         factory_lists: lists.as_ref().map(|at| files.key(at, "ca.crl", Content::Pem("CRL"))),
     }
 }

@@ -38,6 +38,6 @@ pub use identity::new_cluster_id;
 pub use names::ClusterNames;
 pub use problem::{Problem, ProblemReason};
 pub use revocation_checks::NeededList;
-pub use secret_files::SecretFiles;
+pub use secret_files::{PkiContent, PkiEntry, SecretFiles};
 pub use server_certificates::ServerChain;
 pub use validate::{ClusterFacts, ValidatedCluster, validate};

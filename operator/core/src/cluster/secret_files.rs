@@ -21,6 +21,8 @@ pub(crate) enum Content {
     Text,
     /// A PEM block whose label ends like this.
     Pem(&'static str),
+    /// The CAs of clients, in PEM.
+    ClientCas,
     /// A revocation list in PEM or DER.
     RevocationList,
     /// Anything. This text replaces a missing entry.
@@ -31,6 +33,34 @@ pub(crate) enum Content {
     EnrolmentCas,
     /// What the platform checks itself, before it offers the Secret for a copy.
     Checked,
+}
+
+/// What an entry holds of a PKI. This crate sees only the markers of PEM, so the platform reads the rest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PkiContent {
+    /// Certificates. A server's own may stand in for its CA.
+    Certificates,
+    /// The CAs of clients.
+    ClientCas,
+    /// A private key.
+    Key,
+    /// Revocation lists.
+    RevocationLists,
+    /// Earlier enrolment CAs, if any. Their Secret has the present one in `tls.crt` and `tls.key`.
+    EnrolmentCas,
+}
+
+/// An entry of a user's Secret with certificates, a key or revocation lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PkiEntry<'a> {
+    /// The part of the spec that names it.
+    pub field: &'a str,
+    /// The name of the Secret.
+    pub secret: &'a str,
+    /// The name of the entry.
+    pub key: &'a str,
+    /// What it must hold.
+    pub content: PkiContent,
 }
 
 /// One entry of a user's Secret.
@@ -81,6 +111,9 @@ impl Entry {
             (None, _) => "a value".to_owned(),
             (Some(value), Content::Pem(label)) if !is_pem(value, label) => {
                 format!("a {label} in PEM")
+            }
+            (Some(value), Content::ClientCas) if !is_pem(value, "CERTIFICATE") => {
+                "a CERTIFICATE in PEM".to_owned()
             }
             // DER begins with the tag of a SEQUENCE, and the long form of its length.
             (Some(value), Content::RevocationList)
@@ -161,6 +194,37 @@ impl SecretFiles {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// The entries of users' Secrets that the platform must check before it offers them for a copy.
+    pub fn pki_entries(&self) -> impl Iterator<Item = PkiEntry<'_>> {
+        let given =
+            self.entries.iter().filter(|e| Some(&e.secret) != self.made_by_operator.as_ref());
+        given.filter_map(|Entry { field, secret, key, content, .. }| {
+            let content = match *content {
+                Content::Pem("CERTIFICATE") => PkiContent::Certificates,
+                Content::Pem("PRIVATE KEY") => PkiContent::Key,
+                Content::Pem("CRL") | Content::RevocationList => PkiContent::RevocationLists,
+                Content::ClientCas => PkiContent::ClientCas,
+                Content::EnrolmentCas => PkiContent::EnrolmentCas,
+                _ => return None,
+            };
+            Some(PkiEntry { field, secret, key, content })
+        })
+    }
+
+    /// What brokers have of an entry, from the cluster's `copies`.
+    #[must_use]
+    pub fn copy_in<'a>(&self, copies: &'a SecretData, secret: &str, key: &str) -> Option<&'a [u8]> {
+        let entry = self.entries.iter().find(|entry| entry.secret == secret && entry.key == key)?;
+        copies.get(&entry.file()).map(Vec::as_slice)
+    }
+
+    /// Whether `copies` has all that brokers read of a Secret.
+    #[must_use]
+    pub fn are_copied(&self, copies: &SecretData, secret: &str) -> bool {
+        let mut entries = self.entries.iter().filter(|entry| entry.secret == secret);
+        entries.all(|entry| copies.contains_key(&entry.file()))
     }
 
     /// Notes an entry, and returns the path of its copy.

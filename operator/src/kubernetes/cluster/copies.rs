@@ -15,7 +15,7 @@ use super::super::error::Error;
 use super::super::scope::{ClusterKey, Scope};
 use super::certificates::{data_of, existing, store};
 use super::dereference::given_secret;
-use crate::server_chains::ServerChains;
+use crate::given_certificates::GivenCertificates;
 
 /// The annotation of a pod with the version of the integrations' copies.
 const COPIES_ANNOTATION: &str = "mqtt.dunlin.io/integration-copies";
@@ -29,40 +29,45 @@ pub(super) async fn ensure(
     enrolment_ca: Option<&SecretData>,
 ) -> Result<(), Error> {
     let (files, own) = (SecretFiles::of(cluster), cluster.own_enrolment_ca());
-    let secret = |name: &str| match own.as_deref() == Some(name) {
-        true => enrolment_ca.cloned(),
-        false => chains(scope, key, cluster).usable(name),
+    let copy = |before: SecretData| {
+        let given = given(scope, key, cluster, before.clone());
+        files.copy(object, before, |name| match own.as_deref() == Some(name) {
+            true => enrolment_ca.cloned(),
+            false => given.usable(name),
+        })
     };
-    let copy = |before| files.copy(object, before, secret);
     update(scope, key, cluster, cluster.names.copies_secret(), files.is_empty(), copy).await
 }
 
-/// Checks that brokers would have every chain of `tls.serverCertificates`.
-pub(super) fn check_chains(
+/// Checks that brokers would have all certificates, keys and revocation lists of users' Secrets.
+pub(super) fn check_certificates(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
 ) -> Result<(), Vec<Problem>> {
-    chains(scope, key, cluster).check(|| {
-        let at = ObjectRef::new(&cluster.names.copies_secret()).within(&key.namespace);
-        let own = scope.caches.own_secrets.get(&at);
-        let own = own.filter(|secret| ensure_controlled_by(&**secret, &cluster.uid).is_ok());
-        own.map(|own| data_of(&own)).unwrap_or_default()
-    })
+    given(scope, key, cluster, cached(scope, key, cluster)).check()
 }
 
-/// Why the copies of those chains are not brought up to date.
+/// Why the copies of those are not brought up to date.
 pub(super) fn problems(scope: &Scope, key: &ClusterKey, cluster: &ValidatedCluster) -> Vec<String> {
-    chains(scope, key, cluster).problems()
+    given(scope, key, cluster, cached(scope, key, cluster)).problems()
 }
 
-fn chains<'a>(
+fn cached(scope: &Scope, key: &ClusterKey, cluster: &ValidatedCluster) -> SecretData {
+    let at = ObjectRef::new(&cluster.names.copies_secret()).within(&key.namespace);
+    let own = scope.caches.own_secrets.get(&at);
+    let own = own.filter(|secret| ensure_controlled_by(&**secret, &cluster.uid).is_ok());
+    own.map(|own| data_of(&own)).unwrap_or_default()
+}
+
+fn given<'a>(
     scope: &'a Scope,
     key: &'a ClusterKey,
     cluster: &'a ValidatedCluster,
-) -> ServerChains<'a, impl Fn(&str) -> Option<SecretData>> {
+    copies: SecretData,
+) -> GivenCertificates<'a, impl Fn(&str) -> Option<SecretData>> {
     let secret = move |name: &str| given_secret(scope, key, name);
-    ServerChains { cluster, secret, now: scope.now() }
+    GivenCertificates::new(cluster, secret, copies, scope.now())
 }
 
 /// Brings the copies of sinks and bridges up to date.

@@ -36,7 +36,7 @@ pub(super) fn find(
     let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
     let newest = validate(cluster, &facts).and_then(|validated| {
         SecretFiles::of(&validated).check(|name| dereference::given_secret(scope, key, name))?;
-        super::copies::check_chains(scope, key, &validated)?;
+        super::copies::check_certificates(scope, key, &validated)?;
         Ok(validated)
     });
     scope.settings.fleet.with(key, uid, |history, others| {

@@ -9,7 +9,7 @@ use operator_pki::ensure_enrolment_ca;
 use super::super::state::StateError;
 use super::ClusterTask;
 use crate::error_chain::chain;
-use crate::server_chains::ServerChains;
+use crate::given_certificates::GivenCertificates;
 
 impl ClusterTask {
     /// The entries of a Secret among the manifests.
@@ -26,9 +26,10 @@ impl ClusterTask {
             let made = self.ensure_enrolment_ca(cluster);
             made.inspect_err(|problem| self.say(&format!("{name}: {problem}"))).ok()
         });
+        let given = self.given_certificates(cluster);
         let secret = |name: &str| match own.as_deref() == Some(name) {
             true => made.clone(),
-            false => self.chains(cluster).usable(name),
+            false => given.usable(name),
         };
         self.update_copies(&cluster.names.copies_secret(), |before| {
             SecretFiles::of(cluster).copy(&object, before, secret)
@@ -60,30 +61,30 @@ impl ClusterTask {
         self.platform.store.write_secret(&self.namespace, &name, ca).map(drop)
     }
 
-    /// Checks that brokers would have every chain of `tls.serverCertificates`.
-    pub(super) fn check_chains(&self, cluster: &ValidatedCluster) -> Result<(), Vec<Problem>> {
-        let (store, name) = (&self.platform.store, cluster.names.copies_secret());
-        self.chains(cluster).check(|| store.secret(&self.namespace, &name).unwrap_or_default())
+    /// Checks that brokers would have all certificates, keys and revocation lists of the manifests' Secrets.
+    pub(super) fn check_certificates(
+        &self,
+        cluster: &ValidatedCluster,
+    ) -> Result<(), Vec<Problem>> {
+        self.given_certificates(cluster).check()
     }
 
-    /// Notes why the copies of those chains are not brought up to date, and says what was not `told` before.
-    pub(super) fn note_chains(&mut self, cluster: &ValidatedCluster, told: &[String]) {
-        let problems = self.chains(cluster).problems();
+    /// Notes why the copies of those are not brought up to date, and says what was not `told` before.
+    pub(super) fn note_refused_copies(&mut self, cluster: &ValidatedCluster, told: &[String]) {
+        let problems = self.given_certificates(cluster).problems();
         for problem in problems.iter().filter(|problem| !told.contains(problem)) {
             self.say(&format!("certificates: {problem}"));
         }
         self.certificate_problems.extend(problems);
     }
 
-    fn chains<'a>(
+    fn given_certificates<'a>(
         &'a self,
         cluster: &'a ValidatedCluster,
-    ) -> ServerChains<'a, impl Fn(&str) -> Option<SecretData>> {
-        ServerChains {
-            cluster,
-            secret: move |name: &str| self.given_secret(name),
-            now: super::now(),
-        }
+    ) -> GivenCertificates<'a, impl Fn(&str) -> Option<SecretData>> {
+        let copies = self.platform.store.secret(&self.namespace, &cluster.names.copies_secret());
+        let secret = move |name: &str| self.given_secret(name);
+        GivenCertificates::new(cluster, secret, copies.unwrap_or_default(), super::now())
     }
 
     /// Replaces the entries of a Secret with copies.

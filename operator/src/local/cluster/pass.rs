@@ -105,7 +105,7 @@ impl ClusterTask {
         };
         let mut cluster = validate(&manifest, &facts)?;
         SecretFiles::of(&cluster).check(|name| self.given_secret(name))?;
-        self.check_chains(&cluster)?;
+        self.check_certificates(&cluster)?;
         if let Some(reverted) = self.reverted(&manifest) {
             cluster = validate(&reverted, &facts)?;
         }
@@ -187,7 +187,7 @@ impl ClusterTask {
         self.integrate(cluster);
         let told = self.certificate_problems.clone();
         self.ensure_certificates(cluster);
-        self.note_chains(cluster, &told);
+        self.note_refused_copies(cluster, &told);
         let Some(made) = &self.certificates else { return };
         let uris = (
             self.uri(cluster, AuthenticationMethod::Password),
