@@ -64,4 +64,8 @@ fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
     desk.write("files.yaml", &secret("device.key"));
     desk.until_printed("Secret files: tls.key does not belong to tls.crt");
     shell(&both_work);
+    // Edits are told in their order.
+    desk.write("other.yaml", &secret("tls.key").replace("\"files\"", "\"other\""));
+    desk.until_printed("Secret other created (other.yaml): enforced");
+    assert!(!desk.printed().contains("Secret files changed"), "{}", desk.printed());
 }

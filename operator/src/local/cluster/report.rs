@@ -194,7 +194,7 @@ impl ClusterTask {
         let is_halted = matches!(found.rollout.step, NextStep::Halt { .. });
         let (of_cluster, of_rights): (Vec<Edit>, Vec<Edit>) = std::mem::take(&mut self.edits)
             .into_iter()
-            .filter(|edit| !self.is_refused_integration(edit))
+            .filter(|edit| !self.is_refused_integration(edit) && !self.is_refused_secret(edit))
             .partition(|edit| edit.kind == "MqttCluster");
         if is_rolling {
             self.edits = of_cluster;
@@ -215,6 +215,26 @@ impl ClusterTask {
             describe(&of_rights),
             human(took)
         ));
+    }
+
+    /// Whether an edit is that of a Secret which a problem names.
+    fn is_refused_secret(&self, edit: &Edit) -> bool {
+        if edit.kind != "Secret" {
+            return false;
+        }
+        let mentions = [format!("Secret {}:", edit.name), format!("Secret {:?}", edit.name)];
+        let names_it = |problem: &str| mentions.iter().any(|mention| problem.contains(mention));
+        if self.certificate_problems.iter().any(|problem| names_it(problem)) {
+            return true;
+        }
+        let Some(compiled) = self.rights.driver().compiled() else { return false };
+        let credentials =
+            compiled.users.keys().filter_map(|name| self.rights.credentials.get(name));
+        let of_users = credentials.filter_map(|known| Some(&known.problem.as_ref()?.message));
+        let integrations = compiled.integrations.values();
+        let of_integrations =
+            integrations.filter_map(|facts| Some(&facts.problem.as_ref()?.message));
+        of_users.chain(of_integrations).any(|problem| names_it(problem))
     }
 
     /// Objects that are not in force as they are written, each once.
