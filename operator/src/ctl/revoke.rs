@@ -3,17 +3,21 @@
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use broker_admin_api::path;
 use broker_revocation::{List, NotRevocable, Reason, Revocation, RevokeRequest, Revoked, Serial};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args};
+use kube::ResourceExt as _;
 use operator_api::MqttUser;
+use operator_core::cluster::names::ClusterNames;
+use operator_pki::{OwnLeaves, Purpose};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde_json::json;
 
 use super::brokers::Brokers;
+use super::certificate;
 use super::output::{Answer, columns, or_dash, relative};
 use super::session::Session;
 use crate::revocation::{BATCH, certificates_of};
@@ -56,9 +60,13 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answe
     let of_serial = |serial: &Serial| Revocation::of_serial(serial.clone(), reason);
     let mut certificates: Vec<Revocation> = args.serial.iter().map(of_serial).collect();
     certificates.iter().try_for_each(Revocation::check).map_err(|advice| anyhow!(advice))?;
+    let mut files = Vec::new();
     for file in &args.certificate {
         let read = of_file(file, reason);
-        certificates.extend(read.with_context(|| format!("could not use {}", file.display()))?);
+        let (entries, blocks) =
+            read.with_context(|| format!("could not use {}", file.display()))?;
+        certificates.extend(entries);
+        files.push((file, blocks));
     }
     let mut user = None;
     if let Some(name) = &args.user {
@@ -74,12 +82,41 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answe
         user = Some(found);
     }
     let cluster = session.cluster(user.as_ref().map(|user| &*user.spec.cluster_ref.name)).await?;
-    let brokers = Brokers::of(session, &cluster).await?;
+    let name = cluster.name_any();
+    let identity = certificate::best(session, &name).await?;
+    let own = OwnLeaves::new(&name, identity.get("tls.crt").map_or(&[][..], Vec::as_slice));
+    for (file, blocks) in &files {
+        if let Some((purpose, holder)) = blocks.iter().find_map(|der| own.find(der)) {
+            bail!("could not use {}: {}", file.display(), instead(purpose, &holder, &name));
+        }
+    }
+    let brokers = Brokers::with(session, &cluster, std::future::ready(Ok(identity))).await?;
     let revoked = send(session, &brokers, &certificates).await?;
     let mut json = json!(revoked);
     json["certificates"] = json!(certificates);
     let text = summary(&certificates, revoked, user.as_ref());
     Ok(Answer { is_yes: revoked.enforced, ..Answer::done(&text, json) })
+}
+
+/// What helps against a stolen certificate that no list is checked for.
+fn instead(purpose: Purpose, holder: &str, cluster: &str) -> String {
+    let rotate = |ca: &str| format!("Rotate the {ca} CA (spec.tls.authority.rotation.{ca})");
+    let advice = match purpose {
+        Purpose::Admin if holder == "mqtt-operator" => rotate("admin") + ", and retire the old one",
+        Purpose::Admin | Purpose::Client => {
+            format!("Lock its holder out with `binding set {holder:?} --lock-out`")
+        }
+        Purpose::Peer => rotate("peer"),
+        Purpose::Server => format!(
+            "Delete the Secret {} for a new key. Devices accept the old certificate until it \
+             expires, or until you rotate the root and they drop the old one",
+            ClusterNames::new(cluster).server_secret()
+        ),
+    };
+    format!(
+        "it holds the {purpose} certificate {holder:?}, and the list locks out only MQTT clients. \
+         Nothing was revoked. {advice}"
+    )
 }
 
 /// The last request waits for the brokers, which covers those before it.
@@ -129,8 +166,8 @@ async fn of_user(session: &Session, user: &MqttUser, reason: Reason) -> Vec<Revo
     certificates_of(user, secret.as_ref().ok(), reason)
 }
 
-/// The clients' certificates in a file. Those of CAs, as in a chain, are passed over.
-fn of_file(file: &Path, reason: Reason) -> Result<Vec<Revocation>> {
+/// The certificates in a file, as entries and as they are. Those of CAs, as in a chain, are passed over.
+fn of_file(file: &Path, reason: Reason) -> Result<(Vec<Revocation>, Vec<CertificateDer<'static>>)> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "it is longer than 256 MiB: split it");
@@ -143,14 +180,14 @@ fn of_file(file: &Path, reason: Reason) -> Result<Vec<Revocation>> {
     let mut found = Vec::new();
     for (number, der) in (1..).zip(&blocks) {
         match Revocation::of_certificate(der, reason) {
-            Ok(entry) => found.push(entry),
+            Ok(entry) => found.push((entry, der.clone())),
             Err(NotRevocable::Authority) => {}
             Err(problem) if blocks.len() == 1 => return Err(anyhow!("{problem}")),
             Err(problem) => return Err(anyhow!("certificate {number}: {problem}")),
         }
     }
     ensure!(!found.is_empty(), "it holds only certificates of CAs: give that of a client");
-    Ok(found)
+    Ok(found.into_iter().unzip())
 }
 
 async fn list(session: &Session) -> Result<Answer> {

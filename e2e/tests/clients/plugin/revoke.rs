@@ -113,6 +113,10 @@ async fn openssl_says(ctl: &Ctl, up: &LocalUp, with: &Credentials, part: &str) -
 fn bad_input_is_named(ctl: &Ctl, up: &LocalUp) -> Result<()> {
     std::fs::write(ctl.folder().join("root.crt"), held(up)?.ca)?;
     std::fs::write(ctl.folder().join("notes.txt"), "no certificate")?;
+    for name in ["admin", "server", "peer-0"] {
+        let chain = secret_entry(up, &format!("fleet-{name}"), "tls.crt")?;
+        std::fs::write(ctl.folder().join(format!("{name}.crt")), chain)?;
+    }
     for (line, said) in [
         ("revoke", "required"),
         ("revoke nobody", "there is no MqttUser nobody"),
@@ -122,6 +126,9 @@ fn bad_input_is_named(ctl: &Ctl, up: &LocalUp) -> Result<()> {
         ("revoke control-room --reason certificateHold", "keyCompromise"),
         ("revoke --certificate root.crt", "root.crt: it holds only certificates of CAs"),
         ("revoke --certificate notes.txt", "notes.txt: it is no X.509 certificate"),
+        ("revoke --certificate admin.crt", "Nothing was revoked. Rotate the admin CA"),
+        ("revoke --certificate server.crt", "Delete the Secret fleet-server"),
+        ("revoke --certificate peer-0.crt", "spec.tls.authority.rotation.peer"),
     ] {
         ctl.says(line, 2, &[said])?;
     }
