@@ -148,7 +148,10 @@ fn summary(certificates: &[Revocation], revoked: Revoked, user: Option<&MqttUser
         false => ". A broker has not confirmed it yet: run this again to see when it has",
     });
     if user.is_some_and(|user| user.given_secret().is_some()) {
-        text.push_str(". Store a signing request for a new key to get a new one");
+        text.push_str(
+            ". Replace its signing request with one for a new key, or remove it now. The old one \
+             would be signed again if the user or its Secret were made anew",
+        );
     } else if let Some(user) = user {
         text.push_str(&format!(
             ". The operator puts a new one into the Secret {}",
