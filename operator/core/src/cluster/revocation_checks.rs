@@ -68,7 +68,9 @@ fn needs_level(cluster: &ValidatedCluster) -> bool {
 
 /// Whether the cluster has the condition.
 pub(super) fn is_used(cluster: &ValidatedCluster) -> bool {
-    needs_level(cluster) || sources(cluster).any(|source| source.crl_secret_ref.is_some())
+    needs_level(cluster)
+        || sources(cluster).any(|source| source.crl_secret_ref.is_some())
+        || cluster.enrolment.as_ref().is_some_and(|spec| spec.factory_crl_secret_ref.is_some())
 }
 
 impl ValidatedCluster {

@@ -34,6 +34,17 @@ fn the_fields_reach_the_brokers_and_a_spec_without_them_has_no_new_key() {
 }
 
 #[test]
+fn a_list_of_factory_certificates_alone_gives_the_condition() {
+    let has_condition = |more: &str| {
+        let spec =
+            format!("{{version: 0.1.0, enrolment: {{factoryCaSecretRef: {{name: f}}{more}}}}}");
+        super::revocation_checks::finding(&validated(&spec), std::iter::empty()).is_some()
+    };
+    assert!(has_condition(", factoryCrlSecretRef: {name: f}"));
+    assert!(!has_condition(""));
+}
+
+#[test]
 fn the_list_in_a_secret_is_copied_to_the_file_that_the_source_names() {
     let valid = validated(PLAIN);
     let text = render(&valid, &Placement::kubernetes(&valid)).unwrap().text;
