@@ -117,6 +117,20 @@ fn a_root_with_the_serial_number_of_a_revoked_device_locks_no_other_device_out()
 }
 
 #[test]
+fn a_ca_that_is_reissued_without_the_right_to_sign_lists_locks_nobody_out_and_raises_the_alarm() {
+    let ca = Ca::new("issue pump; list a; cp a.pem ca.crl");
+    let broker = with_file(&ca, None);
+    let pump = device(&broker, &ca, "pump");
+    eventually("the list is read", || show(&broker, &pump));
+    ca.run(
+        "openssl req -new -x509 -key ca.key -days 60 -subj /CN=Works -addext keyUsage=keyCertSign -out new
+        mv new ca.crt",
+    );
+    until_failure(&broker, "reissue it with the key usage cRLSign");
+    assert!(show(&broker, &device(&broker, &ca, "pump")).is_some());
+}
+
+#[test]
 fn a_stale_file_refuses_all_unless_it_is_set_to_stay() {
     let ca = Ca::new(&format!("issue pump; {STALE}; cp stale.pem ca.crl"));
     for (when_stale, is_admitted) in [(None, false), (Some(WhenStale::Keep), true)] {

@@ -189,6 +189,8 @@ impl Held {
         let urls =
             self.fetched.iter().map(|one| (shown(&one.url), &one.lists, one.failure.clone()));
         let reports = file.chain(urls).map(|(origin, lists, failure)| {
+            let failure =
+                failure.or_else(|| lists.iter().find_map(|list| unfit(list, authorities)));
             let mut lists: Vec<_> = lists.iter().filter(|list| !is_forged(list)).collect();
             let is_missing = lists.is_empty() && failure.is_some();
             lists.retain(|list| self.is_in_force(list, now));
@@ -235,6 +237,18 @@ fn lacks(path: &Path, issuer: &str) -> String {
          that CA is no longer in use, take it out of the CA file, or restart the broker",
         path.display()
     )
+}
+
+/// Says so if the CA of a verified list may no longer sign lists.
+fn unfit(list: &List, authorities: &[Facts]) -> Option<String> {
+    let mut signers = authorities.iter().filter(|one| list.is_of(one)).peekable();
+    (signers.peek().is_some() && !signers.any(Facts::may_sign_lists)).then(|| {
+        format!(
+            "the new certificate of \"{}\" may not sign lists, so its devices are refused after the \
+             next restart: reissue it with the key usage cRLSign",
+            list.issuer_name
+        )
+    })
 }
 
 fn not_signed(list: &List) -> String {

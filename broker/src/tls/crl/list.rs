@@ -122,9 +122,11 @@ impl List {
         }
     }
 
-    /// Whether it is a list of this authority.
+    /// Whether it is a list of this authority. One that was verified stays so when its CA is reissued
+    /// without the right to sign lists.
     pub(super) fn is_of(&self, issuer: &Facts) -> bool {
-        issuer.may_sign_lists() && self.is_signed_as(&issuer.subject, &issuer.key)
+        (issuer.may_sign_lists() || self.signer().is_some())
+            && self.is_signed_as(&issuer.subject, &issuer.key)
     }
 
     /// Whether both are editions of one list.
