@@ -184,14 +184,30 @@ fn a_file_that_loses_the_list_of_a_trusted_ca_locks_nobody_out_and_raises_the_al
     eventually("its devices are refused", || show(&broker, &pump).is_none().then_some(()));
 }
 
-#[test]
-fn the_list_of_the_root_does_not_displace_that_of_an_intermediate_which_only_clients_send() {
-    let ca = Ca::new(
+/// A trusted root with its list, and `pump` below an intermediate. `list` makes that one's `plant.pem`.
+fn below_an_intermediate(list: &str) -> Ca {
+    Ca::new(&format!(
         "list root; mv ca.crt root.crt; mv ca.key root.key; echo basicConstraints=CA:TRUE > e
         openssl req -new $KEY -keyout ca.key -subj /CN=Plant -out ca.csr
         openssl x509 -req -in ca.csr -CA root.crt -CAkey root.key -extfile e -out ca.crt
-        issue pump; list plant; cat ca.crt >> pump.crt; cp root.crt ca.crt; cp plant.pem ca.crl",
-    );
+        issue pump; {list}; cat ca.crt >> pump.crt; cp root.crt ca.crt; cp plant.pem ca.crl",
+    ))
+}
+
+#[test]
+fn the_alarm_for_an_intermediate_that_was_replaced_ends_with_its_last_list() {
+    let ca = below_an_intermediate(&format!("{STALE}; mv stale.pem plant.pem"));
+    let broker = with_file(&ca, Some(WhenStale::Keep));
+    let pump = device(&broker, &ca, "pump");
+    eventually("the list admits", || show(&broker, &pump));
+    until(&broker, "it is stale", |check| check.stale.is_some());
+    ca.run("mv root.pem ca.crl");
+    until(&broker, "the alarm ends", |check| check.stale.is_none() && check.failure.is_none());
+}
+
+#[test]
+fn the_list_of_the_root_does_not_displace_that_of_an_intermediate_which_only_clients_send() {
+    let ca = below_an_intermediate("list plant");
     let broker = with_file(&ca, None);
     let pump = device(&broker, &ca, "pump");
     eventually("the list admits", || show(&broker, &pump));

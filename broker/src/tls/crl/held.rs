@@ -31,8 +31,8 @@ pub(in crate::tls) struct Held {
     when_stale: WhenStale,
     path: Option<PathBuf>,
     file: Vec<Arc<List>>,
-    /// The name of an issuer whose list is kept, although the file no longer has one.
-    lacking: Option<String>,
+    /// The lists that are kept, although the file no longer has one of their issuer.
+    lacking: Vec<Arc<List>>,
     /// Who was trusted when the file was last read.
     authorities: Arc<[Facts]>,
     /// The keys of those signers of its lists that are no longer trusted.
@@ -51,7 +51,7 @@ impl Held {
             when_stale: settings.when_stale.unwrap_or(usual),
             path: path.map(Path::to_owned),
             file: Vec::new(),
-            lacking: None,
+            lacking: Vec::new(),
             authorities: Arc::default(),
             departed: Vec::new(),
             strays: Vec::new(),
@@ -130,14 +130,14 @@ impl Held {
                 && !self.strays.contains(&old.issuer)
                 && !new.any(|new| new.issuer == old.issuer && new.signer() == old.signer())
         };
-        let lacking = self.file.iter().find(is_lacking).map(|list| list.issuer_name.clone());
+        let lacking: Vec<_> = self.file.iter().filter(is_lacking).cloned().collect();
         let kept = self.file.iter().filter(|old| is_unreplaced(old) || is_lacking(old));
         let kept: Vec<_> = kept.cloned().collect();
         let is_stray = |issuer: &Vec<u8>| {
             self.strays.contains(issuer) || self.file.iter().all(|old| old.issuer != *issuer)
         };
         let issuers = lists.iter().map(|list| list.issuer.clone());
-        self.strays = issuers.filter(|issuer| lacking.is_some() && is_stray(issuer)).collect();
+        self.strays = issuers.filter(|issuer| !lacking.is_empty() && is_stray(issuer)).collect();
         lists.extend(kept);
         (self.file, self.lacking) = (lists, lacking);
     }
@@ -181,9 +181,17 @@ impl Held {
                 && (authorities.iter().any(|one| one.subject == list.issuer)
                     || self.all().any(|one| one.issuer == list.issuer && one.signer().is_some()))
         };
+        // An intermediate that only clients send can't be taken out of the CA file. Its alarm ends with
+        // its last list.
+        let is_over = |list: &Arc<List>| {
+            self.lacking.iter().any(|kept| Arc::ptr_eq(kept, list))
+                && list.is_stale(now)
+                && !authorities.iter().any(|one| list.is_of(one))
+        };
         let file = self.path.iter().map(|path| {
+            let lacking = self.lacking.iter().find(|list| !is_over(list));
             let failure = self.file.iter().find(is_forged).map(|list| not_signed(list));
-            let failure = failure.or_else(|| self.lacking.as_ref().map(|name| lacks(path, name)));
+            let failure = failure.or_else(|| lacking.map(|list| lacks(path, &list.issuer_name)));
             (path.display().to_string(), &self.file, failure)
         });
         let urls =
@@ -193,7 +201,7 @@ impl Held {
                 failure.or_else(|| lists.iter().find_map(|list| unfit(list, authorities)));
             let mut lists: Vec<_> = lists.iter().filter(|list| !is_forged(list)).collect();
             let is_missing = lists.is_empty() && failure.is_some();
-            lists.retain(|list| self.is_in_force(list, now));
+            lists.retain(|list| self.is_in_force(list, now) && !is_over(list));
             let stale = lists.iter().find(|list| list.is_stale(now)).map(|list| self.stale(list));
             RevocationCheck {
                 check: "list".to_owned(),
