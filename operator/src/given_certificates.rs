@@ -95,8 +95,10 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> GivenCertificates<'a, F> {
     fn check_chain(&self, chain: &ServerChain, data: &SecretData) -> Result<SecretData, String> {
         let checked = check_server_chain(data, &chain.server_names, self.now)?;
         let last = self.files.copy_in(&self.copies, &chain.secret, "tls.crt");
-        if let (Some(new), Some(last)) = (checked.get("tls.crt"), last) {
-            check_renewed_chain(new, last, self.now)?;
+        // Nobody can add to a Secret that cert-manager writes.
+        if let (Some(new), Some(last), false) = (checked.get("tls.crt"), last, chain.is_ordered) {
+            let roots = data.get("ca.crt").map(Vec::as_slice).unwrap_or_default();
+            check_renewed_chain(new, roots, last, self.now)?;
         }
         Ok(checked)
     }

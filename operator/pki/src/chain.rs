@@ -10,10 +10,13 @@ use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, RootCertStore};
 use rustls_pki_types::pem::{self, PemObject as _};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use x509_parser::oid_registry::OID_PKCS1_RSASSAPSS;
 use x509_parser::prelude::{X509Certificate, X509Error};
+use x509_parser::public_key::PublicKey;
 
 use crate::certificate::{self, CertificateFacts};
 use crate::ensure::SecretData;
+use crate::trusted::whole;
 
 /// How far the clock of a CA may be ahead. Its new certificate must not raise an alarm.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(60);
@@ -31,14 +34,10 @@ pub(crate) fn without_bom(text: &[u8]) -> &[u8] {
 }
 
 pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
-    let pem = without_bom(pem);
-    let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-    let all = all.map_err(|_| "is cut off or damaged")?;
-    // The reader passes over a text that ends within the first line of a block.
-    let last_line = pem.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
-    if last_line.starts_with(b"-") && !last_line.starts_with(b"-----END ") {
-        return Err("is cut off or damaged");
-    }
+    let damaged = "is cut off or damaged";
+    let text = whole(pem).map_err(|_| damaged)?;
+    let all = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
+    let all = all.map_err(|_| damaged)?;
     if all.is_empty() { Err("holds no certificate in PEM") } else { Ok(all) }
 }
 
@@ -132,19 +131,29 @@ pub(crate) fn check_dates(
 }
 
 /// Checks that a server's chain has not lost the intermediate that the `last` one gave clients. Any
-/// chain is better than one that has expired, or that lacks it too.
+/// chain is better than one that has expired, or that lacks it too. A certificate of one of the `roots`
+/// needs none.
 ///
 /// # Errors
 /// What to do, in words.
-pub fn check_renewed_chain(pem: &[u8], last: &[u8], now: Timestamp) -> Result<(), String> {
-    let [new, old] = [pem, last].map(|pem| certificates(pem).unwrap_or_default());
-    let [new, old] = [&new, &old].map(|chain| {
+pub fn check_renewed_chain(
+    pem: &[u8],
+    roots: &[u8],
+    last: &[u8],
+    now: Timestamp,
+) -> Result<(), String> {
+    let [new, roots, old] = [pem, roots, last].map(|pem| certificates(pem).unwrap_or_default());
+    let [new, roots, old] = [&new, &roots, &old].map(|chain| {
         chain.iter().filter_map(|der| certificate::parse(der).ok()).collect::<Vec<_>>()
     });
+    let is_of_root = |own| roots.iter().any(|root| is_root(root) && has_issued(root, own));
+    if new.first().is_some_and(is_of_root) {
+        return Ok(());
+    }
     let is_valid = old.first().is_some_and(|own| check_dates("", own, now).is_ok());
     if is_valid && !lacks_intermediate(&old, &[]) && lacks_intermediate(&new, &old) {
         return Err("the certificate in tls.crt is not followed by the intermediate that issued it: \
-                    put that behind it, as in fullchain.pem. If a root issued it, put the root there"
+                    put that behind it, as in fullchain.pem. If a root issued it, put the root into ca.crt"
             .to_owned());
     }
     Ok(())
@@ -152,7 +161,6 @@ pub fn check_renewed_chain(pem: &[u8], last: &[u8], now: Timestamp) -> Result<()
 
 /// A certificate may stand alone if the chain `in_use` has no intermediate, or leads to its issuer.
 fn lacks_intermediate(chain: &[X509Certificate<'_>], in_use: &[X509Certificate<'_>]) -> bool {
-    let is_root = |one: &X509Certificate<'_>| one.subject().as_raw() == one.issuer().as_raw();
     let Some((own, behind)) = chain.split_first().filter(|(own, _)| !is_root(own)) else {
         return false;
     };
@@ -160,12 +168,22 @@ fn lacks_intermediate(chain: &[X509Certificate<'_>], in_use: &[X509Certificate<'
         let top = in_use.iter().skip(1).rfind(|one| !is_root(one));
         return top.is_some_and(|top| top.issuer().as_raw() != own.issuer().as_raw());
     }
-    // Clients know more algorithms, so the name decides where the signature can't be verified.
-    !behind.iter().any(|issuer| {
-        let verified = own.verify_signature(Some(issuer.public_key()));
-        issuer.subject().as_raw() == own.issuer().as_raw()
-            && !matches!(verified, Err(X509Error::SignatureVerificationError))
-    })
+    !behind.iter().any(|issuer| has_issued(issuer, own))
+}
+
+fn is_root(one: &X509Certificate<'_>) -> bool {
+    one.subject().as_raw() == one.issuer().as_raw()
+}
+
+/// Clients know more algorithms, so the name decides where the signature can't be verified. The verifier
+/// takes the salts of RSA-PSS and RSA keys of unusual sizes for wrong signatures.
+fn has_issued(issuer: &X509Certificate<'_>, own: &X509Certificate<'_>) -> bool {
+    let is_unusual = own.signature_algorithm.algorithm == OID_PKCS1_RSASSAPSS
+        || matches!(issuer.public_key().parsed(),
+            Ok(PublicKey::RSA(key)) if !(2_048..=8_192).contains(&key.key_size()));
+    let verified = own.verify_signature(Some(issuer.public_key()));
+    issuer.subject().as_raw() == own.issuer().as_raw()
+        && (is_unusual || !matches!(verified, Err(X509Error::SignatureVerificationError)))
 }
 
 fn check_names(certified: &[String], wanted: &[String]) -> Result<(), String> {

@@ -17,7 +17,7 @@ const BEGIN: &str = "-----BEGIN ";
 
 /// A PEM text without byte-order marks, and with OpenSSL's other labels for certificates replaced.
 /// The parser would pass over a block that is cut off, so this looks at the edges.
-fn whole(content: &[u8]) -> Result<String, &'static str> {
+pub(crate) fn whole(content: &[u8]) -> Result<String, &'static str> {
     let text = String::from_utf8_lossy(content).replace('\u{feff}', "");
     let lines = || text.split(['\r', '\n']).map(str::trim_end).filter(|line| !line.is_empty());
     let is_edge = |line: &&str| line.starts_with(BEGIN) || line.starts_with("-----END ");

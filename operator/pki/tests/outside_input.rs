@@ -216,17 +216,38 @@ fn a_renewal_may_not_lose_its_intermediate_while_the_last_chain_is_valid() {
     };
     let (last, renewed) = (chain(&company), chain(&company));
     let alone = renewed[..renewed.rfind("-----BEGIN").unwrap()].to_owned();
-    let check =
-        |new: &str, last: &str, at| check_renewed_chain(new.as_bytes(), last.as_bytes(), day(at));
+    let check = |new: &str, last: &str, at| {
+        check_renewed_chain(new.as_bytes(), b"", last.as_bytes(), day(at))
+    };
     let namesake = other.chain_pem(operator_pki::Purpose::Server);
     for behind in ["", company.root_pem(), &namesake] {
         let bad = format!("{alone}{behind}");
         assert!(check(&bad, &last, 2).unwrap_err().contains("fullchain.pem"));
         assert_eq!((check(&bad, &last, 92), check(&bad, &bad, 2)), (Ok(()), Ok(())));
     }
-    for good in [&renewed, &chain(&other), other.root_pem()] {
+    let joined = renewed.replace("-----BEGIN", "\u{feff}-----BEGIN");
+    for good in [&renewed, &joined, &chain(&other), other.root_pem()] {
         assert_eq!(check(good, &last, 2), Ok(()));
     }
+}
+
+#[test]
+fn a_renewal_may_come_from_a_root_that_signs_with_rsa_pss() {
+    let last = leaf(&authority(), &server(&["mqtt.example"]))["tls.crt"].clone();
+    let both = openssl(&format!(
+        "cd $(mktemp -d); trap 'rm -r $PWD' EXIT; set -e
+        openssl req -x509 -nodes -newkey rsa:2048 -keyout key -subj /CN=Root -out root
+        openssl req -new -nodes -keyout /dev/null -newkey {P256} -subj /CN=mqtt.example |
+            openssl x509 -req -CA root -CAkey key -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:20
+        cat root"
+    ));
+    let both = String::from_utf8(both).unwrap();
+    let (alone, root) = both.split_at(both.rfind("-----BEGIN").unwrap());
+    let check = |new: &str, roots: &str| {
+        check_renewed_chain(new.as_bytes(), roots.as_bytes(), &last, day(2))
+    };
+    assert_eq!((check(&both, ""), check(alone, root)), (Ok(()), Ok(())));
+    assert!(check(alone, "").unwrap_err().contains("ca.crt"));
 }
 
 #[test]
