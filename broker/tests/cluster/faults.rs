@@ -1,96 +1,112 @@
-//! Nodes that are killed and restarted while everyone proposes.
+//! Three brokers as processes under traffic of QoS 1, and each of them killed in its turn.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
 
-use broker::cluster::meta::{MetaGroup, MetaPhase, MetaRole, MetaTiming};
-use broker_core::types::Millis;
+use crate::support::broker::Broker;
+use crate::support::client::Client;
+use crate::support::eventually;
+use crate::support::node::policy;
 
-use crate::meta::{propose, three};
-use crate::node::{Cluster, Node, eventually};
-use crate::retained::{payload_of, retain};
+const TOPIC: &str = "traffic";
+const LAST: &[u8] = b"last";
+/// Between two messages: some hundred a second say as much as all that the machine can do.
+const PACE: Duration = Duration::from_millis(2);
 
-/// Last acknowledged value of each topic.
-type Acknowledged = Arc<Mutex<BTreeMap<String, u64>>>;
+/// Numbered messages from a client of one broker to a client of another, each acknowledged before
+/// the next one.
+struct Traffic {
+    stop: Arc<AtomicBool>,
+    received: Arc<AtomicU64>,
+    publisher: JoinHandle<u64>,
+    subscriber: JoinHandle<()>,
+}
 
-/// Writes 1, 2, 3 and so on to a topic, each once the one before is acknowledged; a value whose
-/// outcome is unknown is passed over. Ends with the node.
-async fn write(meta: MetaGroup, topic: String, acknowledged: Acknowledged, stop: Arc<AtomicBool>) {
-    let mut value = acknowledged.lock().unwrap().get(&topic).copied().unwrap_or(0);
-    while !stop.load(Ordering::Relaxed) {
-        // Leaves room for those of unknown outcome.
-        value += 1;
-        let command = retain(&topic, &value.to_le_bytes(), Millis::NEVER);
-        if meta.propose(&command).await.is_ok() {
-            acknowledged.lock().unwrap().insert(topic.clone(), value);
-        } else if meta.status().failure.is_some() {
-            return;
-        }
+impl Traffic {
+    fn start(from: &Broker, to: &Broker) -> Self {
+        let (stop, received) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
+        let (mut publisher, mut subscriber) = (from.plain("traffic-out"), to.plain("traffic-in"));
+        subscriber.subscribe(TOPIC, 1);
+        let stopped = Arc::clone(&stop);
+        let publisher = std::thread::spawn(move || {
+            let mut count = 0u64;
+            while !stopped.load(Ordering::Relaxed) {
+                count += 1;
+                assert_eq!(publisher.publish_acknowledged(TOPIC, &count.to_be_bytes()), 0);
+                std::thread::sleep(PACE);
+            }
+            assert_eq!(publisher.publish_acknowledged(TOPIC, LAST), 0);
+            count
+        });
+        let seen = Arc::clone(&received);
+        let subscriber = std::thread::spawn(move || {
+            for number in 1u64.. {
+                let payload = subscriber.acknowledged_message();
+                if payload == LAST {
+                    return;
+                }
+                assert_eq!(payload, number.to_be_bytes(), "each one, once, in order");
+                seen.store(number, Ordering::Relaxed);
+            }
+        });
+        Self { stop, received, publisher, subscriber }
+    }
+
+    /// Waits until messages arrive that are published from now on.
+    fn flows(&self) {
+        let before = self.received.load(Ordering::Relaxed);
+        eventually("messages arrive", || {
+            let has_ended = self.publisher.is_finished() || self.subscriber.is_finished();
+            assert!(!has_ended, "the connections of others are not touched");
+            (self.received.load(Ordering::Relaxed) > before + 10).then_some(())
+        });
+    }
+
+    /// Every message that was acknowledged has arrived.
+    fn end(self) {
+        self.stop.store(true, Ordering::Relaxed);
+        let published = self.publisher.join().unwrap();
+        self.subscriber.join().unwrap();
+        assert_eq!(self.received.load(Ordering::Relaxed), published);
     }
 }
 
-fn value_of(node: &Node, topic: &str) -> u64 {
-    let payload = payload_of(node, topic).unwrap_or_default();
-    payload.try_into().map_or(0, u64::from_le_bytes)
+fn comes_in(broker: &Broker, username: &str) {
+    eventually(&format!("{username} is let in"), || {
+        let mut client = Client::try_plain(broker.process.listener("plain")).ok()?;
+        (client.connect(username, Some(username), b"secret") == 0).then_some(())
+    });
 }
 
-fn is_leader(node: &Node) -> bool {
-    node.meta.status().role == MetaRole::Leader
-}
+#[test]
+fn any_broker_may_be_killed_the_others_serve_and_take_changes_and_it_catches_up() {
+    let mut brokers = Broker::cluster(3);
+    let mut users = vec!["pump"];
+    for (victim, user) in ["valve", "tank", "meter"].into_iter().enumerate() {
+        let others = [(victim + 1) % 3, (victim + 2) % 3];
+        let traffic = Traffic::start(&brokers[others[0]], &brokers[others[1]]);
+        traffic.flows();
+        brokers[victim].process.signal("KILL");
+        brokers[victim].process.wait();
+        traffic.flows();
 
-#[tokio::test]
-async fn what_was_acknowledged_is_neither_lost_nor_undone_while_nodes_are_killed() {
-    // Often enough that snapshots, purges and restarts meet.
-    let timing = MetaTiming { snapshot_entries: 50, kept_entries: 10, ..MetaTiming::default() };
-    let cluster = Cluster::with_timing(3, timing);
-    let mut nodes: Vec<Option<Node>> = three(&cluster).await.into_iter().map(Some).collect();
-    let acknowledged = Acknowledged::default();
-    let stop = Arc::new(AtomicBool::new(false));
-    let mut writers = Vec::new();
-    let start_writers = |node: &Node, writers: &mut Vec<_>| {
-        for _ in 0..4 {
-            // A topic has one writer for ever: an order among several would be anyone's guess.
-            let topic = format!("t/{}", writers.len());
-            let acknowledged = Arc::clone(&acknowledged);
-            let writer = write(node.meta.clone(), topic, acknowledged, Arc::clone(&stop));
-            writers.push(tokio::spawn(writer));
+        let before = policy(&users);
+        users.push(user);
+        let wanted = policy(&users);
+        let revision = wanted.revision().to_string();
+        brokers[others[1]].change_policy(&before, &wanted);
+        for other in others {
+            brokers[other].until_enforced(&revision);
+            comes_in(&brokers[other], user);
         }
-    };
-    for node in nodes.iter().flatten() {
-        start_writers(node, &mut writers);
+        traffic.flows();
+
+        brokers[victim].restart();
+        brokers[victim].until_enforced(&revision);
+        comes_in(&brokers[victim], user);
+        traffic.flows();
+        traffic.end();
     }
-    for round in 0..6 {
-        let before = acknowledged.lock().unwrap().values().sum::<u64>();
-        // The leader every other time.
-        let leader = nodes.iter().position(|node| node.as_ref().is_some_and(is_leader));
-        let victim = if round % 2 == 0 { leader.unwrap_or(0) } else { round * 2 % 3 };
-        let node = nodes[victim].take().unwrap();
-        node.kill().await;
-        eventually("progress of the two", || {
-            acknowledged.lock().unwrap().values().sum::<u64>() > before + 50
-        })
-        .await;
-        let node = cluster.start(victim).await;
-        node.wait_for("serving", |s| s.phase == MetaPhase::Serving).await;
-        start_writers(&node, &mut writers);
-        nodes[victim] = Some(node);
-    }
-    stop.store(true, Ordering::Relaxed);
-    for writer in writers {
-        writer.await.unwrap();
-    }
-    let nodes: Vec<Node> = nodes.into_iter().flatten().collect();
-    propose(&nodes[0], retain("end", &1u64.to_le_bytes(), Millis::NEVER)).await;
-    let expected = acknowledged.lock().unwrap().clone();
-    assert!(expected.len() >= 12);
-    for node in &nodes {
-        eventually("end", || value_of(node, "end") == 1).await;
-        for (topic, value) in &expected {
-            let found = value_of(node, topic);
-            assert!(found >= *value, "{topic}: acknowledged {value}, found {found}");
-        }
-    }
-    let states: Vec<_> = nodes.iter().map(|n| n.meta.retained().totals()).collect();
-    assert!(states.iter().all(|totals| *totals == states[0]), "{states:?}");
 }

@@ -1,5 +1,4 @@
 //! A company's CA, run by the `openssl` program: certificates, revocation lists and OCSP responses.
-#![allow(dead_code, reason = "each test file uses a part")]
 
 use std::path::PathBuf;
 use std::process::Command;

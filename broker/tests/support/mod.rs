@@ -1,7 +1,5 @@
 //! What the tests of the broker's process share: certificates, a node in this process, a broker
 //! process, and clients.
-#![allow(dead_code, reason = "each test file uses a part")]
-#![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 pub(crate) mod alone;
 pub(crate) mod broker;
@@ -19,6 +17,7 @@ pub(crate) mod openssl;
 pub(crate) mod optional;
 pub(crate) mod pki;
 pub(crate) mod process;
+pub(crate) mod revocation_server;
 
 use std::time::{Duration, Instant};
 

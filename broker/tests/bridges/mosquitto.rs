@@ -1,0 +1,252 @@
+//! Mosquitto at the far end, and as the one that connects.
+
+use std::net::SocketAddr;
+
+use broker_core::codec::UserProperties;
+use broker_core::codec::packet::Publish;
+use mqtt_client::QoS;
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+use test_servers::Proxy;
+
+use super::rig::*;
+use crate::support::alone::Alone;
+use crate::support::mosquitto::Mosquitto;
+use crate::support::pki::Pki;
+use crate::support::process::free_port;
+
+const BOTH: &str =
+    "{direction = 'both', filter = '#', qos = 2, local_prefix = 'here/', remote_prefix = 'there/'}";
+
+/// Messages cross in turns. An echo would arrive before the next turn's message.
+fn crosses_once_each_way(here: SocketAddr, there: SocketAddr) {
+    let mut watchers =
+        [("here", Watcher::new(here, "here/#")), ("there", Watcher::new(there, "there/#"))];
+    let (out, back) = ((here, "here/out"), (there, "there/in"));
+    for (broker, topic) in [out, back, (there, "there/out"), out, out, back] {
+        publish(broker, &[retained(topic, "on")]);
+        for (prefix, watcher) in &mut watchers {
+            let (seen, name) = (watcher.next(), topic.split_once('/').unwrap().1);
+            assert_eq!((seen.text, seen.qos), (format!("{prefix}/{name} on"), QoS::ExactlyOnce));
+        }
+    }
+}
+
+fn keeps_retain(here: SocketAddr, there: SocketAddr) {
+    assert!(Watcher::new(here, "here/in").next().retain);
+    let mut live = Watcher::new(there, "there/kept");
+    publish(here, &[retained("here/kept", "on")]);
+    live.next();
+    assert!(Watcher::new(there, "there/kept").next().retain);
+}
+
+#[test]
+fn messages_cross_once_with_prefixes_qos_and_retain_in_every_version() {
+    for (version, is_private) in [("5.0", true), ("3.1.1", true), ("3.1", true), ("3.1.1", false)] {
+        let Some(far) = RealMosquitto::start("") else { return };
+        let remote = format!(
+            "address = 'mqtt://{}'\nprotocol = '{version}'\ntry_private = {is_private}",
+            far.address
+        );
+        let near = bridged(BOTH, &remote);
+        crosses_once_each_way(near.address, far.address);
+        if is_private {
+            keeps_retain(near.address, far.address);
+        }
+    }
+}
+
+#[test]
+fn mosquitto_connects_as_a_bridge() {
+    for version in ["mqttv311", "mqttv50"] {
+        let mut there = Alone::new("");
+        there.start();
+        // Mosquitto publishes before its SUBACK, and a new subscription finds retained messages of
+        // its own client too. It subscribes to `ready` last, so that message ends the race.
+        publish(there.address, &[retained("ready", "1")]);
+        let lines = format!(
+            "connection up\nremote_clientid edge\naddress {}\n\
+             bridge_protocol_version {version}\ntopic # both 2 here/ there/\ntopic ready in 2",
+            there.address
+        );
+        let Some(here) = RealMosquitto::start(&lines) else { return };
+        until_state(here.address, "$SYS/broker/connection/edge/state", "1");
+        until_state(here.address, "ready", "1");
+        crosses_once_each_way(here.address, there.address);
+        keeps_retain(here.address, there.address);
+    }
+}
+
+#[test]
+fn a_restart_does_not_replace_a_queued_retained_value_by_the_far_sides_old_one() {
+    for version in ["5.0", "3.1.1"] {
+        let Some(far) = RealMosquitto::start("") else { return };
+        let link = Proxy::start(&far.address.to_string());
+        let remote = format!("address = 'mqtt://{}'\nprotocol = '{version}'", link.address());
+        let mut near = bridged(BOTH, &remote);
+        publish(far.address, &[retained("there/a", "old"), retained("there/marker", "1")]);
+        until_state(near.address, "here/marker", "1");
+        // The acknowledgement of the old value travels ahead of this message.
+        publish(near.address, &[retained("here/b", "1")]);
+        until_state(far.address, "there/b", "1");
+        link.cut();
+        until_state(near.address, "state", "0");
+        publish(near.address, &[retained("here/a", "new")]);
+        near.kill();
+        near.start();
+        let mut markers = Watcher::new(near.address, "here/marker");
+        markers.next();
+        link.heal();
+        // The new subscription brings the marker again, and a later one ends the retained values.
+        markers.next();
+        publish(far.address, &[retained("there/marker", "2")]);
+        markers.until("here/marker 2");
+        assert_eq!(Watcher::new(near.address, "here/a").next().text, "here/a new");
+        until_state(far.address, "there/a", "new");
+    }
+}
+
+#[test]
+fn a_connection_section_bridges_and_tells_both_sides_its_state() {
+    const STATE: &str = "$SYS/broker/connection/edge/state";
+    let Some(far) = RealMosquitto::start("") else { return };
+    let (link, mut near) = (Proxy::start(&far.address.to_string()), Mosquitto::new());
+    let config = format!(
+        "listener PORT 127.0.0.1\nallow_anonymous true\nconnection up\naddress {}\n\
+         remote_clientid edge\nrestart_timeout 1\ntopic # both 2 here/ there/\n",
+        link.address()
+    );
+    near.write("mosquitto.conf", &config);
+    near.start(&["-c", "mosquitto.conf"]);
+    let sides = [near.address, far.address];
+    let both_say = |state| sides.into_iter().for_each(|side| until_state(side, STATE, state));
+    both_say("1");
+    crosses_once_each_way(near.address, far.address);
+    link.cut();
+    both_say("0");
+    link.heal();
+    both_say("1");
+    assert!(near.stop().success());
+    until_state(far.address, STATE, "0");
+}
+
+#[test]
+fn properties_qos_0_and_large_payloads_cross_and_the_will_is_published() {
+    let Some(far) = RealMosquitto::start("") else { return };
+    let remote = format!(
+        "address = 'mqtt://{}'\n[bridge.will]\ntopic = 'there/will'\npayload = 'gone'",
+        far.address
+    );
+    let mut near = bridged(BOTH, &remote);
+    let large = "x".repeat(900_000);
+    for (from, topic, to) in
+        [(near.address, "here/a", far.address), (far.address, "there/a", near.address)]
+    {
+        let mut watcher = Watcher::new(to, "+/a");
+        let mut rich = message(topic, &large);
+        rich.properties.user_properties = UserProperties::from_pairs(&[("unit", "kelvin")]);
+        rich.properties.response_topic = Some("answers");
+        rich.properties.message_expiry_seconds = Some(5999);
+        publish(from, &[rich]);
+        let seen = watcher.next();
+        assert!(seen.text.ends_with(&large));
+        for part in ["kelvin", "answers", "Some(59"] {
+            assert!(seen.properties.contains(part), "{}", seen.properties);
+        }
+        publish(from, &[Publish { qos: QoS::AtMostOnce, packet_id: None, ..message(topic, "") }]);
+        assert_eq!(watcher.next().qos, QoS::AtMostOnce);
+    }
+    let mut watcher = Watcher::new(far.address, "there/will");
+    near.kill();
+    assert_eq!(watcher.next().text, "there/will gone");
+}
+
+#[test]
+fn a_message_that_the_far_side_refuses_is_a_dead_letter_and_the_next_one_crosses() {
+    for (limit, version, reason) in [
+        ("max_packet_size", "5.0", "the far side takes 500"),
+        ("message_size_limit", "5.0", "far side refused"),
+        ("max_packet_size", "3.1.1", "the connection ended 5 times"),
+    ] {
+        let Some(far) = RealMosquitto::start(&format!("{limit} 500")) else { return };
+        let near =
+            bridged(BOTH, &format!("address = 'mqtt://{}'\nprotocol = '{version}'", far.address));
+        let mut dead = Watcher::new(near.address, "dead-letter/link");
+        let mut there = Watcher::new(far.address, "there/#");
+        publish(
+            near.address,
+            &[message("here/a", "1"), message("here/a", &"x".repeat(600)), message("here/a", "2")],
+        );
+        assert_eq!(there.until("there/a 2"), ["there/a 1"]);
+        dead.expect_property(reason);
+    }
+}
+
+#[test]
+fn an_incoming_message_that_is_too_large_is_a_dead_letter() {
+    let Some(far) = RealMosquitto::start("") else { return };
+    let near = bridged(BOTH, &format!("address = 'mqtt://{}'", far.address));
+    let (mut dead, mut here) =
+        (Watcher::new(near.address, "dead-letter/link"), Watcher::new(near.address, "here/#"));
+    publish(far.address, &[message("there/a", &"x".repeat(20 << 20)), message("there/a", "2")]);
+    assert_eq!(here.until("here/a 2").len(), 0);
+    dead.expect_property("too large");
+}
+
+#[test]
+fn the_second_address_serves_until_the_first_is_back() {
+    let (Some(mut first), Some(second)) = (RealMosquitto::start(""), RealMosquitto::start(""))
+    else {
+        return;
+    };
+    let near = bridged(
+        BOTH,
+        &format!("addresses = ['mqtt://{}', 'mqtt://{}']", first.address, second.address),
+    );
+    first.kill();
+    publish(near.address, &[retained("here/a", "1")]);
+    until_state(second.address, "there/a", "1");
+    first.restart();
+    publish(first.address, &[retained("there/b", "2")]);
+    until_state(near.address, "here/b", "2");
+}
+
+#[test]
+fn tls_checks_the_name_of_the_host() {
+    let folder = tempfile::tempdir().unwrap();
+    let (pki, port, files) = (Pki::new(folder.path(), 0), free_port(), folder.path().display());
+    pki.write("root.crt", pki.root_pem().as_bytes());
+    let listener = |host| {
+        format!("listener {port} {host}\ncertfile {files}/tls.crt\nkeyfile {files}/tls.key\n")
+    };
+    let Some(far) = RealMosquitto::start(&["127.0.0.1", "127.0.0.2"].map(listener).concat()) else {
+        return;
+    };
+    let near = bridged(BOTH, &format!("address = 'mqtts://127.0.0.1:{port}'\nca_dir = '{files}'"));
+    crosses_once_each_way(near.address, far.address);
+
+    let mut misled = Alone::new("");
+    let remote = format!("address = 'mqtts://127.0.0.2:{port}'\ntls.ca_file = '{files}/root.crt'");
+    start_with_bridge(&mut misled, BOTH, &remote);
+    until_logged(&misled, "not valid for name");
+}
+
+#[test]
+fn a_certificate_that_only_openssl_takes_gets_advice() {
+    let authority = IsCa::Ca(BasicConstraints::Unconstrained);
+    for (is_ca, advice) in [(authority, "CA:FALSE"), (IsCa::ExplicitNoCa, "names no host")] {
+        let (mut near, port) = (Alone::new(""), free_port());
+        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+        params.is_ca = is_ca;
+        let file = format!("{}/own.pem", near.folder.path().display());
+        std::fs::write(
+            &file,
+            [params.self_signed(&key).unwrap().pem(), key.serialize_pem()].concat(),
+        )
+        .unwrap();
+        let listener = format!("listener {port} 127.0.0.1\ncertfile {file}\nkeyfile {file}");
+        let Some(_far) = RealMosquitto::start(&listener) else { return };
+        let remote = format!("address = 'mqtts://127.0.0.1:{port}'\ntls.ca_file = '{file}'");
+        start_with_bridge(&mut near, BOTH, &remote);
+        until_logged(&near, advice);
+    }
+}

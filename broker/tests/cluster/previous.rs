@@ -1,0 +1,219 @@
+//! Upgrades from the version before this one: a cluster under load, and a stand-alone broker.
+
+use std::path::{Path, PathBuf};
+
+use broker_admin_api::path;
+use broker_control::{DYNAMIC_SECURITY_TOPIC, first_records, hash_password, response_topic};
+use broker_core::cluster_state::FEATURE_LEVEL_MAX;
+use broker_policy::document::{DocumentForm, export};
+use broker_policy::{Policy, Record};
+use broker_records::Opaque;
+
+use crate::support::broker::Broker;
+use crate::support::client::{CONNACK, Client, PUBACK, connect_with_will, packet};
+use crate::support::eventually;
+use crate::support::load::Load;
+use crate::support::mosquitto::{Mosquitto, publish};
+use crate::support::node::policy;
+use crate::support::optional::left_out;
+use crate::support::pki::{CLUSTER_ID, Pki};
+use crate::support::process::PROGRAM;
+
+/// `mqtt-broker` of the version before; `e2e/previous.sh` builds it.
+fn previous() -> Option<PathBuf> {
+    let path = std::env::var_os("DUNLIN_PREVIOUS_BROKER").map(PathBuf::from);
+    if path.is_none() {
+        left_out("DUNLIN_PREVIOUS_BROKER names no program; e2e/previous.sh builds it");
+    }
+    path
+}
+
+/// A cluster under load, whose brokers change their program.
+struct Mixed {
+    brokers: Vec<Broker>,
+    load: Load,
+    users: Vec<String>,
+    policy: Policy,
+    retained: u64,
+}
+
+impl Mixed {
+    /// Starts a broker anew with another program, and looks at all that a cluster does.
+    fn change(&mut self, number: usize, program: &Path, feature_level_max: Option<u16>) {
+        let broker = &mut self.brokers[number];
+        let before = broker.process.listener("plain");
+        broker.process.signal("TERM");
+        broker.process.wait();
+        broker.program = program.to_owned();
+        broker.raw.cluster.as_mut().unwrap().feature_level_max = feature_level_max;
+        broker.restart();
+        let after = broker.process.listener("plain");
+        self.load.broker_moved(before, after);
+        self.load.flows();
+        self.change_policy(number);
+        self.retain(number);
+    }
+
+    /// A user more, by way of one broker, is enforced by all.
+    fn change_policy(&mut self, number: usize) {
+        self.users.push(format!("user-{}", self.users.len()));
+        let users: Vec<&str> = self.users.iter().map(String::as_str).collect();
+        let wanted = policy(&users);
+        self.brokers[number].change_policy(&self.policy, &wanted);
+        let revision = wanted.revision().to_string();
+        self.brokers.iter().for_each(|broker| broker.until_enforced(&revision));
+        self.policy = wanted;
+    }
+
+    /// A retained message, by way of one broker, is found at all.
+    fn retain(&mut self, number: usize) {
+        self.retained += 1;
+        let text = self.retained.to_string();
+        let body = [&[0, 4][..], b"kept", &[0, 1, 0], text.as_bytes()].concat();
+        eventually("a retained message is acknowledged", || {
+            let mut client = self.client(number, "keeper")?;
+            client.try_send(&packet(0x33, &body)).ok()?;
+            let answer = client.receive()?;
+            (answer.kind() == PUBACK && answer.body.get(2).is_none_or(|code| *code < 0x80))
+                .then_some(())
+        });
+        for at in 0..self.brokers.len() {
+            eventually("the retained message is there", || {
+                let mut client = self.client(at, "reader")?;
+                client.subscribe("kept", 0);
+                // A broker that has not applied it yet sends nothing for this Subscription.
+                (client.message_before_ping()?.1 == text.as_bytes()).then_some(())
+            });
+        }
+    }
+
+    fn client(&self, number: usize, client_id: &str) -> Option<Client> {
+        let mut client = Client::try_plain(self.brokers[number].process.listener("plain")).ok()?;
+        (client.connect(client_id, Some("pump"), b"secret") == 0).then_some(client)
+    }
+
+    /// Sends a record of a kind that no broker knows, and gives the HTTP status.
+    fn add_unknown_kind(&mut self) -> u16 {
+        let record = Opaque { kind: "later".into(), name: "x".into(), body: "{}".into() };
+        let change = self.policy.change(vec![Record::Other(record)], Vec::new()).unwrap();
+        let body = serde_json::to_string(&change).unwrap();
+        let code = eventually("a leader answers", || {
+            Some(self.brokers[0].call("POST", path::POLICY_CHANGES, &body).0)
+                .filter(|code| *code < 500)
+        });
+        if code == 200 {
+            self.policy = self.policy.apply(&change).unwrap();
+            self.brokers.iter().for_each(|broker| broker.until_enforced(&change.to.to_string()));
+        }
+        code
+    }
+
+    /// A backup of the first broker founds a cluster of this program, with the same rights.
+    fn restores_into(&self, program: &Path) {
+        let (_, backup) = self.brokers[0].call_bytes("GET", path::BACKUP, b"");
+        let folder = tempfile::tempdir().unwrap();
+        let pki = Pki::new(folder.path(), 1);
+        let broker = Broker::stranger(program, folder, pki, 0, CLUSTER_ID, &[]);
+        let (code, answer) = broker.call_bytes("POST", path::RESTORE, &backup);
+        assert_eq!(code, 200, "{}", String::from_utf8_lossy(&answer));
+        broker.until_enforced(&self.policy.revision().to_string());
+    }
+
+    fn levels(&self) -> Vec<u32> {
+        self.brokers.iter().map(|broker| broker.status().cluster_feature_level).collect()
+    }
+}
+
+#[test]
+fn a_cluster_is_upgraded_taken_back_and_upgraded_again_and_nothing_acknowledged_is_lost() {
+    let Some(previous) = previous() else { return };
+    let (previous, today) = (previous.as_path(), Path::new(PROGRAM));
+    let brokers = Broker::cluster_of(previous, 3);
+    let places = [[0, 1, 2], [1, 2, 0], [2, 0, 1]]
+        .map(|order| order.map(|number| brokers[number].process.listener("plain")).to_vec());
+    let load = Load::start(places);
+    let mut mixed = Mixed {
+        brokers,
+        load,
+        users: vec!["pump".to_owned()],
+        policy: policy(&["pump"]),
+        retained: 0,
+    };
+
+    // The earliest version that told nobody of levels wrote the first one.
+    let before = mixed.brokers[0].status().feature_level.max(1);
+    if before > 1 {
+        eventually("its own level", || (mixed.levels() == [before; 3]).then_some(()));
+    }
+    mixed.restores_into(today);
+    let kept = u16::try_from(before).unwrap();
+    (0..3).for_each(|number| mixed.change(number, today, Some(kept)));
+    assert_eq!(mixed.levels(), [before; 3], "the way back is kept open");
+    assert_eq!(mixed.add_unknown_kind(), 409);
+    mixed.restores_into(previous);
+    (0..3).for_each(|number| mixed.change(number, previous, None));
+    (0..2).for_each(|number| mixed.change(number, today, None));
+    assert_eq!(mixed.levels()[..2], [before; 2], "a member knows no higher one");
+    mixed.change(2, today, None);
+    let newest = u32::from(FEATURE_LEVEL_MAX);
+    eventually("the feature level rises", || (mixed.levels() == [newest; 3]).then_some(()));
+    mixed.load.flows();
+    mixed.change_policy(1);
+    assert_eq!(mixed.add_unknown_kind(), 200);
+    mixed.restores_into(today);
+
+    // There is no way back any more, and who tries it is told so.
+    let folder = tempfile::tempdir().unwrap();
+    let pki = mixed.brokers[0].pki.same_authority(folder.path());
+    let peers = [&mixed.brokers[0]];
+    let _late = Broker::stranger(previous, folder, pki, 3, CLUSTER_ID, &peers);
+    let line = eventually("the older broker is named", || {
+        let lines = mixed.brokers[0].process.lines();
+        lines.into_iter().find(|line| line["kind"] == "feature_level")
+    });
+    assert_eq!(line["common_name"], "fleet-3", "{line}");
+    let level = format!("the cluster is at {newest}");
+    assert!(line["reason"].as_str().unwrap().contains(&level), "{line}");
+    assert!(mixed.brokers[0].metric("peer_refusals_total{reason=\"feature_level\"}") > 0);
+
+    mixed.load.finish();
+}
+
+#[test]
+fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_records() {
+    let Some(previous) = previous() else { return };
+    let mut broker = Mosquitto::new();
+    broker.write(
+        "m.conf",
+        "user root\nlistener PORT 127.0.0.1\npersistence true\n\
+         plugin mosquitto_dynamic_security.so\nplugin_opt_config_file rights.json\n",
+    );
+    let records = first_records(vec![hash_password("secret", &Default::default()); 2]);
+    let document = export(&records, DocumentForm::V2_0).replace("democlient", "pump");
+    broker.write("rights.json", &document);
+    let resume = |broker: &Mosquitto| {
+        let mut pump = Client::plain(broker.address);
+        pump.send(&connect_with_will("p", "last", b"will", 0));
+        (pump.expect(CONNACK).body[0], pump)
+    };
+
+    broker.program = previous;
+    broker.start(&["-c", "m.conf"]);
+    let (_, mut pump) = resume(&broker);
+    pump.subscribe("kept", 1);
+    assert_eq!(publish(&mut broker.client("w", Some("pump"), b"secret"), "kept", true), 0);
+    assert!(broker.stop().success());
+
+    broker.program = PROGRAM.into();
+    broker.start(&["-c", "m.conf"]);
+    let (is_present, mut pump) = resume(&broker);
+    assert_eq!((is_present, pump.acknowledged_message()), (1, b"x".to_vec()));
+    let mut admin = broker.client("a", Some("admin"), b"secret");
+    admin.subscribe("kept", 0);
+    assert_eq!(admin.message().1, b"x");
+    admin.subscribe(&response_topic(DYNAMIC_SECURITY_TOPIC), 0);
+    let delete = br#"{"commands":[{"command":"deleteClient","username":"pump"}]}"#;
+    admin.publish(DYNAMIC_SECURITY_TOPIC, delete);
+    assert_eq!(admin.message().1, br#"{"responses":[{"command":"deleteClient"}]}"#);
+    assert_ne!(broker.refusal(Some("pump"), b"secret"), 0);
+}

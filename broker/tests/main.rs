@@ -1,0 +1,14 @@
+//! The broker over real sockets and disks, mostly as a process. All these tests are one program,
+//! so the broker is linked once.
+#![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
+
+mod bridges;
+mod cluster;
+mod mosquitto;
+mod mqtt;
+mod nodes;
+mod program;
+mod rules;
+mod security;
+mod storage;
+mod support;

@@ -1,0 +1,139 @@
+//! The real Mosquitto as the reference, and `mosquitto_ctrl` as the client.
+
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use super::*;
+use crate::support::eventually;
+use crate::support::optional::left_out;
+use crate::support::process::free_port;
+
+/// Every subcommand of `mosquitto_ctrl dynsec` that changes or reads clients, groups and roles.
+const SUBCOMMANDS: &str = "createRole r; createRole r; addRoleACL r publishClientSend a/# allow 5; \
+    addRoleACL r subscribeLiteral b deny; getRole r; removeRoleACL r subscribeLiteral b; getRole r; \
+    listRoles 1 0; createGroup g; addGroupRole g r 2; createClient ann -c a -p one; \
+    addGroupClient g ann 3; addClientRole ann r 4; disableClient ann; getClient ann; getGroup g; \
+    enableClient ann; setClientId ann; setClientPassword ann two; removeClientRole ann r; \
+    removeGroupClient g ann; removeGroupRole g r; getClient ann; getGroup g; listGroups; \
+    createClient bob -p x; listClients 2 1; deleteClient bob; deleteGroup g; deleteRole r; \
+    getClient bob; getGroup g; getRole r; getAnonymousGroup";
+/// The others. In a cluster, the operator owns these settings.
+const SETTINGS: &str = "setDefaultACLAccess subscribe allow; getDefaultACLAccess; createGroup h; \
+    setAnonymousGroup h; getAnonymousGroup";
+
+/// Mosquitto with its plugin, on a copy of a broker's file.
+struct Reference {
+    child: Child,
+    address: SocketAddr,
+}
+
+impl Reference {
+    fn start(broker: &Mosquitto) -> Self {
+        let (port, plugin) = (free_port(), plugin().unwrap());
+        std::fs::copy(broker.path("rights.json"), broker.path("copy.json")).unwrap();
+        let conf = format!(
+            "user root\nset_tcp_nodelay true\nlistener {port} 127.0.0.1\nplugin {}\n\
+             plugin_opt_config_file copy.json\n",
+            plugin.display()
+        );
+        broker.write("reference.conf", &conf);
+        let mut command = Command::new("mosquitto");
+        command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap()));
+        command.args(["-c", "reference.conf"]).current_dir(&broker.folder).stderr(Stdio::null());
+        let this = Self { child: command.spawn().unwrap(), address: ([127, 0, 0, 1], port).into() };
+        eventually("Mosquitto listens", || Client::try_plain(this.address).ok());
+        this
+    }
+}
+
+impl Drop for Reference {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn plugin() -> Option<PathBuf> {
+    let debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+    let folders = [&debian, "/usr/lib", "/usr/lib64", "/usr/local/lib"].into_iter();
+    folders.map(|at| Path::new(at).join("mosquitto_dynamic_security.so")).find(|at| at.exists())
+}
+
+/// A stand-alone broker on the file of `mosquitto_ctrl dynsec init`.
+fn initialised() -> Option<Mosquitto> {
+    let mut broker = folder("");
+    let mut init = Command::new("mosquitto_ctrl");
+    init.args(["dynsec", "init", "rights.json", "admin", "secret"]).current_dir(&broker.folder);
+    if plugin().is_none() || init.output().is_err() {
+        left_out("mosquitto, its dynamic-security plugin or mosquitto_ctrl is not installed");
+        return None;
+    }
+    broker.start(&["-c", "m.conf"]);
+    Some(broker)
+}
+
+/// All that `mosquitto_ctrl` prints.
+fn ctrl(address: SocketAddr, subcommand: &str) -> String {
+    let port = address.port();
+    let words = format!("-h 127.0.0.1 -p {port} -u admin -P secret dynsec {subcommand}");
+    let output = Command::new("mosquitto_ctrl").args(words.split(' ')).output().unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+/// Removes the fields that came with Mosquitto 2.1.
+fn as_2_0(value: Value) -> Value {
+    match value {
+        Value::Array(items) => items.into_iter().map(as_2_0).collect(),
+        Value::Object(mut fields) => {
+            fields.retain(|key, _| key != "connections" && key != "allowwildcardsubs");
+            fields.into_iter().map(|(key, value)| (key, as_2_0(value))).collect()
+        }
+        other => other,
+    }
+}
+
+fn compare<'a>(broker: &Mosquitto, reference: &Reference, lines: impl Iterator<Item = &'a str>) {
+    let mut admins = [broker.address, reference.address].map(administrator);
+    for line in lines {
+        let [ours, theirs] = admins.each_mut().map(|admin| as_2_0(admin.ask(line)));
+        assert_eq!(ours, theirs, "{line}");
+    }
+}
+
+#[test]
+fn the_answers_are_mosquittos_and_mosquitto_goes_on_with_the_file() {
+    let Some(broker) = initialised() else { return };
+    let conversation = include_str!("../../../control/src/conversation.txt").lines();
+    let shared = conversation.take_while(|line| !line.is_empty()).filter(|l| !l.starts_with('#'));
+    let lines = shared.map(|line| line.split_once(" => ").unwrap().0);
+    compare(&broker, &Reference::start(&broker), lines);
+
+    let successor = Reference::start(&broker);
+    let lines =
+        ["listClients", "listGroups", "listRoles", "getAnonymousGroup", "getDefaultACLAccess"];
+    let lines = lines.map(|name| format!(r#"{name} "verbose":true"#));
+    compare(&broker, &successor, lines.iter().map(String::as_str));
+    for address in [broker.address, successor.address] {
+        let mut ann = log_in(address, "ann", "two");
+        assert_eq!(ann.publish_acknowledged("b", b""), NO_SUBSCRIBERS);
+        assert_eq!(ann.publish_acknowledged("z", b""), NOT_AUTHORIZED);
+    }
+}
+
+#[test]
+fn mosquitto_ctrl_prints_the_same_for_mosquitto_a_stand_alone_broker_and_a_cluster() {
+    let Some(broker) = initialised() else { return };
+    let reference = Reference::start(&broker);
+    let (_brokers, members) = cluster::cluster(3, &broker.path("rights.json"), true);
+    for (subcommand, member) in SUBCOMMANDS.split("; ").zip(members.iter().cycle()) {
+        let expected = ctrl(reference.address, subcommand);
+        assert_eq!(ctrl(broker.address, subcommand), expected, "alone: {subcommand}");
+        assert_eq!(ctrl(*member, subcommand), expected, "cluster: {subcommand}");
+    }
+    for subcommand in SETTINGS.split("; ") {
+        assert_eq!(ctrl(broker.address, subcommand), ctrl(reference.address, subcommand));
+    }
+    for address in members.into_iter().chain([broker.address]) {
+        log_in(address, "ann", "two");
+    }
+}

@@ -1,0 +1,109 @@
+//! The broker in place of Mosquitto: bridges that announce themselves, and clients whose slips
+//! Mosquitto lets pass.
+
+use std::process::{Child, Command, Stdio};
+
+use crate::support::client::{CONNACK, Client, PINGRESP, PUBLISH, SUBACK, packet};
+use crate::support::eventually;
+use crate::support::mosquitto::{Mosquitto, publish};
+use crate::support::process::free_port;
+
+const OPEN: &str = "listener PORT 127.0.0.1\nallow_anonymous true\n";
+
+fn started() -> Mosquitto {
+    let mut broker = Mosquitto::new();
+    broker.write("m.conf", OPEN);
+    broker.start(&["-c", "m.conf"]);
+    broker
+}
+
+/// Connects with this protocol name and level, and subscribes to everything.
+fn bridge(broker: &Mosquitto, name: &[u8], level: u8) -> Client {
+    let mut client = Client::plain(broker.address);
+    let length = [0, u8::try_from(name.len()).unwrap()];
+    client.send(&packet(
+        0x10,
+        &[&length, name, &[level, 2, 0, 60, 0, 1, b'0' + level % 10]].concat(),
+    ));
+    assert_eq!(client.expect(CONNACK).body, [0, 0], "level {level:#x}");
+    client.send(&packet(0x82, b"\0\x01\0\x01#\0"));
+    assert_eq!(client.expect(SUBACK).body, [0, 1, 0]);
+    client
+}
+
+#[test]
+fn a_bridge_gets_retain_as_published_and_nothing_back() {
+    let broker = started();
+    let mut bridges = [bridge(&broker, b"MQTT", 0x84), bridge(&broker, b"MQIsdp", 0x83)];
+    publish(&mut broker.client("p", None, b""), "state", true);
+    for client in &mut bridges {
+        assert_eq!(client.expect(PUBLISH).first, 0x31, "with RETAIN");
+    }
+    let [own, other] = &mut bridges;
+    own.send(&packet(0x31, b"\0\x05state!"));
+    assert_eq!(other.expect(PUBLISH).body, b"\0\x05state!");
+    own.send(&[0xC0, 0]);
+    own.expect(PINGRESP);
+}
+
+#[test]
+fn slips_that_mosquitto_lets_pass_are_no_reason_to_close() {
+    let broker = started();
+    let mut client = bridge(&broker, b"MQTT", 4);
+    for slip in [&b"\x38\x04\0\x01tx"[..], b"\x30\x84\x80\0\0\x01tx"] {
+        client.send(slip);
+        assert_eq!(client.expect(PUBLISH).body, b"\0\x01tx", "{slip:02x?}");
+    }
+}
+
+/// Ends the program when a test ends.
+struct Ended(Child);
+
+impl Drop for Ended {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// With Mosquitto itself, where it is installed.
+#[test]
+fn what_is_retained_here_is_retained_at_the_other_end_of_mosquittos_bridge() {
+    let found = |name: &&str| Command::new(name).arg("-h").stdout(Stdio::null()).status().is_ok();
+    let Some(program) = ["mosquitto", "/usr/sbin/mosquitto"].into_iter().find(found) else {
+        return crate::support::optional::left_out("mosquitto is not installed");
+    };
+    let broker = started();
+    let port = free_port();
+    let conf = format!(
+        "listener {port} 127.0.0.1\nallow_anonymous true\nconnection b\naddress 127.0.0.1:PORT\n\
+         topic state/# both 1\nrestart_timeout 1\n"
+    );
+    broker.write("other.conf", &conf);
+    let other = Command::new(program)
+        .args(["-c", "other.conf"])
+        .current_dir(broker.folder.path())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let _other = Ended(other);
+    let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
+    let connected = |id: &str| {
+        let mut client = Client::try_plain(address).ok()?;
+        (client.connect(id, None, b"") == 0).then_some(client)
+    };
+    let mut there = eventually("the other broker listens", || connected("there"));
+    there.subscribe("state/#", 0);
+    let mut here = broker.client("here", None, b"");
+    eventually("the bridge has subscribed", || {
+        publish(&mut here, "state/probe", false);
+        there.message_before_ping()
+    });
+    // What is published before that would be sent as retained to any subscriber.
+    publish(&mut here, "state/lamp", true);
+    eventually("the other broker retains it", || {
+        let mut late = connected("late")?;
+        late.subscribe("state/lamp", 0);
+        late.message_before_ping()
+    });
+}

@@ -1,0 +1,10 @@
+//! The broker in place of Mosquitto.
+
+mod conf;
+mod control;
+mod drop_in;
+mod files;
+mod go_auth;
+mod lenient;
+mod listeners;
+mod tls;

@@ -1,0 +1,137 @@
+//! A user of Mosquitto keeps all certificates: those that mosquitto-tls(7) makes, with Mosquitto's own clients.
+
+use std::process::{Command, Output};
+
+use crate::support::mosquitto::Mosquitto;
+use crate::support::openssl::{AUTHORITY, Openssl};
+use crate::support::optional::left_out;
+
+/// A broker's folder with certificates in it; `None` where a program is not installed.
+fn with_certificates(lines: &str) -> Option<(Mosquitto, Openssl)> {
+    let broker = Mosquitto::new();
+    if Command::new("mosquitto_pub").arg("--help").output().is_err() {
+        left_out("mosquitto_pub is not installed");
+        return None;
+    }
+    let Some(openssl) = Openssl::new(broker.folder.path()) else {
+        left_out("openssl makes no certificates of version 1");
+        return None;
+    };
+    openssl.run(&format!("{AUTHORITY}{lines}"));
+    Some((broker, openssl))
+}
+
+/// Runs `mosquitto_pub` with more options.
+fn client(broker: &Mosquitto, options: &str) -> Output {
+    let port = broker.address.port().to_string();
+    let mut client = Command::new("mosquitto_pub");
+    client.args(["-h", "127.0.0.1", "-p", &port, "-q", "1", "-t", "t", "-m", "x"]);
+    client.args(options.split(' ')).current_dir(broker.folder.path()).output().unwrap()
+}
+
+/// Publishes; what the client says where it can't.
+fn publish(broker: &Mosquitto, options: &str) -> Result<(), String> {
+    let output = client(broker, options);
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    }
+}
+
+const LISTENER: &str = "listener PORT 127.0.0.1\nallow_anonymous true\nkeyfile server.key\n";
+
+#[test]
+fn certificates_of_version_1_serve_on_both_sides_and_name_their_users() {
+    let Some((mut broker, _)) = with_certificates(
+        "issue server; issue client; issue guest
+        openssl req -new -x509 -days 30 -nodes -newkey rsa:2048 -keyout device.key -out device.crt -subj '/CN=device'
+        openssl ecparam -name prime256v1 -genkey -out ec.key; issue ec
+        cat ca.crt device.crt > trusted.crt",
+    ) else {
+        return;
+    };
+    broker.write("acl", "user client\ntopic t\nuser device\ntopic t\nuser ec\ntopic t\n");
+    broker.write(
+        "m.conf",
+        &format!(
+            "{LISTENER}certfile server.crt\ncafile trusted.crt\nrequire_certificate true\n\
+             use_identity_as_username true\nacl_file acl\n"
+        ),
+    );
+    broker.start(&["-c", "m.conf"]);
+    // The name in a certificate of version 1 is its subject's: no address can be in it.
+    for version in ["tlsv1.2", "tlsv1.3"] {
+        for name in ["client", "device", "ec"] {
+            let options = format!(
+                "--cafile ca.crt --insecure --cert {name}.crt --key {name}.key --tls-version {version}"
+            );
+            assert_eq!(publish(&broker, &options), Ok(()), "{name} with {version}");
+        }
+    }
+    // It is in, under its own name, which may not publish.
+    let guest = "-V 5 --cafile ca.crt --insecure --cert guest.crt --key guest.key";
+    let told = client(&broker, guest).stderr;
+    assert!(String::from_utf8_lossy(&told).contains("Not authorized"), "{told:?}");
+    assert!(publish(&broker, "--cafile ca.crt --insecure").is_err(), "without a certificate");
+}
+
+#[test]
+fn who_trusts_the_root_alone_can_verify_a_broker_whose_certfile_has_the_leaf_alone() {
+    let Some((mut broker, openssl)) = with_certificates(
+        "cp ca.crt root.crt
+        issue between -extfile $(with basicConstraints=critical,CA:TRUE)
+        cp between.crt ca.crt; cp between.key ca.key
+        issue server -extfile $(with subjectAltName=IP:127.0.0.1)
+        cat between.crt root.crt > both.crt
+        mkdir folder; cp between.crt folder/b.pem; cp root.crt folder/r.pem",
+    ) else {
+        return;
+    };
+    for (authorities, expected) in
+        [("cafile both.crt\n", Ok(())), ("capath folder\n", Ok(())), ("", Err(()))]
+    {
+        broker.write("m.conf", &format!("{LISTENER}certfile server.crt\n{authorities}"));
+        broker.start(&["-c", "m.conf"]);
+        let published = publish(&broker, "--cafile root.crt");
+        assert_eq!(published.clone().map_err(drop), expected, "{authorities:?}: {published:?}");
+        let shown = openssl.run(&format!(
+            "openssl s_client -connect {} -showcerts < /dev/null 2> /dev/null | grep -c BEGIN || true",
+            broker.address
+        ));
+        assert_eq!(shown.trim(), if expected.is_ok() { "2" } else { "1" }, "{authorities:?}");
+        broker.stop();
+    }
+    broker.log("the client does not trust who issued the broker's certificate");
+}
+
+#[test]
+fn clients_of_the_authorities_of_a_file_and_of_a_folder_are_let_in_but_those_that_are_revoked() {
+    let Some((mut broker, openssl)) = with_certificates(
+        "issue server; issue one; issue gone; cp ca.crt first.crt
+        touch index; printf '[ca]\\ndefault_ca=a\\n[a]\\ndatabase=index\\ndefault_md=sha256\\n' > ca.conf
+        list() { openssl ca -config ca.conf -gencrl -keyfile ca.key -cert ca.crt -crldays 20 -out $1; }
+        openssl ca -config ca.conf -keyfile ca.key -cert ca.crt -revoke gone.crt; list first.crl
+        openssl req -new -x509 -days 30 -nodes -newkey rsa:2048 -keyout ca.key -out ca.crt -subj '/CN=Second'
+        issue two; list second.crl; mkdir folder; cp ca.crt 'folder/any name'
+        openssl req -new -x509 -days 30 -nodes -newkey rsa:2048 -keyout ca.key -out ca.crt -subj '/CN=Third'
+        issue three; cat first.crl second.crl > all.crl",
+    ) else {
+        return;
+    };
+    assert!(openssl.run("openssl crl -in first.crl -noout -text").contains("Version 1 "));
+    broker.write(
+        "m.conf",
+        &format!(
+            "{LISTENER}certfile server.crt\ncafile first.crt\ncapath folder\ncrlfile all.crl\n\
+             require_certificate true\n"
+        ),
+    );
+    broker.start(&["-c", "m.conf"]);
+    for (name, is_in) in [("one", true), ("two", true), ("gone", false), ("three", false)] {
+        let options = format!("--cafile first.crt --insecure --cert {name}.crt --key {name}.key");
+        let published = publish(&broker, &options);
+        assert_eq!(published.is_ok(), is_in, "{name}: {published:?}");
+    }
+    broker.log_with(&["CN=gone", "revoked"]);
+    broker.log_with(&["CN=three", "does not trust", "CN=Third"]);
+}

@@ -1,0 +1,180 @@
+//! Clients that stop reading, workers that stall or fail, and storms of clients that come back.
+
+use std::io::Write as _;
+use std::net::Shutdown;
+use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Condvar, Mutex};
+
+use broker_core::retained::{RetainedMessage, RetainedNote, RetainedSearch, RetainedSource};
+use broker_core::types::Millis;
+
+use crate::support::client::{CONNACK, Client, connect, connect_tcp, publish, subscribe_to};
+use crate::support::eventually;
+use crate::support::node::{Node, Options, limits};
+
+fn plain(node: &Node, client_id: &str) -> Client {
+    Client::plain(node.plain).log_in(client_id)
+}
+
+fn single() -> Options {
+    Options { workers: 1, ..Options::default() }
+}
+
+fn sockets(node: &Node) -> u64 {
+    node.worker_readings()[0].sockets
+}
+
+/// A client that has stopped reading, and whose messages fill all buffers on their way to it.
+fn stuck(node: &Node, publisher: &mut Client) -> Client {
+    let mut stuck = plain(node, "stuck");
+    stuck.subscribe("flood", 0);
+    let dropped = || node.worker_readings()[0].engine.dropped.slow_consumer;
+    let before = dropped();
+    let payload = vec![1; 256 * 1024];
+    while dropped() == before {
+        publisher.publish("flood", &payload);
+        publisher.ping();
+    }
+    stuck
+}
+
+#[test]
+fn a_client_that_does_not_read_gives_its_place_back_when_its_connection_ends() {
+    let mut options = single();
+    options.engine.output_bytes_soft_max = 64 * 1024;
+    let node = Node::start(options);
+    let mut publisher = plain(&node, "publisher");
+    let older = stuck(&node, &mut publisher);
+    assert_eq!(sockets(&node), 2);
+    // Another connection takes the identifier. The older one still reads nothing.
+    let newer = stuck(&node, &mut publisher);
+    eventually("the older one is forgotten", || (sockets(&node) == 2).then_some(()));
+    // The client says that it sends no more, and reads nothing.
+    let Client::Plain(tcp) = &newer else { unreachable!("it is plain") };
+    tcp.shutdown(Shutdown::Write).unwrap();
+    eventually("the newer one is forgotten", || (sockets(&node) == 1).then_some(()));
+    assert_eq!((node.plain_reading().connections, node.admission.read().open), (1, 1));
+    publisher.ping();
+    drop((older, newer));
+}
+
+/// Retained messages that can't be had: a search panics once it is told to, or takes until it is let go.
+#[derive(Default)]
+struct Broken {
+    panics: AtomicBool,
+    is_held: Mutex<bool>,
+    let_go: Condvar,
+}
+
+impl Broken {
+    fn hold(&self, is_held: bool) {
+        *self.is_held.lock().unwrap() = is_held;
+        self.let_go.notify_all();
+    }
+}
+
+impl RetainedSource for Broken {
+    fn for_each_match(
+        &self,
+        filter: &str,
+        _: Option<&str>,
+        _: Millis,
+        _: &mut usize,
+        _: &mut dyn FnMut(&RetainedMessage) -> ControlFlow<()>,
+    ) -> RetainedSearch {
+        match filter {
+            "panic" if self.panics.load(Ordering::Relaxed) => panic!("no retained messages"),
+            "stall" => {
+                let held = self.is_held.lock().unwrap();
+                drop(self.let_go.wait_while(held, |is_held| *is_held).unwrap());
+            }
+            _ => {}
+        }
+        RetainedSearch::Done
+    }
+
+    fn watch(&self) -> u64 {
+        0
+    }
+
+    fn unwatch(&self) {}
+
+    fn latest_change(&self) -> u64 {
+        0
+    }
+
+    fn changes(&self, _: u64, _: u64) -> Option<Vec<RetainedNote>> {
+        Some(Vec::new())
+    }
+}
+
+#[test]
+fn a_worker_whose_task_panics_ends_and_says_which() {
+    let retained = Arc::new(Broken::default());
+    let mut node = Node::start(Options { retained: retained.clone(), ..single() });
+    let mut client = plain(&node, "client");
+    client.subscribe("panic", 0);
+    retained.panics.store(true, Ordering::Relaxed);
+    client.send(&subscribe_to("panic", 0));
+    let reason = node.failed_worker();
+    assert!(reason.starts_with("its task \""), "{reason}");
+    assert!(reason.ends_with("\" panicked: no retained messages"), "{reason}");
+    // Nobody is left waiting.
+    client.until_closed();
+}
+
+#[test]
+fn a_subscriber_that_reads_loses_nothing_when_many_full_sockets_are_read_after_a_stall() {
+    const PUBLISHERS: usize = 64;
+    const MESSAGES: usize = 8;
+    let retained = Arc::new(Broken::default());
+    let mut options = Options { retained: retained.clone(), ..single() };
+    options.engine.output_bytes_soft_max = 2 * 1024 * 1024;
+    let node = Node::start(options);
+    let mut subscriber = plain(&node, "subscriber");
+    subscriber.subscribe("news/+", 0);
+    let mut publishers: Vec<_> =
+        (0..PUBLISHERS).map(|number| plain(&node, &format!("p{number}"))).collect();
+    let mut staller = plain(&node, "staller");
+    retained.hold(true);
+    staller.send(&subscribe_to("stall", 0));
+    // 4 MiB in all, in as many buffers as there are publishers.
+    for (number, publisher) in publishers.iter_mut().enumerate() {
+        let message = publish(&format!("news/{number}"), &[7; 8 * 1024 - 32]);
+        publisher.send(&message.repeat(MESSAGES));
+    }
+    retained.hold(false);
+    for _ in 0..PUBLISHERS * MESSAGES {
+        subscriber.message();
+    }
+    assert_eq!(node.worker_readings()[0].engine.dropped.slow_consumer, 0);
+}
+
+#[test]
+fn a_storm_is_let_in_as_fast_as_the_broker_answers_and_silent_clients_keep_nobody_outside() {
+    const STORM: usize = 600;
+    let limits = limits(3 * STORM as u32, 1_000_000);
+    let mut node = Node::start(Options { limits, hub_runs: false, ..Options::default() });
+    let silent: Vec<_> = (0..STORM).map(|_| Client::plain(node.plain)).collect();
+    eventually("silent clients are all in", || {
+        (node.plain_reading().connections == STORM as u64).then_some(())
+    });
+    let paused = node.plain_reading().paused;
+    let mut storm: Vec<_> = (0..STORM)
+        .map(|number| {
+            let mut tcp = connect_tcp(node.plain).unwrap();
+            tcp.write_all(&connect(&format!("c{number}"), Some("pump"), b"secret", true)).unwrap();
+            Client::Plain(tcp)
+        })
+        .collect();
+    // Nobody answers for the cluster: who comes last waits outside.
+    eventually("accepting waits", || (node.plain_reading().paused > paused).then_some(()));
+    assert!(node.plain_reading().connections < 2 * STORM as u64, "some are outside");
+    node.run_hub();
+    for client in &mut storm {
+        assert_eq!(client.expect(CONNACK).body[1], 0);
+    }
+    assert_eq!(node.plain_reading().refused, 0);
+    drop(silent);
+}

@@ -1,0 +1,131 @@
+//! Feeds over the nodes of a cluster.
+
+use broker::cluster::Speaks;
+use broker::cluster::feeds::{Feeds, Member};
+use broker::threads::Clock;
+use broker_core::cluster_state::Command;
+use broker_core::feed::{Accepted, FeedError, FeedMember, FeedSpec, Publication, Stamp};
+use broker_core::types::Millis;
+
+use super::meta::{found, propose, three};
+use super::node::{Cluster, DEADLINE, Node, eventually};
+use super::retained::retain;
+
+fn bridge() -> Vec<FeedSpec> {
+    vec![FeedSpec {
+        name: "f".into(),
+        filters: vec!["t/#".into(), "t/+".into()],
+        messages_max: 99,
+        bytes_max: 1 << 20,
+        is_ordered: true,
+        wants_retained: true,
+        ..FeedSpec::default()
+    }]
+}
+
+async fn feeds_at(level: u16, node: &Node) -> Feeds {
+    eventually("the level rises", || *node.meta.feature_level().borrow() >= level).await;
+    Feeds::new(node.meta.clone(), Clock::start())
+}
+
+fn publication(topic: &str, bytes: usize) -> Publication {
+    let Command::Retain(change) = retain(topic, &vec![7; bytes], Millis::NEVER) else {
+        unreachable!()
+    };
+    Publication { feed: None, stamp: Stamp::default(), message: change.message.unwrap() }
+}
+
+/// Waits for the member's turn and its next message.
+async fn next(member: &Member) -> (u64, String) {
+    let read = async {
+        member.turn().await?;
+        member.read(1, 1).await
+    };
+    let read = tokio::time::timeout(DEADLINE, read).await.unwrap().unwrap();
+    (read[0].number, read[0].message.topic().to_owned())
+}
+
+#[tokio::test]
+async fn an_ordered_feed_starts_with_retained_messages_and_moves_when_a_broker_leaves_or_dies() {
+    let cluster = Cluster::new(3);
+    let [a, b, c] = three(&cluster).await;
+    propose(&a, retain("t/retained", b"x", Millis::NEVER)).await;
+    let feeds = feeds_at(5, &a).await;
+    feeds.declare(1, bridge()).await.unwrap();
+    let first = feeds_at(5, &c).await.join("f").await.unwrap();
+    let second = feeds_at(5, &b).await.join("f").await.unwrap();
+    let third = feeds.join("f").await.unwrap();
+    let (number, topic) = next(&first).await;
+    assert_eq!(topic, "t/retained");
+    first.acknowledge(&[number]);
+    first.leave().await;
+
+    let sent = [publication("t/1", 1), publication("t/huge", 9 << 20), publication("t/2", 1)];
+    let (accepted, events) = (tokio::spawn(feeds.publish(&sent)), a.meta.session_events());
+    let unacknowledged = next(&second).await;
+    assert!(!accepted.is_finished());
+    eventually("the answer waits for a worker", || !events.take().routed.is_empty()).await;
+    assert_eq!(accepted.await.unwrap().unwrap(), [Accepted::Yes, Accepted::Invalid, Accepted::Yes]);
+    assert_eq!(unacknowledged.1, "t/1");
+    b.kill().await;
+    assert_eq!(next(&third).await, unacknowledged);
+    assert_eq!(next(&third).await.1, "t/2");
+    tokio::time::timeout(DEADLINE, second.lost()).await.unwrap();
+
+    feeds.declare(2, Vec::new()).await.unwrap();
+    assert_eq!(third.read(1, 1).await, Err(FeedError::Lost));
+}
+
+#[tokio::test]
+async fn nothing_is_written_below_feature_level_5() {
+    let cluster = Cluster::new(1);
+    let node =
+        cluster.start_speaking(0, Speaks { feature_level_max: 4, ..Speaks::default() }).await;
+    found(&node).await;
+    let feeds = feeds_at(4, &node).await;
+    assert_eq!(feeds.declare(1, Vec::new()).await, Ok(()));
+    assert_eq!(feeds.declare(1, bridge()).await, Err(FeedError::TooOld));
+    assert_eq!(feeds.publish(&[publication("t/1", 1)]).await, Err(FeedError::TooOld));
+}
+
+async fn alone(cluster: &Cluster) -> (Node, Feeds) {
+    let node = cluster.start_speaking(0, Speaks::default()).await;
+    found(&node).await;
+    let feeds = feeds_at(5, &node).await;
+    feeds.declare(1, bridge()).await.unwrap();
+    (node, feeds)
+}
+
+#[tokio::test]
+async fn an_abandoned_publication_does_not_make_the_state_grow() {
+    let cluster = Cluster::new(1);
+    let (node, feeds) = alone(&cluster).await;
+    drop(feeds.publish(&[publication("t/1", 1)]));
+    let mut sizes = Vec::new();
+    for _ in 0..100 {
+        feeds.remove("f", &[1]).await.unwrap();
+        let mut state = Vec::new();
+        node.meta.copy_state().unwrap().write(&mut state).unwrap();
+        sizes.push(state.len());
+    }
+    assert!(sizes[99] < sizes[0] + 100, "{sizes:?}");
+}
+
+#[tokio::test]
+async fn a_nearly_full_disk_takes_a_few_dead_letters_each_time_but_nothing_from_a_bridge() {
+    let cluster = Cluster::new(1);
+    let (node, feeds) = alone(&cluster).await;
+    let letter = [Publication { feed: Some("f".into()), ..publication("t/1", 900 << 10) }];
+    let mut arrival = [publication("t/1", 1)];
+    arrival[0].stamp.from_bridge = true;
+    for _ in 0..2 {
+        node.meta.sessions().set_disk_low(true);
+        assert_eq!(feeds.publish(&arrival).await, Err(FeedError::DiskFull));
+        for _ in 0..4 {
+            feeds.publish(&letter).await.unwrap();
+        }
+        assert_eq!(feeds.publish(&letter).await, Err(FeedError::DiskFull));
+        node.meta.sessions().set_disk_low(false);
+        feeds.publish(&letter).await.unwrap();
+    }
+}

@@ -1,0 +1,171 @@
+//! Records with owners over three nodes.
+
+use broker::cluster::Speaks;
+use broker::cluster::meta::{CheckedState, MetaTiming, ProposeError};
+use broker::records::{Records, RecordsError, SyncError};
+use broker_policy::{Client, Edit, PasswordHash, Policy, Record, RecordKey, RecordSet};
+use broker_records::{Actor, Opaque, Owner, Provenance, Via};
+
+use super::meta::{found, join};
+use super::node::{Cluster, Node, eventually};
+
+fn actor() -> Actor {
+    Actor::new(Via::Control, "ann")
+}
+
+fn user(name: &str) -> Record {
+    Record::Client(Client { username: name.into(), ..Client::default() })
+}
+
+fn unknown() -> Record {
+    let body = r#"{"z": 1.50, "a": null}"#.to_owned();
+    Record::Other(Opaque { kind: "of-a-later-version".into(), name: "x".into(), body })
+}
+
+async fn records(node: &Node) -> Records {
+    let records = Records::new(node.meta.clone());
+    eventually("feature level", || records.is_writable()).await;
+    records
+}
+
+async fn put(records: &Records, owner: Owner, record: Record) -> Result<(), RecordsError> {
+    records.edit(&actor(), |_| (Edit::new(owner).put(record.clone()), ())).await.map(drop)
+}
+
+#[tokio::test]
+async fn writers_on_three_nodes_lose_no_update_and_a_node_without_a_quorum_reads_nothing_fresh() {
+    let cluster = Cluster::new(3);
+    let (a, b, c) = tokio::join!(cluster.start(0), cluster.start(1), cluster.start(2));
+    found(&a).await;
+    join(&a, &b).await;
+    join(&a, &c).await;
+    // More edits than attempts: a follower that always lost to the leader would give up.
+    let write = async |node| {
+        let records = records(node).await;
+        for _ in 0..50 {
+            let next = |policy: &Policy| {
+                (Edit::new(Owner::Dynsec).put(user(&policy.counts().clients.to_string())), ())
+            };
+            records.edit(&actor(), next).await.unwrap();
+        }
+    };
+    tokio::join!(write(&a), write(&b), write(&c));
+    for node in [&a, &b, &c] {
+        let records = records(node).await;
+        assert_eq!(records.fresh().await.unwrap().counts().clients, 150);
+        assert_eq!(records.trail().borrow().last(), 150);
+    }
+    tokio::join!(a.kill(), b.kill());
+    assert_eq!(records(&c).await.fresh().await.unwrap_err(), ProposeError::Unavailable.into());
+}
+
+#[tokio::test]
+async fn an_unknown_kind_survives_a_restart_a_new_member_and_a_backup() {
+    let timing = MetaTiming { snapshot_entries: 5, kept_entries: 0, ..MetaTiming::default() };
+    let (cluster, elsewhere) = (Cluster::with_timing(2, timing), Cluster::new(1));
+    let a = cluster.start(0).await;
+    found(&a).await;
+    for record in [unknown(), user("a"), user("b"), user("c"), user("d"), user("e")] {
+        put(&records(&a).await, Owner::Console, record).await.unwrap();
+    }
+    let trail = records(&a).await.trail().borrow().clone();
+    a.stop().await;
+    let (a, b, restored) = tokio::join!(cluster.start(0), cluster.start(1), elsewhere.start(0));
+    join(&a, &b).await;
+    records(&b).await.fresh().await.unwrap();
+    let (copy, mut bytes) = (b.meta.copy_state().unwrap(), Vec::new());
+    copy.write(&mut bytes).unwrap();
+    let state = CheckedState::check(copy.log_index, copy.log_term, bytes.into()).unwrap();
+    restored.meta.restore(state).await.unwrap();
+    for node in [&a, &b, &restored] {
+        let records = records(node).await;
+        assert_eq!(**records.current().records().get(&unknown().key()).unwrap(), unknown());
+        assert_eq!(*records.trail().borrow(), trail);
+        let refused = put(&records, Owner::Dynsec, unknown()).await;
+        assert!(matches!(refused, Err(RecordsError::Owned(held)) if held.owner == Owner::Console));
+    }
+    put(&records(&restored).await, Owner::Dynsec, user("later")).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_operator_compares_and_replaces_only_its_own_records() {
+    let cluster = Cluster::new(1);
+    let node = cluster.start(0).await;
+    found(&node).await;
+    let records = records(&node).await;
+    put(&records, Owner::Dynsec, user("device")).await.unwrap();
+    let towards = |wanted: Vec<Record>| {
+        let (policy, wanted) = (records.current(), RecordSet::from_records(wanted).unwrap());
+        let keys: Vec<_> = (0..=255).map(|bucket| policy.bucket_keys(bucket)).collect();
+        wanted.changes_for(&policy.digests(), &keys, 100).unwrap().remove(0)
+    };
+    let (mut change, stale) = (towards(vec![user("pump"), unknown()]), towards(vec![user("late")]));
+    let object = Provenance { origin: "MqttUser iot/pump".into(), actor: "kubectl".into() };
+    change.provenance.insert(RecordKey::client("pump"), object);
+    let first = records.sync(&actor(), &change).await.unwrap();
+    assert_eq!(records.sync(&actor(), &change).await, Ok(first), "a repetition changes nothing");
+    assert!(matches!(records.sync(&actor(), &stale).await, Err(SyncError::Moved { .. })));
+    let note = records.trail().borrow().after(1)[0].note.clone();
+    assert_eq!(
+        (note.actor, &*note.origin),
+        (Actor::new(Via::Object, "kubectl"), "MqttUser iot/pump")
+    );
+
+    let refused = records.sync(&actor(), &towards(vec![user("device")])).await.unwrap_err();
+    assert!(refused.to_string().contains("comes from $CONTROL"), "{refused}");
+    let refused = put(&records, Owner::Dynsec, user("pump")).await.unwrap_err();
+    assert!(refused.to_string().contains("comes from MqttUser iot/pump"), "{refused}");
+    records.sync(&actor(), &towards(Vec::new())).await.unwrap();
+    assert!(records.current().records().records().map(|record| &**record).eq([&user("device")]));
+}
+
+#[tokio::test]
+async fn an_edit_that_no_command_holds_is_committed_in_steps() {
+    let cluster = Cluster::new(1);
+    let node = cluster.start(0).await;
+    found(&node).await;
+    let large = |number: u32| {
+        let (username, text_name) = (number.to_string(), "x".repeat(60_000));
+        Record::Client(Client { username, text_name, ..Client::default() })
+    };
+    let (records, wanted) =
+        (records(&node).await, RecordSet::from_records((0..150).map(large)).unwrap());
+    let edited = records.replace(&actor(), &wanted).await.unwrap();
+    let policy = records.current();
+    assert_eq!((policy.revision(), policy.serial()), (wanted.revision(), edited.serial));
+}
+
+#[tokio::test]
+async fn below_level_4_nothing_is_written_that_an_older_broker_cannot_read() {
+    let cluster = Cluster::new(1);
+    let node =
+        cluster.start_speaking(0, Speaks { feature_level_max: 3, ..Speaks::default() }).await;
+    found(&node).await;
+    let records = Records::new(node.meta.clone());
+    let refused = put(&records, Owner::Dynsec, user("device")).await.unwrap_err();
+    assert!(refused.to_string().contains("needs feature level 4"), "{refused}");
+    let password = Some(PasswordHash::parse_any(&format!("$2b$04${}", ".".repeat(53))).unwrap());
+    let bcrypt = Record::Client(Client { username: "b".into(), password, ..Client::default() });
+    let cases = [
+        (vec![unknown()], vec![], false),
+        (vec![], vec![unknown().key()], false),
+        (vec![bcrypt], vec![], false),
+        (vec![user("pump")], vec![], true),
+    ];
+    for (upserts, removals, is_taken) in cases {
+        let change = records.current().change(upserts, removals).unwrap();
+        assert_eq!(records.sync(&actor(), &change).await.is_ok(), is_taken, "{change:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_first_records_of_a_new_cluster_are_in_the_trail() {
+    let feature_interval = std::time::Duration::from_secs(3_600);
+    let cluster = Cluster::with_timing(1, MetaTiming { feature_interval, ..MetaTiming::default() });
+    let node = cluster.start(0).await;
+    found(&node).await;
+    let records = Records::new(node.meta.clone());
+    let change = records.current().change(vec![user("pump")], Vec::new()).unwrap();
+    records.sync(&actor(), &change).await.unwrap();
+    assert_eq!(records.trail().borrow().last(), 1);
+}

@@ -1,0 +1,32 @@
+//! What a broker holds that has nothing to do.
+
+use crate::support::mosquitto::Mosquitto;
+
+/// Most that heaps and stacks may hold, in kB: what a gateway has room for. The histograms that openraft
+/// keeps of itself would take eight times as much.
+const ANONYMOUS_KILOBYTES_MAX: u64 = 3_200;
+
+/// The anonymous memory of mappings without a file, from the text of `smaps`. That leaves out the pages
+/// which the loader relocates: an unoptimised program has three times as many as a release.
+fn anonymous_kilobytes(smaps: &str) -> u64 {
+    let (mut is_of_file, mut sum) = (false, 0);
+    for line in smaps.lines() {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["Anonymous:", kilobytes, _] if !is_of_file => sum += kilobytes.parse::<u64>().unwrap(),
+            [range, ..] if !range.ends_with(':') => is_of_file = line.contains(" /"),
+            _ => {}
+        }
+    }
+    sum
+}
+
+#[test]
+fn a_broker_without_clients_holds_no_tables_that_nobody_reads() {
+    let mut broker = Mosquitto::new();
+    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\n");
+    broker.start(&["-c", "m.conf"]);
+    let smaps = std::fs::read_to_string(format!("/proc/{}/smaps", broker.id())).unwrap();
+    let kilobytes = anonymous_kilobytes(&smaps);
+    assert!((1..ANONYMOUS_KILOBYTES_MAX).contains(&kilobytes), "{kilobytes} kB");
+    assert_eq!(broker.stop().code(), Some(0));
+}

@@ -1,0 +1,10 @@
+//! The broker as a program: its command line, signals, log, metrics and admin API.
+
+mod admin;
+mod command_line;
+mod idle;
+mod lifecycle;
+mod metrics;
+mod start;
+mod start_log;
+mod usage;

@@ -1,0 +1,105 @@
+//! What is logged, where to, and that nobody waits for whoever reads it.
+
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::process::Stdio;
+
+use crate::support::client::Client;
+use crate::support::eventually;
+use crate::support::mosquitto::Mosquitto;
+
+const OPEN: &str = "listener PORT 127.0.0.1\nallow_anonymous true\n";
+
+#[test]
+fn everything_is_logged_of_the_broker_and_of_a_library_what_is_asked_for_by_name() {
+    let mut broker = Mosquitto::new();
+    broker.start(&["-v", "-p", "PORT"]);
+    drop(broker.client("c", None, b""));
+    broker.log_with(&["DEBUG", "connection ended"]);
+    assert_eq!(broker.stop().code(), Some(0));
+    let lines = broker.lines();
+    let own = |line: &String| line.contains(" broker::") || line.contains("mqtt_broker");
+    let foreign: Vec<_> = lines.iter().filter(|line| !own(line)).collect();
+    assert!(foreign.is_empty(), "{foreign:#?}");
+
+    let mut named = broker.command(&["-p", "PORT"]);
+    named.env("RUST_LOG", "info,openraft=debug").stderr(Stdio::piped());
+    let mut child = named.spawn().unwrap();
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
+    assert!(lines.any(|line| line.contains("DEBUG") && line.contains("openraft")));
+    child.kill().unwrap();
+    child.wait().unwrap();
+}
+
+#[test]
+fn a_log_that_nobody_reads_stops_no_client_and_says_later_how_much_is_missing() {
+    let broker = Mosquitto::new();
+    let mut command = broker.command(&["-v", "-p", "PORT"]);
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+    eventually("it listens", || Client::try_plain(broker.address).ok());
+    // Each of these stands in a line: together more than the pipe and the queue hold.
+    let long = "c".repeat(60_000);
+    for _ in 0..60 {
+        broker.client(&long, None, b"").ping();
+    }
+    let mut stderr = child.stderr.take().unwrap();
+    let reader = std::thread::spawn(move || {
+        let mut text = String::new();
+        stderr.read_to_string(&mut text).unwrap();
+        text
+    });
+    let id = child.id().to_string();
+    assert!(std::process::Command::new("kill").arg(&id).status().unwrap().success());
+    assert!(child.wait().unwrap().success());
+    let text = reader.join().unwrap();
+    let missing = text.lines().find(|line| line.contains("lines are missing in the log"));
+    assert!(missing.is_some_and(|line| line.contains("lines=")), "{} bytes", text.len());
+    assert!(text.lines().last().unwrap().contains("stopped"), "the last line comes out");
+}
+
+#[test]
+fn the_log_file_is_written_and_opened_anew_at_hup_for_logrotate() {
+    let mut broker = Mosquitto::new();
+    let lines = "log_dest file m.log\nlog_timestamp_format T%Y:\n";
+    broker.write("m.conf", &format!("{lines}{OPEN}"));
+    broker.start(&["-c", "m.conf"]);
+    let holds = |name: &str, text: &str| {
+        let path = broker.path(name);
+        eventually(text, || std::fs::read_to_string(&path).ok().filter(|all| all.contains(text)))
+    };
+    let text = holds("m.log", "started");
+    assert!(text.lines().all(|line| line.starts_with("T2")), "{text}");
+    std::fs::rename(broker.path("m.log"), broker.path("m.log.1")).unwrap();
+    broker.signal("HUP");
+    holds("m.log", "policy files are in force");
+    assert!(!holds("m.log.1", "started").contains("policy files are in force"));
+    assert_eq!(broker.stop().code(), Some(0));
+    assert!(std::fs::read_to_string(broker.path("m.log")).unwrap().contains("stopped"));
+    assert_eq!(broker.lines(), Vec::<String>::new(), "standard error is not named");
+}
+
+#[test]
+fn a_start_that_fails_says_why_whatever_is_logged() {
+    let broker = Mosquitto::new();
+    for (arguments, conf) in [
+        (&["-q", "-c", "m.conf"][..], ""),
+        (&["-c", "m.conf"], "log_dest none\n"),
+        (&["-c", "m.conf"], "log_type none\n"),
+        (&["-c", "m.conf"], "log_dest file m.log\n"),
+    ] {
+        broker.write("m.conf", &format!("{conf}{OPEN}password_file missing\n"));
+        let output = broker.command(arguments).output().unwrap();
+        let text = String::from_utf8(output.stderr).unwrap();
+        assert_eq!((output.status.code(), text.lines().count()), (Some(1), 1), "{text}");
+        assert!(text.starts_with("mqtt-broker: ") && text.contains("missing"), "{text}");
+    }
+    let log = std::fs::read_to_string(broker.path("m.log")).unwrap();
+    assert!(log.contains("missing"), "who reads the log file sees it too: {log}");
+}
+
+#[test]
+fn a_log_file_that_cannot_be_written_does_not_end_the_start() {
+    let mut broker = Mosquitto::new();
+    broker.write("m.conf", &format!("log_dest file no/such/folder\n{OPEN}"));
+    broker.start(&["-c", "m.conf"]);
+    broker.log("the log file no/such/folder can't be opened");
+}

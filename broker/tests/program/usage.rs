@@ -1,0 +1,40 @@
+//! A broker's status says how full it is.
+
+use crate::support::broker::Broker;
+use crate::support::client::{Client, connect, publish_qos1};
+use crate::support::eventually;
+use broker_admin_api::Fill;
+
+#[test]
+fn the_status_has_the_use_and_the_limit_of_each_capacity() {
+    let broker = Broker::founded_with(|raw| {
+        raw.limits.memory_bytes_max = 1_000_000_000;
+        raw.sessions.durable_max = 5;
+        raw.sessions.queued_messages_total_max = 20;
+        raw.retained.messages_max = 4;
+        raw.listeners.iter_mut().for_each(|listener| listener.limits.connections = 10);
+    });
+    let mut silent = Client::plain(broker.process.listener("plain"));
+    silent.send(&connect("silent", Some("pump"), b"secret", false));
+    silent.receive().unwrap();
+    silent.subscribe("news", 1);
+    let mut publisher = broker.plain("publisher");
+    for _ in 0..3 {
+        publisher.send(&publish_qos1("news", &[0; 1000], true));
+        publisher.receive().unwrap();
+    }
+    let usage = eventually("three messages wait", || {
+        broker
+            .status()
+            .usage
+            .filter(|usage| usage.queued_messages.used == 3 && usage.memory.used > 0)
+    });
+    let counts =
+        [usage.connections, usage.sessions, usage.queued_messages, usage.retained_messages];
+    assert_eq!(counts.map(|Fill { used, max }| (used, max)), [(2, 10), (1, 5), (3, 20), (1, 4)]);
+    let kilobytes = [usage.queued_bytes, usage.retained_bytes]
+        .map(|Fill { used, max }| (used / 1000, max / 1000));
+    assert_eq!(kilobytes, [(3, 200_000), (1, 150_000)]);
+    assert_eq!(usage.memory.max, 1_000_000_000);
+    assert!(0 < usage.disk.used && usage.disk.used < usage.disk.max, "{usage:?}");
+}

@@ -1,0 +1,64 @@
+//! A broker that stands alone tells when the certificates in its files expire.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use crate::support::mosquitto::Mosquitto;
+use crate::support::{eventually, metrics};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
+
+const DAY: u64 = 86_400;
+
+/// Writes `NAME.crt` and `NAME.key`, a year old and with so many days left. Returns the end.
+fn write(broker: &Mosquitto, name: &str, days_left: u64) -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let at = |second| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(second);
+    let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+    params.distinguished_name.push(DnType::CommonName, name);
+    (params.not_before, params.not_after) = (at(now - 365 * DAY), at(now + days_left * DAY));
+    if name == "ca" {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    }
+    let key = KeyPair::generate().unwrap();
+    std::fs::write(broker.path(&format!("{name}.key")), key.serialize_pem()).unwrap();
+    let pem = params.self_signed(&key).unwrap().pem();
+    std::fs::write(broker.path(&format!("{name}.crt")), pem).unwrap();
+    now + days_left * DAY
+}
+
+fn end_of(broker: &Mosquitto, file: &str) -> Option<u64> {
+    let (_, page) = metrics::get(broker.metrics, "/metrics").ok()?;
+    let mut lines =
+        page.lines().filter(|line| line.contains("certificate_file_not_after_seconds{"));
+    lines.find_map(|line| line.split_once(&format!("{file}\"}} "))?.1.parse().ok())
+}
+
+#[test]
+fn each_file_has_a_metric_and_one_warning_and_both_follow_what_is_in_use() {
+    let mut broker = Mosquitto::new();
+    let (server, ca) = (write(&broker, "server", 10), write(&broker, "ca", 20));
+    broker.write(
+        "m.conf",
+        "listener PORT 127.0.0.1\ncertfile server.crt\nkeyfile server.key\ncafile ca.crt\n\
+         require_certificate true\n",
+    );
+    broker.start(&["-c", "m.conf"]);
+    broker.log_with(&["a certificate expires soon", "server.crt", "CN=server"]);
+    broker.log_with(&["a certificate expires soon", "ca.crt", "put a renewed one"]);
+    assert_eq!(
+        (end_of(&broker, "server.crt"), end_of(&broker, "ca.crt")),
+        (Some(server), Some(ca))
+    );
+
+    write(&broker, "other", 400);
+    std::fs::copy(broker.path("other.crt"), broker.path("server.crt")).unwrap();
+    broker.log("new TLS files are refused");
+    assert_eq!(end_of(&broker, "server.crt"), Some(server), "the old one serves");
+    let next = write(&broker, "ca", 200);
+    eventually("other files go on", || end_of(&broker, "ca.crt").filter(|end| *end == next));
+
+    let renewed = write(&broker, "server", 300);
+    eventually("the metric follows", || {
+        end_of(&broker, "server.crt").filter(|end| *end == renewed)
+    });
+    assert_eq!(broker.lines_with("a certificate expires soon").len(), 2);
+}

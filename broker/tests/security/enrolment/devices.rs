@@ -1,0 +1,200 @@
+//! Devices that enrol, log in and renew; and those that may not.
+
+use broker_admin_api::path;
+use broker_config::EnrolmentLimits;
+use broker_revocation::{Reason, Revocation, RevokeRequest, Revoked};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+use super::{Folder, Site, TOKEN, WITH_TOKEN, showing};
+use crate::support::ca::Ca;
+use crate::support::client::DISCONNECT;
+use crate::support::eventually;
+
+#[test]
+fn a_device_enrols_with_a_token_logs_in_and_renews() {
+    let Some(site) = Site::new() else { return };
+    let answer = site.curl("cacerts", "");
+    assert!(answer.head.contains("Content-Type: application/pkcs7-mime"), "{answer:?}");
+    site.store("fetched");
+    assert!(site.folder.read("fetched.crt").contains(&site.folder.read("enrolment.crt")));
+    site.curl("csrattrs", "").is(204, "");
+
+    site.folder.run("request first d-1; request second d-1; request other d-2");
+    let challenge = site.enrol("first", "");
+    challenge.is(401, "send a token");
+    assert!(challenge.head.contains("Basic realm="), "{challenge:?}");
+    site.enrol("first", WITH_TOKEN).is(200, "");
+    site.folder.run("openssl verify -purpose sslclient -CAfile fetched.crt first.crt");
+    let line = site.broker.process.log("a device has enrolled");
+    let serial = site.folder.run("openssl x509 -in first.crt -noout -serial").to_lowercase();
+    assert_eq!(serial.trim(), format!("serial={}", line["serial"].as_str().unwrap()));
+    assert!(line["name"] == "d-1" && line["by"] == "token" && line["token_line"] == 1, "{line}");
+    let mut client = site.log_in("first").unwrap();
+    assert!(client.publish_acknowledged("pumps/d-1", b"x") < 0x80);
+    assert!(client.publish_acknowledged("pumps/d-2", b"x") >= 0x80);
+
+    site.reenrol("second", WITH_TOKEN).is(403, "needs the certificate");
+    site.reenrol("other", &showing("first")).is(403, "only for its own name");
+    site.reenrol("second", &showing("first")).is(200, "");
+    site.reenrol("second", &format!("--tls-max 1.2 {}", showing("second"))).is(200, "");
+    site.log_in("second").unwrap().ping();
+    let counts = ["enrolled", "renewed", "refused"].map(|result| site.requests(result));
+    assert_eq!(counts, [1, 2, 2]);
+    assert!(site.broker.process.lines().iter().all(|line| !line.to_string().contains(TOKEN)));
+}
+
+#[test]
+fn a_factory_certificate_gets_its_own_name_and_nothing_else() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run(
+        "request made d-1; sign made factory; ca stranger; request foreign d-1; \
+         sign foreign stranger; request own d-1; request other d-2",
+    );
+    site.enrol("other", &showing("made")).is(403, "use the common name \"d-1\"");
+    site.enrol("own", &showing("foreign")).is(403, "not from a CA that is trusted");
+    site.reenrol("own", &showing("foreign")).is(403, "not from a CA that is trusted");
+    site.reenrol("own", &showing("made")).is(403, "needs the certificate");
+    site.enrol("own", &showing("made")).is(200, "");
+    site.log_in("own").unwrap().ping();
+}
+
+#[test]
+fn a_factory_list_refuses_what_it_names_and_outlasts_one_of_a_wrong_signer() {
+    let Some(folder) = Folder::new() else { return };
+    let works = Ca::new("issue d-1; issue d-2; revoke d-2; list a");
+    folder.run(&format!("cp {}* .; request one d-1; request two d-2", works.path("d-").display()));
+    let site = Site::with(folder, |raw| {
+        let enrolment = raw.enrolment.as_mut().unwrap();
+        enrolment.factory_ca_file = Some(works.path("ca.crt"));
+        enrolment.factory_crl_file = Some(works.path("a.pem"));
+    });
+    std::fs::write(works.path("a.pem"), Ca::new("list a").read("a.pem")).unwrap();
+    eventually("the list is refused", || {
+        let error = site.broker.status().certificates.last_reload_error;
+        error
+            .filter(|error| error.message.contains("a.pem") && error.message.contains("not signed"))
+    });
+    site.enrol("one", &showing("d-1")).is(200, "");
+    site.enrol("two", &showing("d-2")).is(403, "or is revoked");
+
+    works.run(
+        "mkdir other; cp ca.conf number other; cd other; touch index
+        openssl req -new -x509 $KEY -keyout ca.key -out ca.crt -subj /CN=Other; list b
+        mv b.pem ../a.pem",
+    );
+    eventually("the missing list is reported", || {
+        let checks = site.broker.status().certificates.revocation_checks;
+        let mut failures = checks.into_iter().filter_map(|check| check.failure);
+        failures.find(|failure| failure.contains("a.pem no longer has a list of"))
+    });
+    site.enrol("one", &showing("d-1")).is(200, "");
+    site.enrol("two", &showing("d-2")).is(403, "revoked");
+
+    let stale = r#"revocation_check_stale{check="list",scope="enrolment"}"#;
+    assert_eq!(site.broker.metric(stale), 0);
+    works.run(
+        "list b -crl_lastupdate $(at '-3 days') -crl_nextupdate $(at '-1 hour'); mv b.pem a.pem",
+    );
+    site.broker.process.log("a revocation check is out of date");
+    assert_eq!(site.broker.metric(stale), 1);
+}
+
+#[test]
+fn an_expired_certificate_renews_nothing_and_does_not_stand_in_the_way_of_a_token() {
+    let Some(site) = Site::new() else { return };
+    let key = rcgen::KeyPair::from_pem(&site.folder.read("enrolment.key")).unwrap();
+    let issuer = rcgen::Issuer::from_ca_cert_pem(&site.folder.read("enrolment.crt"), key).unwrap();
+    let (mut params, key) =
+        (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+    params.distinguished_name.push(rcgen::DnType::CommonName, "d-1");
+    params.not_after = rcgen::date_time_ymd(2020, 1, 1);
+    let certificate = params.signed_by(&key, &issuer).unwrap();
+    std::fs::write(site.folder.path("old.crt"), certificate.pem()).unwrap();
+    std::fs::write(site.folder.path("old.key"), key.serialize_pem()).unwrap();
+    site.folder.run("request new d-1");
+    site.reenrol("new", &showing("old")).is(403, "is out of date since");
+    site.enrol("new", &format!("{WITH_TOKEN} {}", showing("old"))).is(200, "");
+}
+
+#[test]
+fn a_revoked_certificate_gets_no_successor() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run("request made d-1; sign made factory; request d d-1; request next d-1");
+    site.enrol("d", &showing("made")).is(200, "");
+    let client = site.log_in("d");
+    let revoke = |file: &str| {
+        let der = CertificateDer::from_pem_file(site.folder.path(file)).unwrap();
+        let certificates = vec![Revocation::of_certificate(&der, Reason::KeyCompromise).unwrap()];
+        let body = serde_json::json!(RevokeRequest { certificates, no_wait: false }).to_string();
+        eventually("the revocation is enforced", || {
+            let answer = site.broker.call("POST", path::REVOCATIONS, &body).1;
+            serde_json::from_str::<Revoked>(&answer).ok().filter(|revoked| revoked.enforced)
+        });
+    };
+    revoke("d.crt");
+    assert_eq!(client.unwrap().expect(DISCONNECT).body[0], 0x98);
+    site.reenrol("next", &showing("d")).is(403, "certificate is revoked");
+    site.enrol("next", &showing("d")).is(403, "certificate is revoked");
+    site.enrol("next", &showing("made")).is(200, "");
+    revoke("made.crt");
+    site.enrol("next", &showing("made")).is(403, "certificate is revoked");
+}
+
+#[test]
+fn only_the_key_and_the_name_are_taken_from_a_request() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run(
+        "request greedy d-1/O=admins $EC -addext basicConstraints=CA:TRUE \
+         -addext subjectAltName=DNS:localhost -addext extendedKeyUsage=serverAuth",
+    );
+    site.enrol("greedy", &format!("-H 'Authorization: Bearer {TOKEN}'")).is(200, "");
+    let text = site.folder.run("openssl x509 -in greedy.crt -noout -text");
+    assert!(text.contains("CA:FALSE") && text.contains("Client Authentication"), "{text}");
+    for unwanted in ["admins", "localhost", "Server Authentication"] {
+        assert!(!text.contains(unwanted), "{text}");
+    }
+}
+
+#[test]
+fn an_enrolled_device_never_becomes_an_own_user() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run("request namesake pump");
+    site.enrol("namesake", WITH_TOKEN).is(200, "");
+    assert_eq!(site.log_in("namesake").err(), Some(0x87));
+
+    let folder = Folder::new().unwrap();
+    let ca = folder.path("enrolment.crt");
+    let site = Site::with(folder, |raw| raw.tls.as_mut().unwrap().client_ca = Some(ca.clone()));
+    site.folder.run("request namesake pump");
+    site.enrol("namesake", WITH_TOKEN).is(503, "Give enrolment a CA of its own");
+}
+
+#[test]
+fn limits_answer_429_with_the_time_to_wait() {
+    let Some(folder) = Folder::new() else { return };
+    let site = Site::with(folder, |raw| {
+        let enrolment = raw.enrolment.as_mut().unwrap();
+        enrolment.names = vec!["d-*".into()];
+        enrolment.limits = EnrolmentLimits {
+            per_name_per_hour: 1,
+            failures_per_address_per_minute: 1,
+            ..EnrolmentLimits::default()
+        };
+    });
+    site.folder.run("request one d-1; request made d-2; sign made factory; request odd valve");
+    site.enrol("odd", WITH_TOKEN).is(403, "not issued here");
+    site.enrol("one", WITH_TOKEN).is(200, "");
+    let again = site.enrol("one", WITH_TOKEN);
+    again.is(429, "too many certificates");
+    assert!(again.head.contains("Retry-After: 3"), "{again:?}");
+
+    site.enrol("one", "-u :a-mistyped-token").is(401, "not known");
+    let blocked = eventually("the address is limited", || {
+        Some(site.enrol("one", "-u :a-mistyped-token")).filter(|answer| answer.status != 401)
+    });
+    blocked.is(429, "too many wrong tokens");
+    assert!(blocked.head.contains("Retry-After: "), "{blocked:?}");
+    site.enrol("made", &showing("made")).is(200, "");
+    assert_eq!(site.requests("limited"), 2);
+}

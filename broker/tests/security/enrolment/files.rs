@@ -1,0 +1,164 @@
+//! The files of enrolment: late, changed, broken and of several formats.
+
+use super::{Folder, Site, TOKEN, WITH_TOKEN, showing};
+use crate::support::alone::Alone;
+use crate::support::eventually;
+
+fn until_error(site: &Site, text: &str) {
+    eventually(text, || {
+        let error = site.broker.status().certificates.last_reload_error?;
+        error.message.contains(text).then_some(())
+    });
+}
+
+fn until_status(status: u16, mut ask: impl FnMut() -> super::Answer) {
+    eventually(&format!("the status {status}"), || (ask().status == status).then_some(()));
+}
+
+#[test]
+fn tokens_change_without_a_restart_and_a_broken_file_changes_nothing() {
+    let Some(folder) = Folder::new() else { return };
+    let site = Site::with(folder, |raw| {
+        raw.enrolment.as_mut().unwrap().limits.failures_per_address_per_minute = 100_000;
+    });
+    site.folder.run("request d d-1; echo hunter2 >> tokens");
+    until_error(&site, "line 2: a token has at least 16");
+    assert_eq!(site.broker.metric("enrolment_reload_failed"), 1);
+    site.enrol("d", WITH_TOKEN).is(200, "");
+
+    site.folder.run(
+        "digest=$(printf the-second-token | openssl dgst -sha256 -r | cut -c1-64 | tr a-f A-F)
+         printf '\\357\\273\\277# pumps\\r\\nsha256:%s name=d-*\\r\\n' $digest > new; mv new tokens",
+    );
+    until_status(200, || site.enrol("d", "-u device:the-second-token"));
+    site.enrol("d", WITH_TOKEN).is(401, "not known");
+    assert_eq!(site.broker.metric("enrolment_reload_failed"), 0);
+    assert!(site.broker.process.lines().iter().all(|line| !line.to_string().contains("hunter2")));
+}
+
+#[test]
+fn a_ca_may_come_late_and_a_half_replaced_one_stays_in_use() {
+    let Some(folder) = Folder::new() else { return };
+    folder.run("mv enrolment.key late.key; cp enrolment.crt previous.crt; request d d-1");
+    let previous = folder.path("previous.crt");
+    let site = Site::with(folder, |raw| {
+        raw.enrolment.as_mut().unwrap().previous_ca_file = Some(previous.clone());
+    });
+    let early = site.enrol("d", WITH_TOKEN);
+    early.is(503, "missing or broken");
+    assert!(early.head.contains("Retry-After: 10"), "{early:?}");
+    site.folder.run("mv late.key enrolment.key");
+    until_status(200, || site.enrol("d", WITH_TOKEN));
+
+    // The next CA has an RSA key in PKCS #1, and ends before a certificate would.
+    site.folder.run(
+        "openssl genrsa -traditional -out next.key 2048
+         openssl req -x509 -new -key next.key -subj /O=works/CN=next -days 1 -out next.crt
+         cp next.key enrolment.key",
+    );
+    until_error(&site, "the key is that of another certificate");
+    site.enrol("d", WITH_TOKEN).is(200, "");
+    site.folder.run("openssl verify -CAfile previous.crt d.crt; cp next.crt enrolment.crt");
+    eventually("the next CA", || {
+        (site.broker.metric("enrolment_reload_failed") == 0).then_some(())
+    });
+    site.reenrol("d", &showing("d")).is(200, "");
+    site.folder.run("openssl verify -CAfile next.crt d.crt");
+    let end = |file| site.folder.run(&format!("openssl x509 -in {file}.crt -noout -enddate"));
+    assert_eq!(end("d"), end("next"));
+}
+
+#[test]
+fn the_issuer_of_the_ca_vouches_for_no_renewal() {
+    let Some(folder) = Folder::new() else { return };
+    folder.run(
+        "ca company; request enrolment devices; echo basicConstraints=CA:TRUE > extensions
+         openssl x509 -req -in enrolment.pem -CA company.crt -CAkey company.key -days 30 \
+           -extfile extensions | cat - company.crt > enrolment.crt
+         request d d-1; request laptop d-1; echo extendedKeyUsage=clientAuth > extensions
+         openssl x509 -req -in laptop.pem -CA company.crt -CAkey company.key -days 30 \
+           -extfile extensions -out laptop.crt",
+    );
+    let site = Site::with(folder, |_| {});
+    site.reenrol("d", &showing("laptop")).is(403, "not from a CA that is trusted");
+    site.enrol("d", WITH_TOKEN).is(200, "");
+    site.reenrol("d", &showing("d")).is(200, "");
+}
+
+#[test]
+fn a_broker_that_stands_alone_enrols_and_needs_good_files_to_start() {
+    let Some(folder) = Folder::new() else { return };
+    folder.run(
+        "openssl req -x509 -new -nodes $EC -keyout server.key -out server.crt -subj /CN=broker \
+           -addext subjectAltName=IP:127.0.0.1
+         request d d-1; sign d factory",
+    );
+    let broker = |ca: &str| {
+        let path = |name: &str| folder.path(name);
+        let mut broker = Alone::new(&format!(
+            "[tls]\nserver_certificate = {:?}\nserver_key = {:?}\n[enrolment]\n\
+             listen = '127.0.0.1:0'\nca_certificate = {:?}\nca_key = {:?}\ntoken_file = {:?}",
+            path("server.crt"),
+            path("server.key"),
+            path(&format!("{ca}.crt")),
+            path(&format!("{ca}.key")),
+            path("tokens"),
+        ));
+        broker.start();
+        broker
+    };
+    broker("d").wait_for_end("d.crt is no CA");
+    broker("absent").wait_for_end("absent.crt");
+    let broker = broker("enrolment");
+    let address = eventually("the port", || {
+        let lines = broker.lines.lock().unwrap();
+        let line = lines.iter().find(|line| line.contains("enrolment is served"))?;
+        let line: serde_json::Value = serde_json::from_str(line).unwrap();
+        line["address"].as_str().map(str::to_owned)
+    });
+    until_status(200, || folder.curl(&address, "simpleenroll", &format!("-u :{TOKEN} -d @d.b64")));
+}
+
+#[test]
+fn the_commands_of_the_manual_show_a_refusal_and_keep_the_key_of_the_device() {
+    let Some(folder) = Folder::new() else { return };
+    let site = Site::with(folder, |raw| {
+        raw.enrolment.as_mut().unwrap().limits.per_name_per_hour = 1;
+    });
+    // Without -e, as in a terminal.
+    let run = |operation: &str| {
+        let page = include_str!("../../../../docs/enrolment.md");
+        let mut blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+        let block = blocks.find(|block| block.contains(operation)).unwrap();
+        std::fs::write(site.folder.path("block"), block).unwrap();
+        site.folder.run(&format!(
+            "cp server.crt ca.crt
+             no_proxy='*' TOKEN={TOKEN} EST=https://{}/.well-known/est sh block 2>&1 || echo FAILED",
+            site.address
+        ))
+    };
+    eventually("it enrols", || (!run("/simpleenroll").contains("FAILED")).then_some(()));
+    let pair = || ["device.key", "device.crt"].map(|name| site.folder.read(name));
+    let before = pair();
+    for operation in ["/simplereenroll", "/simpleenroll"] {
+        let said = run(operation);
+        assert!(said.contains("too many certificates") && said.contains("FAILED"), "{said}");
+        assert_eq!(pair(), before);
+    }
+}
+
+#[test]
+fn a_certificate_that_is_no_ca_replaces_neither_the_factory_ca_nor_that_of_the_source() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run(
+        "request made d-1; sign made factory; request d d-1; cp made.crt new; mv new factory.crt",
+    );
+    until_error(&site, "factory.crt holds no CA any more");
+    site.enrol("d", &showing("made")).is(200, "");
+    site.folder.run("cp made.crt new; mv new enrolment.crt");
+    eventually("the source refuses it", || {
+        let mut lines = site.broker.process.lines().into_iter();
+        lines.find(|line| line.to_string().contains("enrolment.crt holds no CA any more"))
+    });
+    site.log_in("d").unwrap().ping();
+}

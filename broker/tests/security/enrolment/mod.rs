@@ -1,0 +1,208 @@
+//! EST with brokers as processes, and `openssl` and `curl` as the device.
+
+mod bad_input;
+mod decisions;
+mod devices;
+mod files;
+mod time;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+
+use broker_config::{CertificateSource, Enrolment, EnrolmentLimits, RawConfig, RawSource};
+use broker_policy::{Acl, AclType, Group, Policy, Record, Role, RoleAssignment};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use crate::support::broker::Broker;
+use crate::support::client::Client;
+use crate::support::eventually;
+use crate::support::node::policy;
+use crate::support::optional::left_out;
+
+/// May ask for any name.
+const TOKEN: &str = "0123456789abcdef-any";
+const WITH_TOKEN: &str = "-u :0123456789abcdef-any";
+
+/// Functions of the shell: a CA, a key with its request, and a certificate signed by hand.
+const FUNCTIONS: &str = r#"
+EC='-newkey ec -pkeyopt ec_paramgen_curve:P-256'
+ca() {
+  openssl req -x509 -new -nodes $EC -keyout $1.key -out $1.crt -subj "/CN=$1" -days ${2:-365}
+}
+request() { # FILE NAME [OPTIONS]
+  file=$1; name=$2; shift 2; [ $# -gt 0 ] || set -- $EC
+  openssl req -new -nodes "$@" -keyout $file.key -out $file.pem -subj "/CN=$name"
+  openssl req -in $file.pem -outform DER -out $file.der
+  openssl base64 -in $file.der -out $file.b64
+}
+sign() { openssl x509 -req -in $1.pem -CA $2.crt -CAkey $2.key -days 30 -out $1.crt; }
+"#;
+
+/// The folder of the CAs, the tokens and the devices' files.
+struct Folder(tempfile::TempDir);
+
+impl Folder {
+    fn new() -> Option<Self> {
+        let has = |program, option| Command::new(program).arg(option).output().is_ok();
+        if !has("openssl", "version") || !has("curl", "--version") {
+            left_out("openssl and curl are needed");
+            return None;
+        }
+        let folder = Self(tempfile::tempdir().unwrap());
+        folder.run(&format!("ca enrolment; ca factory; echo '{TOKEN} name=*' > tokens"));
+        Some(folder)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn run(&self, lines: &str) -> String {
+        let mut shell = Command::new("sh");
+        shell.arg("-ec").arg(format!("{FUNCTIONS}{lines}")).current_dir(self.0.path());
+        let output = shell.output().unwrap();
+        assert!(output.status.success(), "{lines}\n{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Serves enrolment, and admits its certificates to the group `pumps`.
+    fn configure(&self, raw: &mut RawConfig) {
+        raw.enrolment = Some(Enrolment {
+            listen: SocketAddr::from(([127, 0, 0, 1], 0)),
+            ca_certificate: self.path("enrolment.crt"),
+            ca_key: self.path("enrolment.key"),
+            previous_ca_file: None,
+            token_file: Some(self.path("tokens")),
+            factory_ca_file: Some(self.path("factory.crt")),
+            factory_crl_file: None,
+            names: Vec::new(),
+            lifetime_seconds: 86_400,
+            limits: EnrolmentLimits { per_name_per_hour: 100_000, ..EnrolmentLimits::default() },
+        });
+        let ca = CertificateSource { ca_file: self.path("enrolment.crt"), ..Default::default() };
+        raw.authentication = vec![RawSource {
+            name: "enrolment".into(),
+            groups: vec!["pumps".into()],
+            certificates: Some(ca),
+            ..RawSource::default()
+        }];
+    }
+
+    /// Asks the endpoint at `address`, which `server.crt` vouches for.
+    fn curl(&self, address: &str, operation: &str, options: &str) -> Answer {
+        let status = self.run(&format!(
+            ": > body; curl -sS --noproxy '*' --cacert server.crt -D head -o body \
+             -w '%{{http_code}}' {options} https://{address}/.well-known/est/{operation}"
+        ));
+        Answer { status: status.parse().unwrap(), head: self.read("head"), body: self.read("body") }
+    }
+}
+
+#[derive(Debug)]
+struct Answer {
+    status: u16,
+    head: String,
+    body: String,
+}
+
+impl Answer {
+    #[track_caller]
+    fn is(&self, status: u16, text: &str) {
+        assert!(self.status == status && self.body.contains(text), "{status} {text:?}: {self:?}");
+    }
+}
+
+/// A cluster of one broker with enrolment.
+struct Site {
+    broker: Broker,
+    folder: Folder,
+    address: String,
+}
+
+/// The own user `pump`, and the group `pumps`, whose members have `pumps/%u/#`.
+fn rights() -> Policy {
+    let acl = |acl_type| Acl { acl_type, topic: "pumps/%u/#".into(), priority: 0, allow: true };
+    let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
+    let roles = vec![RoleAssignment::new("pumps")];
+    let group = Group { name: "pumps".into(), roles, ..Group::default() };
+    let own = policy(&["pump"]);
+    let own = own.records().records().map(|record| (**record).clone());
+    Policy::from_records(own.chain([Record::Role(role), Record::Group(group)])).unwrap()
+}
+
+impl Site {
+    fn new() -> Option<Self> {
+        Some(Self::with(Folder::new()?, |_| {}))
+    }
+
+    fn with(folder: Folder, change: impl Fn(&mut RawConfig)) -> Self {
+        let mut brokers = Broker::cluster_with(1, |raw| {
+            folder.configure(raw);
+            change(raw);
+        });
+        let broker = brokers.remove(0);
+        broker.change_policy(&policy(&["pump"]), &rights());
+        broker.until_enforced(&rights().revision().to_string());
+        eventually("feature level 4", || (broker.metric("feature_level") >= 4).then_some(()));
+        broker.process.listener("secure");
+        std::fs::write(folder.path("server.crt"), broker.pki.root_pem()).unwrap();
+        let line = broker.process.log("enrolment is served");
+        Self { address: line["address"].as_str().unwrap().to_owned(), broker, folder }
+    }
+
+    fn curl(&self, operation: &str, options: &str) -> Answer {
+        self.folder.curl(&self.address, operation, options)
+    }
+
+    /// Sends the request `file.b64`, and stores the certificate as `file.crt`.
+    fn ask(&self, operation: &str, file: &str, credentials: &str) -> Answer {
+        let body = format!("-H 'Content-Type: application/pkcs10' --data-binary @{file}.b64");
+        let answer = self.curl(operation, &format!("{credentials} {body}"));
+        if answer.status == 200 {
+            self.store(file);
+        }
+        answer
+    }
+
+    fn store(&self, file: &str) {
+        let print = "openssl base64 -d -in body | openssl pkcs7 -inform DER -print_certs";
+        self.folder.run(&format!("{print} -out {file}.crt"));
+    }
+
+    fn enrol(&self, file: &str, credentials: &str) -> Answer {
+        self.ask("simpleenroll", file, credentials)
+    }
+
+    fn reenrol(&self, file: &str, credentials: &str) -> Answer {
+        self.ask("simplereenroll", file, credentials)
+    }
+
+    /// Logs in over MQTT with `file.crt`. The error is the reason code.
+    fn log_in(&self, file: &str) -> Result<Client, u8> {
+        let path = |ending: &str| self.folder.path(&format!("{file}.{ending}"));
+        let chain = vec![CertificateDer::from_pem_file(path("crt")).unwrap()];
+        let key = PrivateKeyDer::from_pem_file(path("key")).unwrap();
+        let tls = Arc::new(self.broker.pki.trusting().with_client_auth_cert(chain, key).unwrap());
+        let mut client = Client::secure(self.broker.process.listener("secure"), &tls);
+        match client.connect(file, None, b"") {
+            0 => Ok(client),
+            code => Err(code),
+        }
+    }
+
+    fn requests(&self, result: &str) -> u64 {
+        self.broker.metric(&format!("enrolment_requests_total{{result=\"{result}\"}}"))
+    }
+}
+
+/// The options by which curl shows `file.crt`.
+fn showing(file: &str) -> String {
+    format!("--cert {file}.crt --key {file}.key")
+}

@@ -1,0 +1,134 @@
+//! The endpoint in this process, on a clock that the test moves.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use broker::enrolment::Endpoint;
+use broker::threads::{GateHandle, GateState};
+use broker::tls::{TlsFiles, TlsStore};
+use broker_config::Config;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::JoinSet;
+
+use super::{Answer, Folder, WITH_TOKEN, showing};
+use crate::support::ca::Ca;
+use crate::support::client::Client;
+use crate::support::clock::Clock;
+
+const HOUR: i64 = 3_600;
+
+/// An endpoint that serves until it is dropped.
+struct Running {
+    address: SocketAddr,
+    clock: Arc<Clock>,
+    store: Arc<TlsStore>,
+    _tasks: JoinSet<()>,
+    _runtime: Runtime,
+    folder: Folder,
+}
+
+impl Running {
+    /// With more `lines` in `[enrolment]`. `@` stands for the folder.
+    fn new(folder: Folder, lines: &str) -> Self {
+        let names = ["localhost", "127.0.0.1"].map(str::to_owned);
+        let server = rcgen::generate_simple_self_signed(names).unwrap();
+        std::fs::write(folder.path("server.crt"), server.cert.pem()).unwrap();
+        std::fs::write(folder.path("server.key"), server.signing_key.serialize_pem()).unwrap();
+        let text = format!(
+            "data_dir = 'd'\n[policy]\n[[listeners]]\nname = 'a'\nprotocol = 'mqtt'\nport = 1883\n\
+             acknowledge_plaintext = true\n\
+             [tls]\nserver_certificate = '@/server.crt'\nserver_key = '@/server.key'\n\
+             [enrolment]\nlisten = '127.0.0.1:0'\nca_certificate = '@/enrolment.crt'\n\
+             ca_key = '@/enrolment.key'\ntoken_file = '@/tokens'\n\
+             factory_ca_file = '@/factory.crt'\n{lines}"
+        );
+        let config = Config::parse(&text.replace('@', folder.0.path().to_str().unwrap())).unwrap();
+        let files =
+            TlsFiles::new(config.tls.as_ref(), None, "alone").unwrap().with_sources(&config);
+        let clock = Arc::new(Clock::of_today());
+        let store = Arc::new(TlsStore::load_with_clock(files, clock.clone()).unwrap());
+        let (handle, gate) = GateHandle::closed("starting");
+        handle.set(GateState::Open);
+        let (runtime, mut tasks) = (Builder::new_current_thread().build().unwrap(), JoinSet::new());
+        let endpoint = Endpoint::open(&config, &store).unwrap().unwrap();
+        let address =
+            runtime.block_on(async { endpoint.start(&mut tasks, &store, &gate) }).unwrap();
+        Self { address, clock, store, _tasks: tasks, _runtime: runtime, folder }
+    }
+
+    /// Sends the request `d.b64` at this second of the clock.
+    fn enrol_at(&self, now: i64, credentials: &str) -> Answer {
+        self.clock.set(now);
+        let options = format!("{credentials} --max-time 60 -d @d.b64");
+        self.folder.curl(&self.address.to_string(), "simpleenroll", &options)
+    }
+
+    /// A connection that has its place, and sends no request.
+    fn silent(&self) -> Client {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(self.folder.path("server.crt")).unwrap()).unwrap();
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = ClientConfig::builder_with_provider(provider);
+        let builder = builder.with_safe_default_protocol_versions().unwrap();
+        let config = builder.with_root_certificates(roots).with_no_client_auth();
+        Client::secure(self.address, &Arc::new(config))
+    }
+}
+
+#[test]
+fn the_limits_reopen_at_the_second_that_they_name() {
+    let Some(folder) = Folder::new() else { return };
+    folder.run("request d d-1");
+    let limits = "limits = { per_name_per_hour = 1, failures_per_address_per_minute = 1 }";
+    let site = Running::new(folder, limits);
+    site.enrol_at(0, "-u :a-mistyped-token").is(401, "not known");
+    site.enrol_at(59, WITH_TOKEN).is(429, "too many wrong tokens");
+    site.enrol_at(60, WITH_TOKEN).is(200, "");
+    let early = site.enrol_at(HOUR + 59, WITH_TOKEN);
+    early.is(429, "too many certificates");
+    assert!(early.head.contains("Retry-After: 1\r\n"), "{early:?}");
+    site.enrol_at(HOUR + 60, WITH_TOKEN).is(200, "");
+}
+
+#[test]
+fn a_factory_certificate_and_the_ca_count_between_their_dates() {
+    let Some(folder) = Folder::new() else { return };
+    folder.run("request d d-1; sign d factory");
+    let site = Running::new(folder, "");
+    site.enrol_at(-HOUR, &showing("d")).is(403, "is valid from");
+    site.enrol_at(0, &showing("d")).is(200, "");
+    site.enrol_at(31 * 24 * HOUR, &showing("d")).is(403, "is out of date since");
+    site.enrol_at(366 * 24 * HOUR, WITH_TOKEN).is(503, "CA has expired");
+}
+
+#[test]
+fn a_silent_connection_loses_its_place_to_a_device_and_ends_without_one() {
+    let Some(folder) = Folder::new() else { return };
+    folder.run("request d d-1");
+    let site = Running::new(folder, "limits.connections = 1");
+    let mut silent = site.silent();
+    site.enrol_at(10, WITH_TOKEN).is(200, "");
+    silent.until_closed();
+    let mut silent = site.silent();
+    site.clock.advance(30);
+    silent.until_closed();
+}
+
+#[test]
+fn a_factory_list_that_goes_stale_refuses_all_and_raises_the_alarm() {
+    let Some(folder) = Folder::new() else { return };
+    let works = Ca::new("issue d-1; issue d-2; revoke d-2; list a");
+    let works = works.path("").display().to_string();
+    folder.run(&format!("cp {works}/d-* {works}/a.pem .; cp {works}/ca.crt factory.crt"));
+    folder.run("request d d-1");
+    let site = Running::new(folder, "factory_crl_file = '@/a.pem'");
+    let check = || site.store.status().revocation_checks.remove(0);
+    site.enrol_at(0, &showing("d-1")).is(200, "");
+    site.enrol_at(0, &showing("d-2")).is(403, "or is revoked");
+    assert_eq!((&*check().scope, check().revoked, check().stale), ("enrolment", 1, None));
+    site.enrol_at(49 * HOUR, &showing("d-1")).is(403, "no current revocation list");
+    assert!(check().stale.unwrap().contains("all its certificates are refused"));
+}

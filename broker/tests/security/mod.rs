@@ -1,0 +1,10 @@
+//! Who gets in: TLS, certificates, revocation, sources of identity and roles.
+
+mod certificate_expiry;
+mod enrolment;
+mod identity;
+mod revocation;
+mod revocation_lists;
+mod roles;
+mod tls_refusals;
+mod tls_server;

@@ -1,0 +1,250 @@
+//! Revoked client certificates: refused on every broker, and their connections closed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::tls::revoked::{CertificateId, RevokedSet};
+use broker_admin_api::{AuditPage, path};
+use broker_policy::{Policy, Record, RecordKey};
+use broker_revocation::{
+    IssuerId, List, REVOCATION_LEVEL, Reason, Revocation, RevokeRequest, Revoked, Shard,
+};
+use operator_pki::{LeafRequest, ensure_leaf};
+use rustls::ClientConfig;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use serde_json::json;
+
+use crate::support::broker::Broker;
+use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
+use crate::support::eventually;
+use crate::support::node::{Node, Options, policy};
+use crate::support::pki::Pki;
+
+const NOT_AUTHORIZED: u8 = 0x87;
+const ADMINISTRATIVE_ACTION: u8 = 0x98;
+
+/// A device of the user `pump`. Its configuration keeps session tickets.
+struct Device {
+    config: Arc<ClientConfig>,
+    certificate: CertificateDer<'static>,
+}
+
+impl Device {
+    fn new(pki: &Pki) -> Self {
+        let wanted = LeafRequest::client("pump", Duration::from_hours(24));
+        let leaf = ensure_leaf(None, &pki.authority, &wanted, jiff::Timestamp::now());
+        let pair = leaf.unwrap().into_value().pair;
+        let chain = CertificateDer::pem_slice_iter(pair.certificate.as_bytes());
+        let chain: Vec<_> = chain.map(Result::unwrap).collect();
+        let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).unwrap();
+        let certificate = chain[0].clone();
+        Self {
+            config: Arc::new(pki.trusting().with_client_auth_cert(chain, key).unwrap()),
+            certificate,
+        }
+    }
+
+    fn entry(&self) -> Revocation {
+        Revocation::of_certificate(&self.certificate, Reason::KeyCompromise).unwrap()
+    }
+
+    /// The first answer of a broker that serves, and the client that got it.
+    fn knock(&self, broker: &Broker, client_id: &str) -> (u8, Client) {
+        eventually("the broker answers", || {
+            let address = broker.process.listener("secure");
+            let mut client = Client::try_secure(address, &self.config).ok()?;
+            client.try_send(&connect(client_id, None, b"", true)).ok()?;
+            let answer = client.receive().filter(|packet| packet.kind() == CONNACK)?.body[1];
+            // Server unavailable, Server busy.
+            (![0x88, 0x89].contains(&answer)).then_some((answer, client))
+        })
+    }
+
+    fn enter(&self, broker: &Broker, client_id: &str) -> Client {
+        let (answer, client) = self.knock(broker, client_id);
+        assert_eq!(answer, 0);
+        client
+    }
+}
+
+fn cluster(size: usize) -> Vec<Broker> {
+    let brokers = Broker::cluster(size);
+    let is_raised = |broker: &Broker| broker.status().cluster_feature_level >= REVOCATION_LEVEL;
+    eventually("the feature level is raised", || brokers.iter().all(is_raised).then_some(()));
+    brokers
+}
+
+fn revoke(broker: &Broker, certificates: Vec<Revocation>) {
+    let body = json!(RevokeRequest { certificates, no_wait: false }).to_string();
+    eventually("the revocation is enforced", || {
+        let answer = broker.call("POST", path::REVOCATIONS, &body).1;
+        serde_json::from_str::<Revoked>(&answer).ok().filter(|revoked| revoked.enforced)
+    });
+}
+
+fn change(broker: &Broker, before: &Policy, put: Vec<Record>, remove: Vec<RecordKey>) -> Policy {
+    let change = before.change(put, remove).unwrap();
+    let (code, answer) = broker.call("POST", path::POLICY_CHANGES, &json!(change).to_string());
+    assert_eq!(code, 200, "{answer}");
+    broker.until_enforced(&change.to.to_string());
+    before.apply(&change).unwrap()
+}
+
+#[track_caller]
+fn is_sent_away(mut client: Client) {
+    assert_eq!(client.expect(DISCONNECT).body[0], ADMINISTRATIVE_ACTION);
+    assert_eq!(client.receive(), None);
+}
+
+#[test]
+fn every_broker_closes_and_refuses_a_revoked_certificate_and_keeps_the_users_other_one() {
+    let brokers = cluster(3);
+    let (stolen, other) = (Device::new(&brokers[0].pki), Device::new(&brokers[0].pki));
+    let enter = |device: &Device, name: &str| -> Vec<Client> {
+        let places = brokers.iter().cycle().take(6).enumerate();
+        places.map(|(n, broker)| device.enter(broker, &format!("{name}-{n}"))).collect()
+    };
+    let (thieves, others) = (enter(&stolen, "thief"), enter(&other, "other"));
+    revoke(&brokers[1], vec![stolen.entry()]);
+    for broker in &brokers {
+        assert_eq!(broker.metric("revoked_certificates"), 1);
+        assert_eq!(stolen.knock(broker, "thief").0, NOT_AUTHORIZED);
+    }
+    thieves.into_iter().for_each(is_sent_away);
+    others.into_iter().for_each(|mut client| client.ping());
+
+    let page: AuditPage = serde_json::from_str(&brokers[1].call("GET", path::AUDIT, "").1).unwrap();
+    let line = page.entries.iter().find(|line| line.kind == "revoked").unwrap();
+    assert_eq!((&*line.actor, &line.detail), ("operator", &format!("+{}", stolen.entry())));
+    let mut list = List::default();
+    let answer = brokers[2].call("POST", path::REVOCATIONS_LIST, "{}").1;
+    assert!(list.apply(serde_json::from_str(&answer).unwrap()) && list.covers(&stolen.entry()));
+    assert_eq!(brokers[0].status().policy.revocation_mark, list.mark());
+}
+
+#[test]
+fn a_resumed_session_is_closed_like_any_other_and_its_ticket_is_void() {
+    let broker = &cluster(1)[0];
+    let device = Device::new(&broker.pki);
+    device.enter(broker, "first").ping();
+    let resumed = device.enter(broker, "second");
+    assert!(resumed.is_resumed());
+    revoke(broker, vec![device.entry()]);
+    is_sent_away(resumed);
+    let (answer, client) = device.knock(broker, "third");
+    assert_eq!((answer, client.is_resumed()), (NOT_AUTHORIZED, false));
+}
+
+#[test]
+fn a_client_between_its_handshake_and_its_connect_does_not_get_in() {
+    let broker = &cluster(1)[0];
+    let device = Device::new(&broker.pki);
+    let mut waiting = Client::secure(broker.process.listener("secure"), &device.config);
+    revoke(broker, vec![device.entry()]);
+    let _ = waiting.try_send(&connect("late", None, b"", true));
+    assert!(waiting.receive().is_none_or(|answer| answer.body[1] == NOT_AUTHORIZED));
+}
+
+#[test]
+fn a_broker_that_was_down_or_is_restored_refuses_from_its_first_answer() {
+    let mut brokers = cluster(3);
+    let device = Device::new(&brokers[0].pki);
+    brokers[2].process.signal("KILL");
+    brokers[2].process.wait();
+    let body =
+        json!(RevokeRequest { certificates: vec![device.entry()], no_wait: true }).to_string();
+    eventually("two brokers commit it", || {
+        (brokers[1].call("POST", path::REVOCATIONS, &body).0 == 200).then_some(())
+    });
+    brokers[2].restart();
+    assert_eq!(device.knock(&brokers[2], "thief").0, NOT_AUTHORIZED);
+
+    let backup = eventually("a backup", || {
+        Some(brokers[2].call_bytes("GET", path::BACKUP, b"")).filter(|answer| answer.0 == 200)
+    });
+    let folder = tempfile::tempdir().unwrap();
+    let pki = brokers[0].pki.same_authority(folder.path());
+    let program = brokers[0].program.clone();
+    drop(brokers);
+    let restored = Broker::stranger(&program, folder, pki, 0, crate::support::pki::CLUSTER_ID, &[]);
+    assert_eq!(restored.call_bytes("POST", path::RESTORE, &backup.1).0, 200);
+    assert_eq!(device.knock(&restored, "thief").0, NOT_AUTHORIZED);
+    Device::new(&restored.pki).enter(&restored, "other");
+}
+
+#[test]
+fn a_declared_serial_number_holds_with_its_revision_and_until_it_is_taken_out() {
+    let broker = &cluster(1)[0];
+    let device = Device::new(&broker.pki);
+    let client = device.enter(broker, "held");
+    let entry = Revocation::of_serial(device.entry().serial, Reason::CertificateHold);
+    let record = Record::of(&Shard::declared(vec![entry])).unwrap();
+    let held = change(broker, &policy(&["pump"]), vec![record.clone()], Vec::new());
+    assert_eq!(device.knock(broker, "again").0, NOT_AUTHORIZED);
+    is_sent_away(client);
+    change(broker, &held, Vec::new(), vec![record.key()]);
+    device.enter(broker, "free");
+}
+
+#[test]
+fn the_same_serial_number_of_another_issuer_is_another_certificate() {
+    let broker = &cluster(1)[0];
+    let device = Device::new(&broker.pki);
+    let mut client = device.enter(broker, "first");
+    revoke(broker, vec![Revocation { issuer: Some(IssuerId::of_name(b"x")), ..device.entry() }]);
+    client.ping();
+    device.enter(broker, "second");
+}
+
+#[test]
+fn suspending_or_deleting_a_user_closes_its_connections_with_administrative_action() {
+    let broker = &cluster(1)[0];
+    let (device, before) = (Device::new(&broker.pki), policy(&["pump"]));
+    let user = before.client("pump").unwrap().clone();
+    let client = device.enter(broker, "suspended");
+    let disabled = Record::Client(broker_policy::Client { disabled: true, ..user.clone() });
+    let suspended = change(broker, &before, vec![disabled], Vec::new());
+    is_sent_away(client);
+    change(broker, &suspended, vec![Record::Client(user)], Vec::new());
+    let client = device.enter(broker, "deleted");
+    change(broker, &before, Vec::new(), vec![RecordKey::client("pump")]);
+    is_sent_away(client);
+}
+
+#[test]
+fn a_cluster_below_the_feature_level_or_a_bad_entry_revokes_nothing() {
+    let capped = |raw: &mut broker_config::RawConfig| {
+        raw.cluster.as_mut().unwrap().feature_level_max = Some(4);
+    };
+    let (old, new) = (&Broker::cluster_with(1, capped)[0], &cluster(1)[0]);
+    for (broker, serial, said) in [
+        (old, "4f0a4f0a4f0a4f0a", "needs feature level 5"),
+        (new, "4f", "by its file"),
+        (new, "pump", "hexadecimal"),
+    ] {
+        let body = json!({"certificates": [{"serial": serial}]}).to_string();
+        let (code, answer) = broker.call("POST", path::REVOCATIONS, &body);
+        assert!(code >= 400 && answer.contains(said), "{code} {answer}");
+        assert_eq!(broker.metric("revoked_certificates"), 0);
+    }
+}
+
+#[test]
+fn another_source_closes_a_connection_behind_many_slices_and_can_take_its_entry_back() {
+    let node = Node::start(Options { workers: 1, ..Options::default() });
+    let device = Device::new(&node.pki);
+    let _crowd: Vec<_> =
+        (0..520).map(|n| Client::plain(node.plain).log_in(&format!("c{n}"))).collect();
+    let knock = || {
+        let mut client = Client::secure(node.secure, &device.config);
+        (client.connect("device", None, b""), client)
+    };
+    let (_, client) = knock();
+    let id = CertificateId::of(&device.certificate).unwrap();
+    node.tls.revoked().replace("factory", [id].into_iter().collect());
+    is_sent_away(client);
+    assert_eq!(knock().0, NOT_AUTHORIZED);
+    node.tls.revoked().replace("factory", RevokedSet::default());
+    assert_eq!(knock().0, 0);
+}

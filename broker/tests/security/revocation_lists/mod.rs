@@ -1,0 +1,65 @@
+//! Revocation lists of a company's CA, and OCSP, through brokers as processes.
+
+mod lists;
+mod ocsp;
+
+use std::io::BufRead as _;
+use std::sync::Arc;
+
+use broker_admin_api::RevocationCheck;
+use broker_config::{CertificateSource, RawSource, RevocationChecks};
+use rustls::ClientConfig;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use crate::support::broker::Broker;
+use crate::support::ca::Ca;
+use crate::support::client::{Client, DISCONNECT, connect};
+use crate::support::eventually;
+
+/// A broker with the CA as the source of identity `works`.
+fn with_source(ca: &Ca, revocation: &RevocationChecks) -> Broker {
+    let certificates = CertificateSource {
+        ca_file: ca.path("ca.crt"),
+        revocation: revocation.clone(),
+        ..CertificateSource::default()
+    };
+    let source = RawSource {
+        name: "works".into(),
+        certificates: Some(certificates),
+        ..RawSource::default()
+    };
+    let broker = Broker::cluster_with(1, |raw| raw.authentication = vec![source.clone()]).remove(0);
+    eventually("feature level 4", || (broker.metric("feature_level") >= 4).then_some(()));
+    broker
+}
+
+fn device(broker: &Broker, ca: &Ca, name: &str) -> Arc<ClientConfig> {
+    let chain = CertificateDer::pem_file_iter(ca.path(&format!("{name}.crt"))).unwrap();
+    let chain = chain.map(Result::unwrap).collect();
+    let key = PrivateKeyDer::from_pem_file(ca.path(&format!("{name}.key"))).unwrap();
+    Arc::new(broker.pki.trusting().with_client_auth_cert(chain, key).unwrap())
+}
+
+/// The client, if it is let in.
+fn show(broker: &Broker, device: &Arc<ClientConfig>) -> Option<Client> {
+    let mut client = Client::try_secure(broker.process.listener("secure"), device).ok()?;
+    client.try_send(&connect("", None, b"", true)).ok()?;
+    if let Client::Secure(stream) = &mut client {
+        stream.fill_buf().ok()?;
+    }
+    (client.receive()?.body[1] == 0).then_some(client)
+}
+
+fn end_of(mut client: Client) -> u8 {
+    client.expect(DISCONNECT).body[0]
+}
+
+/// Waits until the broker's one check is as wanted.
+fn until(broker: &Broker, what: &str, holds: impl Fn(&RevocationCheck) -> bool) {
+    eventually(what, || broker.status().certificates.revocation_checks.pop().filter(&holds));
+}
+
+fn until_failure(broker: &Broker, text: &str) {
+    until(broker, text, |check| check.failure.as_ref().is_some_and(|said| said.contains(text)));
+}

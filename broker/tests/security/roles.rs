@@ -1,0 +1,265 @@
+//! Roles of the admin API: by certificate, by token and by binding.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_admin_api::AdminRole::{self, Administrator, Operator, Viewer};
+use broker_admin_api::{AuditLine, AuditPage, TokenCreated, cluster_organisation, path};
+use operator_pki::{Holder, SigningRequest, sign_personal};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use serde_json::{Value, json};
+
+use crate::support::broker::Broker;
+use crate::support::client::connect_tcp;
+use crate::support::eventually;
+use crate::support::pki::CLUSTER_ID;
+
+/// A connection that is kept between requests.
+struct Caller {
+    stream: BufReader<StreamOwned<ClientConnection, TcpStream>>,
+    headers: String,
+}
+
+impl Caller {
+    fn connect(broker: &Broker, config: Arc<ClientConfig>, headers: String) -> Self {
+        let tls = ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
+        let tcp = connect_tcp(broker.process.admin).unwrap();
+        Self { stream: BufReader::new(StreamOwned::new(tls, tcp)), headers }
+    }
+
+    fn stranger(broker: &Broker) -> Self {
+        Self::connect(broker, broker.pki.device(), String::new())
+    }
+
+    fn bearer(broker: &Broker, token: &str) -> Self {
+        Self::connect(broker, broker.pki.device(), format!("authorization: Bearer {token}\r\n"))
+    }
+
+    /// Has a personal certificate, as the operator signs them.
+    fn ada(broker: &Broker, role: AdminRole) -> Self {
+        let holder = Holder {
+            common_name: "k8s:ada".into(),
+            unit: role.unit(),
+            organisation: cluster_organisation(CLUSTER_ID),
+            lifetime: Duration::from_hours(1),
+        };
+        let (request, now) = (SigningRequest::new().unwrap(), jiff::Timestamp::now());
+        let chain = sign_personal(&broker.pki.authority, &request.pem, &holder, now).unwrap();
+        let data = request.secret_data(&chain).unwrap();
+        let chain = CertificateDer::pem_slice_iter(&data["tls.crt"]).map(Result::unwrap).collect();
+        let key = PrivateKeyDer::from_pem_slice(&data["tls.key"]).unwrap();
+        let config = broker.pki.trusting().with_client_auth_cert(chain, key).unwrap();
+        Self::connect(broker, Arc::new(config), String::new())
+    }
+
+    /// The status, and the answer with its head.
+    fn call(&mut self, method: &str, path: &str, body: &str) -> (u16, String) {
+        let (headers, length) = (&self.headers, body.len());
+        let request = format!(
+            "{method} {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
+             content-length: {length}\r\n{headers}\r\n{body}"
+        );
+        self.stream.get_mut().write_all(request.as_bytes()).unwrap();
+        let mut answer = String::new();
+        while self.stream.read_line(&mut answer).unwrap() > 2 {}
+        let length = answer.lines().find_map(|line| line.strip_prefix("content-length: "));
+        let length = length.map_or(0, |length| length.parse().unwrap());
+        self.stream.by_ref().take(length).read_to_string(&mut answer).unwrap();
+        (answer[9..12].parse().unwrap(), answer)
+    }
+
+    #[track_caller]
+    fn gets(&mut self, path: &str, status: u16, part: &str) {
+        let (code, answer) = self.call("GET", path, "");
+        assert!(code == status && answer.contains(part), "{path}: {answer}");
+    }
+}
+
+fn with_roles(brokers: Vec<Broker>) -> Vec<Broker> {
+    let has_roles =
+        |broker: &Broker| broker.status().cluster_feature_level >= AdminRole::FEATURE_LEVEL;
+    eventually("the feature level is raised", || brokers.iter().all(has_roles).then_some(()));
+    brokers
+}
+
+#[track_caller]
+fn post(broker: &Broker, path: &str, body: &Value, status: u16, part: &str) -> String {
+    let (code, answer) = broker.call("POST", path, &body.to_string());
+    assert!(code == status && answer.contains(part), "{path} {body}: {code} {answer}");
+    answer
+}
+
+fn token(broker: &Broker, name: &str, role: AdminRole) -> String {
+    let answer = post(broker, path::TOKENS, &json!({"name": name, "role": role}), 200, "");
+    serde_json::from_str::<TokenCreated>(&answer).unwrap().token
+}
+
+fn audited(broker: &Broker, event: &str, actor: &str) -> AuditLine {
+    eventually(&format!("the audit has {event} by {actor}"), || {
+        let page: AuditPage = serde_json::from_str(&broker.call("GET", path::AUDIT, "").1).unwrap();
+        page.entries.into_iter().rfind(|line| line.event == event && line.actor == actor)
+    })
+}
+
+/// The table of routes in the manual: role, method and path.
+fn documented() -> Vec<(AdminRole, &'static str, &'static str)> {
+    let rows = include_str!("../../../docs/admin-api.md").lines().filter_map(|line| {
+        let mut cells = line.split('|').skip(1).map(str::trim);
+        let (routes, role) = (cells.next()?, cells.next()?.parse().ok()?);
+        let routes = routes.split(", ").filter_map(|route| route.trim_matches('`').split_once(' '));
+        Some(routes.map(move |(method, path)| (role, method, path)))
+    });
+    rows.flatten().filter(|(_, _, path)| path.starts_with("/v1/")).collect()
+}
+
+#[test]
+fn every_route_needs_the_role_that_the_manual_names() {
+    let routes = documented();
+    let texts = include_str!("../../admin-api/src/path.rs").split('"');
+    for path in texts.filter(|text| text.starts_with("/v1/")) {
+        let is_listed = routes.iter().any(|route| route.2.trim_end_matches("/N") == path);
+        assert!(is_listed, "docs/admin-api.md lacks {path}");
+    }
+    let broker = &with_roles(Broker::cluster(1))[0];
+    let tokens = AdminRole::ALL.map(|role| (role, token(broker, role.as_str(), role)));
+    for (needed, method, path) in routes {
+        assert_eq!(Caller::stranger(broker).call(method, path, "").0, 401, "{method} {path}");
+        for (role, token) in &tokens {
+            for mut caller in [Caller::bearer(broker, token), Caller::ada(broker, *role)] {
+                // Without a body, a request that is let in changes nothing.
+                let (code, answer) = caller.call(method, path, "");
+                let is_right = (code == 403) == (*role < needed);
+                assert!(
+                    is_right && ![401, 404, 405, 500].contains(&code),
+                    "{role} {path}: {answer}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_token_holds_on_all_brokers_until_it_is_revoked_and_needs_no_quorum() {
+    let mut brokers = with_roles(Broker::cluster(3));
+    let (ci, night) = (token(&brokers[1], "ci", Viewer), token(&brokers[2], "night", Operator));
+    for broker in &brokers {
+        Caller::bearer(broker, &ci).gets(
+            path::WHOAMI,
+            200,
+            r#"{"name":"token:ci","role":"viewer"}"#,
+        );
+    }
+    post(&brokers[2], path::TOKENS_REVOKE, &json!({"name": "ci"}), 200, r#""enforced":true"#);
+    for broker in &brokers {
+        Caller::bearer(broker, &ci).gets(path::STATUS, 401, "revoked");
+    }
+    brokers.truncate(1);
+    let drain = r#"{"enabled": true}"#;
+    assert_eq!(Caller::bearer(&brokers[0], &night).call("POST", path::DRAIN, drain).0, 200);
+}
+
+#[test]
+fn the_audit_names_who_acted_and_who_was_refused_and_no_secret_is_kept() {
+    let broker = &with_roles(Broker::cluster(1))[0];
+    let ci = token(broker, "ci", Viewer);
+    let line = audited(broker, "created", "operator");
+    assert!(line.subject == "ci" && line.detail.contains("viewer"), "{line:?}");
+    Caller::bearer(broker, &ci).gets(path::BACKUP, 403, "needs the role administrator");
+    Caller::bearer(broker, &format!("x{ci}")).gets(path::STATUS, 401, "wrong");
+    let _client = broker.plain("pump-1");
+    Caller::ada(broker, Operator).call(
+        "POST",
+        path::CLIENTS_DISCONNECT,
+        r#"{"client_id":"pump-1"}"#,
+    );
+    let line = audited(broker, "refused", "token:ci");
+    assert_eq!((&*line.subject, line.address.as_deref()), ("GET /v1/backup", Some("127.0.0.1")));
+    assert_eq!(audited(broker, "action", "k8s:ada").detail, "disconnected the client pump-1");
+    let kept = [path::AUDIT, path::TOKENS, path::BACKUP].map(|path| broker.call("GET", path, "").1);
+    assert!(!format!("{kept:?}{:?}", broker.process.lines()).contains(&ci["dunlin_ci_".len()..]));
+    assert!(!kept[1].contains("hash"), "{}", kept[1]);
+}
+
+#[test]
+fn a_binding_limits_a_connection_that_is_open_already() {
+    let broker = &with_roles(Broker::cluster(1))[0];
+    let mut ada = Caller::ada(broker, Administrator);
+    ada.gets(path::BINDINGS, 200, "[]");
+    post(broker, path::BINDINGS, &json!({"name": "k8s:ada", "role": "viewer"}), 200, "");
+    ada.gets(path::BINDINGS, 403, "you have the role viewer");
+    post(broker, path::BINDINGS, &json!({"name": "k8s:ada", "role": null}), 200, "");
+    ada.gets(path::STATUS, 403, "locks this certificate out");
+    post(broker, path::BINDINGS_REMOVE, &json!({"name": "k8s:ada"}), 200, "");
+    ada.gets(path::WHOAMI, 200, "administrator");
+}
+
+#[test]
+fn a_wrong_token_or_binding_is_told_what_to_change() {
+    let broker = &with_roles(Broker::cluster(1))[0];
+    let lasting =
+        |seconds: u64| json!({"name": "ci", "role": "viewer", "lifetime_seconds": seconds});
+    for (path, body, part) in [
+        (path::TOKENS, json!({"name": "a_b", "role": "viewer"}), "lower-case"),
+        (path::TOKENS, json!({"name": "ci", "role": "root"}), "administrator"),
+        (path::TOKENS, lasting(0), "3650 days"),
+        (path::TOKENS, lasting(u64::MAX), "3650 days"),
+        (path::TOKENS_REVOKE, json!({"name": "ci"}), "there is no"),
+        (path::BINDINGS, json!({"name": "ada"}), "role"),
+        (path::BINDINGS, json!({"name": "a\n", "role": null}), "control characters"),
+        (path::BINDINGS, json!({"name": "token:ci", "role": null}), "revoke"),
+        (path::BINDINGS, json!({"name": "mqtt-operator", "role": null}), "needs every right"),
+        (path::BINDINGS, json!({"name": "operator", "role": "viewer"}), "could not undo"),
+    ] {
+        post(broker, path, &body, 422, part);
+    }
+    post(broker, path::TOKENS, &lasting(1), 200, "");
+    eventually("the name of an expired token is free", || {
+        (broker.call("POST", path::TOKENS, &lasting(3_600).to_string()).0 == 200).then_some(())
+    });
+    post(broker, path::TOKENS, &lasting(1), 409, "revoke it");
+}
+
+#[test]
+fn metrics_can_need_a_viewer_whose_token_survives_a_restart() {
+    let broker = &mut with_roles(Broker::cluster(1))[0];
+    let prometheus = token(broker, "prometheus", Viewer);
+    broker.process.signal("TERM");
+    broker.process.wait();
+    broker.raw.admin.as_mut().unwrap().metrics_need_viewer = true;
+    broker.restart();
+    eventually("ready", || {
+        (Caller::stranger(broker).call("GET", path::READYZ, "").0 == 200).then_some(())
+    });
+    Caller::stranger(broker).gets(path::METRICS, 401, "www-authenticate: Bearer");
+    Caller::bearer(broker, &prometheus).gets(path::METRICS, 200, "mqtt_broker_connections");
+}
+
+#[test]
+fn below_the_feature_level_certificates_have_roles_and_tokens_are_refused() {
+    let brokers =
+        Broker::cluster_with(1, |raw| raw.cluster.as_mut().unwrap().feature_level_max = Some(3));
+    let request = json!({"name": "ci", "role": "viewer"});
+    post(&brokers[0], path::TOKENS, &request, 409, "FeatureLevelTooLow");
+    Caller::ada(&brokers[0], Viewer).gets(path::BACKUP, 403, "");
+}
+
+#[test]
+fn viewers_keep_no_administrator_out_and_strangers_no_viewer() {
+    let broker = &Broker::start();
+    let crowd = |path: &str, connect: &dyn Fn() -> Caller| -> Vec<Caller> {
+        let one = |_| {
+            let mut caller = connect();
+            caller.gets(path, 200, "");
+            caller
+        };
+        (0..=broker::admin::ADMIN_CONNECTIONS_MAX).map(one).collect()
+    };
+    let mut viewers = crowd(path::WHOAMI, &|| Caller::ada(broker, Viewer));
+    let _strangers = crowd(path::HEALTHZ, &|| Caller::stranger(broker));
+    viewers.last_mut().unwrap().gets(path::WHOAMI, 200, "viewer");
+    Caller::ada(broker, Administrator).gets(path::STATUS, 200, "");
+}

@@ -1,0 +1,113 @@
+//! What the log says of clients whose TLS handshake fails, with the clients that cause it.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
+use crate::support::mosquitto::Mosquitto;
+use crate::support::openssl::{AUTHORITY, Openssl};
+use crate::support::optional::left_out;
+
+fn start(lines: &str, conf: &str) -> Option<(Mosquitto, Openssl)> {
+    let mut broker = Mosquitto::new();
+    let Some(openssl) = Openssl::new(broker.folder.path()) else {
+        left_out("openssl makes no certificates of version 1");
+        return None;
+    };
+    openssl.run(&format!("{AUTHORITY}issue server\n{lines}"));
+    let listener =
+        "listener PORT 127.0.0.1\nallow_anonymous true\ncertfile server.crt\nkeyfile server.key\n";
+    broker.write("m.conf", &format!("{listener}{conf}"));
+    broker.start(&["-c", "m.conf"]);
+    Some((broker, openssl))
+}
+
+/// Whose handshake is refused ends up with a closed connection.
+fn until_closed(mut client: &TcpStream) {
+    let _ = client.read_to_end(&mut Vec::new());
+}
+
+#[test]
+fn every_refused_client_has_a_line_that_says_why_and_what_to_do() {
+    let Some((broker, openssl)) = start(
+        "issue server3 -extfile $(with extendedKeyUsage=serverAuth)
+        openssl x509 -req -in server.csr -CA ca.crt -CAkey ca.key -days -1 -out old.crt
+        openssl genrsa -out short.key 1024; issue short
+        openssl ecparam -name secp521r1 -genkey -noout -out p521.key; issue p521
+        openssl req -new -x509 -days 30 -nodes -newkey rsa:2048 -keyout x.key -out self.crt -subj /CN=self
+        cp ca.crt mine.crt
+        openssl req -new -x509 -days 30 -nodes -newkey rsa:2048 -keyout ca.key -out ca.crt -subj '/CN=Other CA'
+        issue stranger",
+        "cafile mine.crt\nrequire_certificate true\n",
+    ) else {
+        return;
+    };
+    let port = format!("port-{}", broker.address.port());
+    for (options, expected) in [
+        ("", &["no certificate that can be used"][..]),
+        ("-cert stranger.crt -key stranger.key", &["CN=stranger", "does not trust", "Other"]),
+        ("-cert self.crt -key x.key", &["CN=self", "self-signed and not listed"]),
+        ("-cert old.crt -key server.key", &["CN=server", "out of date", "renew it"]),
+        ("-cert server3.crt -key server3.key", &["CN=server3", "clientAuth"]),
+        ("-cert p521.crt -key p521.key", &["no certificate that can be used", "P-256 or P-384"]),
+        (
+            "-cert short.crt -key short.key -cipher DEFAULT@SECLEVEL=0",
+            &["CN=short", "RSA of 1024 bits"],
+        ),
+        (
+            "-CAfile self.crt -verify_return_error",
+            &["the client does not trust who issued the broker's"],
+        ),
+        ("-tls1_1 -cipher DEFAULT@SECLEVEL=0", &["neither TLS 1.2 nor 1.3"]),
+        ("-tls1_2 -cipher AES128-GCM-SHA256", &["turn on ECDHE"]),
+        ("-tls1_2 -cipher ECDHE-RSA-AES128-SHA256", &["turn on ECDHE"]),
+    ] {
+        let connect =
+            format!("openssl s_client -connect {} {options} < /dev/null || true", broker.address);
+        let parts = [&[port.as_str(), "127.0.0.1:"][..], expected].concat();
+        // A second has room for a few lines only.
+        let line =
+            crate::support::eventually(&format!("{options:?}: a line with {parts:?}"), || {
+                openssl.run(&connect);
+                let lines = broker.lines_with("a client's handshake failed");
+                lines.into_iter().find(|line| parts.iter().all(|part| line.contains(part)))
+            });
+        assert!(line.len() < 700, "{line}");
+    }
+}
+
+#[test]
+fn who_connects_and_leaves_has_no_line_and_who_speaks_without_tls_has_one() {
+    let Some((broker, _)) = start("", "") else { return };
+    for _ in 0..3 {
+        drop(TcpStream::connect(broker.address).unwrap());
+    }
+    let mut client = TcpStream::connect(broker.address).unwrap();
+    client.write_all(&[0x10, 12, 0, 4, b'M', b'Q', b'T', b'T', 4, 2, 0, 60, 0, 0]).unwrap();
+    until_closed(&client);
+    broker.log("what came is no TLS");
+    assert_eq!(broker.lines_with("handshake").len(), 1);
+}
+
+#[test]
+fn of_many_refused_clients_a_few_have_a_line_and_the_others_are_counted() {
+    const CLIENTS: usize = 200;
+    let Some((broker, _)) = start("", "") else { return };
+    for _ in 0..CLIENTS {
+        let mut client = TcpStream::connect(broker.address).unwrap();
+        client.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
+        until_closed(&client);
+    }
+    let told = || {
+        let counts = broker.lines_with("more handshakes of clients failed");
+        let counts = counts.iter().map(|line| {
+            let (_, count) = line.split_once("count=").unwrap();
+            count.split(' ').next().unwrap().parse::<usize>().unwrap()
+        });
+        (broker.lines_with("what came is no TLS").len(), counts.sum::<usize>())
+    };
+    crate::support::eventually("all are told or counted", || {
+        let (lines, counted) = told();
+        (lines + counted == CLIENTS).then_some(())
+    });
+    assert!(told().1 > 0, "nobody was left out");
+}

@@ -1,0 +1,10 @@
+//! The server's side of TLS: chains by server name, bad files at a reload, revocation checks as time
+//! passes, session tickets, and storms.
+
+mod bad_files;
+mod fairness;
+mod names;
+mod revocation;
+mod rig;
+mod storm;
+mod tickets;

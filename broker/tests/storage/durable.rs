@@ -1,0 +1,55 @@
+//! What durable sessions have, on the disk of a broker that stands alone.
+
+use crate::support::alone::Alone;
+use crate::support::client::{Client, PUBLISH};
+use crate::support::eventually;
+use mqtt_client::{Options, ProtocolVersion, Session};
+
+/// Connects a client whose session outlives the connection.
+fn connect(broker: &Alone, client_id: &str) -> Client {
+    let mut client = eventually("the broker listens", || Client::try_plain(broker.address).ok());
+    let options = Options::new(client_id).session(Session::Resumed { seconds: 3600 });
+    let mut connect = Vec::new();
+    options.encode(ProtocolVersion::V5, &mut connect).unwrap();
+    client.send(&connect);
+    assert_eq!(client.receive().unwrap().body[1], 0);
+    client
+}
+
+#[test]
+fn the_largest_packet_that_is_permitted_is_kept_over_a_kill() {
+    let packet = 40 << 20;
+    let mut broker =
+        Alone::new(&format!("[mqtt]\npacket_bytes_max = {packet}\noutput_bytes_max = {packet}\n"));
+    broker.start();
+    let mut subscriber = connect(&broker, "s");
+    subscriber.subscribe("t", 1);
+    drop(subscriber);
+    let mut publisher = connect(&broker, "p");
+    let payload: Vec<u8> = (0..packet - 100).map(|at| (at % 251) as u8).collect();
+    assert_eq!(publisher.publish_acknowledged("t", b"before"), 0);
+    assert_eq!(publisher.publish_acknowledged("t", &payload), 0);
+    broker.kill();
+    broker.start();
+    let mut subscriber = connect(&broker, "s");
+    for expected in [b"before", &payload[..]] {
+        let received = subscriber.acknowledged_message();
+        assert!(received == expected, "{} bytes", received.len());
+    }
+}
+
+#[test]
+fn a_delayed_message_that_is_acknowledged_comes_after_a_kill() {
+    let mut broker = Alone::new("");
+    broker.start();
+    let mut subscriber = connect(&broker, "s");
+    subscriber.subscribe("t", 1);
+    let mut publisher = connect(&broker, "p");
+    assert_eq!(publisher.publish_acknowledged("$delayed/2/t", b"later"), 0);
+    broker.kill();
+    broker.start();
+    let mut subscriber = connect(&broker, "s");
+    let received = subscriber.receive().unwrap();
+    assert_eq!(received.kind(), PUBLISH);
+    assert!(received.body.ends_with(b"later"));
+}

@@ -1,0 +1,9 @@
+//! What a broker keeps on its disk, through crashes and faults of the disk.
+
+mod backup;
+mod durable;
+mod failed_sync;
+mod full_disk;
+mod kill;
+mod queues_on_disk;
+mod torn_log;
