@@ -1,5 +1,8 @@
 //! Admission of manifests without an API server: the same schema, defaults and CEL rules. Pure.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+
 use kube::CustomResourceExt;
 use kube::core::cel::{CompiledSchema, apply_defaults, compile_schema, validate_compiled};
 use serde::de::DeserializeOwned;
@@ -20,21 +23,33 @@ pub struct Refusal {
     pub message: String,
 }
 
-/// The admission of one kind; made once, as it compiles the kind's rules.
+/// The admission of one kind. A process compiles a kind's rules once, at their first use.
 #[derive(Debug)]
-pub struct Admission {
+pub struct Admission(Arc<LazyLock<Rules>>);
+
+#[derive(Debug)]
+struct Rules {
     schema: Value,
     compiled: CompiledSchema,
+}
+
+impl Rules {
+    fn of<K: CustomResourceExt>() -> Self {
+        let mut crd = serde_json::to_value(crd::<K>()).unwrap_or_default();
+        let schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].take();
+        let compiled = compile_schema(&schema);
+        Self { schema, compiled }
+    }
 }
 
 impl Admission {
     /// The admission of kind `K`.
     #[must_use]
     pub fn of<K: CustomResourceExt>() -> Self {
-        let crd = serde_json::to_value(crd::<K>()).unwrap_or_default();
-        let schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone();
-        let compiled = compile_schema(&schema);
-        Self { schema, compiled }
+        static KINDS: Mutex<BTreeMap<&str, Arc<LazyLock<Rules>>>> = Mutex::new(BTreeMap::new());
+        let mut kinds = KINDS.lock().unwrap_or_else(PoisonError::into_inner);
+        let rules = kinds.entry(K::crd_name());
+        Self(Arc::clone(rules.or_insert_with(|| Arc::new(LazyLock::new(Rules::of::<K>)))))
     }
 
     /// Reads a manifest, with the object that it replaces where there is one.
@@ -50,10 +65,10 @@ impl Admission {
     ) -> Result<K, Vec<Refusal>> {
         let mut manifest = manifest.clone();
         prune_nulls(&mut manifest);
-        let manifest = apply_defaults(&self.schema, &manifest);
-        let mut refusals = structure::refusals(&self.schema, &manifest);
+        let manifest = apply_defaults(&self.0.schema, &manifest);
+        let mut refusals = structure::refusals(&self.0.schema, &manifest);
         if refusals.is_empty()
-            && let Err(errors) = validate_compiled(&self.compiled, &manifest, old)
+            && let Err(errors) = validate_compiled(&self.0.compiled, &manifest, old)
         {
             refusals.extend(errors.into_iter().map(|error| Refusal {
                 path: error.field_path.trim_start_matches('.').to_owned(),
