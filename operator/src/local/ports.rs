@@ -1,7 +1,7 @@
 //! Ports on this machine: remembered, so that they stay, and replaced when somebody else has them. IO: binds sockets to see.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream};
 
 use serde::{Deserialize, Serialize};
 
@@ -81,9 +81,14 @@ fn is_free(address: IpAddr, port: u16) -> bool {
     TcpListener::bind((address, port)).is_ok()
 }
 
+/// A port of the system's choice. A closed connection leaves it in TIME_WAIT for a minute, so the
+/// system gives it to nobody else before the broker binds it.
 fn any() -> Option<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?;
-    Some(listener.local_addr().ok()?.port())
+    let address = listener.local_addr().ok()?;
+    // The side that closes first is the one that waits.
+    let _ = TcpStream::connect(address).and_then(|_client| listener.accept().map(drop));
+    Some(address.port())
 }
 
 #[cfg(test)]
@@ -122,6 +127,15 @@ mod tests {
         let ports = |admin| BrokerPorts { listeners: BTreeMap::new(), peer: free, admin };
         assert_eq!(ports(port).occupied(Ipv4Addr::LOCALHOST.into()), Some(port));
         assert_eq!(ports(any().unwrap()).occupied(Ipv4Addr::LOCALHOST.into()), None);
+    }
+
+    #[test]
+    fn a_chosen_port_waits_for_its_broker() {
+        let address = std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, any().unwrap()));
+        // The system's own choice of a port fails where a plain bind does.
+        let other = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
+        assert!(other.unwrap().bind(&address.into()).is_err(), "any program may get it");
+        assert!(TcpListener::bind(address).is_ok(), "the broker can't have it");
     }
 
     #[test]
