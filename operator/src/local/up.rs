@@ -206,6 +206,9 @@ impl Up {
 
     /// Starts, tells and ends tasks.
     fn apply(&mut self, edits: Vec<(Identity, Option<String>, Edit)>, noticed: Instant) {
+        // Any cluster may be founded from an MqttBackup, and no broker enforces one.
+        let (of_backups, edits): (Vec<_>, Vec<_>) =
+            edits.into_iter().partition(|(identity, ..)| identity.kind == Kind::Backup);
         for (identity, _, edit) in &edits {
             if edit.verb == "deleted" {
                 self.platform.store.remove(identity);
@@ -224,9 +227,6 @@ impl Up {
             }
             stays
         });
-        // Any cluster may be founded from an MqttBackup, and no broker enforces one.
-        let (of_backups, edits): (Vec<_>, Vec<_>) =
-            edits.into_iter().partition(|(identity, ..)| identity.kind == Kind::Backup);
         for cluster in &wanted {
             let concerns = |(identity, of, _): &&(Identity, Option<String>, Edit)| {
                 identity.namespace == cluster.namespace
@@ -240,6 +240,10 @@ impl Up {
             }
             let Some(desired) = self.desired(cluster, own, noticed) else { continue };
             self.hand_over(cluster, desired);
+        }
+        // Only now: a task that missed the status before it was told would run the backup as a new one.
+        for (identity, ..) in of_backups.iter().filter(|(_, _, edit)| edit.verb == "deleted") {
+            self.platform.store.remove(identity);
         }
         self.refuse_homeless();
     }

@@ -40,10 +40,6 @@ pub(super) type Backups = HashMap<String, Option<Running>>;
 impl ClusterTask {
     /// Starts the backups that are due, and reports those that have ended.
     pub(super) fn back_up(&mut self, cluster: &ValidatedCluster) {
-        // An MqttBackup that was deleted during this pass has no status, so it would run as a new one.
-        if !self.wishes.is_empty() {
-            return;
-        }
         let mut before = std::mem::take(&mut self.backups);
         for backup in self.desired.backups.clone() {
             if backup.spec.cluster_ref.name == cluster.name {
@@ -75,6 +71,11 @@ impl ClusterTask {
     ) -> Option<Running> {
         let identity = identity(Kind::Backup, &self.namespace, &backup.name_any());
         let stored = self.platform.store.read::<MqttBackup>(&identity);
+        // An MqttBackup that was deleted during this pass has no status, so it would run as a new one.
+        // Its deletion is told before its status goes.
+        if !self.wishes.is_empty() {
+            return running;
+        }
         let before = stored.and_then(|stored| stored.status).unwrap_or_default();
         let of_cluster = self.statuses.cluster.clone().unwrap_or_default();
         let obstacle =
