@@ -319,8 +319,12 @@ impl Rest {
 }
 
 fn examine_rest(sequence: u64, content: &Bytes, offset: usize) -> Rest {
+    const ZEROS: &[u8] = &[0; 4096];
     let rest = content.get(offset..).unwrap_or_default();
-    let written = rest.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    // Most of a preallocated segment is zeros, which are passed over a page at a time.
+    let zeros = rest.rchunks_exact(ZEROS.len()).take_while(|page| *page == ZEROS).count();
+    let used = &rest[..rest.len() - zeros * ZEROS.len()];
+    let written = used.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     let mut found = Rest { written_bytes: written as u64, records: 0, batches: None };
     let mut at = offset;
     while at < offset + written {
