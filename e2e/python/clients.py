@@ -140,8 +140,11 @@ def session_is_kept():
             pump.publish(telemetry("kept"), str(n), 1)
         control = Device(name, broker=second, who="control-room", clean=False, expiry=300)
         expect(control.flags.session_present, f"no session after {first} -> {second}")
-        got = [control.receive().payload.decode() for _ in range(5)]
-        expect(got == list("01234"), f"{first} -> {second}: {got}")
+        got = []
+        while "4" not in got:
+            got.append(control.receive().payload.decode())
+        # QoS 1 repeats a message whose commit meets an election: docs/durability.md.
+        expect(got == sorted(got) and set(got) == set("01234"), f"{first} -> {second}: {got}")
         control.leave()
         Device(name, broker=second, who="control-room", clean=True).leave()
 
