@@ -29,7 +29,7 @@ type Answer = Response<UnsyncBoxBody<Bytes, Infallible>>;
 #[derive(Clone)]
 pub struct MockApi {
     store: Arc<Mutex<Store>>,
-    events: broadcast::Sender<(String, Value)>,
+    events: broadcast::Sender<Arc<(String, Value)>>,
     held: watch::Sender<Vec<String>>,
 }
 
@@ -140,7 +140,7 @@ impl MockApi {
     fn tell(&self, events: Vec<(String, Value)>) {
         for event in events {
             // No watcher yet is no failure.
-            let _ = self.events.send(event);
+            let _ = self.events.send(Arc::new(event));
         }
     }
 
@@ -196,11 +196,11 @@ impl MockApi {
             let (collection, selector) = (collection.clone(), selector.clone());
             async move {
                 loop {
-                    let Ok((path, event)) = receiver.recv().await else { return None };
-                    if store::is_in(&collection, &path)
+                    let (path, event) = &*receiver.recv().await.ok()?;
+                    if store::is_in(&collection, path)
                         && store::selected(&event["object"], &selector)
                     {
-                        return Some((event, receiver));
+                        return Some((event.clone(), receiver));
                     }
                 }
             }
