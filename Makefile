@@ -14,10 +14,16 @@ SEEDS ?= 1000
 SEED ?= 1
 # How many faults real brokers meet: make chaos FAULTS=300 SEED=7.
 FAULTS ?= 300
+# A folder with programs that are built already, for sim, chaos, e2e and deb: make sim BINARIES=target/debug.
+BINARIES ?=
+BIN     := $(or $(BINARIES),$(TARGET)/release)
+RELEASE := $(if $(BINARIES),@true,$(CARGO) build --workspace --release)
 # The programs that users run.
 PROGRAMS := --bin mqtt-broker --bin mqtt-operator --bin kubectl-mqtt
+# The parts of `make verify`.
+CHECKS := $(addprefix check-,format clippy without-drivers rustdoc tree licences charts)
 
-.PHONY: help build run example-pipeline example-bridge test test-long sim chaos fuzz e2e e2e-pki bench bench-micro verify fix crds images push chart deb install-test clean
+.PHONY: $(CHECKS) help build run example-pipeline example-bridge test test-tools test-previous test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push chart deb install-test clean
 
 help: ## what there is
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -35,21 +41,29 @@ example-pipeline example-bridge:
 	$(CARGO) build --workspace --profile quick $(PROGRAMS)
 	./examples/$(@:example-%=%)/run.sh $(TARGET)/quick
 
-test: ## unit, golden and property tests, controllers, real brokers and clients on loopback
+test: ## unit, golden and property tests, controllers, real brokers and clients on loopback (CRATE=broker-core, ONLY=word)
 	./e2e/test.sh
 
-test-long: ## the tests that CI has no time for: the installation from git, fuzzing and chaos
+test-tools: ## fetch Paho, MQTT.js, a login service and Kafka for the tests that use them
+	./e2e/tools.sh
+
+test-previous: ## build the previous version once, and test upgrades from it
+	./e2e/previous.sh >/dev/null
+	ONLY=previous ./e2e/test.sh
+
+test-long: ## the tests that CI has no time for: the installation from git, fuzzing and chaos; and upgrades
+	$(MAKE) test-previous
 	$(MAKE) install-test
 	$(MAKE) fuzz
 	$(MAKE) chaos FAULTS=30
 
 sim: ## clusters under virtual time and seeded faults (SEEDS=1000 SEED=1)
-	$(CARGO) build --workspace --release --bin broker-sim
-	$(TARGET)/release/broker-sim --seed $(SEED) --seeds $(SEEDS) --jobs $$(nproc)
+	$(RELEASE) --bin broker-sim
+	$(BIN)/broker-sim --seed $(SEED) --seeds $(SEEDS) --jobs $$(nproc)
 
 chaos: ## real brokers, partitions, kills and clients that count (FAULTS=300 SEED=1)
-	$(CARGO) build --workspace --release --bin mqtt-broker --bin dunlin-e2e
-	$(TARGET)/release/dunlin-e2e chaos --binaries $(TARGET)/release --faults $(FAULTS) --seed $(SEED)
+	$(RELEASE) --bin mqtt-broker --bin dunlin-e2e
+	$(BIN)/dunlin-e2e chaos --binaries $(BIN) --faults $(FAULTS) --seed $(SEED)
 
 fuzz: ## every fuzz target for a minute (SECONDS=600), two at a time
 	FUZZ_SECONDS=$(SECONDS) ./broker/fuzz/fuzz.sh
@@ -67,28 +81,40 @@ install-test: ## install the programs from this repository's last commit, and ru
 bench: build ## the figures: CPU per message beside Mosquitto, a cluster's costs and failover, edit to enforced
 	./e2e/bench.sh
 
+bench-instructions: ## instructions for a message and a connection, beside the previous version's (BESIDE=commit)
+	./e2e/instructions.sh $(BESIDE)
+
 bench-micro: ## decode, encode, match, rights, without sockets (ARGS='-- decode' selects)
 	$(CARGO) bench --package broker-core --bench micro $(ARGS)
 
 verify: ## read-only checks: format, lints, docs, layers, conformance, licences, advisories, generated files
 	@./xtask/verify-tools.sh $(VERIFY_WITHOUT)
-	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
-	$(CARGO) check --workspace --no-default-features
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --quiet
-	$(CARGO) xtask tidy
-	$(CARGO) xtask conformance
-	$(CARGO) xtask crds --check
-ifeq ($(filter deny,$(VERIFY_WITHOUT)),)
-	$(CARGO) deny --offline check licenses bans sources $$(./xtask/verify-tools.sh advisories)
-endif
+	@$(MAKE) --no-print-directory $(filter-out $(VERIFY_WITHOUT:deny=check-licences) $(VERIFY_WITHOUT:helm=check-charts),$(CHECKS))
 ifeq ($(filter machete,$(VERIFY_WITHOUT)),)
 	@if command -v cargo-machete >/dev/null; then $(CARGO) machete; \
 	else echo "cargo-machete is not installed: unused dependencies were not looked for (cargo install --locked cargo-machete)"; fi
 endif
-ifeq ($(filter helm,$(VERIFY_WITHOUT)),)
+
+check-format:
+	$(CARGO) fmt --all --check
+check-clippy:
+	$(CARGO) clippy --quiet --workspace --all-targets -- -D warnings
+# In a build of the workspace, the simulation would switch the drivers on again.
+check-without-drivers:
+	$(CARGO) clippy --quiet --package broker --no-default-features -- -D warnings
+# With --examples, cargo resolves the features of the tests, and compiles no library again.
+check-rustdoc:
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --quiet --workspace --no-deps --lib --examples
+check-tree:
+	$(CARGO) build --quiet --workspace --examples --bin xtask
+	$(TARGET)/debug/xtask tidy
+	$(TARGET)/debug/xtask conformance
+	$(TARGET)/debug/xtask crds --check
+check-licences:
+	$(CARGO) fetch --quiet --locked
+	$(CARGO) deny --offline check licenses bans sources $$(./xtask/verify-tools.sh advisories)
+check-charts:
 	./charts/golden.sh --check
-endif
 
 fix: ## format, and write the generated files anew
 	$(CARGO) fmt --all
@@ -112,9 +138,10 @@ chart: ## the packaged Helm chart, with the CRDs, in dist/
 
 deb: ## the broker's Debian package in dist/, with Cargo.toml's version
 	@$(CARGO) deb --version >/dev/null 2>&1 || { echo "make deb needs cargo-deb: cargo install --locked cargo-deb" >&2; exit 1; }
-	$(CARGO) build --workspace --release --bin mqtt-broker
+	$(RELEASE) --bin mqtt-broker
 	mkdir -p dist
-	$(CARGO) deb --package broker --no-build --output dist/
+	install -D $(BIN)/mqtt-broker $(TARGET)/deb/release/mqtt-broker
+	CARGO_TARGET_DIR=$(TARGET)/deb $(CARGO) deb --package broker --no-build --output dist/
 
 clean: ## remove what was built
 	$(CARGO) clean

@@ -10,9 +10,9 @@ compare() { "$target/release/mqtt-bench" compare --binaries "$target/release" "$
 cluster() { "$target/release/mqtt-bench" cluster --binaries "$target/release" "$@"; }
 queued() { "$target/release/mqtt-bench" queued --binaries "$target/release" "$@"; }
 interest() { "$target/release/mqtt-bench" interest --binaries "$target/release" "$@"; }
-identity() { DUNLIN_TEST_NODE=${DUNLIN_TEST_NODE:-$(realpath -m "$target/node")} "$target/release/mqtt-bench" identity --binaries "$target/release" "$@"; }
+identity() { ./e2e/tools.sh; "$target/release/mqtt-bench" identity --binaries "$target/release" "$@"; }
 storm() { "$target/release/mqtt-bench" storm --binaries "$target/release" "$@"; }
-integrations() { "$target/release/mqtt-bench" integrations --binaries "$target/release" "$@"; }
+integrations() { ./e2e/tools.sh; "$target/release/mqtt-bench" integrations --binaries "$target/release" "$@"; }
 revocation() { "$target/release/mqtt-bench" revocation --binaries "$target/release" "$@"; }
 # Not a part of `all`: it rewrites the figures that `mqtt-operator plan` is built with.
 capacity() { "$target/release/mqtt-bench" capacity --binaries "$target/release" --file operator/core/src/capacity/figures.json "$@"; }

@@ -5,6 +5,7 @@
 #   E2E_KEEP=1        keep the cluster afterwards and use it again at the next run
 #   E2E_ONLY=a,b      run only the scenarios whose names contain one of these words (the installation always runs)
 #   E2E_EDITS=100     how many edits of a rule are timed
+#   BINARIES=FOLDER   programs that are built already, in place of the release build
 #   E2E_OPERATOR=PATH an mqtt-operator that is built already, in place of the release build; kubectl-mqtt lies beside it
 #   E2E_ADDONS=CMD    installs the Prometheus operator or its CRDs, or what `make e2e-pki` needs; it gets the kind cluster's name as its last argument
 set -euo pipefail
@@ -24,16 +25,17 @@ prefix=ghcr.io/dunlin # the names in the manifests and the chart; nothing is pus
 echo "== building $version and $next"
 programs=(--bin mqtt-broker --bin dunlin-e2e)
 [ -n "${E2E_OPERATOR:-}" ] || programs+=(--bin mqtt-operator --bin kubectl-mqtt)
-operator=${E2E_OPERATOR:-$target/release/mqtt-operator}
-"$cargo" build --workspace --release "${programs[@]}"
-make --no-print-directory chart deb
-./images/build.sh "$target/release/mqtt-broker" "$prefix/mqtt-broker:$next"
-./images/build.sh "$target/release/mqtt-broker" "$prefix/mqtt-broker:$version"
+binaries=${BINARIES:-$target/release}
+operator=${E2E_OPERATOR:-$binaries/mqtt-operator}
+[ -n "${BINARIES:-}" ] || "$cargo" build --workspace --release "${programs[@]}"
+make --no-print-directory chart deb BINARIES="$binaries"
+./images/build.sh "$binaries/mqtt-broker" "$prefix/mqtt-broker:$next"
+./images/build.sh "$binaries/mqtt-broker" "$prefix/mqtt-broker:$version"
 ./images/build.sh "$operator" "$prefix/mqtt-operator:$version"
 ./images/build.sh "$(command -v s3s-fs)" "$prefix/s3s-fs:$version"
 # A broker that starts and never becomes ready: another program, which does not know a broker's arguments.
 mkdir -p "$images/$broken"
-install -m 755 "$target/release/dunlin-e2e" "$images/$broken/mqtt-broker"
+install -m 755 "$binaries/dunlin-e2e" "$images/$broken/mqtt-broker"
 ./images/build.sh "$images/$broken/mqtt-broker" "$prefix/mqtt-broker:$broken"
 
 cluster=$(sed -n 's/^name: *//p' kind-config.yaml)
@@ -53,4 +55,4 @@ fi
 kind load docker-image --name "$cluster" "$prefix/mqtt-broker:$version" "$prefix/mqtt-broker:$next" "$prefix/mqtt-broker:$broken" "$prefix/mqtt-operator:$version" "$prefix/s3s-fs:$version"
 
 PATH=$(cd "$(dirname "$operator")" && pwd):$PATH
-"$target/release/dunlin-e2e" kind --chart "$chart" --version "$version" --next-version "$next" --broken-version "$broken" --edits "${E2E_EDITS:-100}" --only "${E2E_ONLY:-}"
+"$binaries/dunlin-e2e" kind --chart "$chart" --version "$version" --next-version "$next" --broken-version "$broken" --edits "${E2E_EDITS:-100}" --only "${E2E_ONLY:-}"

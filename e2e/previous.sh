@@ -1,31 +1,25 @@
 #!/usr/bin/env bash
 # Builds both programs of an earlier version, once, and prints the path of mqtt-broker. mqtt-operator lies beside it.
 #   e2e/previous.sh [COMMIT]      by default the last tag before this commit, or else the commit in e2e/PREVIOUS
+#   e2e/previous.sh --if-built    builds and fetches nothing, and fails if the programs are not there
 #   DUNLIN_PREVIOUS_BROKER=PATH   another program, which is taken as it is
 set -euo pipefail
 cd "$(dirname "$0")/.."
 if [ -n "${DUNLIN_PREVIOUS_BROKER:-}" ]; then echo "$DUNLIN_PREVIOUS_BROKER"; exit; fi
-cargo=${CARGO:-cargo}
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/dunlin/previous
+. e2e/commit.sh
+builds=yes
+if [ "${1:-}" = --if-built ]; then builds=; shift; fi
 
-named=${1:-$(git describe --tags --abbrev=0 HEAD^ 2>/dev/null || sed 's/#.*//' e2e/PREVIOUS | tr -d '[:space:]')}
-commit=$(git rev-parse --verify --quiet "$named^{commit}") || {
-	git fetch --quiet --depth 1 origin "$named" 2>/dev/null || true
-	commit=$(git rev-parse --verify --quiet "$named^{commit}") || { echo "the version before, $named, is not in this repository: fetch its history (git fetch --unshallow --tags)" >&2; exit 1; }
-}
-
-program=$cache/$commit/mqtt-broker
-if [ ! -x "$cache/$commit/mqtt-operator" ]; then
-	echo "== building the programs of $named ($commit)" >&2
-	work=$(mktemp -d)
-	trap 'rm -rf "$work"' EXIT
-	git archive "$commit" | tar -x -C "$work"
-	(cd "$work" && CARGO_TARGET_DIR=target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
-		"$cargo" build --quiet --workspace --bin mqtt-broker --bin mqtt-operator) >&2
-	mkdir -p "$cache/$commit"
-	for name in mqtt-broker mqtt-operator; do
-		cp "$work/target/debug/$name" "$cache/$commit/new"
-		mv "$cache/$commit/new" "$cache/$commit/$name"
-	done
+named=${1:-$(previous_version)}
+if [ -n "$builds" ]; then commit=$(commit_of "$named"); else commit=$(git rev-parse --verify --quiet "$named^{commit}" 2>/dev/null); fi
+programs=$cache/previous/$commit
+if [ ! -d "$programs" ]; then
+	[ -n "$builds" ] || exit 1
+	echo "== building the programs of $named" >&2
+	# With today's profiles, and with the features of the tests (--examples), the libraries are those that `make test` has built.
+	profiles=$(mktemp)
+	trap 'rm -f "$profiles"' EXIT
+	sed -n '/^\[profile\.dev\.package/,/^$/p' Cargo.toml >"$profiles"
+	CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false build_commit "$commit" debug "$programs" --config "$profiles" --examples --bin mqtt-broker --bin mqtt-operator
 fi
-echo "$program"
+echo "$programs/mqtt-broker"

@@ -10,7 +10,6 @@ pub mod exactly_once;
 pub mod identity;
 pub mod kind;
 pub mod local;
-pub mod optional;
 pub mod program;
 pub mod scenario;
 pub mod tunnel;

@@ -24,7 +24,7 @@ pub struct LocalUp {
 
 impl Drop for LocalUp {
     fn drop(&mut self) {
-        let _ = run("kill", &["-TERM", &self.child.id().to_string()]);
+        test_kit::signal("TERM", self.child.id());
         let deadline = Instant::now() + Duration::from_secs(20);
         while Instant::now() < deadline {
             if matches!(self.child.try_wait(), Ok(Some(_))) {
@@ -62,6 +62,7 @@ impl LocalUp {
             .arg(manifests)
             .arg("--state")
             .arg(state)
+            .arg(format!("--listener-port-base={}", test_kit::free_ports(8)))
             .args(flags)
             .stdin(Stdio::null())
             .stdout(out.try_clone()?)

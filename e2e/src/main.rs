@@ -22,12 +22,12 @@ enum Command {
     Chaos(e2e::chaos::ChaosArgs),
 }
 
-#[tokio::main]
-async fn main() -> anyhow::Result<ExitCode> {
+fn main() -> anyhow::Result<ExitCode> {
+    let runtime = tokio::runtime::Runtime::new()?;
     let passed = match Args::parse().command {
-        Command::Kind(args) => e2e::kind::run(args).await?,
-        Command::Bench(args) => e2e::bench::run(args).await?,
-        Command::Chaos(args) => e2e::chaos::run(args).await?,
+        Command::Kind(args) => e2e::kind::run(&runtime, &args),
+        Command::Bench(args) => runtime.block_on(e2e::bench::run(args))?,
+        Command::Chaos(args) => runtime.block_on(e2e::chaos::run(args))?,
     };
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -50,6 +50,7 @@ pub async fn eventually<T>(
 ) -> Result<T> {
     let started = Instant::now();
     loop {
+        let asked = Instant::now();
         let error = match probe().await {
             Ok(found) => return Ok(found),
             Err(error) => error,
@@ -57,6 +58,6 @@ pub async fn eventually<T>(
         if started.elapsed() > within {
             return Err(error.context(format!("{what}: not within {within:?}")));
         }
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        tokio::time::sleep(test_kit::pause_after(asked).max(Duration::from_millis(100))).await;
     }
 }

@@ -1,44 +1,50 @@
-//! Scenarios run one after the other on one cluster. The first failure prints what a person would look at, while it is still there,
+//! Scenarios run on one cluster, one after the other in each thread. The first failure prints what a person would look at, while it is still there,
 //! and what follows is skipped. The report ends with the line "N passed, N failed".
 
 use std::fmt;
 use std::future::Future;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 /// Counts what passed and what did not.
 pub struct Report {
+    counts: Mutex<Counts>,
+    only: Vec<String>,
+    diagnose: Box<dyn Fn() + Sync>,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
     passed: u32,
     failed: Vec<String>,
     skipped: u32,
-    only: Vec<String>,
-    diagnose: Box<dyn FnMut()>,
 }
 
 impl fmt::Debug for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { passed, failed, skipped, only, diagnose: _ } = self;
-        let counts = (passed, failed, skipped);
-        f.debug_struct("Report")
-            .field("counts", &counts)
-            .field("only", only)
-            .finish_non_exhaustive()
+        let Self { counts, only, diagnose: _ } = self;
+        f.debug_struct("Report").field("counts", counts).field("only", only).finish_non_exhaustive()
     }
 }
 
 impl Report {
     /// A report of the scenarios whose names contain one of the words in `only` (comma-separated; empty: all). `diagnose` prints
-    /// what a person would look at; it is called once, right after the first failure.
+    /// what a person would look at; it is called right after a failure.
     #[must_use]
-    pub fn new(only: &str, diagnose: impl FnMut() + 'static) -> Self {
+    pub fn new(only: &str, diagnose: impl Fn() + Sync + 'static) -> Self {
         let only = only.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();
-        Self { passed: 0, failed: Vec::new(), skipped: 0, only, diagnose: Box::new(diagnose) }
+        Self { counts: Mutex::default(), only, diagnose: Box::new(diagnose) }
+    }
+
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs one scenario, at most for `within`, and prints how it went; not when it is left out, and not after a failure.
     pub async fn scenario(
-        &mut self,
+        &self,
         name: &str,
         within: Duration,
         steps: impl Future<Output = Result<()>>,
@@ -52,14 +58,14 @@ impl Report {
 
     /// As [`Report::scenario`], for what the others stand on: it is never left out.
     pub async fn required(
-        &mut self,
+        &self,
         name: &str,
         within: Duration,
         steps: impl Future<Output = Result<()>>,
     ) {
-        if !self.failed.is_empty() {
+        if !self.counts().failed.is_empty() {
             println!("skip {name}");
-            self.skipped += 1;
+            self.counts().skipped += 1;
             return;
         }
         println!("==== {name}");
@@ -72,11 +78,11 @@ impl Report {
         match outcome {
             Ok(()) => {
                 println!("ok   {name} ({seconds:.1} s)");
-                self.passed += 1;
+                self.counts().passed += 1;
             }
             Err(error) => {
                 println!("FAIL {name} ({seconds:.1} s)\n     {error:#}");
-                self.failed.push(name.to_owned());
+                self.counts().failed.push(name.to_owned());
                 (self.diagnose)();
             }
         }
@@ -84,31 +90,31 @@ impl Report {
 
     /// Prints the closing lines; whether everything that was to run passed.
     pub fn close(&self) -> bool {
-        for name in &self.failed {
+        let Counts { passed, failed, skipped } = &*self.counts();
+        for name in failed {
             println!("failed: {name}");
         }
-        if self.skipped > 0 {
-            println!("skipped after it: {}", self.skipped);
+        if *skipped > 0 {
+            println!("skipped after it: {skipped}");
         }
-        println!("{} passed, {} failed", self.passed, self.failed.len());
-        self.failed.is_empty()
+        println!("{passed} passed, {} failed", failed.len());
+        failed.is_empty()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
-    use std::rc::Rc;
+    use std::sync::Arc;
 
     use super::*;
 
     const WITHIN: Duration = Duration::from_secs(60);
 
     fn run(only: &str, names: [&str; 3], fails: &str) -> (bool, Vec<String>) {
-        let seen = Rc::new(RefCell::new(Vec::new()));
-        let note = |what: &str| seen.borrow_mut().push(what.to_owned());
-        let diagnosed = Rc::clone(&seen);
-        let mut report = Report::new(only, move || diagnosed.borrow_mut().push("diagnosed".into()));
+        let seen = Arc::new(Mutex::new(Vec::new()));
+        let note = |what: &str| seen.lock().unwrap().push(what.to_owned());
+        let diagnosed = Arc::clone(&seen);
+        let report = Report::new(only, move || diagnosed.lock().unwrap().push("diagnosed".into()));
         let steps = async |name: &str| {
             note(name);
             anyhow::ensure!(name != fails, "it fails");
@@ -122,7 +128,7 @@ mod tests {
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         let passed = runtime.expect("a runtime").block_on(all);
-        let seen = seen.borrow().clone();
+        let seen = seen.lock().unwrap().clone();
         (passed, seen)
     }
 

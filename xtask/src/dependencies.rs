@@ -18,6 +18,9 @@ const UNNAMED: [(&str, &str); 2] = [
     ("mock-api", "k8s-openapi"),
 ];
 
+/// The package that asks for all features of the workspace's tests, and has no code.
+const FEATURES: &str = "workspace-features";
+
 /// One package's sources, as far as dependencies are concerned.
 struct Sources {
     /// What is compiled into the product.
@@ -41,7 +44,7 @@ pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
             taken.insert(wanted.to_owned());
             let is_dev = dependency["kind"] == "dev";
             let code = if is_dev { &sources.all } else { &sources.product };
-            if !names(code, wanted) && !UNNAMED.contains(&(name, wanted)) {
+            if !names(code, wanted) && !UNNAMED.contains(&(name, wanted)) && name != FEATURES {
                 let section = if is_dev { "dev-dependency" } else { "dependency" };
                 breaches
                     .push(format!("{name}: {section} {wanted} is named in none of its sources"));
@@ -52,7 +55,29 @@ pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
     for name in table(&manifest).filter(|name| !taken.contains(*name)) {
         breaches.push(format!("Cargo.toml: no member depends on {name}"));
     }
+    let united = libraries(root, &["--package", FEATURES])?;
+    for library in libraries(root, &["--workspace"])?.difference(&united) {
+        breaches.push(format!("xtask/features/Cargo.toml: ask for {library}, as other tests do"));
+    }
     Ok(())
+}
+
+/// The libraries from a registry that the tests of some packages are built with, each with its features.
+fn libraries(root: &Path, packages: &[&str]) -> Result<BTreeSet<String>> {
+    let tree = ["tree", "--quiet", "--prefix", "none", "--format", "{p} with [{f}]"];
+    let text = cargo(root, &[&tree, packages].concat())?;
+    let lines = text.lines().filter(|line| !line.is_empty() && !line.contains(" (/"));
+    Ok(lines.map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
+}
+
+/// What cargo prints.
+pub(crate) fn cargo(root: &Path, arguments: &[&str]) -> Result<String> {
+    let output =
+        Command::new("cargo").current_dir(root).args(arguments).output().context("cargo")?;
+    if !output.status.success() {
+        bail!("cargo {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 impl Sources {
@@ -97,15 +122,8 @@ fn table(manifest: &str) -> impl Iterator<Item = &str> {
 
 /// The members as `cargo metadata` lists them.
 fn packages(root: &Path) -> Result<Vec<Value>> {
-    let output = Command::new("cargo")
-        .current_dir(root)
-        .args(["metadata", "--quiet", "--no-deps", "--format-version", "1"])
-        .output()
-        .context("cargo metadata")?;
-    if !output.status.success() {
-        bail!("cargo metadata: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    let metadata: Value = serde_json::from_slice(&output.stdout).context("cargo metadata")?;
+    let text = cargo(root, &["metadata", "--quiet", "--no-deps", "--format-version", "1"])?;
+    let metadata: Value = serde_json::from_str(&text).context("cargo metadata")?;
     Ok(metadata["packages"].as_array().context("cargo metadata: packages")?.clone())
 }
 

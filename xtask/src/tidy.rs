@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
@@ -77,6 +76,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
         sizes(&name, &text, &mut breaches);
         layers(&name, &text, &mut breaches);
+        examples(&name, &text, &mut breaches);
         sources.push((name, text));
     }
     breaches.extend(crate::docs::breaches(root, &sources)?);
@@ -127,6 +127,18 @@ fn layers(name: &str, text: &str, breaches: &mut Vec<String>) {
     }
 }
 
+/// `make test` runs no examples in documentation, so none may stand there.
+fn examples(name: &str, text: &str, breaches: &mut Vec<String>) {
+    let fences = text.lines().enumerate().filter_map(|(number, line)| {
+        let comment =
+            ["///", "//!"].iter().find_map(|mark| line.trim_start().strip_prefix(mark))?;
+        Some((number + 1, comment.trim().strip_prefix("```")?))
+    });
+    for (number, _) in fences.step_by(2).filter(|(_, language)| ["", "rust"].contains(language)) {
+        breaches.push(format!("{name}:{number}: nothing runs this example: make it a test"));
+    }
+}
+
 /// Whether a word begins in a line: `SimInstant::now` is not `Instant::now`.
 fn has_word(line: &str, word: &str) -> bool {
     let is_part = |before: char| before.is_alphanumeric() || before == '_';
@@ -156,15 +168,8 @@ pub(crate) fn code_of(text: &str) -> &str {
 
 /// Whether `forbidden` is among the package's normal dependencies.
 fn depends_on(root: &Path, package: &str, forbidden: &str) -> Result<bool> {
-    let output = Command::new("cargo")
-        .current_dir(root)
-        .args(["tree", "--quiet", "-p", package, "-e", "normal", "--prefix", "none"])
-        .output()
-        .context("cargo tree")?;
-    if !output.status.success() {
-        bail!("cargo tree -p {package}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    let tree = String::from_utf8_lossy(&output.stdout);
+    let arguments = ["tree", "--quiet", "-p", package, "-e", "normal", "--prefix", "none"];
+    let tree = dependencies::cargo(root, &arguments)?;
     Ok(tree.lines().any(|line| line.split(' ').next() == Some(forbidden)))
 }
 
@@ -203,6 +208,13 @@ mod tests {
         assert_eq!(breaches("broker/src/frame.rs", &pure.replace("Pure.", "IO.")), 0);
         assert_eq!(breaches("broker/sim/src/node.rs", "fn f() { SimInstant::now(); }\n"), 0);
         assert_eq!(breaches("broker/sim/src/node.rs", "use tokio::time::sleep;\n"), 1);
+    }
+
+    #[test]
+    fn an_example_in_documentation_is_refused_and_a_picture_is_not() {
+        let mut breaches = Vec::new();
+        examples("a.rs", "//! ```text\n//! ```\n/// ```\n/// f();\n/// ```\n", &mut breaches);
+        assert_eq!(breaches, ["a.rs:3: nothing runs this example: make it a test"]);
     }
 
     #[test]

@@ -6,13 +6,13 @@ use broker_core::codec::UserProperties;
 use broker_core::codec::packet::Publish;
 use mqtt_client::QoS;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+use test_kit::free_port;
 use test_servers::Proxy;
 
 use super::rig::*;
 use crate::support::alone::Alone;
 use crate::support::mosquitto::Mosquitto;
 use crate::support::pki::Pki;
-use crate::support::process::free_port;
 
 const BOTH: &str =
     "{direction = 'both', filter = '#', qos = 2, local_prefix = 'here/', remote_prefix = 'there/'}";

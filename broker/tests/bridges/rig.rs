@@ -8,11 +8,11 @@ use broker_core::codec::packet::{Publish, PublishProperties};
 use mqtt_client::{
     Ack, BlockingConnection, Options, Packet, PacketId, ProtocolVersion::V5, QoS, request,
 };
+use test_kit::free_port;
 
 use crate::support::alone::Alone;
 use crate::support::client::connect_tcp;
-use crate::support::process::free_port;
-use crate::support::{eventually, optional};
+use crate::support::eventually;
 
 /// The real Mosquitto.
 pub(crate) struct RealMosquitto {
@@ -30,23 +30,15 @@ impl RealMosquitto {
              set_tcp_nodelay true\nlistener {port} 127.0.0.1\n{lines}\n"
         );
         std::fs::write(folder.path().join("mosquitto.conf"), config).unwrap();
-        let Some(child) = Self::spawn(&folder) else {
-            optional::left_out("mosquitto is not installed");
-            return None;
-        };
+        let child = Self::spawn(&folder)?;
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         Some(Self { address, folder, child })
     }
 
     fn spawn(folder: &tempfile::TempDir) -> Option<Child> {
-        ["mosquitto", "/usr/sbin/mosquitto"].into_iter().find_map(|program| {
-            Command::new(program)
-                .args(["-c", "mosquitto.conf"])
-                .current_dir(folder)
-                .stderr(Stdio::null())
-                .spawn()
-                .ok()
-        })
+        let mut command = Command::new(test_kit::program("mosquitto")?);
+        command.args(["-c", "mosquitto.conf"]).current_dir(folder).stderr(Stdio::null());
+        Some(command.spawn().unwrap())
     }
 
     pub(crate) fn kill(&mut self) {

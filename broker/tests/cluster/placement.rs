@@ -35,25 +35,30 @@ impl World {
         })
     }
 
-    /// Has whoever leads take a step.
-    fn step(&self, path: &str, body: &impl serde::Serialize) {
+    /// Has whoever leads take a step. An election may have made `follower` the leader: it hands over.
+    fn step(&self, path: &str, body: &impl serde::Serialize, follower: Option<usize>) {
         let body = serde_json::to_string(body).unwrap();
         eventually(&format!("{path} {body}"), || {
             let leader = self.leader().name;
-            let leader = self.brokers.iter().find(|broker| broker.status().name == leader)?;
-            (leader.call("POST", path, &body).0 == 200).then_some(())
+            let at = self.brokers.iter().position(|broker| broker.status().name == leader)?;
+            if follower == Some(at) {
+                self.brokers[at].call("POST", path::TRANSFER, "{}");
+                return None;
+            }
+            (self.brokers[at].call("POST", path, &body).0 == 200).then_some(())
         });
         self.load.flows();
     }
 
     fn promote(&self, ordinal: usize) {
         let (node_id, expected_membership_log_index) = (self.node_id(ordinal), None);
-        self.step(path::VOTERS, &PromoteRequest { node_id, expected_membership_log_index });
+        self.step(path::VOTERS, &PromoteRequest { node_id, expected_membership_log_index }, None);
     }
 
     fn demote(&self, ordinal: usize) {
         let (node_id, expected_membership_log_index) = (self.node_id(ordinal), None);
-        self.step(path::DEMOTE, &DemoteRequest { node_id, expected_membership_log_index });
+        let request = DemoteRequest { node_id, expected_membership_log_index };
+        self.step(path::DEMOTE, &request, Some(ordinal));
     }
 
     fn node_id(&self, ordinal: usize) -> NodeId {
@@ -82,18 +87,19 @@ fn votes_move(size: usize) {
     let mut world = World::start(size);
     world.load.flows();
     assert_eq!(world.voters(), ["fleet-0", "fleet-1", "fleet-2"]);
-    for broker in &world.brokers {
-        assert_eq!(broker.status().state, BrokerState::Serving, "with a vote or without");
-    }
+    eventually("all serve, with a vote or without", || {
+        let serves = |broker: &Broker| broker.status().state == BrokerState::Serving;
+        world.brokers.iter().all(serves).then_some(())
+    });
     let last = size - 1;
     world.promote(last);
     world.demote(1);
-    let part = world.brokers[1].status().raft.role;
-    assert_eq!(part, Part::Learner, "it follows on");
+    let plays = |ordinal: usize, part| world.brokers[ordinal].status().raft.role == part;
+    eventually("it follows on", || plays(1, Part::Learner).then_some(()));
     let to = Some(world.node_id(last));
-    world.step(path::TRANSFER, &TransferRequest { to });
     eventually("the last broker leads", || {
-        (world.brokers[last].status().raft.role == Part::Leader).then_some(())
+        world.step(path::TRANSFER, &TransferRequest { to }, None);
+        plays(last, Part::Leader).then_some(())
     });
     if size > 4 {
         world.promote(3);

@@ -1,6 +1,6 @@
 //! Upgrades from the version before this one: a cluster under load, and a stand-alone broker.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use broker_admin_api::path;
 use broker_control::{DYNAMIC_SECURITY_TOPIC, first_records, hash_password, response_topic};
@@ -8,25 +8,19 @@ use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 use broker_policy::document::{DocumentForm, export};
 use broker_policy::{Policy, Record};
 use broker_records::Opaque;
+use mqtt_client::{Message, Options, QoS, Session};
 
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, PUBACK, connect_with_will, packet};
+use crate::support::client::{CONNACK, Client, PUBACK, connect_with, delayed_will, packet};
 use crate::support::eventually;
 use crate::support::load::Load;
 use crate::support::mosquitto::{Mosquitto, publish};
 use crate::support::node::policy;
-use crate::support::optional::left_out;
 use crate::support::pki::{CLUSTER_ID, Pki};
 use crate::support::process::PROGRAM;
 
-/// `mqtt-broker` of the version before; `e2e/previous.sh` builds it.
-fn previous() -> Option<PathBuf> {
-    let path = std::env::var_os("DUNLIN_PREVIOUS_BROKER").map(PathBuf::from);
-    if path.is_none() {
-        left_out("DUNLIN_PREVIOUS_BROKER names no program; e2e/previous.sh builds it");
-    }
-    path
-}
+/// The feature level from which brokers store records of kinds that they don't know.
+const ANY_KIND_FROM_LEVEL: u32 = 4;
 
 /// A cluster under load, whose brokers change their program.
 struct Mixed {
@@ -119,92 +113,93 @@ impl Mixed {
         broker.until_enforced(&self.policy.revision().to_string());
     }
 
+    /// There is no way back to a program that lacks the cluster's level, and who tries it is told so.
+    fn refuses(&self, older: &Path) {
+        let folder = tempfile::tempdir().unwrap();
+        let pki = self.brokers[0].pki.same_authority(folder.path());
+        let _late = Broker::stranger(older, folder, pki, 3, CLUSTER_ID, &[&self.brokers[0]]);
+        let line = eventually("the older broker is named", || {
+            let lines = self.brokers[0].process.lines();
+            lines.into_iter().find(|line| line["kind"] == "feature_level")
+        });
+        assert_eq!(line["common_name"], "fleet-3", "{line}");
+        let level = format!("the cluster is at {FEATURE_LEVEL_MAX}");
+        assert!(line["reason"].as_str().unwrap().contains(&level), "{line}");
+        assert!(self.brokers[0].metric("peer_refusals_total{reason=\"feature_level\"}") > 0);
+    }
+
     fn levels(&self) -> Vec<u32> {
         self.brokers.iter().map(|broker| broker.status().cluster_feature_level).collect()
     }
 }
 
-#[test]
-fn a_cluster_is_upgraded_taken_back_and_upgraded_again_and_nothing_acknowledged_is_lost() {
-    let Some(previous) = previous() else { return };
+/// Upgrades a cluster, takes it back and upgrades it again. With `held`, the previous version keeps
+/// the cluster at that feature level, as an older one would.
+fn upgrade_twice(held: Option<u16>) {
+    let Some(previous) = test_kit::previous("mqtt-broker") else { return };
     let (previous, today) = (previous.as_path(), Path::new(PROGRAM));
-    let brokers = Broker::cluster_of(previous, 3);
+    let brokers = Broker::cluster_of(previous, 3, |raw| {
+        raw.cluster.as_mut().unwrap().feature_level_max = held;
+    });
     let places = [[0, 1, 2], [1, 2, 0], [2, 0, 1]]
         .map(|order| order.map(|number| brokers[number].process.listener("plain")).to_vec());
     let load = Load::start(places);
-    let mut mixed = Mixed {
-        brokers,
-        load,
-        users: vec!["pump".to_owned()],
-        policy: policy(&["pump"]),
-        retained: 0,
-    };
+    let (users, policy) = (vec!["pump".to_owned()], policy(&["pump"]));
+    let mut mixed = Mixed { brokers, load, users, policy, retained: 0 };
 
-    // The earliest version that told nobody of levels wrote the first one.
-    let before = mixed.brokers[0].status().feature_level.max(1);
-    if before > 1 {
-        eventually("its own level", || (mixed.levels() == [before; 3]).then_some(()));
-    }
+    let (known, newest) = (mixed.brokers[0].status().feature_level, u32::from(FEATURE_LEVEL_MAX));
+    let before = held.map_or(known, u32::from);
+    eventually("its own level", || (mixed.levels() == [before; 3]).then_some(()));
     mixed.restores_into(today);
     let kept = u16::try_from(before).unwrap();
     (0..3).for_each(|number| mixed.change(number, today, Some(kept)));
     assert_eq!(mixed.levels(), [before; 3], "the way back is kept open");
-    assert_eq!(mixed.add_unknown_kind(), 409);
+    if before < ANY_KIND_FROM_LEVEL {
+        assert_eq!(mixed.add_unknown_kind(), 409);
+    }
     mixed.restores_into(previous);
-    (0..3).for_each(|number| mixed.change(number, previous, None));
+    (0..3).for_each(|number| mixed.change(number, previous, held));
     (0..2).for_each(|number| mixed.change(number, today, None));
-    assert_eq!(mixed.levels()[..2], [before; 2], "a member knows no higher one");
+    assert!(mixed.levels().iter().all(|level| *level <= known), "a member knows no higher one");
     mixed.change(2, today, None);
-    let newest = u32::from(FEATURE_LEVEL_MAX);
     eventually("the feature level rises", || (mixed.levels() == [newest; 3]).then_some(()));
     mixed.load.flows();
     mixed.change_policy(1);
     assert_eq!(mixed.add_unknown_kind(), 200);
     mixed.restores_into(today);
-
-    // There is no way back any more, and who tries it is told so.
-    let folder = tempfile::tempdir().unwrap();
-    let pki = mixed.brokers[0].pki.same_authority(folder.path());
-    let peers = [&mixed.brokers[0]];
-    let _late = Broker::stranger(previous, folder, pki, 3, CLUSTER_ID, &peers);
-    let line = eventually("the older broker is named", || {
-        let lines = mixed.brokers[0].process.lines();
-        lines.into_iter().find(|line| line["kind"] == "feature_level")
-    });
-    assert_eq!(line["common_name"], "fleet-3", "{line}");
-    let level = format!("the cluster is at {newest}");
-    assert!(line["reason"].as_str().unwrap().contains(&level), "{line}");
-    assert!(mixed.brokers[0].metric("peer_refusals_total{reason=\"feature_level\"}") > 0);
-
+    if known < newest {
+        mixed.refuses(previous);
+    }
     mixed.load.finish();
 }
 
 #[test]
-fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_records() {
-    let Some(previous) = previous() else { return };
-    let mut broker = Mosquitto::new();
-    broker.write(
-        "m.conf",
-        "user root\nlistener PORT 127.0.0.1\npersistence true\n\
-         plugin mosquitto_dynamic_security.so\nplugin_opt_config_file rights.json\n",
-    );
-    let records = first_records(vec![hash_password("secret", &Default::default()); 2]);
-    let document = export(&records, DocumentForm::V2_0).replace("democlient", "pump");
-    broker.write("rights.json", &document);
-    let resume = |broker: &Mosquitto| {
-        let mut pump = Client::plain(broker.address);
-        pump.send(&connect_with_will("p", "last", b"will", 0));
-        (pump.expect(CONNACK).body[0], pump)
-    };
+fn a_cluster_is_upgraded_taken_back_and_upgraded_again_and_nothing_acknowledged_is_lost() {
+    upgrade_twice(None);
+}
 
-    broker.program = previous;
-    broker.start(&["-c", "m.conf"]);
-    let (_, mut pump) = resume(&broker);
-    pump.subscribe("kept", 1);
-    assert_eq!(publish(&mut broker.client("w", Some("pump"), b"secret"), "kept", true), 0);
-    assert!(broker.stop().success());
+#[test]
+fn a_cluster_that_was_held_at_feature_level_2_rises_with_its_upgrade_and_loses_nothing() {
+    upgrade_twice(Some(2));
+}
 
+const CONF: &str = "user root\nlistener PORT 127.0.0.1\npersistence true\n\
+    plugin mosquitto_dynamic_security.so\nplugin_opt_config_file rights.json\n";
+
+/// Whether the pump's session was there, and its client.
+fn resume(broker: &Mosquitto) -> (u8, Client) {
+    let mut pump = Client::plain(broker.address);
+    let options = Options::new("p").login(Some("pump"), Some(b"secret"));
+    let will = delayed_will(Message::new("last", b"will", QoS::ExactlyOnce), 0);
+    // It never expires, as a stored folder is opened years later.
+    pump.send(&connect_with(options.session(Session::Resumed { seconds: u32::MAX }).will(will)));
+    (pump.expect(CONNACK).body[0], pump)
+}
+
+/// Today's broker finds the session, the messages and the users in the folder.
+fn takes_up(mut broker: Mosquitto) {
     broker.program = PROGRAM.into();
+    broker.write("m.conf", CONF);
     broker.start(&["-c", "m.conf"]);
     let (is_present, mut pump) = resume(&broker);
     assert_eq!((is_present, pump.acknowledged_message()), (1, b"x".to_vec()));
@@ -216,4 +211,31 @@ fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_rec
     admin.publish(DYNAMIC_SECURITY_TOPIC, delete);
     assert_eq!(admin.message().1, br#"{"responses":[{"command":"deleteClient"}]}"#);
     assert_ne!(broker.refusal(Some("pump"), b"secret"), 0);
+}
+
+#[test]
+fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_records() {
+    let Some(previous) = test_kit::previous("mqtt-broker") else { return };
+    let mut broker = Mosquitto::new();
+    broker.write("m.conf", CONF);
+    let records = first_records(vec![hash_password("secret", &Default::default()); 2]);
+    let document = export(&records, DocumentForm::V2_0).replace("democlient", "pump");
+    broker.write("rights.json", &document);
+    broker.program = previous;
+    broker.start(&["-c", "m.conf"]);
+    let (_, mut pump) = resume(&broker);
+    pump.subscribe("kept", 1);
+    assert_eq!(publish(&mut broker.client("w", Some("pump"), b"secret"), "kept", true), 0);
+    assert!(broker.stop().success());
+    test_kit::store("alone", broker.folder.path());
+    takes_up(broker);
+}
+
+#[test]
+fn the_stored_folders_of_released_stand_alone_brokers_open() {
+    for version in ["8f80ee7", "d37022e", "b0e0da6"] {
+        let broker = Mosquitto::new();
+        test_kit::unpack(&format!("{version}-alone"), broker.folder.path());
+        takes_up(broker);
+    }
 }

@@ -3,7 +3,7 @@
 use broker_admin_api::{Role, path};
 
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
+use crate::support::client::{CONNACK, Client, DISCONNECT, SUBACK, connect, subscribe_to};
 use crate::support::eventually;
 use crate::support::metrics::number_in;
 use crate::support::node::policy;
@@ -121,8 +121,10 @@ fn every_broker_tells_of_the_whole_cluster() {
         assert_eq!(number("cluster_nodes{state=\"heard\"}"), 3);
         assert_eq!(number("cluster_nodes{state=\"member\"}"), 3);
     }
-    clients.iter_mut().for_each(|client| client.subscribe("$SYS/cluster/#", 0));
+    clients.iter_mut().for_each(|client| client.send(&subscribe_to("$SYS/cluster/#", 0)));
     for client in &mut clients {
+        // A live message may come before SUBACK, which waits for the other brokers.
+        while client.receive().unwrap().kind() != SUBACK {}
         let mut wanted = vec!["clients/connected", "nodes/total", "subscriptions/count"];
         while !wanted.is_empty() {
             let (topic, payload) = client.message();

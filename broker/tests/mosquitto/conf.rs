@@ -6,8 +6,8 @@ use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
 use crate::support::eventually;
 use crate::support::mosquitto::{Mosquitto, publish};
 use crate::support::pki::Pki;
-use crate::support::process::free_port;
 use broker_config::{Authentication, RawConfig};
+use test_kit::free_port;
 
 /// `mosquitto_passwd -b passwd bob bob`, of version 2.0.11.
 const BOB: &str = "bob:$7$101$DlWyOvsiGlykPezo$BtZGV7GZpfOKqyc5T2OKbE2gycsJkYI9wvq6ZyIg/HRPHKLmeyRZI0PZ0/pYmNrs8npSiRhd8ef/LD/9SUJkjg==\n";

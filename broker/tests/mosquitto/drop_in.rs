@@ -6,7 +6,6 @@ use std::process::Command;
 use crate::support::client::{SUBACK, subscribe_to};
 use crate::support::mosquitto::{Mosquitto, publish};
 use crate::support::openssl::{AUTHORITY, Openssl};
-use crate::support::optional::left_out;
 
 const NOT_AUTHORIZED: u8 = 0x87;
 const LISTENER: &str = "listener PORT 127.0.0.1\nallow_anonymous true\n";
@@ -206,12 +205,10 @@ ca -gencrl -crl_lastupdate 20200101000000Z -crl_nextupdate 20210101000000Z -out 
 #[test]
 fn revocation_lists_hold_at_the_real_time_where_dates_of_certificates_are_ignored() {
     let mut broker = Mosquitto::new();
-    if Command::new("mosquitto_pub").arg("--help").output().is_err() {
-        return left_out("mosquitto_pub is not installed");
+    if !test_kit::has(&["mosquitto_pub"]) {
+        return;
     }
-    let Some(openssl) = Openssl::new(broker.folder.path()) else {
-        return left_out("openssl makes no certificates of version 1");
-    };
+    let Some(openssl) = Openssl::new(broker.folder.path()) else { return };
     openssl.run(&[AUTHORITY, EXPIRED].concat());
     let tls = "certfile server.crt\nkeyfile server.key\ncafile ca.crt\nrequire_certificate true\n\
                disable_client_cert_date_checks true\n";

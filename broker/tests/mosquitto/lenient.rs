@@ -3,10 +3,11 @@
 
 use std::process::{Child, Command, Stdio};
 
+use test_kit::free_port;
+
 use crate::support::client::{CONNACK, Client, PINGRESP, PUBLISH, SUBACK, packet};
 use crate::support::eventually;
 use crate::support::mosquitto::{Mosquitto, publish};
-use crate::support::process::free_port;
 
 const OPEN: &str = "listener PORT 127.0.0.1\nallow_anonymous true\n";
 
@@ -69,10 +70,7 @@ impl Drop for Ended {
 /// With Mosquitto itself, where it is installed.
 #[test]
 fn what_is_retained_here_is_retained_at_the_other_end_of_mosquittos_bridge() {
-    let found = |name: &&str| Command::new(name).arg("-h").stdout(Stdio::null()).status().is_ok();
-    let Some(program) = ["mosquitto", "/usr/sbin/mosquitto"].into_iter().find(found) else {
-        return crate::support::optional::left_out("mosquitto is not installed");
-    };
+    let Some(program) = test_kit::program("mosquitto") else { return };
     let broker = started();
     let port = free_port();
     let conf = format!(

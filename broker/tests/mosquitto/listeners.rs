@@ -4,11 +4,12 @@
 use std::net::SocketAddr;
 use std::process::{Command, Output};
 
+use test_kit::free_port;
+
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect, packet};
 use crate::support::eventually;
 use crate::support::mosquitto::{Mosquitto, publish};
 use crate::support::pki::Pki;
-use crate::support::process::free_port;
 
 /// `mosquitto_passwd -b passwd bob bob`, of version 2.0.11.
 const BOB: &str = "bob:$7$101$DlWyOvsiGlykPezo$BtZGV7GZpfOKqyc5T2OKbE2gycsJkYI9wvq6ZyIg/HRPHKLmeyRZI0PZ0/pYmNrs8npSiRhd8ef/LD/9SUJkjg==\n";
@@ -65,17 +66,10 @@ impl Two {
 
     /// Runs a client of Mosquitto; `None` where it is not installed.
     fn run(&self, program: &str, port: u16, ca: &str, arguments: &[&str]) -> Option<Output> {
-        let mut command = Command::new(program);
+        let mut command = Command::new(test_kit::program(program)?);
         let port = port.to_string();
         command.args(["-h", "localhost", "-p", &port, "--cafile", ca]).args(arguments);
-        match command.current_dir(self.broker.folder.path()).output() {
-            Ok(output) => Some(output),
-            Err(error) => {
-                assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{program}: {error}");
-                eprintln!("{program} is not installed: not tried");
-                None
-            }
-        }
+        Some(command.current_dir(self.broker.folder.path()).output().unwrap())
     }
 }
 

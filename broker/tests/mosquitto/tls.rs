@@ -4,19 +4,12 @@ use std::process::{Command, Output};
 
 use crate::support::mosquitto::Mosquitto;
 use crate::support::openssl::{AUTHORITY, Openssl};
-use crate::support::optional::left_out;
 
 /// A broker's folder with certificates in it; `None` where a program is not installed.
 fn with_certificates(lines: &str) -> Option<(Mosquitto, Openssl)> {
     let broker = Mosquitto::new();
-    if Command::new("mosquitto_pub").arg("--help").output().is_err() {
-        left_out("mosquitto_pub is not installed");
-        return None;
-    }
-    let Some(openssl) = Openssl::new(broker.folder.path()) else {
-        left_out("openssl makes no certificates of version 1");
-        return None;
-    };
+    test_kit::program("mosquitto_pub")?;
+    let openssl = Openssl::new(broker.folder.path())?;
     openssl.run(&format!("{AUTHORITY}{lines}"));
     Some((broker, openssl))
 }

@@ -80,8 +80,7 @@ fn ten_thousand_half_finished_connections_cost_some_kilobytes_each_and_end_in_ti
     const FILES_MIN: u64 = COUNT + 1_000;
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     if limit.maximum.is_some_and(|most| most < FILES_MIN) {
-        eprintln!("left out: this system allows {:?} open files", limit.maximum);
-        return;
+        return test_kit::left_out(&format!("a hard limit of {FILES_MIN} open files (ulimit -Hn)"));
     }
     let raised = rustix::process::Rlimit { current: limit.maximum, maximum: limit.maximum };
     rustix::process::setrlimit(rustix::process::Resource::Nofile, raised).unwrap();

@@ -55,7 +55,8 @@ fn without_an_interval_there_are_no_sys_topics() {
 fn scram_client(broker: &Mosquitto, arguments: &[&str]) -> Option<Vec<String>> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scram_client.py");
     let port = broker.address.port().to_string();
-    let output = Command::new("python3").arg(script).arg(port).args(arguments).output().ok()?;
+    let mut python = Command::new(test_kit::program("python3")?);
+    let output = python.arg(script).arg(port).args(arguments).output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
     Some(said.lines().map(str::to_owned).collect())

@@ -175,11 +175,11 @@ fn a_slow_reader_holds_nobody_up_and_loses_only_qos_0() {
 
 #[test]
 fn accepting_waits_for_the_connection_rate() {
-    let limits = limits(100, 20);
+    let limits = limits(100, 5);
     let node = Node::start(Options { limits, ..Options::default() });
     // A second's worth goes at once, the rest waits and is served too.
-    let clients: Vec<_> = (0..25).map(|n| plain(&node, &format!("c{n}"))).collect();
-    assert_eq!(clients.len(), 25);
+    let sockets = [(); 15].map(|()| Client::plain(node.plain));
+    let _served: Vec<_> = (0..).zip(sockets).map(|(n, one)| one.log_in(&format!("c{n}"))).collect();
     assert!(node.plain_reading().paused > 0);
     assert_eq!(node.plain_reading().refused, 0);
 }

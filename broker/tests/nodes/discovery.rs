@@ -2,7 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
@@ -16,7 +16,6 @@ use tokio::sync::watch;
 use super::certificates::PeerCa;
 use super::links::{ECHO, End, end};
 use super::node::{CLUSTER_ID, eventually};
-use crate::support::optional::left_out;
 
 fn server(address: SocketAddr) -> Server {
     Server { is_tls: false, host: address.ip().to_string(), port: address.port() }
@@ -172,18 +171,6 @@ async fn peers_are_found_by_the_endpoint_slices_of_a_service_and_stay_when_its_s
     assert_eq!(a.links.request(NodeId(2), ECHO, b"x").await.unwrap()[..], *b"x");
 }
 
-/// etcd's program, as Debian installs it or as Kubernetes' tests have it.
-pub(crate) fn etcd_program() -> Option<PathBuf> {
-    let assets = std::env::var_os("KUBEBUILDER_ASSETS").map(PathBuf::from);
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut folders = std::env::split_paths(&path).chain(assets);
-    let found = folders.find(|folder| folder.join("etcd").is_file());
-    if found.is_none() {
-        left_out("etcd is not installed (Debian: etcd-server)");
-    }
-    found.map(|folder| folder.join("etcd"))
-}
-
 /// A member of etcd. Killed when dropped.
 pub(crate) struct Etcd {
     child: Child,
@@ -248,12 +235,6 @@ impl Drop for Etcd {
     }
 }
 
-pub(crate) fn free_addresses() -> [SocketAddr; 2] {
-    [(); 2]
-        .map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap())
-        .map(|listener| listener.local_addr().unwrap())
-}
-
 pub(crate) fn registered(etcd: SocketAddr, end: &End) -> EtcdPeers {
     EtcdPeers {
         // The first is never there.
@@ -269,8 +250,8 @@ pub(crate) fn registered(etcd: SocketAddr, end: &End) -> EtcdPeers {
 
 #[tokio::test]
 async fn peers_register_in_etcd_find_each_other_and_stay_when_it_goes_and_comes_back_empty() {
-    let Some(program) = etcd_program() else { return };
-    let [address, peers] = free_addresses();
+    let Some(program) = test_kit::program("etcd") else { return };
+    let [address, peers] = [(); 2].map(|()| test_kit::free_address());
     let etcd = Etcd::start(&program, address, peers).await;
     let ca = PeerCa::new();
     let (a, b) = (peer(&ca, 1, "a").await, peer(&ca, 2, "b").await);
@@ -296,8 +277,8 @@ async fn peers_register_in_etcd_find_each_other_and_stay_when_it_goes_and_comes_
 
 #[tokio::test]
 async fn who_asks_etcd_logs_in_and_a_wrong_password_is_named() {
-    let Some(program) = etcd_program() else { return };
-    let [address, peers] = free_addresses();
+    let Some(program) = test_kit::program("etcd") else { return };
+    let [address, peers] = [(); 2].map(|()| test_kit::free_address());
     let etcd = Etcd::start(&program, address, peers).await;
     etcd.post("/v3/auth/user/add", r#"{"name":"root","password":"secret"}"#);
     etcd.post("/v3/auth/role/add", r#"{"name":"root"}"#);

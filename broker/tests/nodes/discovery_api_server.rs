@@ -13,7 +13,6 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::node::eventually;
-use crate::support::optional::left_out;
 
 /// What `e2e/apiserver.sh` writes into its kubeconfig.
 struct Admin {
@@ -24,10 +23,7 @@ struct Admin {
 
 impl Admin {
     fn read() -> Option<Self> {
-        let Some(path) = std::env::var_os("DUNLIN_TEST_APISERVER") else {
-            left_out("DUNLIN_TEST_APISERVER names no kubeconfig");
-            return None;
-        };
+        let path = test_kit::kubeconfig()?;
         let text = std::fs::read_to_string(path).unwrap();
         let behind = |key: &str| {
             let rest = &text[text.find(key).unwrap() + key.len()..];

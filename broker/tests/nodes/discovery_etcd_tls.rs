@@ -6,7 +6,7 @@ use broker::cluster::{Discovery, NodeId};
 use broker_config::{EtcdPeers, Server};
 
 use super::certificates::PeerCa;
-use super::discovery::{Etcd, etcd_program, free_addresses, peer, problem, registered};
+use super::discovery::{Etcd, peer, problem, registered};
 use super::links::End;
 use super::node::eventually;
 
@@ -25,7 +25,7 @@ fn identity(folder: &Path, name: &str, ca: &PeerCa) -> (PathBuf, PathBuf) {
 
 #[tokio::test]
 async fn etcd_with_tls_is_asked_with_a_certificate_and_what_is_wrong_with_either_is_named() {
-    let Some(program) = etcd_program() else { return };
+    let Some(program) = test_kit::program("etcd") else { return };
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let (etcd_ca, foreign_ca) = (PeerCa::new(), PeerCa::new());
@@ -33,7 +33,7 @@ async fn etcd_with_tls_is_asked_with_a_certificate_and_what_is_wrong_with_either
     let foreign = file(folder, "foreign-ca.crt", &foreign_ca.anchor_pem());
     let [etcd, mine, other] = [("etcd", &etcd_ca), ("mine", &etcd_ca), ("other", &foreign_ca)]
         .map(|(name, ca)| identity(folder, name, ca));
-    let [address, peers] = free_addresses();
+    let [address, peers] = [(); 2].map(|()| test_kit::free_address());
     let options =
         [("--cert-file", &etcd.0), ("--key-file", &etcd.1), ("--trusted-ca-file", &trusted)];
     let mut options: Vec<&str> =

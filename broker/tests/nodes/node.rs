@@ -36,10 +36,7 @@ impl Cluster {
     }
 
     pub(crate) fn with_timing(size: usize, timing: MetaTiming) -> Self {
-        // Reserved by binding all at once, then released for the nodes.
-        let held: Vec<_> =
-            (0..size).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let addresses = held.iter().map(|listener| listener.local_addr().unwrap()).collect();
+        let addresses = (0..size).map(|_| test_kit::free_address()).collect();
         Self { ca: PeerCa::new(), addresses, disks: tempfile::tempdir().unwrap(), timing }
     }
 

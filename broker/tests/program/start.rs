@@ -8,10 +8,10 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
 use std::process::{Command, Stdio};
 
+use test_kit::free_port;
+
 use crate::support::client::Client;
 use crate::support::mosquitto::{Mosquitto, publish};
-use crate::support::optional::left_out;
-use crate::support::process::free_port;
 use crate::support::{DEADLINE, eventually};
 
 const OPEN: &str = "listener PORT 127.0.0.1\nallow_anonymous true\n";
@@ -37,13 +37,13 @@ fn systemd_is_told_when_clients_can_connect_at_a_reload_and_at_the_end() {
         let mut child = command.env("NOTIFY_SOCKET", variable).spawn().unwrap();
         assert_eq!(told(), "READY=1");
         Client::try_plain(broker.address).unwrap();
-        let signal = |name: &str| kill(name, &child.id().to_string());
-        signal("-HUP");
+        let signal = |name: &str| assert!(test_kit::signal(name, child.id()));
+        signal("HUP");
         let reloading = told();
         let (state, since) = reloading.split_once("\nMONOTONIC_USEC=").unwrap();
         assert!(state == "RELOADING=1" && since.parse::<u64>().is_ok(), "{reloading}");
         assert_eq!(told(), "READY=1");
-        signal("-TERM");
+        signal("TERM");
         assert_eq!(told(), "STOPPING=1");
         assert!(child.wait().unwrap().success());
     }
@@ -66,10 +66,6 @@ fn systemds_watchdog_hears_that_the_broker_is_alive() {
     }
     child.kill().unwrap();
     child.wait().unwrap();
-}
-
-fn kill(signal: &str, process: &str) {
-    assert!(Command::new("kill").args([signal, process]).status().unwrap().success());
 }
 
 #[test]
@@ -101,7 +97,7 @@ fn a_daemon_lets_its_command_end_once_it_listens_or_has_failed() {
     let pid = std::fs::read_to_string(broker.path("pid")).unwrap();
     let session = std::fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap();
     let session = session.rsplit(") ").next().unwrap().split(' ').nth(3).unwrap().to_owned();
-    kill("-TERM", pid.trim());
+    assert!(test_kit::signal("TERM", pid.trim()));
     eventually("it ends", || (!broker.path("pid").exists()).then_some(()));
     assert_eq!(session, pid.trim(), "it has a session of its own");
 
@@ -162,7 +158,7 @@ fn what_a_process_just_ended_holds_is_waited_for_and_who_goes_on_holding_it_is_n
     assert!(lines.any(|line| line.contains("waiting for up to")));
     drop(lock);
     eventually("it listens", || Client::try_plain(broker.address).ok());
-    kill("-TERM", &child.id().to_string());
+    assert!(test_kit::signal("TERM", &child.id().to_string()));
     assert!(child.wait().unwrap().success());
 }
 
@@ -203,7 +199,7 @@ fn a_broker_that_root_starts_becomes_the_user_that_is_named_and_goes_on_as_befor
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
     let ready = port.filter(|_| is_root).and_then(shared_with_nobody);
     let Some((mut broker, nobody)) = ready else {
-        return left_out("the user nobody, and root who may become it");
+        return test_kit::left_out("root, who may become the user nobody");
     };
     broker.start(&["-c", "m.conf"]);
     broker.log_with(&["passwd", "can't be read again"]);
@@ -238,7 +234,7 @@ fn a_broker_that_root_starts_without_a_user_becomes_mosquitto_where_the_data_fol
 {
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
     let Some(mosquitto) = id_of("mosquitto").filter(|_| is_root) else {
-        return left_out("the user mosquitto, and root who may become it");
+        return test_kit::left_out("root, and the user of apt install mosquitto");
     };
     let mut broker = Mosquitto::new();
     let conf = "listener PORT 127.0.0.1\nallow_anonymous true\npersistence true\npersistence_location data\nlistener 0 m.sock\n";

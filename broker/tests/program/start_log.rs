@@ -47,8 +47,7 @@ fn a_log_that_nobody_reads_stops_no_client_and_says_later_how_much_is_missing() 
         stderr.read_to_string(&mut text).unwrap();
         text
     });
-    let id = child.id().to_string();
-    assert!(std::process::Command::new("kill").arg(&id).status().unwrap().success());
+    assert!(test_kit::signal("TERM", child.id()));
     assert!(child.wait().unwrap().success());
     let text = reader.join().unwrap();
     let missing = text.lines().find(|line| line.contains("lines are missing in the log"));

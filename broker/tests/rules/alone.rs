@@ -183,7 +183,7 @@ fn a_full_queue_drops_as_told_and_the_rest_outlives_an_edit_and_a_restart() {
         let alerting = ["up", "queue_messages", "queue_messages_max", "dropped_total"];
         assert_eq!(alerting.map(|name| metric(&broker, "r", name)), [0, 2, 2, 2]);
         broker.edit(&service.tables(r#"SELECT payload FROM "+""#, &[POST]));
-        broker.signal("-TERM");
+        broker.signal("TERM");
         broker.logs("stopped");
         broker.alone.kill();
         service.answer(200);

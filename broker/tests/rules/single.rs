@@ -3,7 +3,6 @@
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use std::process::Command;
 
 use broker_admin_api::{DeadLetter, DeadLetterList, DeadLettersTaken, IntegrationStatus, path};
 use serde::de::DeserializeOwned;
@@ -48,15 +47,14 @@ impl Single {
     }
 
     pub(crate) fn signal(&self, name: &str) {
-        let status = Command::new("kill").args([name, &self.alone.pid().to_string()]).status();
-        assert!(status.unwrap().success());
+        assert!(test_kit::signal(name, self.alone.pid()));
     }
 
     /// Replaces the tables, sends HUP, and waits for a new log line with this text.
     pub(crate) fn reload(&self, tables: &str, logged: &str) {
         self.write(tables);
         self.alone.lines.lock().unwrap().clear();
-        self.signal("-HUP");
+        self.signal("HUP");
         self.logs(logged);
     }
 

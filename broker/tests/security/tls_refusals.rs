@@ -5,14 +5,10 @@ use std::net::TcpStream;
 
 use crate::support::mosquitto::Mosquitto;
 use crate::support::openssl::{AUTHORITY, Openssl};
-use crate::support::optional::left_out;
 
 fn start(lines: &str, conf: &str) -> Option<(Mosquitto, Openssl)> {
     let mut broker = Mosquitto::new();
-    let Some(openssl) = Openssl::new(broker.folder.path()) else {
-        left_out("openssl makes no certificates of version 1");
-        return None;
-    };
+    let openssl = Openssl::new(broker.folder.path())?;
     openssl.run(&format!("{AUTHORITY}issue server\n{lines}"));
     let listener =
         "listener PORT 127.0.0.1\nallow_anonymous true\ncertfile server.crt\nkeyfile server.key\n";

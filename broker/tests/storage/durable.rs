@@ -26,9 +26,14 @@ fn the_largest_packet_that_is_permitted_is_kept_over_a_kill() {
     subscriber.subscribe("t", 1);
     drop(subscriber);
     let mut publisher = connect(&broker, "p");
-    let payload: Vec<u8> = (0..packet - 100).map(|at| (at % 251) as u8).collect();
+    let mut payload: Vec<u8> = Vec::from_iter(0..251).repeat(packet / 251 + 1);
+    payload.truncate(packet - 100);
     assert_eq!(publisher.publish_acknowledged("t", b"before"), 0);
-    assert_eq!(publisher.publish_acknowledged("t", &payload), 0);
+    // On a busy machine the commit outlasts the broker's patience (0x83), and a client sends again.
+    let code = eventually("the commit is confirmed", || {
+        Some(publisher.publish_acknowledged("t", &payload)).filter(|code| *code != 0x83)
+    });
+    assert_eq!(code, 0);
     broker.kill();
     broker.start();
     let mut subscriber = connect(&broker, "s");

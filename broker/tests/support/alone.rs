@@ -6,8 +6,10 @@ use std::process::{Child, Stdio};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
+use test_kit::free_port;
+
 use super::durable::{Places, Role};
-use super::process::{free_port, program};
+use super::process::program;
 
 /// A broker on its own, for everybody.
 pub(crate) struct Alone {

@@ -25,7 +25,7 @@ pub(crate) struct Broker {
     pub(crate) program: PathBuf,
     name: String,
     administrator: Arc<ClientConfig>,
-    folder: Arc<tempfile::TempDir>,
+    _folder: Arc<tempfile::TempDir>,
 }
 
 impl Broker {
@@ -49,23 +49,35 @@ impl Broker {
         let process = Process::start_program(program, &raw, &path, &name);
         let program = program.to_owned();
         let (pki, folder) = (Arc::clone(pki), Arc::clone(folder));
-        Self { process, raw, program, name, administrator: pki.administrator(), pki, folder }
+        Self {
+            process,
+            raw,
+            program,
+            name,
+            administrator: pki.administrator(),
+            pki,
+            _folder: folder,
+        }
     }
 
     /// Brokers that know each other's addresses; the first founds the cluster, the others become
     /// voters, one step at a time, and the policy has the user `pump`.
     pub(crate) fn cluster(size: usize) -> Vec<Self> {
-        Self::cluster_of(Path::new(PROGRAM), size)
+        Self::cluster_with(size, |_| {})
     }
 
     /// The same, with another configuration.
     pub(crate) fn cluster_with(size: usize, change: impl Fn(&mut RawConfig)) -> Vec<Self> {
-        Self::founded_from(Self::unfounded(Path::new(PROGRAM), size, change), size)
+        Self::cluster_of(Path::new(PROGRAM), size, change)
     }
 
     /// The same, of another program.
-    pub(crate) fn cluster_of(program: &Path, size: usize) -> Vec<Self> {
-        Self::founded_from(Self::unfounded(program, size, |_| {}), size)
+    pub(crate) fn cluster_of(
+        program: &Path,
+        size: usize,
+        change: impl Fn(&mut RawConfig),
+    ) -> Vec<Self> {
+        Self::founded_from(Self::unfounded(program, size, change), size)
     }
 
     /// The same; the last ones stay without a vote.

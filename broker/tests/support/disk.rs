@@ -5,8 +5,6 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::optional::left_out;
-
 /// A file system of 64 MiB, for as long as it is there.
 pub(crate) struct SmallDisk(pub(crate) PathBuf);
 
@@ -17,18 +15,11 @@ impl SmallDisk {
             .args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"])
             .arg(path)
             .output();
-        match mounted {
-            Ok(output) if output.status.success() => Some(Self(path.to_owned())),
-            Ok(output) => {
-                let why = String::from_utf8_lossy(&output.stderr).into_owned();
-                left_out(&format!("no file system can be mounted here: {why}"));
-                None
-            }
-            Err(error) => {
-                left_out(&format!("there is no mount: {error}"));
-                None
-            }
+        if !mounted.is_ok_and(|output| output.status.success()) {
+            test_kit::left_out("root, who may mount a small file system");
+            return None;
         }
+        Some(Self(path.to_owned()))
     }
 
     /// Fills the disk up to its last byte.

@@ -14,7 +14,6 @@ pub(crate) mod metrics;
 pub(crate) mod mosquitto;
 pub(crate) mod node;
 pub(crate) mod openssl;
-pub(crate) mod optional;
 pub(crate) mod pki;
 pub(crate) mod process;
 pub(crate) mod revocation_server;
@@ -32,10 +31,11 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 pub(crate) fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + DEADLINE;
     loop {
+        let asked = Instant::now();
         if let Some(answer) = ask() {
             return answer;
         }
         assert!(Instant::now() < deadline, "not before the deadline: {what}");
-        std::thread::sleep(Duration::from_millis(10));
+        std::thread::sleep(test_kit::pause_after(asked));
     }
 }

@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 
+use test_kit::free_port;
+
 use super::client::{Client, PUBACK, publish_qos1};
 use super::eventually;
-use super::process::{PROGRAM, free_port, program_at};
+use super::process::{PROGRAM, program_at};
 
 /// A folder with files, and a broker that runs in it.
 pub(crate) struct Mosquitto {
@@ -71,8 +73,7 @@ impl Mosquitto {
     }
 
     pub(crate) fn signal(&self, name: &str) {
-        let id = self.id().to_string();
-        assert!(Command::new("kill").args([&format!("-{name}"), &id]).status().unwrap().success());
+        assert!(test_kit::signal(name, self.id()));
     }
 
     pub(crate) fn stop(&mut self) -> ExitStatus {

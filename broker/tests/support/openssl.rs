@@ -24,13 +24,19 @@ with() { printf '%s\\n' \"$@\" > extensions; echo extensions; }
 
 impl Openssl {
     /// `None` where the program is not installed, or makes no certificates of version 1 any more.
+    /// The test is then left out.
     pub(crate) fn new(folder: &Path) -> Option<Self> {
+        test_kit::program("openssl")?;
         let this = Self { folder: folder.to_owned() };
         let probe = "
             openssl req -new -nodes -newkey rsa:2048 -keyout probe.key -out probe.csr -subj /CN=probe
             openssl x509 -req -in probe.csr -signkey probe.key -out probe.crt
             openssl x509 -in probe.crt -noout -text | grep -q 'Version: 1 '";
-        this.try_run(probe).is_ok().then_some(this)
+        if this.try_run(probe).is_err() {
+            test_kit::left_out("an openssl before 3.2, which makes certificates of version 1");
+            return None;
+        }
+        Some(this)
     }
 
     /// Runs lines of a shell, and gives what they print.

@@ -1,10 +1,9 @@
 //! The real binary as a child process, and a client of its admin API.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
 use broker_config::{
@@ -18,26 +17,9 @@ use serde_json::Value;
 use super::pki::{CLUSTER_ID, Pki};
 use super::{DEADLINE, eventually};
 
-/// A port that nobody has: not one of those that the system gives to connections, which may be taken
-/// before the broker binds it, and not the same one twice.
-pub(crate) fn free_port() -> u16 {
-    const FIRST: u32 = 20_000;
-    const COUNT: u32 = 12_000;
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let start = std::process::id().wrapping_mul(101);
-    loop {
-        let port = FIRST + start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT;
-        let port = u16::try_from(port).unwrap();
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
-}
-
 /// The configuration of broker `fleet-0` alone; tests change what they need.
 pub(crate) fn config(pki: &Pki) -> RawConfig {
     let (paths, cluster_paths) = (pki.paths(), pki.cluster_paths());
-    let local = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
     RawConfig {
         control: None,
         enrolment: None,
@@ -53,10 +35,10 @@ pub(crate) fn config(pki: &Pki) -> RawConfig {
             feature_level_max: None,
         }),
         peers: Some(RawPeers {
-            listen: local(free_port()),
+            listen: test_kit::free_address(),
             discovery: RawDiscovery::Static(Vec::<RawStaticPeer>::new()),
         }),
-        admin: Some(RawAdmin { listen: local(free_port()), metrics_need_viewer: false }),
+        admin: Some(RawAdmin { listen: test_kit::free_address(), metrics_need_viewer: false }),
         metrics: None,
         tls: Some(RawTls {
             server_certificate: Some(paths.server_certificate),
@@ -149,11 +131,6 @@ pub(crate) struct Process {
 
 impl Process {
     /// Starts broker `name` and waits until its admin API answers.
-    pub(crate) fn start(config: &RawConfig, path: &Path, name: &str) -> Self {
-        Self::start_program(Path::new(PROGRAM), config, path, name)
-    }
-
-    /// The same with another program.
     pub(crate) fn start_program(
         program: &Path,
         config: &RawConfig,
@@ -213,11 +190,7 @@ impl Process {
 
     /// Sends a signal, for example `TERM`.
     pub(crate) fn signal(&self, name: &str) {
-        let status = Command::new("kill")
-            .args([&format!("-{name}"), &self.child.id().to_string()])
-            .status()
-            .unwrap();
-        assert!(status.success());
+        assert!(test_kit::signal(name, self.child.id()));
     }
 
     /// Waits for the end.

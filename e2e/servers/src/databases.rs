@@ -5,8 +5,9 @@ use std::path::PathBuf;
 
 use broker_config::{RedisSource, SqlSource};
 use rustix::process::{Signal, geteuid};
+use test_kit::program;
 
-use crate::server::{Server, Site, program, run};
+use crate::server::{Server, Site, run};
 use crate::{DATABASE, PASSWORD, USER};
 
 /// PostgreSQL refuses to run as root.

@@ -1,14 +1,12 @@
-//! Apache Kafka with one node. Maven fetches its jars once, into the user's cache folder.
+//! Apache Kafka with one node. `e2e/tools.sh` fetches its jars.
 
-use std::fs::{self, File};
-use std::path::PathBuf;
+use std::fs;
 
 use rustix::process::Signal;
+use test_kit::{free_port, program, tool};
 
-use crate::server::{Server, Site, free_port, installed, program, run};
+use crate::server::{Server, Site, run};
 use crate::{PASSWORD, USER};
-
-const VERSION: &str = "4.4.0";
 
 /// Kafka, which creates a topic with three partitions at its first use. [`Server::port`] has
 /// neither TLS nor a login.
@@ -20,8 +18,8 @@ pub struct Kafka {
 impl Kafka {
     /// Starts the server; `None` if Java, `kcat` or the jars are missing.
     pub fn start() -> Option<Self> {
-        let (java, _, site) = (program("java")?, program("kcat")?, Site::new());
-        let jars = installed("Kafka", jars(&site))?;
+        let (java, kcat, jars) = (program("java"), program("kcat"), tool("kafka"));
+        let (java, _, jars, site) = (java?, kcat?, jars?, Site::new());
         let read = |name| fs::read_to_string(site.path(name)).expect("own file");
         site.write("store.pem", &(read("key.pem") + &read("cert.pem")));
         let settings = format!(
@@ -70,30 +68,4 @@ impl Kafka {
         let arguments = format!("-P -b {address} -t {topic} -K : -X partitioner=murmur2");
         run(&mut self.server.site.command("kcat", &arguments), lines);
     }
-}
-
-/// The folder with the jars; `None` if they can't be fetched.
-fn jars(site: &Site) -> Option<PathBuf> {
-    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache")))?;
-    let folder = cache.join(format!("dunlin/kafka-{VERSION}"));
-    fs::create_dir_all(&folder).ok()?;
-    // Tests in several processes may come here at once.
-    let lock = File::create(folder.join("lock")).ok()?;
-    lock.lock().ok()?;
-    if !folder.join("complete").exists() {
-        let project = format!(
-            "<project><modelVersion>4.0.0</modelVersion>
-             <groupId>dunlin</groupId><artifactId>tests</artifactId><version>0</version>
-             <dependencies><dependency><groupId>org.apache.kafka</groupId>
-             <artifactId>kafka_2.13</artifactId><version>{VERSION}</version>
-             </dependency></dependencies></project>"
-        );
-        site.write("pom.xml", &project);
-        let mut maven = site.command(program("mvn")?, "-q -B dependency:copy-dependencies");
-        maven.arg(format!("-DoutputDirectory={}", folder.display()));
-        maven.status().ok().filter(|status| status.success())?;
-        File::create(folder.join("complete")).ok()?;
-    }
-    Some(folder)
 }

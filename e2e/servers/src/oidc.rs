@@ -1,13 +1,12 @@
 //! The OpenID Connect provider `oidc-provider` from npm.
 
-use std::path::PathBuf;
-
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use broker_config::JwtSource;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use test_kit::{program, tool};
 
-use crate::server::{Server, Site, installed, program, run};
+use crate::server::{Server, Site, run};
 
 /// A provider on HTTPS that issues tokens for the audience `mqtt`. A restart replaces its keys.
 pub struct Oidc {
@@ -16,13 +15,11 @@ pub struct Oidc {
 }
 
 impl Oidc {
-    /// Starts the provider; `None` if it is not installed in the folder `DUNLIN_TEST_NODE`.
+    /// Starts the provider; `None` if it is not installed.
     pub fn start() -> Option<Self> {
-        program("curl")?;
-        let modules = std::env::var_os("DUNLIN_TEST_NODE").map(PathBuf::from);
-        let modules = modules.filter(|folder| folder.join("node_modules/oidc-provider").is_dir());
-        let (modules, site) = (installed("oidc-provider", modules)?, Site::new());
-        let mut serve = site.command(program("node")?, "--input-type=module --eval");
+        let (curl, node, modules) = (program("curl"), program("node"), tool("node"));
+        let (_, node, modules, site) = (curl?, node?, modules?, Site::new());
+        let mut serve = site.command(node, "--input-type=module --eval");
         serve.arg(include_str!("../../node/provider.mjs")).current_dir(modules);
         serve.arg(site.port.to_string()).arg(site.folder.path());
         Some(Self { server: site.serve(serve, "listening", Signal::KILL) })

@@ -2,17 +2,17 @@
 
 use std::fs::{self, File};
 use std::io::{Seek as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use broker_config::RemoteTls;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use test_kit::free_port;
 
 const START_MAX: Duration = Duration::from_secs(120);
 
@@ -148,19 +148,6 @@ impl Drop for Server {
     }
 }
 
-/// A port below those of outgoing connections and of the tests' brokers, so a restart finds it free.
-pub(crate) fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let start = std::process::id().wrapping_mul(101);
-    loop {
-        let offset = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 6_000;
-        let port = 12_000 + offset as u16;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
-}
-
 /// Runs a command with `input`, and returns its output.
 pub(crate) fn run(command: &mut Command, input: &str) -> String {
     let mut file = tempfile::tempfile().expect("a temporary file");
@@ -169,23 +156,4 @@ pub(crate) fn run(command: &mut Command, input: &str) -> String {
     let [out, errors] = [&output.stdout, &output.stderr].map(|b| String::from_utf8_lossy(b));
     assert!(output.status.success(), "{command:?} failed:\n{errors}\n{out}");
     out.trim().to_owned()
-}
-
-/// Finds a program on `PATH`, or where Debian puts servers.
-pub(crate) fn program(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let folders = versions.map(|version| version.path().join("bin"));
-    let folders = folders.chain(std::env::split_paths(&path)).chain(["/usr/sbin".into()]);
-    installed(name, folders.map(|folder| folder.join(name)).find(|file| file.is_file()))
-}
-
-/// Reports a missing program. With `DUNLIN_TEST_REQUIRE=all` that is a failure.
-pub(crate) fn installed(name: &str, found: Option<PathBuf>) -> Option<PathBuf> {
-    if found.is_none() {
-        let all = std::env::var_os("DUNLIN_TEST_REQUIRE").is_some_and(|what| what == "all");
-        assert!(!all, "DUNLIN_TEST_REQUIRE=all, but {name} is not installed");
-        eprintln!("left out: {name} is not installed");
-    }
-    found
 }

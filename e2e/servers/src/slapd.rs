@@ -2,9 +2,10 @@
 
 use broker_config::LdapSource;
 use rustix::process::Signal;
+use test_kit::program;
 
 use crate::PASSWORD;
-use crate::server::{Server, Site, program, run};
+use crate::server::{Server, Site, run};
 
 const SUFFIX: &str = "dc=example,dc=org";
 const ADMINISTRATOR: &str = "cn=broker,dc=example,dc=org";

@@ -14,7 +14,6 @@ use super::history::{Event, History, read};
 use super::injector::{Ground, Injector, accept};
 use super::integrations::Targets;
 use super::network::PREFIX;
-use crate::optional::is_all_required;
 
 /// How long brokers may take to be ready when no fault is there.
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -97,7 +96,7 @@ fn in_folder(
     if args.loopback {
         println!("left out: partitions, as --loopback says");
     }
-    accept(&ground.left_out, is_all_required())?;
+    accept(&ground.left_out, test_kit::is_all_required())?;
     kinds.retain(|kind| ground.allows(*kind));
     if kinds.is_empty() {
         bail!("no fault is left that can be made here");

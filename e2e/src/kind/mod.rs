@@ -24,7 +24,7 @@ mod upgrade;
 
 use std::time::Duration;
 
-use anyhow::Result;
+use tokio::runtime::Runtime;
 
 use crate::scenario::Report;
 pub use cluster::Cluster;
@@ -57,19 +57,28 @@ pub struct KindArgs {
 }
 
 /// Runs the scenarios, up to the first that fails; whether all passed.
-///
-/// # Errors
-/// Only what keeps the first scenario from starting.
-pub async fn run(args: KindArgs) -> Result<bool> {
+pub fn run(runtime: &Runtime, args: &KindArgs) -> bool {
     let cluster = Cluster::new("iot");
-    let c = &cluster;
     let diagnosed = cluster.clone();
-    let mut report = Report::new(&args.only, move || diagnostics::print(&diagnosed));
-    let r = &mut report;
-    let minutes = |n: u64| Duration::from_secs(60 * n);
-    let v = Versions { from: &args.version, to: &args.next_version, broken: &args.broken_version };
-    let edits_take = Duration::from_secs(120 + 5 * args.edits as u64);
+    let report = Report::new(&args.only, move || diagnostics::print(&diagnosed));
+    let (c, r) = (&cluster, &report);
+    runtime.block_on(first(r, c, args));
+    // Scenarios block in kubectl, so each lane has a thread.
+    std::thread::scope(|lanes| {
+        lanes.spawn(|| runtime.block_on(in_other_namespaces(r, args)));
+        runtime.block_on(under_faults(r, c));
+    });
+    runtime.block_on(last(r, c, args));
+    report.close()
+}
 
+const fn minutes(count: u64) -> Duration {
+    Duration::from_secs(60 * count)
+}
+
+/// The installation, and what looks at all namespaces or is timed.
+async fn first(r: &Report, c: &Cluster, args: &KindArgs) {
+    let edits_take = Duration::from_secs(120 + 5 * args.edits as u64);
     let name = "chart and manifests give a ready cluster";
     r.required(name, minutes(8), install::run(c, &args.chart)).await;
     r.scenario("objects are as promised", minutes(2), install::objects(c)).await;
@@ -82,6 +91,10 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     let name = "an edited rule is enforced on all brokers";
     r.scenario(name, edits_take, policy::edits(c, args.edits)).await;
     r.scenario("monitoring installs itself", minutes(5), monitoring::run(c)).await;
+}
+
+/// What disturbs the quickstart's cluster, or restarts the operator.
+async fn under_faults(r: &Report, c: &Cluster) {
     r.scenario("a deleted user is refused", minutes(3), policy::deleted_user(c)).await;
     r.scenario("the plugin revokes a certificate", minutes(4), plugin::revoke(c)).await;
     let fault = faults::under_traffic(c, faults::kill_pod(c));
@@ -93,19 +106,29 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     r.scenario("a rotation of the root under traffic", minutes(8), rotation::run(c)).await;
     let name = "integrations lose nothing with a new password and a deleted pod";
     r.scenario(name, minutes(8), integrations::lose_nothing(c)).await;
+    let name = "scaled from 3 to 5 and back under traffic";
+    r.scenario(name, minutes(15), scale::up_and_down(c)).await;
+}
+
+/// What has a cluster of its own, and runs beside [`under_faults`].
+async fn in_other_namespaces(r: &Report, args: &KindArgs) {
+    let version = args.version.as_str();
     let name = "brokers find each other by endpoint slices (discovery)";
-    r.scenario(name, minutes(5), discovery::by_endpoint_slices(v.from)).await;
+    r.scenario(name, minutes(5), discovery::by_endpoint_slices(version)).await;
     let name = "sources of identity and dynamic security";
-    r.scenario(name, minutes(5), sources::outlive_their_secret(v.from)).await;
+    r.scenario(name, minutes(5), sources::outlive_their_secret(version)).await;
     // It needs add-ons that the others don't, so it runs only by name.
     if args.only.contains("cert-manager") {
         let name = "cert-manager issues the ca, a chain by acme and users' certificates";
-        r.scenario(name, minutes(20), cert_manager::issues_everything(v.from)).await;
+        r.scenario(name, minutes(20), cert_manager::issues_everything(version)).await;
     }
     r.scenario("an import from mosquitto", minutes(5), import::from_mosquitto()).await;
-    r.scenario("backup and restore drill", minutes(8), backup::drill(v.from)).await;
-    let name = "scaled from 3 to 5 and back under traffic";
-    r.scenario(name, minutes(15), scale::up_and_down(c)).await;
+    r.scenario("backup and restore drill", minutes(8), backup::drill(version)).await;
+}
+
+/// Upgrades, which are timed, a stopped node, and the removal.
+async fn last(r: &Report, c: &Cluster, args: &KindArgs) {
+    let v = Versions { from: &args.version, to: &args.next_version, broken: &args.broken_version };
     let name = "upgrade under traffic with an operator restart";
     r.scenario(name, minutes(12), upgrade::roll(c, v)).await;
     let name = "a version without an image waits for its window and stops the upgrade";
@@ -116,5 +139,4 @@ pub async fn run(args: KindArgs) -> Result<bool> {
     r.scenario("a stopped node", minutes(10), fault).await;
     r.scenario("deleted and applied again", minutes(8), removal::again(c)).await;
     r.scenario("everything deleted clean", minutes(5), removal::run(c)).await;
-    Ok(report.close())
 }

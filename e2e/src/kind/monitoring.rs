@@ -7,7 +7,6 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, NAME, OPERATOR_NAMESPACE};
-use crate::optional::left_out;
 use crate::program::eventually;
 
 const WITHIN: Duration = Duration::from_secs(45);
@@ -23,7 +22,7 @@ const OBJECTS: [&str; 4] = [
 /// Needs the CRDs to be installed before the chart.
 pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     if cluster.get("crd", "podmonitors.monitoring.coreos.com").is_err() {
-        left_out("E2E_ADDONS has not installed the CRDs of the Prometheus operator");
+        test_kit::left_out("the CRDs of the Prometheus operator, by E2E_ADDONS");
         return Ok(());
     }
     let operator = Cluster::new(OPERATOR_NAMESPACE);

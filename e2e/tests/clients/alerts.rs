@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use e2e::optional::left_out;
 use e2e::program::run;
 use operator_core::monitoring::alerts::{Subject, of_cluster, of_operator};
 use serde::Deserialize;
@@ -83,8 +82,8 @@ fn promtool_test(case: &Case) -> Value {
 
 #[test]
 fn alerts_fire_and_stay_quiet_as_their_cases_say() {
-    if run("promtool", &["--version"]).is_err() {
-        return left_out("promtool is not installed");
+    if !test_kit::has(&["promtool"]) {
+        return;
     }
     let folder = tempfile::tempdir().unwrap();
     let test = folder.path().join("test.json");

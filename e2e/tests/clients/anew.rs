@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use e2e::local::LocalUp;
 
-use crate::cluster::{binaries, quickstart, turn, wait_until_ready};
+use crate::cluster::{binaries, quickstart, wait_until_ready};
 use crate::rumqttc_checks::People;
 use crate::rumqttc_client::Version;
 
@@ -38,7 +38,6 @@ async fn is_another(up: &LocalUp, users: &std::path::Path) -> Result<()> {
 
 #[test]
 fn the_certificate_of_a_deleted_user_is_refused_when_there_is_one_of_its_name_again() {
-    let _turn = turn();
     let folder = tempfile::tempdir().expect("folder");
     let manifests = quickstart(folder.path()).expect("manifests");
     let (operator, state) = (binaries().join("mqtt-operator"), folder.path().join("state"));

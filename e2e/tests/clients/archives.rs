@@ -9,12 +9,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use e2e::archives::{backup_manifest, cluster_manifest, manifest};
 use e2e::local::LocalUp;
-use e2e::optional::left_out;
 use e2e::program::{eventually, run};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::cluster::{binaries, quickstart, turn, wait_until_ready};
+use crate::cluster::{binaries, quickstart, wait_until_ready};
 use crate::restart::{is_stored, store};
 use crate::rumqttc_checks::{People, telemetry};
 use crate::rumqttc_client::Version;
@@ -25,7 +24,7 @@ const WITHIN: Duration = Duration::from_secs(90);
 struct Site(tempfile::TempDir);
 
 fn at_a_site(test: impl AsyncFnOnce(&Site) -> Result<()>) -> Result<()> {
-    let (_turn, site) = (turn(), Site(tempfile::tempdir()?));
+    let site = Site(tempfile::tempdir()?);
     quickstart(site.0.path())?;
     tokio::runtime::Runtime::new()?.block_on(test(&site))
 }
@@ -100,7 +99,7 @@ struct S3 {
 
 impl S3 {
     async fn start(root: &Path) -> Result<Self> {
-        let plain = TcpListener::bind("127.0.0.1:0").await?.local_addr()?;
+        let plain = test_kit::free_address();
         let mut command = tokio::process::Command::new("s3s-fs");
         command.args(["--host", "127.0.0.1", "--port", &plain.port().to_string()]);
         command.args(["--access-key", "dunlin", "--secret-key", "right"]).arg(root);
@@ -165,7 +164,7 @@ async fn bad_buckets_say_what_to_do(site: &Site, up: &LocalUp, s3: &S3) -> Resul
 #[test]
 fn manifests_and_a_bucket_bring_a_lost_cluster_back() -> Result<()> {
     if run("s3s-fs", &["--help"]).is_err() {
-        left_out("s3s-fs is not installed");
+        test_kit::left_out("cargo install --locked --features binary s3s-fs@0.14.1");
         return Ok(());
     }
     at_a_site(async |site| {

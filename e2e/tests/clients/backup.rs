@@ -6,12 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use e2e::local::LocalUp;
-use e2e::optional::left_out;
 use e2e::program::run;
 
-use crate::cluster::{
-    binaries, previous_operator, quickstart, root, secret_entry, turn, wait_until_ready,
-};
+use crate::cluster::{binaries, quickstart, root, secret_entry, wait_until_ready};
 use crate::restart::{is_stored, store};
 use crate::rumqttc_checks::People;
 
@@ -42,6 +39,11 @@ fn shell(up: &LocalUp, folder: &Path, define: &str, commands: &[String]) -> Resu
     commands.iter().map(one).collect()
 }
 
+/// Calls the first broker with the runbook's `admin`. The folder gets `ca.crt` and the admin's keys.
+pub(crate) fn admin(up: &LocalUp, folder: &Path, arguments: &str) -> Result<()> {
+    shell(up, folder, &commands()?.0, &[format!("admin {arguments}")]).map(drop)
+}
+
 /// The port of `[admin] listen` in a broker's configuration.
 pub(crate) fn admin_port(up: &LocalUp, broker: &str) -> Result<u16> {
     let path = up.state.join(format!("clusters/fleet/{broker}.toml"));
@@ -65,11 +67,9 @@ pub(crate) fn wait_for_backup(up: &LocalUp, runtime: &tokio::runtime::Runtime) -
 
 /// The operator `earlier` runs the cluster that is backed up.
 fn commands_work(earlier: &Path) -> Result<()> {
-    if std::process::Command::new("curl").arg("--version").output().is_err() {
-        left_out("curl is not installed");
+    if !test_kit::has(&["curl"]) {
         return Ok(());
     }
-    let _turn = turn();
     let folder = tempfile::tempdir()?;
     let manifests = quickstart(folder.path())?;
     let operator = binaries().join("mqtt-operator");
@@ -111,5 +111,5 @@ fn the_commands_of_the_runbook_back_a_cluster_up_and_found_another_from_it() -> 
 
 #[test]
 fn a_backup_of_the_previous_version_founds_a_cluster() -> Result<()> {
-    previous_operator().map_or(Ok(()), |previous| commands_work(&previous))
+    test_kit::previous("mqtt-operator").map_or(Ok(()), |previous| commands_work(&previous))
 }

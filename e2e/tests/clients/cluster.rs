@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use anyhow::{Context, Result};
 use e2e::local::LocalUp;
-use e2e::optional::left_out;
 use serde_json::json;
 
 /// One cluster for all tests here, one test at a time: each check speaks as the same two users. The
@@ -27,19 +26,6 @@ pub(crate) fn binaries() -> PathBuf {
     test.parent().and_then(Path::parent).expect("target folder").to_owned()
 }
 
-/// `mqtt-operator` of the version before, which `e2e/previous.sh` builds beside its broker.
-pub(crate) fn previous_operator() -> Option<PathBuf> {
-    let broker = std::env::var_os("DUNLIN_PREVIOUS_BROKER").map(PathBuf::from);
-    let operator = broker.map(|broker| broker.with_file_name("mqtt-operator"));
-    let operator = operator.filter(|operator| operator.exists());
-    if operator.is_none() {
-        left_out(
-            "no mqtt-operator lies beside DUNLIN_PREVIOUS_BROKER; e2e/previous.sh builds both",
-        );
-    }
-    operator
-}
-
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("repository").to_owned()
 }
@@ -54,10 +40,11 @@ pub(crate) fn cluster() -> Arc<Mutex<Running>> {
     running
 }
 
-/// The turn of a test that starts brokers of its own: two clusters that start at once may choose the
-/// same ports, which are free until the brokers listen.
-pub(crate) fn turn() -> MutexGuard<'static, Weak<Mutex<Running>>> {
-    CLUSTER.lock().unwrap_or_else(PoisonError::into_inner)
+/// The turn of a test whose brokers listen at the ports of their manifests. Two clusters that start
+/// at once would choose the same ones.
+pub(crate) fn turn() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A copy of the quickstart's manifests.

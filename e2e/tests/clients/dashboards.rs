@@ -1,7 +1,6 @@
 //! A Prometheus scrapes three real brokers and their operator. Every query of the dashboards must
 //! return something, and every metric of the alerts must exist.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
@@ -9,14 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use e2e::identity::{SIGNING_KEY, secret};
 use e2e::local::LocalUp;
-use e2e::optional::left_out;
 use e2e::program::{eventually, run};
 use operator_core::monitoring::dashboards::{OF_CLUSTERS, OPERATOR};
 use serde_json::{Value, json};
 
 use crate::alerts::{items, rules, text};
 use crate::backup::admin_port;
-use crate::cluster::{binaries, quickstart, secret_entry, turn, wait_until_ready};
+use crate::cluster::{binaries, quickstart, secret_entry, wait_until_ready};
 use crate::rumqttc_checks::{People, telemetry};
 use crate::rumqttc_client::{Options, Version};
 
@@ -60,7 +58,7 @@ impl Prometheus {
             {"job_name": "operator", "static_configs": [operator]},
         ]});
         std::fs::write(folder.join("prometheus.json"), configuration.to_string())?;
-        let address = free_address()?;
+        let address = test_kit::free_address().to_string();
         let child = Command::new("prometheus")
             .current_dir(folder)
             .args([
@@ -86,10 +84,6 @@ impl Prometheus {
         let first = async || self.samples(query)?.into_iter().next().context("it returns nothing");
         eventually(query, WITHIN, first).await
     }
-}
-
-fn free_address() -> Result<String> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
 }
 
 /// The Secret `factory`, with a new CA.
@@ -173,8 +167,7 @@ async fn check(prometheus: &Prometheus, up: &LocalUp) -> Result<()> {
 
 #[test]
 fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
-    if ["prometheus", "promtool"].iter().any(|program| run(program, &["--version"]).is_err()) {
-        left_out("prometheus and promtool are not installed");
+    if !test_kit::has(&["prometheus", "promtool"]) {
         return Ok(());
     }
     let folder = tempfile::tempdir()?;
@@ -183,7 +176,7 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     let file = manifests.join("cluster.yaml");
     let staff = json!({"name": "staff", "jwt": {"sharedSecretRef": {"name": "signing"}}});
     // The same holds for revocation checks. No client has a certificate to ask the responder about.
-    let ocsp = json!({"url": format!("http://{}/", free_address()?)});
+    let ocsp = json!({"url": format!("http://{}/", test_kit::free_address().to_string())});
     let factory = json!({"name": "factory",
         "certificates": {"caSecretRef": {"name": "factory"}, "ocsp": ocsp}});
     let sources = format!("  authentication: {}\n", json!([staff, factory]));
@@ -191,8 +184,8 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     std::fs::write(manifests.join("factory.yaml"), factory_ca()?.to_string())?;
     std::fs::write(manifests.join("secret.yaml"), secret(SIGNING_KEY).to_string())?;
     std::fs::write(manifests.join("rule.yaml"), crate::plugin::RULE)?;
-    let _turn = turn();
-    let (operator, address) = (binaries().join("mqtt-operator"), free_address()?);
+    let (operator, address) =
+        (binaries().join("mqtt-operator"), test_kit::free_address().to_string());
     let up = LocalUp::start_with(&operator, &manifests, &state, &["--http-listen", &address])?;
     wait_until_ready(&up)?;
     let prometheus = Prometheus::start(folder.path(), &up, &address)?;

@@ -21,21 +21,16 @@ mod restart;
 mod rumqttc_checks;
 mod rumqttc_client;
 mod scale;
+mod stored;
 
-use std::process::Command;
 use std::sync::PoisonError;
 
-use e2e::optional::left_out;
 use e2e::program::{run, run_with_input};
 
 use crate::cluster::{cluster, root};
 
 fn paho(check: &str) {
-    let Some(python) = std::env::var_os("DUNLIN_TEST_PYTHON") else {
-        return left_out(
-            "DUNLIN_TEST_PYTHON is not set (make test sets it where it can install paho-mqtt)",
-        );
-    };
+    let Some(python) = test_kit::tool("python/bin/python") else { return };
     let cluster = cluster();
     let running = cluster.lock().unwrap_or_else(PoisonError::into_inner);
     let script = root().join("e2e/python/clients.py");
@@ -71,8 +66,8 @@ paho_checks!(
 /// The lines that `local up` prints work as pasted into a shell.
 #[test]
 fn printed_mosquitto_lines_work_as_pasted() {
-    if Command::new("mosquitto_pub").arg("--help").output().is_err() {
-        return left_out("mosquitto_pub and mosquitto_sub are not installed");
+    if !test_kit::has(&["mosquitto_pub", "mosquitto_sub"]) {
+        return;
     }
     let cluster = cluster();
     let running = cluster.lock().unwrap_or_else(PoisonError::into_inner);

@@ -2,22 +2,18 @@
 //! trusted authority, queues and retained values.
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
-use std::path::Path;
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use e2e::local::LocalUp;
-use e2e::optional::left_out;
 use e2e::program::{eventually, run};
 use tokio::runtime::Runtime;
 
 use crate::backup::wait_for_backup;
 use crate::cluster::{binaries, turn, wait_until_ready};
-
-/// Debian installs it outside a user's `PATH`.
-const PROGRAMS: [&str; 2] = ["mosquitto", "/usr/sbin/mosquitto"];
 
 /// Certificates from OpenSSL, passwords and rights.
 const SET_UP: &str = r"
@@ -40,14 +36,14 @@ struct Mosquitto(Child);
 impl Drop for Mosquitto {
     /// It writes `mosquitto.db` as it stops.
     fn drop(&mut self) {
-        let _ = run("kill", &["-TERM", &self.0.id().to_string()]);
+        test_kit::signal("TERM", self.0.id());
         let _ = self.0.wait();
     }
 }
 
 struct Site<'a> {
     folder: &'a Path,
-    mosquitto: &'a str,
+    mosquitto: PathBuf,
     runtime: Runtime,
 }
 
@@ -59,8 +55,7 @@ impl Site<'_> {
 
     /// Runs Mosquitto with the configuration of a folder, at free ports of loopback.
     fn start(&self, name: &str) -> Result<(Mosquitto, Ports)> {
-        let free = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
-        let ports = [free[0].local_addr()?.port(), free[1].local_addr()?.port()];
+        let ports = [(); 2].map(|()| test_kit::free_port());
         let mut conf = fs::read_to_string(self.folder.join(name).join("mosquitto.conf"))?;
         for (old, new) in [8883, 8884].into_iter().zip(ports) {
             conf =
@@ -68,8 +63,7 @@ impl Site<'_> {
         }
         let path = self.folder.join("running.conf");
         fs::write(&path, format!("user root\nlog_type error\n{conf}"))?;
-        drop(free);
-        let running = Mosquitto(Command::new(self.mosquitto).arg("-c").arg(path).spawn()?);
+        let running = Mosquitto(Command::new(&self.mosquitto).arg("-c").arg(path).spawn()?);
         let listens = async || Ok(TcpStream::connect(("127.0.0.1", ports[1]))?);
         self.runtime.block_on(eventually("Mosquitto listens", Duration::from_secs(30), listens))?;
         Ok((running, ports))
@@ -160,10 +154,8 @@ impl Site<'_> {
 
 #[test]
 fn devices_move_from_mosquitto_into_a_cluster_and_back() -> Result<()> {
-    let exists = |program: &&str| Command::new(program).arg("-h").output().is_ok();
-    let has_tools = ["mosquitto_sub", "openssl"].iter().all(exists);
-    let Some(mosquitto) = PROGRAMS.into_iter().find(exists).filter(|_| has_tools) else {
-        left_out("Mosquitto, its clients or openssl are not installed");
+    let has_tools = test_kit::has(&["mosquitto_sub", "openssl"]);
+    let Some(mosquitto) = test_kit::program("mosquitto").filter(|_| has_tools) else {
         return Ok(());
     };
     let _turn = turn();

@@ -1,8 +1,5 @@
 //! Mosquitto's client for requests and responses.
 
-use std::process::Command;
-
-use e2e::optional::left_out;
 use e2e::program::run;
 
 use crate::alone::Alone;
@@ -10,8 +7,8 @@ use crate::alone::Alone;
 /// Asks over 5.0 with a Response Topic and Correlation Data; whoever hears it answers there.
 #[test]
 fn a_request_of_mosquitto_rr_gets_its_response() {
-    if Command::new("mosquitto_rr").arg("--help").output().is_err() {
-        return left_out("mosquitto_rr is not installed");
+    if !test_kit::has(&["mosquitto_rr"]) {
+        return;
     }
     let broker = Alone::start().expect("a broker");
     let account = format!(

@@ -1,6 +1,5 @@
 //! MQTT.js, over TLS and secure WebSocket, in both versions.
 
-use e2e::optional::left_out;
 use e2e::program::run_with_input;
 use serde_json::json;
 
@@ -8,10 +7,8 @@ use crate::alone::Alone;
 use crate::cluster::root;
 
 fn mqttjs(check: &str) {
-    let Ok(module) = std::env::var("DUNLIN_TEST_NODE") else {
-        return left_out(
-            "DUNLIN_TEST_NODE is not set (make test sets it where npm can install MQTT.js)",
-        );
+    let (Some(_), Some(module)) = (test_kit::program("node"), test_kit::tool("node")) else {
+        return;
     };
     let broker = Alone::start().expect("a broker");
     let mut settings = broker.settings();

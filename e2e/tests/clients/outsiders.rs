@@ -10,7 +10,7 @@ use e2e::program::run;
 use e2e::tunnel::{Credentials, Tunnel};
 use serde_json::{Value, json};
 
-use crate::cluster::{binaries, secret_entry, turn, wait_until_ready};
+use crate::cluster::{binaries, secret_entry, wait_until_ready};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -110,10 +110,8 @@ fn an_outside_group_has_its_rights_and_administers_clients_beside_the_operator()
     std::fs::create_dir(&files)?;
     std::fs::write(files.join("fleet.yaml"), manifests(env!("CARGO_PKG_VERSION")).to_string())?;
     std::fs::write(files.join("secret.yaml"), secret(SIGNING_KEY).to_string())?;
-    let turn = turn();
     let up =
         LocalUp::start(&binaries().join("mqtt-operator"), &files, &folder.path().join("state"))?;
     wait_until_ready(&up)?;
-    drop(turn);
     tokio::runtime::Runtime::new()?.block_on(check(&up))
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use e2e::local::LocalUp;
 
-use crate::cluster::{binaries, previous_operator, quickstart, turn, wait_until_ready};
+use crate::cluster::{binaries, quickstart, wait_until_ready};
 use crate::rumqttc_checks::{People, telemetry};
 use crate::rumqttc_client::{Client, Options, Version};
 
@@ -44,7 +44,6 @@ pub(crate) async fn is_stored(people: &People) -> Result<()> {
 
 /// Stores messages under the operator `earlier`, and finds them under today's.
 fn goes_on_with_the_state_of(earlier: &Path, flags: [&[&str]; 2]) -> Result<()> {
-    let _turn = turn();
     let folder = tempfile::tempdir()?;
     let (manifests, state) = (quickstart(folder.path())?, folder.path().join("state"));
     let runtime = tokio::runtime::Runtime::new()?;
@@ -67,19 +66,20 @@ fn messages_and_credentials_outlive_a_restart_of_the_local_platform() -> Result<
 
 #[test]
 fn messages_and_credentials_of_the_previous_version_are_taken_up() -> Result<()> {
-    previous_operator().map_or(Ok(()), |previous| goes_on_with_the_state_of(&previous, [&[], &[]]))
+    test_kit::previous("mqtt-operator")
+        .map_or(Ok(()), |previous| goes_on_with_the_state_of(&previous, [&[], &[]]))
 }
 
 #[test]
 fn the_previous_operator_runs_todays_brokers() -> Result<()> {
-    let Some(previous) = previous_operator() else { return Ok(()) };
+    let Some(previous) = test_kit::previous("mqtt-operator") else { return Ok(()) };
     let flag = format!("--broker-binary={}", binaries().join("mqtt-broker").display());
     goes_on_with_the_state_of(&previous, [&[flag.as_str()], &[]])
 }
 
 #[test]
 fn todays_operator_runs_the_previous_brokers() -> Result<()> {
-    let Some(previous) = previous_operator() else { return Ok(()) };
+    let Some(previous) = test_kit::previous("mqtt-operator") else { return Ok(()) };
     let flag = format!("--broker-binary={}", previous.with_file_name("mqtt-broker").display());
     goes_on_with_the_state_of(&previous, [&[], &[flag.as_str()]])
 }

@@ -65,7 +65,7 @@ pub(crate) struct Client {
 }
 
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
-const SESSION_SECONDS: u32 = 300;
+const SESSION_SECONDS: u32 = u32::MAX;
 const REQUESTS: usize = 64;
 
 impl Driver {

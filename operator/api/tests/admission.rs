@@ -127,10 +127,7 @@ fn local_admission_names_what_the_schema_refuses() {
 }
 
 async fn client() -> Option<Client> {
-    let Ok(path) = std::env::var("DUNLIN_TEST_APISERVER") else {
-        println!("DUNLIN_TEST_APISERVER is not set: nothing is tested against an API server");
-        return None;
-    };
+    let path = test_kit::kubeconfig()?;
     let kubeconfig = Kubeconfig::read_from(path).expect("kubeconfig");
     let options = KubeConfigOptions::default();
     let config = Config::from_custom_kubeconfig(kubeconfig, &options);

@@ -51,6 +51,9 @@ fn as_client(data: &SecretData, name: &str, trusted: &Authority, on: u64) -> Res
 
 #[test]
 fn requests_of_all_usual_keys_and_forms_are_certified() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let authority = authority();
     let text = String::from_utf8(request(P256, "")).unwrap();
     let forms = [
@@ -74,6 +77,9 @@ fn requests_of_all_usual_keys_and_forms_are_certified() {
 
 #[test]
 fn a_request_chooses_its_key_and_nothing_else() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let wishes = "-subj /CN=admin/O=boss -addext basicConstraints=CA:TRUE \
                   -addext subjectAltName=DNS:fleet.example -addext 1.2.3.4=ASN1:NULL";
     let data = sign(&authority(), None, &request(P256, wishes), 1);
@@ -91,6 +97,9 @@ fn a_request_chooses_its_key_and_nothing_else() {
 
 #[test]
 fn a_certificate_is_renewed_from_its_request_and_follows_another_one() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let (authority, csr) = (authority(), request(P256, ""));
     let first = sign(&authority, None, &csr, 0);
     assert_eq!(sign(&authority, Some(&first), &csr, 54), first);
@@ -104,6 +113,9 @@ fn a_certificate_is_renewed_from_its_request_and_follows_another_one() {
 
 #[test]
 fn a_bad_request_is_refused_with_what_to_do() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let (pem, mut forged) = (request(P256, ""), request(P256, "-outform DER"));
     let name = forged.windows(4).position(|word| word == b"pump").unwrap();
     forged[name] = b'j';
@@ -134,6 +146,9 @@ fn server(names: &[&str]) -> LeafRequest {
 
 #[test]
 fn a_server_chain_is_taken_in_the_forms_that_tools_write() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let data = leaf(&authority(), &server(&["mqtt.example", "*.fleet.example"]));
     let names = ["MQTT.example", "a.fleet.example", "*.fleet.example"].map(String::from);
     let windows = |(name, pem): (&String, &Vec<u8>)| {
@@ -233,6 +248,9 @@ fn a_renewal_may_not_lose_its_intermediate_while_the_last_chain_is_valid() {
 
 #[test]
 fn a_renewal_may_come_from_a_root_that_signs_with_rsa_pss() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let last = leaf(&authority(), &server(&["mqtt.example"]))["tls.crt"].clone();
     let both = openssl(&format!(
         "cd $(mktemp -d); trap 'rm -r $PWD' EXIT; set -e

@@ -214,3 +214,19 @@ fn plain(error: AdminError) -> anyhow::Error {
         error => anyhow!(error.chain()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use broker_admin_api::ErrorBody;
+
+    use super::*;
+
+    #[test]
+    fn a_broker_that_lacks_a_route_is_called_too_old() {
+        let (message, path) = ("no such route".to_owned(), "/v1/clients".to_owned());
+        let body = ErrorBody { reason: Reason::NotFound, message, leader: None, revision: None };
+        let error = AdminError::Refused { broker: "fleet-0".into(), path, body: Box::new(body) };
+        let said = plain(error).to_string();
+        assert!(said.contains("fleet-0 is too old for this command: upgrade"), "{said}");
+    }
+}

@@ -124,11 +124,7 @@ pub(super) struct Accounts {
 
 /// `None` without a real API server.
 pub(super) async fn clients() -> Option<Accounts> {
-    let Ok(path) = std::env::var("DUNLIN_TEST_APISERVER") else {
-        let all = std::env::var_os("DUNLIN_TEST_REQUIRE").is_some_and(|what| what == "all");
-        assert!(!all, "DUNLIN_TEST_REQUIRE=all, but DUNLIN_TEST_APISERVER names no kubeconfig");
-        return None;
-    };
+    let path = test_kit::kubeconfig()?;
     let kubeconfig = Kubeconfig::read_from(path).expect("kubeconfig");
     let options = KubeConfigOptions::default();
     let config = Config::from_custom_kubeconfig(kubeconfig, &options).await.expect("config");
@@ -136,8 +132,21 @@ pub(super) async fn clients() -> Option<Accounts> {
     let (namespace, name) = OPERATOR;
     operator.auth_info.impersonate = Some(format!("system:serviceaccount:{namespace}:{name}"));
     let admin = Client::try_from(config).expect("client");
-    grant(&admin).await;
+    // The API server compiles the CRDs' rules at each apply, which takes seconds.
+    static PREPARED: tokio::sync::OnceCell<()> = tokio::sync::OnceCell::const_new();
+    PREPARED.get_or_init(async || futures::join!(grant(&admin), install_crds(&admin)).0).await;
     Some(Accounts { admin, operator: Client::try_from(operator).expect("client") })
+}
+
+async fn install_crds(client: &Client) {
+    let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
+    for crd in operator_api::crds() {
+        let (name, params) = (crd.name_any(), PatchParams::apply("test").force());
+        crds.patch(&name, &params, &Patch::Apply(&crd)).await.expect("accepted");
+        let established = kube::runtime::wait::conditions::is_crd_established();
+        let wait = kube::runtime::wait::await_condition(crds.clone(), &name, established);
+        tokio::time::timeout(DEADLINE, wait).await.expect("in time").expect("watch");
+    }
 }
 
 /// Gives the operator what the chart gives it, as it was rendered.
@@ -161,15 +170,6 @@ impl World {
     pub(super) async fn new(accounts: Accounts, test: &str) -> Self {
         let Accounts { admin: client, operator } = accounts;
         let namespace = format!("dunlin-{test}-{}", std::process::id());
-        let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
-        for crd in operator_api::crds() {
-            let name = crd.name_any();
-            let params = PatchParams::apply("test").force();
-            crds.patch(&name, &params, &Patch::Apply(&crd)).await.expect("accepted");
-            let established = kube::runtime::wait::conditions::is_crd_established();
-            let wait = kube::runtime::wait::await_condition(crds.clone(), &name, established);
-            tokio::time::timeout(DEADLINE, wait).await.expect("in time").expect("watch");
-        }
         let object: Namespace =
             serde_json::from_value(json!({"metadata": {"name": namespace}})).expect("namespace");
         let params = PostParams::default();
@@ -238,7 +238,7 @@ impl World {
     pub(super) async fn until_ready(&self) {
         let started = tokio::time::Instant::now();
         loop {
-            let mut unready = Vec::new();
+            let (mut unready, asked) = (Vec::new(), std::time::Instant::now());
             for (group, version, kind) in KINDS.iter().filter(|kind| kind.0 == "mqtt.dunlin.io") {
                 for object in self.list(group, version, kind).await {
                     let conditions = object.data["status"]["conditions"].as_array().cloned();
@@ -254,7 +254,7 @@ impl World {
                 return;
             }
             assert!(started.elapsed() < DEADLINE, "not ready in time: {unready:#?}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            tokio::time::sleep(test_kit::pause_after(asked)).await;
         }
     }
 

@@ -123,6 +123,7 @@ async fn broker(world: &World, founded_from: &str) -> Broker {
     write(at("m/fleet.json"), manifest("MqttCluster", "fleet", &spec).to_string());
     let mut up = Command::new(OPERATOR);
     up.args(["local", "up", "-f", "m", "--state", "s"]).current_dir(&folder).stdout(Stdio::null());
+    up.arg(format!("--listener-port-base={}", test_kit::free_port()));
     let up = up.kill_on_drop(true).spawn().expect("started");
     let port = until(async || {
         let record: Value =

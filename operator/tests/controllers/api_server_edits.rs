@@ -48,7 +48,7 @@ async fn on_a_real_api_server_that_gives_users_their_finalizer_the_operator_writ
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "given").await;
     if !give_finalizers(&world.client, &world.namespace).await.expect("accepted") {
-        eprintln!("left out: this API server has no MutatingAdmissionPolicy");
+        test_kit::left_out("a kube-apiserver of 1.34 or newer, with MutatingAdmissionPolicy");
         return world.delete_namespace().await;
     }
     let users: Api<MqttUser> = world.api();

@@ -31,9 +31,9 @@ fn a_broker_that_does_not_stop_is_hurried_by_a_second_signal() {
     let mut desk = Desk::with_script(script);
     desk.up();
     desk.until_printed("fleet-2: started");
-    crate::support::signal("TERM", desk.operator_pid());
+    test_kit::signal("TERM", desk.operator_pid());
     desk.until_printed("stopping the brokers");
-    crate::support::signal("TERM", desk.operator_pid());
+    test_kit::signal("TERM", desk.operator_pid());
     assert_eq!(desk.ended(), Some(0));
 }
 

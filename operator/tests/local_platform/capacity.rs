@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::support::{Desk, OPERATOR, broker, left_out};
+use crate::support::{Desk, OPERATOR, broker};
 
 const FLEET: &str = "--devices 50000 --rate 0.1 --payload 512 --qos 1 --offline 10%";
 
@@ -93,7 +93,7 @@ fn a_plan_reads_the_figures_that_the_benchmark_writes() {
     let Some(desk) = Desk::with_brokers() else { return };
     let bench = Path::new(OPERATOR).with_file_name("mqtt-bench");
     if !bench.is_file() {
-        return left_out("mqtt-bench is not built");
+        return test_kit::left_out("cargo build --workspace");
     }
     let file = desk.manifest("figures.json");
     let arguments = "capacity --devices 120 --rates 100 --seconds 1";

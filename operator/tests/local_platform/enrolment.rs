@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::{Desk, left_out};
+use crate::support::Desk;
 
 const ACL: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata: {name: devices}, \
     spec: {clusterRef: {name: fleet}, subjects: [{group: devices}], \
@@ -55,9 +55,8 @@ fn device_runs(desk: &Desk, folder: &Path, part: &str) {
 
 #[test]
 fn a_device_enrols_and_its_certificate_outlives_a_restore() {
-    let programs = ["openssl", "curl", "mosquitto_pub"];
-    if programs.iter().any(|program| Command::new(program).arg("--help").output().is_err()) {
-        return left_out("openssl, curl and mosquitto_pub are needed");
+    if !test_kit::has(&["openssl", "curl", "mosquitto_pub"]) {
+        return;
     }
     let Some(first) = desk(SPEC) else { return };
     let device = tempfile::tempdir().unwrap();

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use crate::support::{Desk, is_alive, signal};
+use crate::support::{Desk, is_alive};
 
 #[test]
 fn the_quickstart_becomes_ready_and_says_what_a_person_needs() {
@@ -74,7 +74,7 @@ fn a_broker_that_is_killed_is_started_again() {
     desk.up();
     desk.is_ready_within("60s");
     let victim = desk.broker_pids()[1];
-    signal("KILL", victim);
+    test_kit::signal("KILL", victim);
     desk.until_printed("was ended by signal 9; starting it again in 500 ms");
     desk.until("another process", || !desk.broker_pids().contains(&victim));
     desk.is_ready_within("60s");
@@ -87,7 +87,7 @@ fn brokers_do_not_outlive_an_operator_that_is_killed() {
     desk.is_ready_within("60s");
     let pids = desk.broker_pids();
     assert_eq!(pids.len(), 3);
-    signal("KILL", desk.operator_pid());
+    test_kit::signal("KILL", desk.operator_pid());
     desk.ended();
     desk.until("the brokers to end", || !pids.iter().any(|pid| is_alive(*pid)));
     desk.up();
@@ -103,7 +103,7 @@ fn the_leader_is_stopped_last_and_the_exit_code_is_0() {
     let brokers = cluster["status"]["brokers"].as_array().unwrap();
     let leader = brokers.iter().find(|broker| broker["role"] == "Leader").unwrap();
     let leader = leader["name"].as_str().unwrap().to_owned();
-    signal("INT", desk.operator_pid());
+    test_kit::signal("INT", desk.operator_pid());
     assert_eq!(desk.ended(), Some(0));
     let printed = desk.printed();
     let stopped: Vec<&str> =

@@ -1,6 +1,6 @@
 //! Edits while it runs: enforced when they are good, said what to change when they are not.
 
-use crate::support::{Desk, is_alive, signal};
+use crate::support::{Desk, is_alive};
 
 #[test]
 fn edits_additions_and_deletions_are_enforced_and_told_in_one_line_each() {
@@ -242,7 +242,7 @@ fn credentials_of_a_user_that_was_deleted_while_nothing_ran_go_and_a_slip_keeps_
         !desk.state("objects/default/mqttusers/pump-17.json").exists()
     });
     // So early a signal may end it before it listens for one.
-    signal("TERM", desk.operator_pid());
+    test_kit::signal("TERM", desk.operator_pid());
     desk.ended();
     manifests.iter().zip(&texts).for_each(|(name, text)| desk.write(name, text));
     desk.up();

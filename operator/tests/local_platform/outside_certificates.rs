@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::support::{Desk, left_out};
+use crate::support::Desk;
 
 const FILES: &str = "key='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
     openssl req -new $key -keyout device.key -out tls.csr -subj /CN=unknown
@@ -23,8 +23,8 @@ const SPEC: &str = "replicas: 1\n  tls: {authority: {issuerRef: {name: company}}
 #[test]
 fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    if Command::new("mosquitto_pub").arg("--help").output().is_err() {
-        return left_out("mosquitto_pub is not installed");
+    if !test_kit::has(&["openssl", "mosquitto_pub"]) {
+        return;
     }
     let folder = tempfile::tempdir().unwrap();
     let shell = |script: &str| {

@@ -5,12 +5,10 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::{Desk, left_out};
+use crate::support::Desk;
 
 fn desk() -> Option<Desk> {
-    let is_there = |program: &str| Command::new(program).arg("--help").output().is_ok();
-    if !["mosquitto_pub", "openssl"].into_iter().all(is_there) {
-        left_out("mosquitto_pub or openssl is not installed");
+    if !test_kit::has(&["openssl", "mosquitto_pub"]) {
         return None;
     }
     Desk::with_brokers()

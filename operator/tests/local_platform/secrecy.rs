@@ -22,10 +22,8 @@ fn files(folder: &Path, into: &mut Vec<PathBuf>) {
 
 fn holds(content: &[u8], text: &str) -> bool {
     let encoded = base64::engine::general_purpose::STANDARD.encode(text);
-    [text, &encoded].iter().any(|text| {
-        let text = text.as_bytes();
-        content.windows(text.len()).any(|window| window == text)
-    })
+    let content = String::from_utf8_lossy(content);
+    content.contains(text) || content.contains(&encoded)
 }
 
 /// Where the text is that doesn't belong there.

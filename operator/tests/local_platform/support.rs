@@ -2,13 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-
-/// Brokers are started by one test at a time.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 pub(crate) const OPERATOR: &str = env!("CARGO_BIN_EXE_mqtt-operator");
 
@@ -19,26 +15,18 @@ pub(crate) fn broker() -> Option<PathBuf> {
     named.or_else(|| beside.is_file().then_some(beside))
 }
 
-/// Says that a test is left out; where everything is installed (`DUNLIN_TEST_REQUIRE` is `all`), that fails it.
-pub(crate) fn left_out(why: &str) {
-    let all = std::env::var_os("DUNLIN_TEST_REQUIRE").is_some_and(|what| what == "all");
-    assert!(!all, "DUNLIN_TEST_REQUIRE=all, but this test would be left out: {why}");
-    eprintln!("left out: {why}");
-}
-
 /// Manifests and state; what runs on them is stopped when this is dropped.
 pub(crate) struct Desk {
     dir: tempfile::TempDir,
     up: Option<Child>,
     broker: PathBuf,
-    _turn: MutexGuard<'static, ()>,
 }
 
 impl Desk {
     /// With real brokers; `None` (and a line that says so) when they are not built.
     pub(crate) fn with_brokers() -> Option<Self> {
         let Some(broker) = broker() else {
-            left_out("mqtt-broker is not built (cargo build -p broker)");
+            test_kit::left_out("cargo build --workspace");
             return None;
         };
         Some(Self::with_program(broker))
@@ -62,10 +50,9 @@ impl Desk {
     }
 
     fn with_program(broker: PathBuf) -> Self {
-        let turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("m")).unwrap();
-        let desk = Self { dir, up: None, broker, _turn: turn };
+        let desk = Self { dir, up: None, broker };
         let quickstart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/quickstart");
         for name in ["cluster.yaml", "users.yaml", "acl.yaml"] {
             let text = std::fs::read_to_string(quickstart.join(name)).unwrap();
@@ -133,6 +120,7 @@ impl Desk {
             .arg(manifests)
             .arg("--broker-binary")
             .arg(&self.broker)
+            .arg(format!("--listener-port-base={}", test_kit::free_ports(8)))
             .stdin(Stdio::null())
             .stdout(out.try_clone().unwrap())
             .stderr(out)
@@ -200,13 +188,15 @@ impl Desk {
 
     pub(crate) fn until(&self, what: &str, is_so: impl Fn() -> bool) {
         let deadline = Instant::now() + Duration::from_secs(60);
+        let mut asked = Instant::now();
         while !is_so() {
             assert!(
                 Instant::now() < deadline,
                 "waited for {what}\nup printed:\n{}",
                 self.printed()
             );
-            std::thread::sleep(Duration::from_millis(20));
+            std::thread::sleep(test_kit::pause_after(asked));
+            asked = Instant::now();
         }
     }
 
@@ -240,7 +230,7 @@ impl Desk {
     }
 
     pub(crate) fn stop(&mut self) {
-        signal("TERM", self.operator_pid());
+        test_kit::signal("TERM", self.operator_pid());
         assert_eq!(self.ended(), Some(0), "{}", self.printed());
     }
 }
@@ -248,15 +238,10 @@ impl Desk {
 impl Drop for Desk {
     fn drop(&mut self) {
         if let Some(mut child) = self.up.take() {
-            signal("TERM", child.id());
+            test_kit::signal("TERM", child.id());
             let _ = child.wait();
         }
     }
-}
-
-/// Sends a signal to one process.
-pub(crate) fn signal(name: &str, pid: u32) {
-    let _ = Command::new("kill").args([&format!("-{name}"), &pid.to_string()]).status();
 }
 
 pub(crate) fn is_alive(pid: u32) -> bool {

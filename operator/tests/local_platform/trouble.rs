@@ -1,20 +1,20 @@
 //! `mqtt-operator ctl` and backups, while brokers hang and people make mistakes.
 
-use crate::support::{Desk, signal};
+use crate::support::Desk;
 
 /// A process that hangs until this is dropped.
 struct Hung(u32);
 
 impl Hung {
     fn new(pid: u32) -> Self {
-        signal("STOP", pid);
+        test_kit::signal("STOP", pid);
         Self(pid)
     }
 }
 
 impl Drop for Hung {
     fn drop(&mut self) {
-        signal("CONT", self.0);
+        test_kit::signal("CONT", self.0);
     }
 }
 
@@ -87,9 +87,9 @@ fn a_failed_restore_and_its_backup_point_to_the_page_with_their_reasons() {
 fn the_last_broker_answers_for_a_cluster_without_quorum_and_operator() {
     let Some(desk) = running(3) else { return };
     let (_operator, brokers) = (Hung::new(desk.operator_pid()), desk.broker_pids());
-    signal("KILL", brokers[0]);
+    test_kit::signal("KILL", brokers[0]);
     desk.until("one loss", || said(&desk, "status").contains("  2 of 3 voters answer"));
-    signal("KILL", brokers[1]);
+    test_kit::signal("KILL", brokers[1]);
     desk.until("no leader", || said(&desk, "status -o json").contains("\"caught_up\": false"));
     assert_says(&desk, "status", "it has no quorum: 1 of 3 voters answer");
     assert_says(&desk, "can pump-17 publish fleet/pump-17/telemetry/a", "yes\n");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::broker::{Process, Programs, free_port, path_with_sbin, until};
+use super::broker::{Process, Programs, path_with_sbin, until};
 use super::measure::Effort;
 use crate::at_rest::{self, AtRest};
 use crate::process::{runtime, settled};
@@ -56,7 +56,7 @@ pub(crate) fn start_one(
 ) -> Result<Broker> {
     let folder = folder.join(name);
     std::fs::create_dir(&folder)?;
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, test_kit::free_port()));
     // `user root`: started by root, Mosquitto would otherwise change to a user who can't write here. Nobody reads a line for each
     // connection, so neither broker is to write one.
     let text = format!(

@@ -1,6 +1,6 @@
 //! The brokers that are compared: started here, on loopback, and ended when dropped.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -60,7 +60,7 @@ pub(super) struct Broker {
 }
 
 /// A child process that is ended, then killed, when dropped.
-pub(super) struct Process(pub(super) Child);
+pub(crate) struct Process(pub(crate) Child);
 
 impl Drop for Process {
     fn drop(&mut self) {
@@ -164,7 +164,7 @@ impl Local<'_> {
 fn start_dunlin(programs: &Programs, folder: &Path) -> Result<(Broker, Pem)> {
     let (manifests, state) = (folder.join("manifests"), folder.join("state"));
     std::fs::create_dir(&manifests)?;
-    let (plain, tls) = (free_port()?, free_port()?);
+    let (plain, tls) = (test_kit::free_port(), test_kit::free_port());
     let text = MANIFESTS
         .replace("VERSION", env!("CARGO_PKG_VERSION"))
         .replace("PLAIN", &plain.to_string())
@@ -205,7 +205,7 @@ fn start_dunlin(programs: &Programs, folder: &Path) -> Result<(Broker, Pem)> {
 }
 
 fn start_mosquitto(programs: &Programs, folder: &Path, pem: &Pem) -> Result<Broker> {
-    let (plain, tls) = (free_port()?, free_port()?);
+    let (plain, tls) = (test_kit::free_port(), test_kit::free_port());
     let config = folder.join("mosquitto.conf");
     // `user root`: started by root it would otherwise change to a user who can't read the key.
     let text = format!(
@@ -263,7 +263,7 @@ fn child_of(operator: u32) -> Result<u32> {
     Ok(children[0])
 }
 
-pub(super) fn until(what: &str, mut probe: impl FnMut() -> Result<()>) -> Result<()> {
+pub(crate) fn until(what: &str, mut probe: impl FnMut() -> Result<()>) -> Result<()> {
     let deadline = Instant::now() + STARTS_WITHIN;
     loop {
         match probe() {
@@ -274,8 +274,4 @@ pub(super) fn until(what: &str, mut probe: impl FnMut() -> Result<()>) -> Result
             Err(_) => std::thread::sleep(Duration::from_millis(50)),
         }
     }
-}
-
-pub(super) fn free_port() -> Result<u16> {
-    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port())
 }

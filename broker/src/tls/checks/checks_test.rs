@@ -58,6 +58,9 @@ fn check(checker: &Checker, ca: &Ca, name: &str, now: i64) -> Option<Certificate
 
 #[test]
 fn a_stale_list_refuses_all_or_stays_in_force_as_the_setting_says() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new("issue good; issue lost; revoke lost; list a");
     let now = unix_now();
     let fetched = |when_stale| {
@@ -86,6 +89,9 @@ fn a_stale_list_refuses_all_or_stays_in_force_as_the_setting_says() {
 
 #[test]
 fn a_bad_download_is_named_and_leaves_the_list_in_force() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new(
         "issue good; issue lost; list old -crl_lastupdate $(at '-2 hours'); revoke lost; list a
         list delta -crlexts delta; list ahead -crl_lastupdate $(at '+2 days')",
@@ -117,6 +123,9 @@ fn a_bad_download_is_named_and_leaves_the_list_in_force() {
 
 #[test]
 fn without_a_first_list_the_setting_decides_and_the_alarm_says_how() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new("issue good");
     for (when_stale, verdict, said) in [
         (None, None, "admitted unchecked"),
@@ -131,6 +140,9 @@ fn without_a_first_list_the_setting_decides_and_the_alarm_says_how() {
 
 #[test]
 fn a_file_of_a_wrong_signer_leaves_the_list_before_in_force() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new("issue good; issue lost; revoke lost; list a");
     let (checker, now) = (by_file(&ca, &ca.read("a.pem"), None), unix_now());
     let wrong = List::all_of(&Ca::new("list a").read("a.pem")).unwrap();
@@ -143,6 +155,9 @@ fn a_file_of_a_wrong_signer_leaves_the_list_before_in_force() {
 
 #[test]
 fn a_wrong_signature_is_verified_once_for_each_issuer() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let [ca, namesake] = [(); 2].map(|()| Ca::new("issue good; list a"));
     let verdict = |ca: &Ca, lists: &[Arc<List>]| {
         let settings = RevocationChecks::default();
@@ -161,6 +176,9 @@ fn a_wrong_signature_is_verified_once_for_each_issuer() {
 
 #[test]
 fn a_list_of_one_distribution_point_vouches_only_for_its_certificates() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new(
         "issue one crlDistributionPoints=URI:http://ca.example/1.crl; issue plain
         issue two crlDistributionPoints=URI:http://ca.example/2.crl; list a -crlexts part",
@@ -172,6 +190,9 @@ fn a_list_of_one_distribution_point_vouches_only_for_its_certificates() {
 
 #[test]
 fn the_list_of_an_intermediate_that_only_clients_send_counts_from_its_first_client_on() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let root = Ca::new("");
     let ca = Ca::new(&format!(
         "openssl req -new -key ca.key -subj /CN=Plant -out ca.csr; echo basicConstraints=CA:TRUE > e
@@ -196,6 +217,9 @@ fn a_list_is_fetched_again_at_half_its_remaining_life_or_sooner() {
 
 #[test]
 fn a_response_counts_only_from_the_issuer_or_its_delegate_about_this_certificate_and_now() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let stranger = Ca::new("issue ocsp extendedKeyUsage=OCSPSigning");
     let ca =
         Ca::new("issue good; issue lost; revoke lost; issue ocsp extendedKeyUsage=OCSPSigning");
@@ -233,6 +257,9 @@ fn a_response_counts_only_from_the_issuer_or_its_delegate_about_this_certificate
 
 #[test]
 fn a_ca_may_leave_first_and_its_list_later_without_an_alarm() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let old = Ca::new("list a");
     let new = Ca::new("openssl req -new -x509 -key ca.key -out ca.crt -subj /CN=Next; list a");
     let both = [old.read("a.pem"), new.read("a.pem")].concat();

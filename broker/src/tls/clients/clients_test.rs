@@ -20,10 +20,7 @@ struct Files {
 impl Files {
     fn new(lines: &str) -> Option<Self> {
         let folder = tempfile::tempdir().unwrap();
-        let Some(openssl) = Openssl::new(folder.path()) else {
-            eprintln!("left out: openssl makes no certificates of version 1");
-            return None;
-        };
+        let openssl = Openssl::new(folder.path())?;
         openssl.run(&format!("{AUTHORITY}{lines}"));
         Some(Self { folder, openssl })
     }

@@ -5,10 +5,10 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 
 use broker_control::BROKER_TOPIC;
 use serde_json::json;
+use test_kit::free_port;
 
 use super::*;
 use crate::support::client::{CONNACK, PUBACK, connect_with_will, publish_qos1};
-use crate::support::process::free_port;
 
 fn started(lines: &str) -> (Mosquitto, Client) {
     let mut broker = folder(lines);

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use test_kit::free_port;
+
 use super::*;
 use crate::support::eventually;
-use crate::support::optional::left_out;
-use crate::support::process::free_port;
 
 /// Every subcommand of `mosquitto_ctrl dynsec` that changes or reads clients, groups and roles.
 const SUBCOMMANDS: &str = "createRole r; createRole r; addRoleACL r publishClientSend a/# allow 5; \
@@ -65,7 +65,7 @@ fn initialised() -> Option<Mosquitto> {
     let mut init = Command::new("mosquitto_ctrl");
     init.args(["dynsec", "init", "rights.json", "admin", "secret"]).current_dir(&broker.folder);
     if plugin().is_none() || init.output().is_err() {
-        left_out("mosquitto, its dynamic-security plugin or mosquitto_ctrl is not installed");
+        test_kit::left_out("apt install mosquitto");
         return None;
     }
     broker.start(&["-c", "m.conf"]);

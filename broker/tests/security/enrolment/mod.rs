@@ -20,7 +20,6 @@ use crate::support::broker::Broker;
 use crate::support::client::Client;
 use crate::support::eventually;
 use crate::support::node::policy;
-use crate::support::optional::left_out;
 
 /// May ask for any name.
 const TOKEN: &str = "0123456789abcdef-any";
@@ -46,9 +45,7 @@ struct Folder(tempfile::TempDir);
 
 impl Folder {
     fn new() -> Option<Self> {
-        let has = |program, option| Command::new(program).arg(option).output().is_ok();
-        if !has("openssl", "version") || !has("curl", "--version") {
-            left_out("openssl and curl are needed");
+        if !test_kit::has(&["openssl", "curl"]) {
             return None;
         }
         let folder = Self(tempfile::tempdir().unwrap());

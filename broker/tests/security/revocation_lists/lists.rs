@@ -30,6 +30,9 @@ fn with_file(ca: &Ca, when_stale: Option<WhenStale>) -> Broker {
 
 #[test]
 fn a_fetched_list_closes_connections_and_outlasts_bad_answers_and_a_restart() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new("issue good; issue lost; list first; revoke lost; list second");
     let server = Server::new(Serves::Page(200, ca.read("first.der")));
     let mut broker = with_source(&ca, &by_url(&server, Some(WhenStale::Refuse)));
@@ -62,6 +65,9 @@ fn a_fetched_list_closes_connections_and_outlasts_bad_answers_and_a_restart() {
 
 #[test]
 fn a_missing_or_stale_list_of_a_url_raises_the_alarm_and_locks_nobody_out() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new(&format!("issue good; issue lost; revoke lost; {STALE}; list fresh"));
     let server = Server::new(Serves::Nothing);
     let broker = with_source(&ca, &by_url(&server, None));
@@ -83,6 +89,9 @@ fn a_missing_or_stale_list_of_a_url_raises_the_alarm_and_locks_nobody_out() {
 
 #[test]
 fn a_new_file_in_der_closes_the_connections_that_it_names() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new("issue pump; list a; cp a.der ca.crl");
     let broker = with_file(&ca, None);
     let pump = device(&broker, &ca, "pump");
@@ -101,6 +110,9 @@ fn a_new_file_in_der_closes_the_connections_that_it_names() {
 
 #[test]
 fn a_root_with_the_serial_number_of_a_revoked_device_locks_no_other_device_out() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new(
         "openssl req -new -x509 -key ca.key -days 60 -set_serial 0x1000 -out ca.crt -subj /CN=Works
         issue lost; issue pump",
@@ -118,6 +130,9 @@ fn a_root_with_the_serial_number_of_a_revoked_device_locks_no_other_device_out()
 
 #[test]
 fn a_ca_that_is_reissued_without_the_right_to_sign_lists_locks_nobody_out_and_raises_the_alarm() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new("issue pump; list a; cp a.pem ca.crl");
     let broker = with_file(&ca, None);
     let pump = device(&broker, &ca, "pump");
@@ -132,6 +147,9 @@ fn a_ca_that_is_reissued_without_the_right_to_sign_lists_locks_nobody_out_and_ra
 
 #[test]
 fn a_stale_file_refuses_all_unless_it_is_set_to_stay() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new(&format!("issue pump; {STALE}; cp stale.pem ca.crl"));
     for (when_stale, is_admitted) in [(None, false), (Some(WhenStale::Keep), true)] {
         let broker = with_file(&ca, when_stale);
@@ -162,6 +180,9 @@ fn settings_that_cannot_work_are_refused_with_their_key() {
 
 #[test]
 fn a_file_that_loses_the_list_of_a_trusted_ca_locks_nobody_out_and_raises_the_alarm() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Ca::new(
         "issue pump; list works; mv ca.crt works.crt; mv ca.key works.key
         openssl req -new -x509 $KEY -days 60 -keyout ca.key -out ca.crt -subj /CN=Other; list other

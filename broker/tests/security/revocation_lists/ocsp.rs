@@ -22,6 +22,9 @@ fn questions(broker: &Broker, result: &str) -> u64 {
 
 #[test]
 fn no_handshake_waits_for_the_responder_and_revoked_closes_the_connection() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Arc::new(Ca::new(&format!("issue good; issue lost; revoke lost; {DELEGATE}")));
     let server = Server::new(Serves::Silence);
     let ocsp = ClientOcsp { url: Some(server.url()), ..ClientOcsp::default() };
@@ -51,6 +54,9 @@ fn no_handshake_waits_for_the_responder_and_revoked_closes_the_connection() {
 
 #[test]
 fn a_verified_response_is_stapled_and_follows_a_renewed_certificate() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca =
         Arc::new(Ca::new(&format!("issue one; issue two; issue gone; revoke gone; {DELEGATE}")));
     let serve =

@@ -145,6 +145,9 @@ fn a_device_that_is_not_valid_yet_on_a_clock_an_hour_behind_comes_in_at_its_time
 
 #[test]
 fn a_known_device_is_asked_about_again_at_the_responder_in_its_certificate() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let server = Server::new(Serves::Nothing);
     let lines = format!("issue plain; issue lost 'authorityInfoAccess=OCSP;URI:{}'", server.url());
     let ca = Arc::new(Ca::new(&lines));
@@ -168,6 +171,9 @@ fn a_known_device_is_asked_about_again_at_the_responder_in_its_certificate() {
 
 #[test]
 fn each_named_certificate_has_its_own_staple_until_that_ends() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = Arc::new(Ca::new("issue main; issue old subjectAltName=DNS:old.example"));
     let server = Server::new(Serves::Ocsp(Arc::clone(&ca), "ca"));
     let files = files_of_today();

@@ -6,7 +6,7 @@ use anyhow::Result;
 use e2e::local::LocalUp;
 
 use super::Ctl;
-use crate::cluster::{binaries, previous_operator, quickstart, turn, wait_until_ready};
+use crate::cluster::{binaries, quickstart, wait_until_ready};
 use crate::restart::{is_stored, store};
 use crate::rumqttc_checks::People;
 
@@ -58,7 +58,7 @@ async fn more_objects(ctl: &Ctl) -> Result<()> {
 
 #[test]
 fn a_cluster_is_drained_saved_and_restored_with_its_credentials() -> Result<()> {
-    let (_turn, folder) = (turn(), tempfile::tempdir()?);
+    let folder = tempfile::tempdir()?;
     let (operator, manifests) = (binaries().join("mqtt-operator"), quickstart(folder.path())?);
     tokio::runtime::Runtime::new()?.block_on(async {
         let (up, ctl) = start(&operator, &manifests, "first")?;
@@ -93,13 +93,13 @@ fn a_cluster_is_drained_saved_and_restored_with_its_credentials() -> Result<()> 
 }
 
 #[test]
-fn brokers_of_the_previous_version_are_called_too_old_where_they_are() -> Result<()> {
-    let Some(previous) = previous_operator() else { return Ok(()) };
-    let (_turn, folder) = (turn(), tempfile::tempdir()?);
+fn the_commands_work_with_brokers_of_the_previous_version() -> Result<()> {
+    let Some(previous) = test_kit::previous("mqtt-operator") else { return Ok(()) };
+    let folder = tempfile::tempdir()?;
     let (up, ctl) = start(&previous, &quickstart(folder.path())?, "state")?;
     wait_until_ready(&up)?;
-    for line in ["clients", "clients a", "disconnect a", "can pump-17 publish a"] {
-        ctl.says(line, 2, &["is too old for this command: upgrade"])?;
+    for line in ["clients", "can pump-17 publish fleet/pump-17/telemetry/a"] {
+        ctl.says(line, 0, &[])?;
     }
     tokio::runtime::Runtime::new()?.block_on(ctl.soon_says("status", 0, &[]))?;
     for line in ["publish -u pump-17 fleet/pump-17/telemetry/a x", "backup", "drain fleet-1"] {

@@ -8,7 +8,7 @@ use e2e::tunnel::Credentials;
 use serde_json::{Value, json};
 
 use super::Ctl;
-use crate::cluster::{binaries, quickstart, secret_entry, turn, wait_until_ready};
+use crate::cluster::{binaries, quickstart, secret_entry, wait_until_ready};
 use crate::rumqttc_checks::{People, telemetry};
 use crate::rumqttc_client::{Client, Options, Version};
 
@@ -39,7 +39,7 @@ spec:
 
 #[test]
 fn users_of_every_origin_are_audited_exported_and_forgotten() -> Result<()> {
-    let (turn, folder) = (turn(), tempfile::tempdir()?);
+    let folder = tempfile::tempdir()?;
     let manifests = quickstart(folder.path())?;
     let file = manifests.join("cluster.yaml");
     std::fs::write(&file, std::fs::read_to_string(&file)? + MANIFESTS)?;
@@ -49,7 +49,6 @@ fn users_of_every_origin_are_audited_exported_and_forgotten() -> Result<()> {
         &folder.path().join("state"),
     )?;
     wait_until_ready(&up)?;
-    drop(turn);
     let ctl = Ctl(up.state.clone());
     tokio::runtime::Runtime::new()?.block_on(async {
         changes_and_refusals_are_audited(&ctl, &up).await?;

@@ -5,26 +5,24 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use e2e::device::{Device, Identity, refusal};
 use e2e::local::LocalUp;
-use e2e::optional::left_out;
 use e2e::tunnel::{Credentials, Tunnel};
 use rumqttc::v5::mqttbytes::v5::{ConnectReturnCode, DisconnectReasonCode};
 
 use super::{Ctl, WITHIN};
-use crate::cluster::{binaries, quickstart, secret_entry, turn, wait_until_ready};
+use crate::cluster::{binaries, quickstart, secret_entry, wait_until_ready};
 
 /// Continues the quickstart's MqttCluster.
 const WITH_CRL: &str = "  tls:\n    revocation:\n      crl: {}\n";
 
 #[test]
 fn certificates_are_revoked_by_user_file_serial_spec_and_deletion_and_stay_so() -> Result<()> {
-    let (first_turn, folder) = (turn(), tempfile::tempdir()?);
+    let folder = tempfile::tempdir()?;
     let manifests = quickstart(folder.path())?;
     let file = manifests.join("cluster.yaml");
     std::fs::write(&file, std::fs::read_to_string(&file)? + WITH_CRL)?;
     let (operator, state) = (binaries().join("mqtt-operator"), folder.path().join("state"));
     let up = LocalUp::start(&operator, &manifests, &state)?;
     wait_until_ready(&up)?;
-    drop(first_turn);
     let (ctl, runtime) = (Ctl(state.clone()), tokio::runtime::Runtime::new()?);
     let stolen = runtime.block_on(async {
         ctl.soon_says("revoke --list", 0, &["no certificate is revoked"]).await?;
@@ -35,11 +33,9 @@ fn certificates_are_revoked_by_user_file_serial_spec_and_deletion_and_stay_so() 
         by_spec(&ctl, &up).await?;
         anyhow::Ok(stolen)
     })?;
-    let second_turn = turn();
     drop(up);
     let up = LocalUp::start(&operator, &manifests, &state)?;
     wait_until_ready(&up)?;
-    drop(second_turn);
     runtime.block_on(async {
         is_refused_everywhere(&up, &stolen).await?;
         by_deletion(&ctl, &up).await
@@ -93,8 +89,7 @@ async fn is_replaced(up: &LocalUp, old: &Credentials) -> Result<()> {
 
 /// Waits until `openssl verify -crl_check` says this of a certificate.
 async fn openssl_says(ctl: &Ctl, up: &LocalUp, with: &Credentials, part: &str) -> Result<()> {
-    if Command::new("openssl").arg("version").output().is_err() {
-        left_out("openssl is not installed");
+    if !test_kit::has(&["openssl"]) {
         return Ok(());
     }
     std::fs::write(ctl.folder().join("ca.crt"), &with.ca)?;

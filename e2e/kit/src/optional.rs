@@ -1,0 +1,94 @@
+//! Tests that need what not every machine has. Such a test returns early, and says what it needs.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write as _;
+use std::path::PathBuf;
+
+/// The variable that names the file in which left-out tests are listed: `test`, a tab, `need`.
+pub const LEFT_OUT_FILE: &str = "DUNLIN_TEST_LEFT_OUT";
+
+/// Programs whose Debian package has another name.
+const PACKAGES: [(&str, &[&str]); 9] = [
+    ("default-jre-headless", &["java"]),
+    ("etcd-server", &["etcd"]),
+    ("ldap-utils", &["ldapmodify"]),
+    ("mariadb-server", &["mariadbd", "mariadb-install-db"]),
+    ("mosquitto", &["mosquitto_ctrl", "mosquitto_passwd"]),
+    ("mosquitto-clients", &["mosquitto_pub", "mosquitto_rr", "mosquitto_sub"]),
+    ("nodejs", &["node"]),
+    ("postgresql", &["initdb", "psql"]),
+    ("prometheus", &["promtool"]),
+];
+
+/// Whether nothing may be left out: `DUNLIN_TEST_REQUIRE` is `all`.
+#[must_use]
+pub fn is_all_required() -> bool {
+    std::env::var_os("DUNLIN_TEST_REQUIRE").is_some_and(|what| what == "all")
+}
+
+/// Reports that the calling test is left out. `need` is what to install or to run for it, and is
+/// the same text for all tests with that need. Call it on the test's own thread.
+///
+/// # Panics
+/// `DUNLIN_TEST_REQUIRE` is `all`, or the list can't be written.
+pub fn left_out(need: &str) {
+    assert!(!is_all_required(), "DUNLIN_TEST_REQUIRE=all, but this test needs: {need}");
+    eprintln!("left out; it needs: {need}");
+    if let Some(path) = std::env::var_os(LEFT_OUT_FILE) {
+        let line = format!("{}\t{need}\n", std::thread::current().name().unwrap_or_default());
+        let file = OpenOptions::new().create(true).append(true).open(path);
+        file.and_then(|mut file| file.write_all(line.as_bytes())).expect("a writable list");
+    }
+}
+
+fn or_left_out(found: Option<PathBuf>, need: &str) -> Option<PathBuf> {
+    if found.is_none() {
+        left_out(need);
+    }
+    found
+}
+
+/// Finds a program on `PATH`, or where Debian and Kubernetes' tests put servers. Without it, the
+/// test is [`left_out`].
+#[must_use]
+pub fn program(name: &str) -> Option<PathBuf> {
+    let variable = |name| std::env::var_os(name).unwrap_or_default();
+    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let path = variable("PATH");
+    let folders = versions.map(|version| version.path().join("bin"));
+    let folders = folders.chain(std::env::split_paths(&path));
+    let folders = folders.chain(["/usr/sbin".into(), variable("KUBEBUILDER_ASSETS").into()]);
+    let found = folders.map(|folder| folder.join(name)).find(|file| file.is_file());
+    let package = PACKAGES.iter().find(|(_, programs)| programs.contains(&name));
+    or_left_out(found, &format!("apt install {}", package.map_or(name, |(package, _)| package)))
+}
+
+/// Whether all these programs are installed. Each missing one is reported, as by [`program`].
+#[must_use]
+pub fn has(programs: &[&str]) -> bool {
+    programs.iter().filter(|name| program(name).is_none()).count() == 0
+}
+
+/// A file or folder that `make test-tools` has fetched. Without it, the test is [`left_out`].
+#[must_use]
+pub fn tool(name: &str) -> Option<PathBuf> {
+    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
+    let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache")));
+    let path = cache.map(|cache| cache.join("dunlin/tools").join(name));
+    or_left_out(path.filter(|path| path.exists()), "make test-tools")
+}
+
+/// The kubeconfig of the API server that `make test` started. Without one, the test is [`left_out`].
+#[must_use]
+pub fn kubeconfig() -> Option<PathBuf> {
+    let path = std::env::var_os("DUNLIN_TEST_APISERVER").map(PathBuf::from);
+    or_left_out(path, "etcd and kube-apiserver, on PATH or in KUBEBUILDER_ASSETS")
+}
+
+/// A program of the previous version. If that is not built, the test is [`left_out`].
+#[must_use]
+pub fn previous(name: &str) -> Option<PathBuf> {
+    let broker = std::env::var_os("DUNLIN_PREVIOUS_BROKER").map(PathBuf::from);
+    let path = broker.map(|broker| broker.with_file_name(name));
+    or_left_out(path.filter(|path| path.is_file()), "make test-previous")
+}

@@ -1,0 +1,33 @@
+//! What released versions have stored: the archives in `e2e/stored`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+fn archive(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../stored/{name}.tar.gz"))
+}
+
+fn tar(arguments: &[&str], archive: &Path, folder: &Path) {
+    let mut tar = Command::new("tar");
+    tar.arg("-C").arg(folder).arg("-zf").arg(archive).args(arguments);
+    assert!(tar.status().is_ok_and(|status| status.success()), "{tar:?} failed");
+}
+
+/// Unpacks `e2e/stored/NAME.tar.gz` into a folder.
+///
+/// # Panics
+/// There is no such archive.
+pub fn unpack(name: &str, folder: &Path) {
+    tar(&["-x", "--no-same-owner"], &archive(name), folder);
+}
+
+/// Packs a folder as `e2e/stored/VERSION-KIND.tar.gz`, if `DUNLIN_STORE_AS` names a version.
+///
+/// # Panics
+/// The archive can't be written.
+pub fn store(kind: &str, folder: &Path) {
+    if let Ok(version) = std::env::var("DUNLIN_STORE_AS") {
+        let arguments = ["-c", "--exclude=logs", "--exclude=*.out", "--numeric-owner", "."];
+        tar(&arguments, &archive(&format!("{version}-{kind}")), folder);
+    }
+}

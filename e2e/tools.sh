@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# `make test-tools`: fetches the clients and servers that come from PyPI, npm and Maven Central, into the user's cache folder.
+# What is there already stays. What lacks its package manager is skipped.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+tools=${XDG_CACHE_HOME:-$HOME/.cache}/dunlin/tools
+mkdir -p "$tools"
+status=0
+
+# fetch NAME MANAGER RECIPE: runs fetch_NAME in the folder NAME, unless that was made by this recipe.
+fetch() {
+	local folder=$tools/$1
+	[ "$(cat "$folder/recipe" 2>/dev/null)" != "$3" ] || return 0
+	command -v "$2" >/dev/null || { echo "$1 is skipped: install $2 for it"; return; }
+	echo "== fetching $1"
+	rm -rf "$folder"; mkdir "$folder"
+	if (cd "$folder" && "fetch_$1" "$3"); then
+		echo "$3" >"$folder/recipe"
+	else
+		rm -rf "$folder"; status=1
+		echo "$1 could not be fetched" >&2
+	fi
+}
+
+fetch_python() { python3 -m venv . && bin/pip install --quiet --disable-pip-version-check "$1"; }
+fetch_node() { echo "$1" >package.json && npm install --no-audit --no-fund --silent; }
+fetch_kafka() {
+	echo "<project><modelVersion>4.0.0</modelVersion><groupId>dunlin</groupId><artifactId>tests</artifactId><version>0</version>
+		<dependencies><dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>$1</version>
+		</dependency></dependencies></project>" >pom.xml
+	mvn -q -B dependency:copy-dependencies -DoutputDirectory=.
+}
+
+fetch python python3 'paho-mqtt>=2.1,<3'
+fetch node npm "$(cat e2e/node/package.json)"
+fetch kafka mvn 4.4.0
+exit $status

@@ -1,0 +1,80 @@
+//! Runs the test programs of a cargo build side by side. Most tests wait for processes, so
+//! `cargo test`, which runs one program after another, leaves the cores idle. IO.
+//!
+//! `run-tests FOLDER [WORD...]` reads cargo's JSON messages from `FOLDER/build.json`, and writes
+//! its logs there. With words, only tests whose names contain one of them run.
+#![allow(clippy::print_stdout, reason = "this program reports to a person")]
+
+mod program;
+mod report;
+
+use std::fs;
+use std::num::NonZero;
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+
+use program::{Program, Running};
+use report::{Outcome, Summary};
+
+/// The longest time without a line of progress.
+const SILENCE_MAX: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(20);
+
+fn main() -> Result<ExitCode> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let (folder, words) = arguments.split_first().context("usage: run-tests FOLDER [WORD...]")?;
+    let folder = Path::new(folder);
+    let build = fs::read_to_string(folder.join("build.json")).context("cargo's messages")?;
+    let programs = Program::all_of(&build, words)?;
+    ensure!(!programs.is_empty(), "no test has one of {words:?} in its name");
+
+    let summary = run(programs, folder)?;
+    let list = folder.join("left-out.txt");
+    fs::write(&list, summary.left_out_list())?;
+    print!("{}", summary.text(&list));
+    Ok(if summary.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Runs the programs in their order, and prints a line for each that ends. One program computes,
+/// and three that wait run beside it.
+fn run(mut programs: Vec<Program>, folder: &Path) -> Result<Summary> {
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let total: usize = programs.iter().map(|program| program.tests).sum();
+    println!("== running {total} tests in {} programs", programs.len());
+    let mut running: Vec<Running> = Vec::new();
+    let (mut summary, mut ended, mut told) = (Summary::default(), 0, Instant::now());
+    loop {
+        for (waits, at_once) in [(true, 3), (false, 1)] {
+            let room = at_once - running.iter().filter(|one| one.program.waits == waits).count();
+            for program in programs.extract_if(.., |program| program.waits == waits).take(room) {
+                running.push(program.start(folder, cores + 1)?);
+            }
+        }
+        let progress = |ended: usize, running: &[Running]| {
+            format!("[{:>4}/{total}]", ended + running.iter().map(Running::ended).sum::<usize>())
+        };
+        let finished =
+            running.iter_mut().enumerate().find_map(|(at, one)| Some((at, one.status()?)));
+        if let Some((at, status)) = finished {
+            let one = running.remove(at);
+            let outcome = Outcome::read(&one.output(), &one.left_out(), status.success());
+            ended += one.program.tests;
+            let (name, seconds) = (&one.program.name, one.started.elapsed().as_secs_f64());
+            println!("{} {seconds:>5.1} s  {name}: {outcome}", progress(ended, &running));
+            print!("{}", outcome.details);
+            summary.add(name, outcome);
+            told = Instant::now();
+        } else if running.is_empty() {
+            return Ok(summary);
+        } else if told.elapsed() > SILENCE_MAX {
+            let names: Vec<&str> = running.iter().map(|one| one.program.name.as_str()).collect();
+            println!("{} running: {}", progress(ended, &running), names.join(", "));
+            told = Instant::now();
+        } else {
+            std::thread::sleep(POLL);
+        }
+    }
+}

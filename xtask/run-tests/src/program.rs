@@ -1,0 +1,120 @@
+//! A test program that cargo has built, and its process. IO.
+
+use std::cmp::Reverse;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+/// A test program.
+pub(crate) struct Program {
+    /// Its source, as in `broker/tests/main.rs`.
+    pub(crate) name: String,
+    /// How many of its tests are selected.
+    pub(crate) tests: usize,
+    /// Whether its tests talk to processes and servers, and so wait for them. The others only compute.
+    pub(crate) waits: bool,
+    executable: PathBuf,
+    package: PathBuf,
+    words: Vec<String>,
+}
+
+impl Program {
+    /// The programs in cargo's messages that have a selected test, in the order to start them.
+    pub(crate) fn all_of(messages: &str, words: &[String]) -> Result<Vec<Self>> {
+        let root = std::env::current_dir()?;
+        let mut programs = Vec::new();
+        for line in messages.lines() {
+            let message: Value = serde_json::from_str(line).context("a message of cargo")?;
+            if let Some(mut program) = Self::of(&message, &root, words) {
+                program.tests = program.count()?;
+                programs.push(program);
+            }
+        }
+        programs.retain(|program| program.tests > 0);
+        // The longest must start first.
+        programs.sort_by_key(|program| Reverse(program.tests));
+        Ok(programs)
+    }
+
+    fn of(message: &Value, root: &Path, words: &[String]) -> Option<Self> {
+        message["profile"]["test"].as_bool().filter(|is_test| *is_test)?;
+        let source = Path::new(message["target"]["src_path"].as_str()?);
+        let manifest = Path::new(message["manifest_path"].as_str()?);
+        let text = fs::read_to_string(manifest).unwrap_or_default();
+        let has_servers = ["test-kit", "test-servers"].iter().any(|name| text.contains(name));
+        Some(Self {
+            waits: has_servers && message["target"]["kind"][0] == "test",
+            name: source.strip_prefix(root).unwrap_or(source).display().to_string(),
+            tests: 0,
+            executable: message["executable"].as_str()?.into(),
+            package: manifest.parent()?.to_owned(),
+            words: words.to_vec(),
+        })
+    }
+
+    /// As cargo starts it. One that only computes gives way, so that brokers keep their heartbeats.
+    fn command(&self) -> Command {
+        let mut command = Command::new("nice");
+        command.args(["-n", if self.waits { "0" } else { "10" }]).arg(&self.executable);
+        command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
+        command.args(&self.words).stdin(Stdio::null());
+        command
+    }
+
+    fn count(&self) -> Result<usize> {
+        let output = self.command().arg("--list").output().with_context(|| self.name.clone())?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{} does not list its tests: {errors}", self.name);
+        let list = String::from_utf8_lossy(&output.stdout);
+        Ok(list.lines().filter(|line| line.ends_with(": test")).count())
+    }
+
+    /// Starts it. Its output goes to a file, since a process that it leaves would hold a pipe open.
+    pub(crate) fn start(self, folder: &Path, threads: usize) -> Result<Running> {
+        let log = folder.join(self.name.replace('/', "-")).with_extension("log");
+        File::create(log.with_extension("left-out"))?;
+        let file = File::create(&log)?;
+        let mut command = self.command();
+        if std::env::var_os("RUST_TEST_THREADS").is_none() {
+            command.arg(format!("--test-threads={threads}"));
+        }
+        command.env(test_kit::LEFT_OUT_FILE, log.with_extension("left-out"));
+        let child = command.stdout(file.try_clone()?).stderr(file).spawn()?;
+        Ok(Running { program: self, started: Instant::now(), child, log })
+    }
+}
+
+/// A program that was started.
+pub(crate) struct Running {
+    pub(crate) program: Program,
+    pub(crate) started: Instant,
+    child: Child,
+    log: PathBuf,
+}
+
+impl Running {
+    /// How it ended, once it has.
+    pub(crate) fn status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().ok().flatten()
+    }
+
+    /// What it has printed.
+    pub(crate) fn output(&self) -> String {
+        String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
+    }
+
+    /// The lines in which its tests have left themselves out.
+    pub(crate) fn left_out(&self) -> String {
+        fs::read_to_string(self.log.with_extension("left-out")).unwrap_or_default()
+    }
+
+    /// How many of its tests have ended.
+    pub(crate) fn ended(&self) -> usize {
+        let is_end = |line: &&str| line.starts_with("test ") && line.contains(" ... ");
+        self.output().lines().filter(is_end).count()
+    }
+}

@@ -1,0 +1,161 @@
+//! From what test programs print to the closing lines. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{self, Write as _};
+use std::path::Path;
+
+/// How one program's tests went.
+#[derive(Debug, Default)]
+pub(crate) struct Outcome {
+    /// Without those that left themselves out, which the program counts as passed.
+    passed: usize,
+    failed: Vec<String>,
+    /// The needs of each left-out test.
+    left_out: BTreeMap<String, BTreeSet<String>>,
+    /// What the failed tests printed.
+    pub(crate) details: String,
+}
+
+impl Outcome {
+    /// Reads a program's output, and its list of left-out tests.
+    pub(crate) fn read(output: &str, left_out: &str, has_succeeded: bool) -> Self {
+        let mut outcome = Self::default();
+        if !has_succeeded {
+            let names = output.rsplit_once("\nfailures:\n").map_or("", |(_, names)| names);
+            let names = names.lines().map_while(|line| line.strip_prefix("    "));
+            outcome.failed = names.map(str::to_owned).collect();
+            outcome.details = output[output.find("\nfailures:\n").unwrap_or(0)..].to_owned();
+        }
+        let passed = output.lines().rev().find_map(|line| {
+            let (_, counts) = line.strip_prefix("test result: ")?.split_once(". ")?;
+            counts.split_once(" passed")?.0.parse::<usize>().ok()
+        });
+        if outcome.failed.is_empty() && (passed.is_none() || !has_succeeded) {
+            outcome.failed.push("the program ended before its tests did".to_owned());
+        }
+        for (test, need) in left_out.lines().filter_map(|line| line.split_once('\t')) {
+            if !outcome.failed.iter().any(|failed| failed == test) {
+                outcome.left_out.entry(test.to_owned()).or_default().insert(need.to_owned());
+            }
+        }
+        outcome.passed = passed.unwrap_or(0).saturating_sub(outcome.left_out.len());
+        outcome
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} passed", self.passed)?;
+        let others = [(self.failed.len(), "FAILED"), (self.left_out.len(), "left out")];
+        let mut others = others.into_iter().filter(|(count, _)| *count > 0);
+        others.try_for_each(|(count, word)| write!(f, ", {count} {word}"))
+    }
+}
+
+/// How all programs went. A test's name begins with its program's.
+#[derive(Debug, Default)]
+pub(crate) struct Summary(Outcome);
+
+impl Summary {
+    pub(crate) fn add(&mut self, program: &str, outcome: Outcome) {
+        let named = |test: String| format!("{program} {test}");
+        self.0.passed += outcome.passed;
+        self.0.failed.extend(outcome.failed.into_iter().map(named));
+        self.0.left_out.extend(outcome.left_out.into_iter().map(|(test, of)| (named(test), of)));
+    }
+
+    pub(crate) fn has_passed(&self) -> bool {
+        self.0.failed.is_empty()
+    }
+
+    /// A line for each left-out test, with its needs.
+    pub(crate) fn left_out_list(&self) -> String {
+        let line = |(test, needs): (&String, &BTreeSet<String>)| {
+            format!("{test}: {}\n", Vec::from_iter(needs.iter().cloned()).join("; "))
+        };
+        self.0.left_out.iter().map(line).collect()
+    }
+
+    /// The closing lines. `list` is the file with [`Self::left_out_list`].
+    pub(crate) fn text(&self, list: &Path) -> String {
+        let Outcome { passed, failed, left_out, .. } = &self.0;
+        let mut text = String::from("\n");
+        if !left_out.is_empty() {
+            let _ = writeln!(text, "Left out, by what they need ({} names them):", list.display());
+            for (need, tests) in self.needs() {
+                let _ = writeln!(text, "{tests:>5}  {need}");
+            }
+        }
+        for test in failed {
+            let _ = writeln!(text, "FAILED {test}");
+        }
+        let _ = write!(text, "{passed} passed, {} failed", failed.len());
+        if !left_out.is_empty() {
+            let _ = write!(text, ", {} left out", left_out.len());
+        }
+        text + "\n"
+    }
+
+    /// Each need with the number of its tests, the greatest first. Debian's packages are one need.
+    fn needs(&self) -> Vec<(String, usize)> {
+        const APT: &str = "apt install ";
+        let all = self.0.left_out.values();
+        let packages = all.clone().flatten().filter_map(|need| need.strip_prefix(APT));
+        let packages = APT.to_owned() + &Vec::from_iter(BTreeSet::from_iter(packages)).join(" ");
+        let mut counts: BTreeMap<&String, usize> = BTreeMap::new();
+        for needs in all {
+            let joined =
+                needs.iter().map(|need| if need.starts_with(APT) { &packages } else { need });
+            for need in BTreeSet::from_iter(joined) {
+                *counts.entry(need).or_default() += 1;
+            }
+        }
+        let mut needs: Vec<_> = counts.into_iter().map(|(need, n)| (need.clone(), n)).collect();
+        needs.sort_by_key(|(_, tests)| std::cmp::Reverse(*tests));
+        needs
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PASSED: &str = "test a ... ok\n\ntest result: ok. 5 passed; 0 failed; 0 ignored\n";
+    const FAILED: &str = "test b ... FAILED\n\nfailures:\n\n---- b stdout ----\n    it broke\n\n\
+        failures:\n    b\n    c::d\n\ntest result: FAILED. 3 passed; 2 failed; 0 ignored\n";
+
+    fn summed(outcomes: impl IntoIterator<Item = Outcome>) -> (bool, String) {
+        let mut summary = Summary::default();
+        outcomes.into_iter().for_each(|outcome| summary.add("p", outcome));
+        (summary.has_passed(), summary.text(Path::new("list")))
+    }
+
+    #[test]
+    fn the_last_line_sums_all_programs_up() {
+        let outcomes = [(); 2].map(|()| Outcome::read(PASSED, "", true));
+        assert_eq!(summed(outcomes), (true, "\n10 passed, 0 failed\n".to_owned()));
+    }
+
+    #[test]
+    fn a_left_out_test_is_counted_once_and_not_as_passed_and_its_needs_are_named() {
+        let list = "a\tapt install curl\na\tapt install kcat\nb\tapt install curl\nb\troot\n";
+        let text = "\nLeft out, by what they need (list names them):\n    \
+            2  apt install curl kcat\n    1  root\n3 passed, 0 failed, 2 left out\n";
+        assert_eq!(summed([Outcome::read(PASSED, list, true)]), (true, text.to_owned()));
+    }
+
+    #[test]
+    fn failed_tests_are_named_with_what_they_printed() {
+        let outcome = Outcome::read(FAILED, "b\troot\n", false);
+        assert!(outcome.details.contains("it broke"), "{}", outcome.details);
+        let text = "\nFAILED p b\nFAILED p c::d\n3 passed, 2 failed\n";
+        assert_eq!(summed([outcome]), (false, text.to_owned()));
+    }
+
+    #[test]
+    fn a_program_that_dies_or_exits_early_has_failed() {
+        for (output, has_succeeded) in [("test a ... ok\n", false), ("", true), (PASSED, false)] {
+            assert!(!summed([Outcome::read(output, "", has_succeeded)]).0, "{output}");
+        }
+    }
+}
