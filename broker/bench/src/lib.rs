@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod compare;
 pub mod identity;
 pub mod idle;
+pub mod instructions;
 pub mod integrations;
 pub mod interest;
 pub mod load;

@@ -1,0 +1,70 @@
+//! A stand-alone broker under callgrind.
+
+use std::fs::{self, File};
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::compare::broker::{Process, until};
+
+/// The broker checks a right for each message.
+const CONFIGURATION: &str = r#"
+data_dir = "data"
+workers = 1
+[policy]
+acl_file = "acl"
+[[listeners]]
+name = "plain"
+protocol = "mqtt"
+address = "127.0.0.1"
+port = PORT
+anonymous = true
+acknowledge_plaintext = true
+limits = { connections_per_second = 1000000 }
+"#;
+
+/// A running broker whose instructions are counted.
+pub(super) struct Counted {
+    pub(super) address: SocketAddr,
+    process: Process,
+    folder: tempfile::TempDir,
+}
+
+impl Counted {
+    pub(super) fn start(program: &Path) -> Result<Self> {
+        let program = program.canonicalize().with_context(|| program.display().to_string())?;
+        let (folder, address) = (tempfile::tempdir()?, test_kit::free_address());
+        let path = |name| folder.path().join(name);
+        fs::write(path("broker.toml"), CONFIGURATION.replace("PORT", &address.port().to_string()))?;
+        fs::write(path("acl"), "topic readwrite bench/#\n")?;
+        let log = File::create(path("log"))?;
+        let child = Command::new("valgrind")
+            .args(["--tool=callgrind", "--callgrind-out-file=count", "--fair-sched=yes"])
+            .arg(program)
+            .args(["run", "--config", "broker.toml"])
+            .current_dir(&folder)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()
+            .context("start valgrind: install it (apt install valgrind)")?;
+        let process = Process(child);
+        until("the broker listens", || Ok(TcpStream::connect(address).map(drop)?))
+            .with_context(|| fs::read_to_string(path("log")).unwrap_or_default())?;
+        Ok(Self { address, process, folder })
+    }
+
+    /// Instructions since the last call.
+    pub(super) fn take_count(&self) -> Result<u64> {
+        let pid = format!("--pid={}", self.process.0.id());
+        let output = Command::new("vgdb").args([&pid, "dump"]).output().context("start vgdb")?;
+        ensure!(output.status.success(), "vgdb: {}", String::from_utf8_lossy(&output.stderr));
+        let dumps = (1..).map(|number| self.folder.path().join(format!("count.{number}")));
+        let last = dumps.take_while(|dump| dump.exists()).last().context("callgrind's dump")?;
+        let text = String::from_utf8_lossy(&fs::read(last)?).into_owned();
+        let total = text.lines().find_map(|line| line.strip_prefix("totals: "));
+        Ok(total.context("callgrind's dump has no total")?.trim().parse()?)
+    }
+}

@@ -1,0 +1,85 @@
+//! Instructions of the broker for one message or connection, counted by callgrind. They repeat
+//! on a shared machine, where times don't.
+
+mod callgrind;
+mod work;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use mqtt_client::QoS;
+
+use crate::output::print_head;
+use callgrind::Counted;
+use work::Work;
+
+const ROWS: [(&str, Work); 5] = [
+    ("a message of QoS 0", Work::Messages { qos: QoS::AtMostOnce, is_durable: false }),
+    ("a message of QoS 1", Work::Messages { qos: QoS::AtLeastOnce, is_durable: false }),
+    ("a message of QoS 2", Work::Messages { qos: QoS::ExactlyOnce, is_durable: false }),
+    ("a durable message of QoS 1", Work::Messages { qos: QoS::AtLeastOnce, is_durable: true }),
+    ("a connection, opened and closed", Work::Connections),
+];
+
+/// Counts the broker's instructions for a message and for a connection, with valgrind's callgrind.
+///
+/// The broker has one worker and an ACL file. One client publishes 64 bytes to one subscriber over MQTT 5.0, 50 messages at a
+/// time. The count covers all the broker's threads, and leaves out the kernel. Two runs differ by about 1 %.
+#[derive(Clone, Debug, clap::Args)]
+pub struct InstructionsArgs {
+    /// The folder with mqtt-broker.
+    #[arg(long, default_value = "target/release")]
+    binaries: PathBuf,
+    /// The folder with another mqtt-broker, to compare with. Its name heads the column.
+    #[arg(long)]
+    beside: Option<PathBuf>,
+    /// Rounds of each row. A round is 50 messages, or five connections.
+    #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    rounds: u32,
+}
+
+/// Prints the table.
+///
+/// # Errors
+/// valgrind is missing, a broker doesn't start, or a message doesn't arrive.
+pub fn main(args: &InstructionsArgs) -> Result<()> {
+    let title = "Instructions of the broker (callgrind)";
+    let other = args.beside.as_ref().map(|folder| folder.file_name().unwrap_or_default());
+    match other.map(|name| name.to_string_lossy()) {
+        Some(name) => print_head(title, &["", "now", &format!("{name:.8}"), "change"]),
+        None => print_head(title, &["", "now"]),
+    }
+    for (name, work) in ROWS {
+        let count = |binaries: &PathBuf| count(binaries, work, args.rounds).context(name);
+        let (now, before) = (count(&args.binaries)?, args.beside.as_ref().map(count).transpose()?);
+        println!("{}", row(name, now, before));
+    }
+    Ok(())
+}
+
+/// Instructions for one piece of the work, in a new broker.
+fn count(binaries: &Path, work: Work, rounds: u32) -> Result<f64> {
+    let broker = Counted::start(&binaries.join("mqtt-broker"))?;
+    let mut clients = work.connect(broker.address)?;
+    // The first rounds fill caches and grow buffers.
+    clients.run(rounds.div_ceil(10))?;
+    broker.take_count()?;
+    let pieces = clients.run(rounds)?;
+    Ok(broker.take_count()? as f64 / f64::from(pieces))
+}
+
+fn row(name: &str, now: f64, before: Option<f64>) -> String {
+    let beside = |before: f64| format!(" {before:.0} | {:+.1} % |", (now / before - 1.0) * 100.0);
+    format!("| {name} | {now:.0} |{}", before.map(beside).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_change_is_relative_to_the_other_commit() {
+        assert_eq!(row("a", 1_100.2, Some(1_000.0)), "| a | 1100 | 1000 | +10.0 % |");
+        assert_eq!(row("a", 900.0, None), "| a | 900 |");
+    }
+}

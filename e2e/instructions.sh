@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# `make bench-instructions`: the broker's instructions for a message and a connection, beside those of another commit.
+#   e2e/instructions.sh [COMMIT]   by default the previous version. Its release build is kept in the user's cache folder.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+. e2e/commit.sh
+command -v valgrind >/dev/null || { echo "make bench-instructions needs valgrind: apt install valgrind" >&2; exit 1; }
+commit=$(commit_of "${1:-$(previous_version)}")
+target=${CARGO_TARGET_DIR:-target}
+
+"${CARGO:-cargo}" build --workspace --release --bin mqtt-broker --bin mqtt-bench
+if [ ! -d "$cache/release/$commit" ]; then
+	echo "== building the broker of $commit" >&2
+	build_commit "$commit" release "$cache/release/$commit" --release --bin mqtt-broker
+fi
+"$target/release/mqtt-bench" instructions --binaries "$target/release" --beside "$cache/release/$commit"
