@@ -104,7 +104,7 @@ check-without-drivers:
 	$(CARGO) clippy --quiet --package broker --no-default-features -- -D warnings
 # With --examples, cargo resolves the features of the tests, and compiles no library again.
 check-rustdoc:
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --quiet --workspace --no-deps --lib --examples
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --quiet --workspace --no-deps --lib --examples $(PROGRAMS) --bin dunlin-e2e --bin xtask --bin run-tests
 check-tree:
 	$(CARGO) build --quiet --workspace --examples --bin xtask
 	$(TARGET)/debug/xtask tidy
@@ -141,7 +141,7 @@ deb: ## the broker's Debian package in dist/, with Cargo.toml's version
 	$(RELEASE) --bin mqtt-broker
 	mkdir -p dist
 	install -D $(BIN)/mqtt-broker $(TARGET)/deb/release/mqtt-broker
-	CARGO_TARGET_DIR=$(TARGET)/deb $(CARGO) deb --package broker --no-build --output dist/
+	CARGO_TARGET_DIR=$(TARGET)/deb $(CARGO) deb --package broker --no-build $(if $(filter %/debug,$(BINARIES)),--fast) --output dist/
 
 clean: ## remove what was built
 	$(CARGO) clean

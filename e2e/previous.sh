@@ -16,7 +16,7 @@ programs=$cache/previous/$commit
 if [ ! -d "$programs" ]; then
 	[ -n "$builds" ] || exit 1
 	echo "== building the programs of $named" >&2
-	# With today's profiles, and with the features of the tests (--examples), the libraries are those that `make test` has built.
+	# With today's profiles, and with the features of the tests (--examples), most libraries are those that `make test` has built.
 	profiles=$(mktemp)
 	trap 'rm -f "$profiles"' EXIT
 	sed -n '/^\[profile\.dev\.package/,/^$/p' Cargo.toml >"$profiles"

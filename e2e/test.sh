@@ -26,5 +26,7 @@ if ./e2e/apiserver.sh available && grep -q '"name":"test_kit"' "$target/tests/bu
 	export DUNLIN_TEST_APISERVER=$api/kubeconfig
 fi
 
+# Tests that run side by side hold more sockets than the usual soft limit of 1,024.
+ulimit -Sn hard 2>/dev/null || true
 read -ra words <<<"${ONLY:-}"
 INSTA_WORKSPACE_ROOT=$PWD "$target/debug/run-tests" "$target/tests" "${words[@]}"

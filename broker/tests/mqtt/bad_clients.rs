@@ -76,14 +76,9 @@ fn who_stops_reading_costs_a_queue_and_a_buffer_and_nobody_waits() {
 #[test]
 fn ten_thousand_half_finished_connections_cost_some_kilobytes_each_and_end_in_time() {
     const COUNT: u64 = 10_000;
-    /// For what the two sides have open beside them.
-    const FILES_MIN: u64 = COUNT + 1_000;
-    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-    if limit.maximum.is_some_and(|most| most < FILES_MIN) {
-        return test_kit::left_out(&format!("a hard limit of {FILES_MIN} open files (ulimit -Hn)"));
+    if !crate::support::may_open_many_files() {
+        return;
     }
-    let raised = rustix::process::Rlimit { current: limit.maximum, maximum: limit.maximum };
-    rustix::process::setrlimit(rustix::process::Resource::Nofile, raised).unwrap();
     let broker = Broker::founded_with(|raw| {
         raw.mqtt.connect_timeout_seconds = 15;
         raw.listeners[0].limits.connections_per_second = 100_000;

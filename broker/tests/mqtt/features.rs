@@ -77,7 +77,6 @@ fn a_client_proves_its_password_without_sending_it_and_again_later() {
     broker.write("m.conf", "listener PORT 127.0.0.1\npassword_file passwd\npersistence true\n");
     broker.start(&["-c", "m.conf"]);
     let Some(said) = scram_client(&broker, &["pump,1", "pencil", "pump,1", "pencil"]) else {
-        eprintln!("python3 is not there: SCRAM is not tried by a client of another make");
         return;
     };
     assert_eq!((&*said[0], &*said[3]), ("connack 0x00", "again"));

@@ -143,6 +143,9 @@ fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand_and_the_others_a
 #[test]
 fn two_thousand_half_finished_connections_take_nobodys_place_and_end_in_time() {
     const COUNT: usize = 2_000;
+    if !crate::support::may_open_many_files() {
+        return;
+    }
     let mut options = Options { limits: limits(10_000, 100_000), ..Options::default() };
     options.engine.connect_timeout_millis = 3_000;
     let node = Node::start(options);

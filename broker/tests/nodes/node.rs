@@ -125,7 +125,9 @@ impl Node {
         timing: MetaTiming,
         tls: PeerTls,
     ) -> Self {
-        let directory = DataDirectory::open(path).unwrap();
+        // A process that another test starts holds the lock of the node before until its exec.
+        let open = || DataDirectory::open(path).ok();
+        let directory = crate::support::eventually("the data directory opens", open);
         let identity = Identity::open(&directory, &config.cluster_id, &config.name).unwrap();
         config.node_id = identity.node_id;
         let meta_config = MetaConfig {

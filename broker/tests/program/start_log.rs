@@ -1,6 +1,6 @@
 //! What is logged, where to, and that nobody waits for whoever reads it.
 
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 
 use crate::support::client::Client;
@@ -41,18 +41,19 @@ fn a_log_that_nobody_reads_stops_no_client_and_says_later_how_much_is_missing() 
     for _ in 0..60 {
         broker.client(&long, None, b"").ping();
     }
-    let mut stderr = child.stderr.take().unwrap();
-    let reader = std::thread::spawn(move || {
-        let mut text = String::new();
-        stderr.read_to_string(&mut text).unwrap();
-        text
+    let (sender, lines) = std::sync::mpsc::channel();
+    let stderr = BufReader::new(child.stderr.take().unwrap());
+    std::thread::spawn(move || stderr.lines().try_for_each(|line| sender.send(line.unwrap())));
+    // Until the queue has drained, it may drop the last line too.
+    let missing = eventually("the missing lines are counted", || {
+        drop(broker.client("c", None, b""));
+        lines.try_iter().find(|line| line.contains("lines are missing in the log"))
     });
+    assert!(missing.contains("lines="), "{missing}");
     assert!(test_kit::signal("TERM", child.id()));
     assert!(child.wait().unwrap().success());
-    let text = reader.join().unwrap();
-    let missing = text.lines().find(|line| line.contains("lines are missing in the log"));
-    assert!(missing.is_some_and(|line| line.contains("lines=")), "{} bytes", text.len());
-    assert!(text.lines().last().unwrap().contains("stopped"), "the last line comes out");
+    let last = lines.iter().last().unwrap();
+    assert!(last.contains("stopped"), "the last line comes out: {last}");
 }
 
 #[test]

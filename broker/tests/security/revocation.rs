@@ -232,6 +232,9 @@ fn a_cluster_below_the_feature_level_or_a_bad_entry_revokes_nothing() {
 
 #[test]
 fn another_source_closes_a_connection_behind_many_slices_and_can_take_its_entry_back() {
+    if !crate::support::may_open_many_files() {
+        return;
+    }
     let node = Node::start(Options { workers: 1, ..Options::default() });
     let device = Device::new(&node.pki);
     let _crowd: Vec<_> =

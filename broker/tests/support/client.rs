@@ -59,9 +59,17 @@ pub(crate) fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
     Ok(tcp)
 }
 
+/// A broker opens its listeners one by one.
+fn once_it_listens(address: SocketAddr) -> TcpStream {
+    super::eventually(&format!("{address} listens"), || match connect_tcp(address) {
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => None,
+        connected => Some(connected.unwrap()),
+    })
+}
+
 impl Client {
     pub(crate) fn plain(address: SocketAddr) -> Self {
-        Self::Plain(connect_tcp(address).unwrap())
+        Self::Plain(once_it_listens(address))
     }
 
     pub(crate) fn try_plain(address: SocketAddr) -> io::Result<Self> {
@@ -87,7 +95,7 @@ impl Client {
     }
 
     pub(crate) fn secure(address: SocketAddr, config: &Arc<ClientConfig>) -> Self {
-        Self::try_secure(address, config).unwrap()
+        Self::try_secure_over(once_it_listens(address), config).unwrap()
     }
 
     pub(crate) fn server_certificate(&self) -> CertificateDer<'static> {

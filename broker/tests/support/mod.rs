@@ -39,3 +39,17 @@ pub(crate) fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T
         std::thread::sleep(test_kit::pause_after(asked));
     }
 }
+
+/// Whether this process may open thousands of files. If not, the test is left out.
+pub(crate) fn may_open_many_files() -> bool {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    /// For all tests that do so, at the same time.
+    const FILES: u64 = 16_384;
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if maximum.is_some_and(|most| most < FILES) {
+        test_kit::left_out(&format!("a hard limit of {FILES} open files (ulimit -Hn)"));
+        return false;
+    }
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    true
+}

@@ -8,7 +8,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
-const PORTS: Range<u16> = 12_032..32_000;
+/// Above the ports of the examples.
+const PORTS: Range<u16> = 16_000..32_000;
 const BLOCK: u16 = 128;
 
 /// The claimed blocks, and what is left of the last one.

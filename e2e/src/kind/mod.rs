@@ -113,6 +113,8 @@ async fn under_faults(r: &Report, c: &Cluster) {
 /// What has a cluster of its own, and runs beside [`under_faults`].
 async fn in_other_namespaces(r: &Report, args: &KindArgs) {
     let version = args.version.as_str();
+    // First, since its restore waits for the operator only briefly.
+    r.scenario("an import from mosquitto", minutes(5), import::from_mosquitto()).await;
     let name = "brokers find each other by endpoint slices (discovery)";
     r.scenario(name, minutes(5), discovery::by_endpoint_slices(version)).await;
     let name = "sources of identity and dynamic security";
@@ -122,7 +124,6 @@ async fn in_other_namespaces(r: &Report, args: &KindArgs) {
         let name = "cert-manager issues the ca, a chain by acme and users' certificates";
         r.scenario(name, minutes(20), cert_manager::issues_everything(version)).await;
     }
-    r.scenario("an import from mosquitto", minutes(5), import::from_mosquitto()).await;
     r.scenario("backup and restore drill", minutes(8), backup::drill(version)).await;
 }
 

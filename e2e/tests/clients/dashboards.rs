@@ -176,7 +176,7 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     let file = manifests.join("cluster.yaml");
     let staff = json!({"name": "staff", "jwt": {"sharedSecretRef": {"name": "signing"}}});
     // The same holds for revocation checks. No client has a certificate to ask the responder about.
-    let ocsp = json!({"url": format!("http://{}/", test_kit::free_address().to_string())});
+    let ocsp = json!({"url": format!("http://{}/", test_kit::free_address())});
     let factory = json!({"name": "factory",
         "certificates": {"caSecretRef": {"name": "factory"}, "ocsp": ocsp}});
     let sources = format!("  authentication: {}\n", json!([staff, factory]));

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use e2e::archives::cluster_manifest;
 use e2e::local::LocalUp;
 use e2e::program::run;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::backup::{admin, wait_for_backup};
 use crate::cluster::{binaries, quickstart, secret_entry, wait_until_ready};
@@ -118,7 +118,20 @@ fn stored_opens(name: &str, has_archive: bool) -> Result<()> {
     }
     let folder = tempfile::tempdir()?;
     test_kit::unpack(&format!("{name}-laptop"), folder.path());
+    let file = folder.path().join("state/clusters/fleet/cluster.json");
+    let mut record: Value = serde_json::from_slice(&fs::read(&file)?)?;
+    give_free_ports(&mut record["ports"]);
+    fs::write(file, record.to_string())?;
     opens(folder.path(), has_archive)
+}
+
+/// The ports that the state remembers may be another test's by now.
+fn give_free_ports(ports: &mut Value) {
+    match ports {
+        Value::Object(entries) => entries.values_mut().for_each(give_free_ports),
+        port if *port != 0 => *port = test_kit::free_port().into(),
+        _ => {}
+    }
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub(crate) struct Desk {
 }
 
 impl Desk {
-    /// With real brokers; `None` (and a line that says so) when they are not built.
+    /// With real brokers; `None` when they are not built, and the test is left out.
     pub(crate) fn with_brokers() -> Option<Self> {
         let Some(broker) = broker() else {
             test_kit::left_out("cargo build --workspace");

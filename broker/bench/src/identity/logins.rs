@@ -1,6 +1,5 @@
 //! Logins a second by source, with and without cache.
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -46,7 +45,7 @@ fn by_certificate(args: &IdentityArgs, rounds: u32) -> Result<String> {
     let folder = tempfile::tempdir()?;
     let factory = Files::issue(folder.path(), 0, vec!["localhost".to_owned()])?;
     factory.write_leaf("device", &LeafRequest::client("device", Duration::from_secs(86_400)))?;
-    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+    let address = test_kit::free_address();
     let tables = format!(
         "[[listeners]]\nname = 'devices'\nprotocol = 'mqtts'\naddress = '127.0.0.1'\nport = {}\n\
          authentication = ['x509']\nlimits.connections_per_second = 1000000\n\

@@ -1,6 +1,6 @@
 //! A broker on its own that is killed and started again.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ impl Broker {
         configuration: &str,
         messages: usize,
     ) -> Result<Self> {
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
+        let port = test_kit::free_port();
         let text = format!(
             "data_dir = {:?}\n{configuration}\n[policy]\n[[listeners]]\nname = \"plain\"\nprotocol = \"mqtt\"\n\
              address = \"127.0.0.1\"\nport = {port}\nanonymous = true\nacknowledge_plaintext = true\n\

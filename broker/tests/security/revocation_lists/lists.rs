@@ -217,6 +217,9 @@ fn below_an_intermediate(list: &str) -> Ca {
 
 #[test]
 fn the_alarm_for_an_intermediate_that_was_replaced_ends_with_its_last_list() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = below_an_intermediate(&format!("{STALE}; mv stale.pem plant.pem"));
     let broker = with_file(&ca, Some(WhenStale::Keep));
     let pump = device(&broker, &ca, "pump");
@@ -228,6 +231,9 @@ fn the_alarm_for_an_intermediate_that_was_replaced_ends_with_its_last_list() {
 
 #[test]
 fn the_list_of_the_root_does_not_displace_that_of_an_intermediate_which_only_clients_send() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
     let ca = below_an_intermediate("list plant");
     let broker = with_file(&ca, None);
     let pump = device(&broker, &ca, "pump");
