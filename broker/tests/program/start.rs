@@ -158,7 +158,7 @@ fn what_a_process_just_ended_holds_is_waited_for_and_who_goes_on_holding_it_is_n
     assert!(lines.any(|line| line.contains("waiting for up to")));
     drop(lock);
     eventually("it listens", || Client::try_plain(broker.address).ok());
-    assert!(test_kit::signal("TERM", &child.id().to_string()));
+    assert!(test_kit::signal("TERM", child.id()));
     assert!(child.wait().unwrap().success());
 }
 

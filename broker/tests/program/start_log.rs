@@ -41,7 +41,7 @@ fn a_log_that_nobody_reads_stops_no_client_and_says_later_how_much_is_missing() 
     for _ in 0..60 {
         broker.client(&long, None, b"").ping();
     }
-    let (sender, lines) = std::sync::mpsc::channel();
+    let (sender, lines) = std::sync::mpsc::sync_channel(100_000);
     let stderr = BufReader::new(child.stderr.take().unwrap());
     std::thread::spawn(move || stderr.lines().try_for_each(|line| sender.send(line.unwrap())));
     // Until the queue has drained, it may drop the last line too.

@@ -168,7 +168,8 @@ pub(super) async fn deleted_user(cluster: &Cluster) -> Result<()> {
             other => bail!("CONNACK with 0x86 or 0x87 was to come, not {other:?}: {error:#}"),
         },
     }
-    ensure!(cluster.get("secret", "pump-17-mqtt").is_err(), "the user's Secret goes with it");
+    // The garbage collector deletes it, a moment later.
+    cluster.kubectl(&["wait", "secret/pump-17-mqtt", "--for=delete", "--timeout=90s"])?;
     cluster.kubectl(&["apply", "-f", "examples/quickstart/users.yaml"])?;
     cluster.wait_all_ready(Duration::from_secs(60)).await?;
     let mut pump = cluster.device("pump-17", "pump-17", &second).await?;
