@@ -3,8 +3,6 @@
 //! The API server is the one of the kubeconfig at `DUNLIN_TEST_APISERVER`; without it only the
 //! local admission is tested.
 
-#![expect(clippy::print_stdout, reason = "a test that tests less must say so")]
-
 use std::time::Duration;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
