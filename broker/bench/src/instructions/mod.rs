@@ -24,7 +24,7 @@ const ROWS: [(&str, Work); 5] = [
 /// Counts the broker's instructions for a message and for a connection, with valgrind's callgrind.
 ///
 /// The broker has one worker and an ACL file. One client publishes 64 bytes to one subscriber over MQTT 5.0, 50 messages at a
-/// time. The count covers all the broker's threads, and leaves out the kernel. Two runs differ by about 1 %.
+/// time. The count covers all the broker's threads, and leaves out the kernel.
 #[derive(Clone, Debug, clap::Args)]
 pub struct InstructionsArgs {
     /// The folder with mqtt-broker.
