@@ -64,14 +64,16 @@ async fn on_a_real_api_server_that_gives_users_their_finalizer_the_operator_writ
     world.apply(json!({})).await;
     let running = world.start();
     world.until_ready().await;
-    assert_eq!(running.metrics.writes.with_label_values(&["MqttUser"]).get(), 0);
+    let writes = running.metrics.writes.with_label_values(&["MqttUser"]);
+    assert_eq!(writes.get(), 0);
     users.delete("pump-1", &DeleteParams::default()).await.expect("deleted");
-    while users.get_opt("pump-1").await.expect("an answer").is_some() {
+    // The operator counts its write when the answer comes, and the user is gone before that.
+    while users.get_opt("pump-1").await.expect("an answer").is_some() || writes.get() == 0 {
         assert!(started.elapsed() < DEADLINE, "it is not let go");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    assert_eq!(running.metrics.writes.with_label_values(&["MqttUser"]).get(), 1);
     running.stop().await;
+    assert_eq!(writes.get(), 1);
     world.delete_namespace().await;
 }
 
