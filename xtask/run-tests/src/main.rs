@@ -38,8 +38,8 @@ fn main() -> Result<ExitCode> {
     Ok(if summary.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Runs the programs in their order, and prints a line for each that ends. One program computes,
-/// and three that wait run beside it.
+/// Runs the programs in their order, and prints a line for each that ends. Four run at once,
+/// of which at most three are programs that wait.
 fn run(mut programs: Vec<Program>, folder: &Path) -> Result<Summary> {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     let total: usize = programs.iter().map(|program| program.tests).sum();
@@ -47,8 +47,9 @@ fn run(mut programs: Vec<Program>, folder: &Path) -> Result<Summary> {
     let mut running: Vec<Running> = Vec::new();
     let (mut summary, mut ended, mut told) = (Summary::default(), 0, Instant::now());
     loop {
-        for (waits, at_once) in [(true, 3), (false, 1)] {
-            let room = at_once - running.iter().filter(|one| one.program.waits == waits).count();
+        for waits in [true, false] {
+            let waiting = running.iter().filter(|one| one.program.waits).count();
+            let room = (4 - running.len()).min(if waits { 3 - waiting } else { 4 });
             for program in programs.extract_if(.., |program| program.waits == waits).take(room) {
                 running.push(program.start(folder, cores + 1)?);
             }
