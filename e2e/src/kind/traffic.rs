@@ -184,10 +184,16 @@ async fn publish(cluster: &Cluster, address: SocketAddr, seen: &Seen) -> Result<
         let number = seen.acknowledged.load(Ordering::Relaxed) + 1;
         let topic = "fleet/pump-17/telemetry/count";
         let answer = pump.device.publish(topic, number.to_string().as_bytes(), false).await?;
-        if answer == PubAckReason::NotAuthorized {
-            seen.violation(format!("PUBACK {answer:?} for message {number}"));
+        match answer {
+            PubAckReason::Success | PubAckReason::NoMatchingSubscribers => {
+                seen.acknowledged.store(number, Ordering::Relaxed);
+            }
+            // A broker that has stalled doesn't know the outcome, and the device sends it again.
+            PubAckReason::ImplementationSpecificError => {
+                println!("     traffic: message {number} was refused with 0x83");
+            }
+            _ => seen.violation(format!("PUBACK {answer:?} for message {number}")),
         }
-        seen.acknowledged.store(number, Ordering::Relaxed);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
