@@ -265,11 +265,15 @@ impl World {
         services.patch("fleet-tls", &params, &Patch::Merge(&patch)).await.expect("patched");
     }
 
-    /// Waits until both controllers have looked at everything several times.
+    /// Waits until both controllers have looked at everything several times since the last write.
     pub(super) async fn until_at_rest(&self, running: &Running) {
         let started = tokio::time::Instant::now();
+        let (mut writes, mut passes) = (running.writes(), running.passes("cluster"));
         for touch in 0.. {
-            if running.passes("cluster") >= 4 && running.passes("rights") >= 1 {
+            if running.writes() != writes {
+                (writes, passes) = (running.writes(), running.passes("cluster"));
+            }
+            if running.passes("cluster") >= passes + 4 && running.passes("rights") >= 1 {
                 return;
             }
             assert!(started.elapsed() < DEADLINE, "no passes in time");
