@@ -16,7 +16,7 @@ impl SmallDisk {
             .arg(path)
             .output();
         if !mounted.is_ok_and(|output| output.status.success()) {
-            test_kit::left_out("root, who may mount a small file system");
+            test_kit::left_out("running as root, to mount a small file system");
             return None;
         }
         Some(Self(path.to_owned()))

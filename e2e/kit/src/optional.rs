@@ -75,7 +75,10 @@ pub fn tool(name: &str) -> Option<PathBuf> {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache")));
     let path = cache.map(|cache| cache.join("dunlin/tools").join(name));
-    or_left_out(path.filter(|path| path.exists()), "make test-tools")
+    or_left_out(
+        path.filter(|path| path.exists()),
+        "make test-tools, with python3-venv, npm and maven",
+    )
 }
 
 /// The kubeconfig of the API server that `make test` started. Without one, the test is [`left_out`].

@@ -35,8 +35,9 @@ impl Program {
             }
         }
         programs.retain(|program| program.tests > 0);
-        // The longest must start first.
-        programs.sort_by_key(|program| Reverse(program.tests));
+        // The longest must start first. Each test of the simulation runs many seeds.
+        let weight = |program: &Self| if program.name.ends_with("/seeds.rs") { 25 } else { 1 };
+        programs.sort_by_key(|program| Reverse(program.tests * weight(program)));
         Ok(programs)
     }
 

@@ -81,7 +81,7 @@ impl Summary {
         let Outcome { passed, failed, left_out, .. } = &self.0;
         let mut text = String::from("\n");
         if !left_out.is_empty() {
-            let _ = writeln!(text, "Left out, by what they need ({} names them):", list.display());
+            let _ = writeln!(text, "Left out, once for each need ({} names them):", list.display());
             for (need, tests) in self.needs() {
                 let _ = writeln!(text, "{tests:>5}  {need}");
             }
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn a_left_out_test_is_counted_once_and_not_as_passed_and_its_needs_are_named() {
         let list = "a\tapt install curl\na\tapt install kcat\nb\tapt install curl\nb\troot\n";
-        let text = "\nLeft out, by what they need (list names them):\n    \
+        let text = "\nLeft out, once for each need (list names them):\n    \
             2  apt install curl kcat\n    1  root\n3 passed, 0 failed, 2 left out\n";
         assert_eq!(summed([Outcome::read(PASSED, list, true)]), (true, text.to_owned()));
     }
