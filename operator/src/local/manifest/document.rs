@@ -85,7 +85,8 @@ impl Admissions {
                 Outcome::Accepted { identity, object, notes }
             }
             Err(refusals) => {
-                let problems = refusals.iter().map(|refusal| placed(text, refusal)).collect();
+                let lines = located::Lines::of(text);
+                let problems = refusals.iter().map(|refusal| placed(&lines, refusal)).collect();
                 Outcome::Refused { identity: Some(identity), problems }
             }
         }
@@ -144,12 +145,12 @@ impl Admissions {
 
 fn not_yaml(error: &serde_saphyr::Error) -> Outcome {
     let line = error.location().and_then(|location| usize::try_from(location.line()).ok());
+    Outcome::Refused { identity: None, problems: vec![(line, reason(error))] }
+}
+
+pub(super) fn reason(error: &serde_saphyr::Error) -> String {
     let text = error.without_snippet().to_string();
-    let message = text.lines().next().unwrap_or_default().to_owned();
-    Outcome::Refused {
-        identity: None,
-        problems: vec![(line, format!("no YAML that can be read: {message}"))],
-    }
+    format!("no YAML that can be read: {}", text.lines().next().unwrap_or_default())
 }
 
 type Refuse = Box<dyn FnOnce(&str) -> Outcome>;
@@ -235,12 +236,12 @@ fn wrong_api_version(identity: &Identity, value: &Value, text: &str) -> Option<O
     })
 }
 
-fn placed(text: &str, refusal: &Refusal) -> (Option<usize>, String) {
+fn placed(lines: &located::Lines, refusal: &Refusal) -> (Option<usize>, String) {
     let message = match refusal.path.as_str() {
         "" => refusal.message.clone(),
         path => format!("{path}: {}", refusal.message),
     };
-    (located::line_of(text, &refusal.path), message)
+    (lines.at(&refusal.path), message)
 }
 
 fn notes(identity: &Identity, value: &Value, text: &str) -> Vec<(Option<usize>, String)> {

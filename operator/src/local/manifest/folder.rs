@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use jiff::Timestamp;
 
 use super::Complaint;
+use super::anchors::Anchors;
 use super::document::{Admissions, Outcome};
 use super::object::{Identity, Kind, Objects, Stored};
 use super::patience::Patience;
@@ -157,8 +158,14 @@ impl Folder {
         known: &HashMap<u64, &Read>,
         before: &Objects,
     ) -> Vec<Read> {
-        let mut all = Vec::new();
+        let (mut all, mut anchors) = (Vec::new(), Anchors::default());
         for document in split::documents(text) {
+            if let Err(problem) = anchors.admit(document.text) {
+                let outcome = Outcome::Refused { identity: None, problems: vec![(None, problem)] };
+                all.push(Read { hash: 0, lines_before: document.lines_before, outcome });
+                // The rest is not read, and what this file had in force stays.
+                break;
+            }
             match list::items(document.text) {
                 None => {
                     all.push(self.document(

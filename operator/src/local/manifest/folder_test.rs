@@ -386,3 +386,22 @@ fn a_bridge_that_is_missing_after_a_restart_is_waited_for() {
     assert_eq!(desk.read().objects.len(), 2);
     assert_eq!(desk.read_patiently().objects.len(), 1);
 }
+
+#[test]
+fn aliases_that_multiply_in_many_documents_end_the_reading_of_that_file_alone() {
+    let level =
+        |n: usize| format!("  a{n}: &a{n} [{}]\n", vec![format!("*a{}", n - 1); 10].join(","));
+    let bomb = format!(
+        "kind: MqttUser\nspec:\n  a0: &a0 [x]\n{}---\n",
+        (1..4).map(level).collect::<String>()
+    );
+    let modest = |n| {
+        user(&format!("u{n}"), "").replace("{name: fleet}", "{name: &n fleet}\n  # *n") + "---\n"
+    };
+    let users = (0..20).map(modest).collect::<String>();
+    let mut desk = Desk::new(&[("a.yaml", &bomb.repeat(3000)), ("b.yaml", &(users + CLUSTER))]);
+    let reading = desk.read();
+    let told = told(&reading);
+    assert!(told.len() == 9 && told[8].contains("split the file"), "{told:#?}");
+    assert_eq!(reading.objects.len(), 21);
+}

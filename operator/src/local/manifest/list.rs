@@ -16,8 +16,9 @@ pub(super) fn items(text: &str) -> Option<Vec<(String, usize)>> {
         return None;
     }
     let items = value["items"].as_array()?.iter().enumerate();
+    let lines = located::Lines::of(text);
     let item = |(at, item): (usize, &Value)| {
-        (item.to_string(), located::line_of(text, &format!("items[{at}]")).unwrap_or(1))
+        (item.to_string(), lines.at(&format!("items[{at}]")).unwrap_or(1))
     };
     Some(items.map(item).collect())
 }

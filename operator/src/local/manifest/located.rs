@@ -5,24 +5,34 @@ use std::collections::BTreeMap;
 use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::Spanned;
 
-/// The line on which the value of `path` begins, counted within `text` from 1; that of the nearest thing around it when the path
-/// itself is not there.
-pub(super) fn line_of(text: &str, path: &str) -> Option<usize> {
-    let root: Spanned<Node> =
-        serde_saphyr::from_str_with_options(text, super::document::options()).ok()?;
-    let mut line = root.referenced.line();
-    let mut node = &root;
-    for part in parts(path) {
-        let next = match (&node.value, part) {
-            (Node::Map(entries), Part::Field(name)) => entries.get(name),
-            (Node::Seq(items), Part::Item(at)) => items.get(at),
-            _ => None,
-        };
-        let Some(next) = next else { break };
-        line = next.referenced.line();
-        node = next;
+/// A document that is read once for the lines of many fields.
+pub(super) struct Lines(Option<Spanned<Node>>);
+
+impl Lines {
+    pub(super) fn of(text: &str) -> Self {
+        Self(serde_saphyr::from_str_with_options(text, super::document::options()).ok())
     }
-    usize::try_from(line).ok().filter(|line| *line > 0)
+
+    /// The line on which the value of `path` begins, counted from 1; that of the nearest thing around it when the path itself is
+    /// not there.
+    pub(super) fn at(&self, path: &str) -> Option<usize> {
+        let mut node = self.0.as_ref()?;
+        for part in parts(path) {
+            let next = match (&node.value, part) {
+                (Node::Map(entries), Part::Field(name)) => entries.get(name),
+                (Node::Seq(items), Part::Item(at)) => items.get(at),
+                _ => None,
+            };
+            let Some(next) = next else { break };
+            node = next;
+        }
+        usize::try_from(node.referenced.line()).ok().filter(|line| *line > 0)
+    }
+}
+
+/// The same for one field.
+pub(super) fn line_of(text: &str, path: &str) -> Option<usize> {
+    Lines::of(text).at(path)
 }
 
 enum Part<'a> {

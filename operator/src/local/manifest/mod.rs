@@ -3,6 +3,7 @@
 //! What the API server would refuse is refused here by the same schema and rules, and the version that was accepted before stays
 //! in force; a file that can't be read keeps all its objects. [`Folder`] does the reading, [`document`] understands one document.
 
+mod anchors;
 pub(crate) mod document;
 mod folder;
 mod ignored;
