@@ -14,7 +14,12 @@ pub(super) fn judge(config: &JwtSource, claims: &Entry, now: u64) -> Result<Answ
     let time = |name| claims.field(name, "a time", entry::number);
     let (Ok(expires_at), Ok(not_before)) = (time("exp"), time("nbf")) else { return Ok(INVALID) };
     let leeway = config.leeway_seconds.unwrap_or(LEEWAY_SECONDS_DEFAULT);
-    let audiences = find(claims, "aud").and_then(entry::names).unwrap_or_default();
+    // Amazon Cognito's access tokens name their application in `client_id` alone.
+    let is_access = find(claims, "token_use").is_some_and(|kind| kind == "access");
+    let audiences = find(claims, "aud")
+        .filter(|aud| !aud.is_null())
+        .or(find(claims, "client_id").filter(|_| is_access));
+    let audiences = audiences.and_then(entry::names).unwrap_or_default();
     let name_claim = config.username_claim.as_deref().unwrap_or("sub");
     // Many issuers let a person enter anybody's address.
     let is_unverified = name_claim == "email"
@@ -44,12 +49,16 @@ fn groups(claims: &Entry, claim: &str) -> Result<Vec<String>> {
             Ok(scopes.split(' ').map(str::to_owned).collect())
         }
         Some(value) => entry::names(value).ok_or_else(|| wrong("is not a list of names")),
-        // An issuer moves a long list out of the token. One of those groups might deny.
-        None if find(claims, "_claim_names").is_some_and(|moved| moved.get(claim).is_some()) => {
-            Err(wrong("is kept outside the token"))
-        }
+        // An issuer leaves a long list out of the token. One of those groups might deny.
+        None if is_left_out(claims, claim) => Err(wrong("is kept outside the token")),
         None => Ok(Vec::new()),
     }
+}
+
+/// OpenID Connect names such a claim in `_claim_names`. Entra ID's implicit flow sets `hasgroups`.
+fn is_left_out(claims: &Entry, claim: &str) -> bool {
+    find(claims, "_claim_names").is_some_and(|moved| moved.get(claim).is_some())
+        || claim == "groups" && find(claims, "hasgroups").and_then(entry::flag) == Some(true)
 }
 
 /// Finds a claim by its whole name, which may be a URL, or else by a path with dots.

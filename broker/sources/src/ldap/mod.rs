@@ -21,6 +21,9 @@ use dn::Dn;
 const GENERIC_FILTER: &str = "(uid={username})";
 const ACTIVE_DIRECTORY_FILTER: &str =
     "(&(objectClass=user)(|(sAMAccountName={username})(userPrincipalName={username})))";
+/// An account's name in its domain, and in its forest.
+const ACCOUNT_NAME: &str = "sAMAccountName";
+const PRINCIPAL_NAME: &str = "userPrincipalName";
 /// An empty list would ask for all attributes. Spec: RFC 4511 section 4.5.1.8.
 const NO_ATTRIBUTES: &[&str] = &["1.1"];
 
@@ -48,7 +51,7 @@ impl Directory {
         }
         let (filter, attribute) = match config.flavor {
             LdapFlavor::Generic => (GENERIC_FILTER, "uid"),
-            LdapFlavor::ActiveDirectory => (ACTIVE_DIRECTORY_FILTER, "sAMAccountName"),
+            LdapFlavor::ActiveDirectory => (ACTIVE_DIRECTORY_FILTER, ACCOUNT_NAME),
         };
         let attribute = config.username_attribute.as_deref().unwrap_or(attribute);
         Ok(Self {
@@ -93,6 +96,7 @@ impl Directory {
     async fn find(&self, login: &str) -> Result<Option<SearchEntry>> {
         let mut wanted = account::ATTRIBUTES.to_vec();
         wanted.extend(self.name_attribute.as_deref());
+        wanted.extend(self.is_active_directory().then_some(PRINCIPAL_NAME));
         wanted.extend(self.config.group_filter.is_none().then_some("memberOf"));
         let filter = fill(&self.user_filter, login, "");
         let mut found = self.search(&self.config.base_dn, filter, &wanted).await?;
@@ -102,9 +106,26 @@ impl Directory {
         Ok(found.pop())
     }
 
+    /// The attribute that names a user. In a forest, a namesake from another domain than that of
+    /// `base_dn` goes by its principal name.
+    async fn name_attribute(&self, user: &SearchEntry) -> Result<Option<&str>> {
+        let attribute = self.name_attribute.as_deref();
+        let domain = Dn::parse(&user.dn).domain().unwrap_or_default();
+        if attribute.is_some_and(|attribute| attribute.eq_ignore_ascii_case(ACCOUNT_NAME))
+            && !domain.eq_ignore_ascii_case(&self.domain_dn)
+            && let Some(name) = account::values(user, ACCOUNT_NAME).first()
+        {
+            let filter = format!("(&(objectClass=user)({ACCOUNT_NAME}={}))", ldap_escape(name));
+            if self.search(&self.config.base_dn, filter, &[]).await?.len() > 1 {
+                return Ok(Some(PRINCIPAL_NAME));
+            }
+        }
+        Ok(attribute)
+    }
+
     async fn identity(&self, user: &SearchEntry, login: &str) -> Result<Identity> {
         // A directory ignores case and spaces, so its own spelling names the user.
-        let name = match &self.name_attribute {
+        let name = match self.name_attribute(user).await? {
             None => login,
             Some(attribute) => account::values(user, attribute).first().ok_or_else(|| {
                 Failure::User(format!("the entry has no {attribute}; set username_attribute"))

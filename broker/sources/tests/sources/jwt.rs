@@ -171,6 +171,14 @@ async fn claims_decide_about_a_signed_token() {
         ("sub", "", json!({"aud": ["web", "mqtt"], "nbf": 130, "exp": 101.5}), "ada []"),
         ("sub", "", json!({"aud": "web"}), "TokenInvalid"),
         ("sub", "", json!({"aud": null}), "TokenInvalid"),
+        ("sub", "", json!({"aud": null, "client_id": "mqtt", "token_use": "access"}), "ada []"),
+        ("sub", "", json!({"aud": null, "client_id": "mqtt"}), "TokenInvalid"),
+        (
+            "sub",
+            "",
+            json!({"aud": "web", "client_id": "mqtt", "token_use": "access"}),
+            "TokenInvalid",
+        ),
         ("sub", "", json!({"iss": null}), "NotMine"),
         ("sub", "", json!({"nbf": 131}), "TokenInvalid"),
         ("sub", "", json!({"exp": null}), "TokenInvalid"),
@@ -184,6 +192,8 @@ async fn claims_decide_about_a_signed_token() {
         ("sub", "scope", json!({"scope": "a b"}), "ada [a|b]"),
         ("sub", "g", json!({"g": [{}]}), "Unusable…groups_claim"),
         ("sub", "g", json!({"_claim_names": {"g": "src1"}}), "Unusable…outside the token"),
+        ("sub", "groups", json!({"hasgroups": true}), "Unusable…outside the token"),
+        ("sub", "", json!({"hasgroups": true}), "ada []"),
     ] {
         let (username_claim, groups_claim) = (Some(name.into()), Some(groups.into()));
         let config = JwtSource { secret: Some("k".into()), username_claim, groups_claim, ..ours() };

@@ -135,3 +135,27 @@ async fn active_directory_has_three_spellings_of_a_name_and_its_own_flags() {
     edit(&slapd, dn, "replace", "userAccountControl", "514");
     expect(&driver, "jdoe", "Disabled").await;
 }
+
+#[tokio::test]
+async fn namesakes_in_two_domains_of_a_forest_are_two_users() {
+    let Some(slapd) = directory() else { return };
+    let user = |name: &str, place: &str, domain: &str| {
+        format!(
+            "dn: cn={name},{place},dc=example,dc=org\nobjectClass: user\nsAMAccountName: {name}\n\
+             userPrincipalName: {name}@{domain}\nuserPassword: pw\n\n"
+        )
+    };
+    let domain = "dn: dc=emea,dc=example,dc=org\nobjectClass: organization\nobjectClass: dcObject\no: emea\n\n";
+    let users =
+        [("ann", "ou=people", "corp"), ("ann", "dc=emea", "emea"), ("bob", "dc=emea", "emea")];
+    let users = users.map(|(name, place, domain)| user(name, place, domain)).concat();
+    slapd.modify(&format!("{domain}{users}"));
+    let driver = with(&slapd, |c| {
+        (c.flavor, c.base_dn) = (LdapFlavor::ActiveDirectory, "dc=example,dc=org".into());
+    });
+    for (login, name) in
+        [("ann@corp", "ann []"), ("ann@emea", "ann@emea []"), ("bob@emea", "bob []")]
+    {
+        expect(&driver, login, name).await;
+    }
+}
