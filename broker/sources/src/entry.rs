@@ -24,9 +24,10 @@ pub(crate) struct Entry(pub(crate) Map<String, Value>);
 
 impl Entry {
     /// The fields that have a meaning. The hash comes first.
-    pub(crate) const FIELDS: [&str; 10] = [
+    pub(crate) const FIELDS: [&str; 11] = [
         "password_hash",
         "password",
+        "salt",
         "username",
         "groups",
         "disabled",
@@ -90,19 +91,26 @@ impl Entry {
         }
         let name = if self.0.contains_key("password_hash") { "password_hash" } else { "password" };
         let hash = self.field(name, "text", Value::as_str)?.unwrap_or_default();
-        hash_answer(hash, salt, self.identity(username)?)
+        let own_salt = self.0.get("salt").and_then(Value::as_str).unwrap_or_default();
+        salted_answer(hash, own_salt, salt, self.identity(username)?)
     }
 }
 
 pub(crate) fn hash_answer(hash: &str, salt: SaltEncoding, identity: Identity) -> Result<Answer> {
+    salted_answer(hash, "", salt, identity)
+}
+
+fn salted_answer(hash: &str, salt: &str, how: SaltEncoding, identity: Identity) -> Result<Answer> {
     // A CHAR column pads with spaces. Django and shadow files lock an account with "!" or "*".
     let hash = hash.trim();
     if hash.is_empty() || hash == "*" || hash.starts_with('!') {
         return Ok(Answer::Refused(Refusal::Disabled));
     }
-    let parsed = match salt {
-        SaltEncoding::Base64 => PasswordHash::parse_any(hash),
-        SaltEncoding::Utf8 => PasswordHash::parse_any_with_text_salt(hash),
+    let parsed = match how {
+        SaltEncoding::Utf8 if hash.starts_with("PBKDF2$") => {
+            PasswordHash::parse_any_with_text_salt(hash)
+        }
+        _ => PasswordHash::parse_outside(hash, salt.trim_end()),
     };
     Ok(Answer::Hash(parsed.map_err(|error| Failure::User(error.to_string()))?, identity))
 }

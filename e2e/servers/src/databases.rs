@@ -64,10 +64,12 @@ impl Postgres {
         self.sql_in(DATABASE, statements)
     }
 
-    /// The number of statements that [`USER`] has run, by the server's own count.
+    /// The number of statements that [`USER`] has run, by the server's own count. Those that only
+    /// begin or end a transaction are left out.
     pub fn questions(&self) -> u64 {
         let count = format!(
-            "SELECT coalesce(sum(calls), 0) FROM pg_stat_statements WHERE userid = '{USER}'::regrole"
+            "SELECT coalesce(sum(calls), 0) FROM pg_stat_statements WHERE userid = '{USER}'::regrole \
+             AND query !~ '^(BEGIN|SAVEPOINT|DEALLOCATE|COMMIT)'"
         );
         self.sql_in("postgres", &count).parse().expect("a number")
     }

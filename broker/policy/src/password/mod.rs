@@ -3,6 +3,7 @@
 
 mod argon2id;
 mod crypt;
+mod digest;
 pub(crate) mod encoding;
 mod pbkdf2_foreign;
 mod pbkdf2_sha512;
@@ -103,6 +104,22 @@ impl PasswordHash {
         Self::parse_any(pbkdf2_foreign::encode_text_salt(text).as_deref().unwrap_or(text))
     }
 
+    /// Reads a hash of a source of identity: as [`parse_any`](Self::parse_any) does, or with the label
+    /// of Spring or Django in front. `salt` is that of EMQX, whose hash is a hexadecimal digest.
+    ///
+    /// No record can hold the result, because brokers of earlier versions would not read it.
+    ///
+    /// # Errors
+    /// As `parse_any`.
+    pub fn parse_outside(text: &str, salt: &str) -> Result<Self, PasswordError> {
+        let labelled = text.strip_prefix('{').and_then(|rest| Some(rest.split_once('}')?.1));
+        let text = match labelled.or_else(|| text.strip_prefix("bcrypt$")) {
+            Some(rest) => rest.to_owned(),
+            None => digest::with_salt(text, salt).unwrap_or_else(|| text.to_owned()),
+        };
+        Form::parse_outside(&text).map(|_| ()).map(|()| Self(text.into()))
+    }
+
     /// Whether [`parse`](Self::parse) reads it. Any other hash needs feature level 4 in a record.
     pub fn is_mosquitto_form(&self) -> bool {
         Form::parse(&self.0).is_ok()
@@ -132,12 +149,14 @@ impl PasswordHash {
 
     /// Whether this is the password. Takes as long for a wrong one as for the right one.
     pub fn verify(&self, password: &[u8]) -> bool {
-        match Form::parse_any(&self.0) {
+        match Form::parse_outside(&self.0) {
             Ok(Form::Pbkdf2Sha512(form)) => form.verify(password),
             Ok(Form::Sha512(form)) => form.verify(password),
             Ok(Form::Argon2(form)) => form.verify(password),
             Ok(Form::Pbkdf2(form)) => form.verify(password),
             Ok(Form::Bcrypt) => bcrypt::verify(password, &self.0).unwrap_or(false),
+            Ok(Form::BcryptOfDigest) => digest::verify_bcrypt(password, &self.0),
+            Ok(Form::Digest) => digest::verify(password, &self.0),
             Ok(Form::Sha512Crypt) => crypt::verify_sha512(password, &self.0),
             Err(_) => false,
         }
@@ -145,14 +164,14 @@ impl PasswordHash {
 
     /// How much work [`verify`](Self::verify) is.
     pub fn cost(&self) -> VerificationCost {
-        match Form::parse_any(&self.0) {
+        match Form::parse_outside(&self.0) {
             Ok(Form::Pbkdf2Sha512(form)) if form.iterations > INLINE_ITERATIONS_MAX => {
                 VerificationCost::Pool
             }
-            Ok(Form::Argon2(_) | Form::Pbkdf2(_) | Form::Bcrypt | Form::Sha512Crypt) => {
-                VerificationCost::Pool
+            Ok(Form::Pbkdf2Sha512(_) | Form::Sha512(_) | Form::Digest) | Err(_) => {
+                VerificationCost::Inline
             }
-            _ => VerificationCost::Inline,
+            Ok(_) => VerificationCost::Pool,
         }
     }
 
@@ -169,6 +188,8 @@ enum Form {
     Argon2(argon2id::Argon2Hash),
     Pbkdf2(pbkdf2_foreign::Pbkdf2),
     Bcrypt,
+    BcryptOfDigest,
+    Digest,
     Sha512Crypt,
 }
 
@@ -185,6 +206,14 @@ impl Form {
             argon2id::Argon2Hash::parse(Algorithm::Argon2id, rest).map(Self::Argon2)
         } else {
             Err(PasswordError::UnknownForm)
+        }
+    }
+
+    fn parse_outside(text: &str) -> Result<Self, PasswordError> {
+        match text.strip_prefix(digest::BCRYPT_LABEL) {
+            Some(rest) => crypt::check_bcrypt(rest).map(|()| Self::BcryptOfDigest),
+            None if text.starts_with(digest::LABEL) => Ok(Self::Digest),
+            None => Self::parse_any(text),
         }
     }
 

@@ -140,3 +140,22 @@ fn plain_malformed_and_costly_hashes_of_other_systems_are_refused() {
         assert_eq!(PasswordHash::parse_any(text), Err(expected), "{text}");
     }
 }
+
+/// Python's `hashlib` and `crypt` made these hashes of `pw`.
+#[test]
+fn the_hashes_of_spring_django_and_emqx_verify_but_enter_no_record() {
+    let salt_first = "9AE8C4FAA875C864D1B5AA1200E3A0567293C5B79E8CAD9B7502F346B8B23B17";
+    for (text, salt) in [
+        ("{bcrypt}$2a$04$abcdefghijklmnopqrstuuyvPXIbu7xe6/CED2DzX8z6Si09MlzlW", ""),
+        ("bcrypt$$2a$04$abcdefghijklmnopqrstuuyvPXIbu7xe6/CED2DzX8z6Si09MlzlW", "unused"),
+        ("bcrypt_sha256$$2b$04$abcdefghijklmnopqrstuuzHTbv0lrj5s03Em7gz6JYOm8SuPUrp.", ""),
+        (salt_first, "s$1"),
+        ("1ac8abc0e034c5035e23a47e38a1b876a9d261a35a36da79f49c3e1f59b595c5", "s"),
+    ] {
+        let hash = PasswordHash::parse_outside(text, salt).unwrap();
+        assert!(hash.verify(b"pw") && !hash.verify(b"pW"), "{text}");
+        assert!(PasswordHash::parse_any(text).is_err(), "{text}");
+    }
+    assert!(PasswordHash::parse_outside(salt_first, "").is_err());
+    assert!(PasswordHash::parse_outside("{noop}pw", "").is_err());
+}

@@ -108,7 +108,13 @@ impl Protocol for Server {
     }
 
     async fn connect(&self) -> Result<Connection> {
-        Connection::open(login(&self.config), &self.config.database, self.timeout).await
+        let SqlSource { database, query, superuser_query, acl_query, .. } = &self.config;
+        let mut connection = Connection::open(login(&self.config), database, self.timeout).await?;
+        connection.is_busy = true;
+        let queries = [Some(query), superuser_query.as_ref(), acl_query.as_ref()];
+        learn_types(&connection.client, queries.into_iter().flatten().collect()).await?;
+        connection.is_busy = false;
+        Ok(connection)
     }
 
     async fn exchange(&self, connection: &mut Connection, query: &Query) -> Result<Vec<Row>> {
@@ -127,6 +133,21 @@ impl Protocol for Server {
             _ => Err(error.into()),
         })
     }
+}
+
+/// Has the library look up types such as `citext` now, within one transaction.
+///
+/// It would otherwise ask while rows are unread, which stalls a long reply. It also asks by a named
+/// statement, which a pooler loses between transactions.
+async fn learn_types(client: &Client, queries: Vec<&String>) -> Result<(), tokio_postgres::Error> {
+    client.batch_execute("BEGIN; SAVEPOINT types").await?;
+    for query in queries {
+        // A wrong query gives its error when it runs.
+        if client.prepare(query).await.is_err() {
+            client.batch_execute("ROLLBACK TO types").await?;
+        }
+    }
+    client.batch_execute("DEALLOCATE ALL; COMMIT").await
 }
 
 /// Whether the server blames the parameter, and not stored data. PostgreSQL says so from version 14 on.
@@ -189,6 +210,8 @@ impl FromSql<'_> for Cell {
             (&Type::FLOAT8, _) => f64::from_sql(ty, raw)?.to_string().into(),
             (&Type::TIMESTAMP | &Type::TIMESTAMPTZ, _) => time(i64::from_sql(ty, raw)? / 1_000_000),
             (&Type::DATE, _) => time(i64::from(i32::from_sql(ty, raw)?) * 86_400),
+            (&Type::UUID, _) => uuid(u128::from_be_bytes(raw.try_into()?)).into(),
+            (&Type::NUMERIC, _) => whole_number(raw).map_or_else(entry::unreadable, Value::from),
             (&Type::JSON, _) => serde_json::from_slice(raw)?,
             // A version byte comes first.
             (&Type::JSONB, _) => serde_json::from_slice(raw.get(1..).unwrap_or_default())?,
@@ -207,4 +230,20 @@ impl FromSql<'_> for Cell {
     fn accepts(_: &Type) -> bool {
         true
     }
+}
+
+fn uuid(bits: u128) -> String {
+    let hex = format!("{bits:032x}");
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
+}
+
+/// A `numeric` that is whole and not negative. Its digits have the base 10,000.
+fn whole_number(raw: &[u8]) -> Option<u64> {
+    let words = Vec::from_iter(raw.as_chunks().0.iter().map(|word| u16::from_be_bytes(*word)));
+    let [_count, weight, 0, _scale, digits @ ..] = &words[..] else { return None };
+    let places =
+        Some(usize::from(*weight) + 1).filter(|places| (digits.len()..=5).contains(places));
+    (0..places?).try_fold(0_u64, |number, place| {
+        number.checked_mul(10_000)?.checked_add(digits.get(place).copied().unwrap_or(0).into())
+    })
 }

@@ -144,6 +144,13 @@ async fn postgresql_answers_with_its_rows() {
     let typed = dialect.selecting("to_timestamp(4000000000) AS expires_at, 3 AS max_connections");
     let pump = identity(&typed, "pump", None).await;
     assert_eq!((pump.expires_at, pump.quotas.connections), (Some(4_000_000_000), Some(3)));
+    let id = "0a1b2c3d-0000-4000-8000-00000000beef";
+    let typed = dialect.selecting(&format!("'{id}'::uuid AS groups, 70000.0 AS max_connections"));
+    let pump = identity(&typed, "pump", None).await;
+    assert_eq!((&pump.groups[0][..], pump.quotas.connections), (id, Some(70_000)));
+    let many =
+        dialect.selecting("repeat('g', 900)::citext AS group_name, generate_series(1, 2000)");
+    assert_eq!(identity(&many, "pump", None).await.groups[0].len(), 900);
     let in_millis = dialect.selecting("1600000000000 AS expires_at");
     expect(&in_millis, "pump", "Unusable…Unix seconds").await;
     let endless = dialect.selecting("'infinity'::timestamptz AS expires_at");
