@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_config::Source;
-use broker_policy::outside::{OutsideUser, is_open_group};
+use broker_policy::outside::{OutsideUser, STORED_BYTES_MAX, is_open_group};
 use broker_policy::topic::validate_filter;
 use broker_policy::{PasswordHash, RefusalReason, realm};
 
@@ -11,9 +11,6 @@ use crate::question::Identity;
 
 /// The longest user name. A certificate's subject may be as long.
 const NAME_BYTES_MAX: usize = 4 * 1024;
-
-/// The largest identity. Each session of the user stores it.
-const STORED_BYTES_MAX: usize = 60 * 1024;
 
 /// A user whom a source knows.
 #[derive(Debug, Clone, PartialEq, Eq)]

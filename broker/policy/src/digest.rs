@@ -130,6 +130,7 @@ fn hash_role(hasher: &mut FieldHasher, role: &Role) {
     hasher.flag(70, role.substitution == Substitution::Nowhere);
     hasher.flag(71, role.substitution == Substitution::Anywhere);
     hasher.flag(72, role.extends_to_shared);
+    hasher.flag(73, role.plus_covers_hash);
 }
 
 fn hash_settings(hasher: &mut FieldHasher, settings: &Settings) {

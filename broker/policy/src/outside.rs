@@ -4,12 +4,16 @@
 //! `NUL realm NUL name NUL source NUL JSON`, where the realm may be empty. So every broker derives the
 //! same rights for a session, a will or a delayed message, without asking the source.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::realm::{self, MARK};
 use crate::record::{Acl, AclType, Quotas, Role, Substitution};
+
+/// The longest stored name. Each session of the user stores it.
+pub const STORED_BYTES_MAX: usize = 60 * 1024;
 
 /// The group of all outside users.
 pub const EVERYONE: &str = "$outside";
@@ -60,18 +64,55 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
+/// The JSON in a stored name.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    #[serde(flatten)]
+    user: OutsideUser,
+    /// Many grants: the actions, and the topics that have just these. Brokers that don't know this
+    /// field grant nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    topics: Vec<(Vec<AclType>, Vec<String>)>,
+}
+
 impl OutsideUser {
     /// Reads a stored user name. `None`: it is no outside user's, or it is damaged.
     pub fn of(username: &str) -> Option<Self> {
         let source = realm::split(Some(username)).source?.to_owned();
         let (_, json) = username.rsplit_once(MARK)?;
-        Some(Self { source, ..serde_json::from_str(json).ok()? })
+        let Stored { mut user, topics } = serde_json::from_str(json).ok()?;
+        for (actions, topics) in &topics {
+            for &acl_type in actions {
+                user.grants.extend(topics.iter().cloned().map(|topic| Grant { acl_type, topic }));
+            }
+        }
+        user.grants.sort_unstable();
+        Some(Self { source, ..user })
     }
 
     /// The user name that sessions store, outside any realm. `name` must not hold NUL.
     pub fn stored_name(&self, name: &str) -> Arc<str> {
-        let json = serde_json::to_string(self).unwrap_or_default();
-        format!("{MARK}{MARK}{name}{MARK}{}{MARK}{json}", self.source).into()
+        let with = |json: serde_json::Result<String>| {
+            format!("{MARK}{MARK}{name}{MARK}{}{MARK}{}", self.source, json.unwrap_or_default())
+        };
+        let plain = with(serde_json::to_string(self));
+        match plain.len() {
+            ..=STORED_BYTES_MAX => plain.into(),
+            _ => with(serde_json::to_string(&self.grouped())).into(),
+        }
+    }
+
+    fn grouped(&self) -> Stored {
+        let (mut actions, mut topics) =
+            (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        for Grant { acl_type, topic } in &self.grants {
+            actions.entry(topic).or_default().push(*acl_type);
+        }
+        for (topic, actions) in actions {
+            topics.entry(actions).or_default().push(topic.clone());
+        }
+        let user = Self { grants: Vec::new(), ..self.clone() };
+        Stored { user, topics: topics.into_iter().collect() }
     }
 
     /// The role that holds the rights of a superuser.
@@ -97,6 +138,7 @@ impl OutsideUser {
         Role {
             acls: acls.collect(),
             substitution: Substitution::Anywhere,
+            plus_covers_hash: true,
             ..Role::new(format!("$source:{}:{what}", self.source))
         }
     }

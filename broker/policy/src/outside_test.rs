@@ -132,3 +132,25 @@ fn grants_allow_their_topics_and_a_superuser_all_but_control() {
         may(&policy, &root, "dev-bob/a") && !may(&policy, &root, "$CONTROL/dynamic-security/v1")
     );
 }
+
+#[test]
+fn the_last_plus_of_a_grant_covers_a_hash_in_its_place_and_nothing_deeper() {
+    let grant = |topic: &str| Grant { acl_type: AclType::SubscribePattern, topic: topic.into() };
+    let grants = vec![grant("a/+/b/+"), grant("c/+/#")];
+    let ann = OutsideUser { grants, ..said(&[]) }.stored_name("ann");
+    let rights = Policy::default().authorizer(Some(&ann), "c");
+    let allowed = ["a/7/b/#", "c/#", "a/#", "a/7/b", "a/7/b/x/y", "a/7/b/x/#"]
+        .map(|filter| rights.allows(Action::Subscribe, filter));
+    assert_eq!(allowed, [true, true, false, false, false, false]);
+}
+
+#[test]
+fn a_stored_name_holds_a_thousand_topics() {
+    let actions = [AclType::PublishClientSend, AclType::SubscribePattern];
+    let grant = |n: usize| Grant { acl_type: actions[n % 2], topic: format!("{:040}", n / 2) };
+    let mut user = OutsideUser { grants: (1..2_000).map(grant).collect(), ..said(&["a"]) };
+    user.grants.sort_unstable();
+    let stored = user.stored_name("ann");
+    assert!(stored.len() <= crate::outside::STORED_BYTES_MAX);
+    assert_eq!(OutsideUser::of(&stored), Some(user));
+}

@@ -233,3 +233,15 @@ fn a_user_whom_redis_refuses_may_be_admitted_by_ldap() {
     }
     assert_eq!(broker.refusal(Some("bob"), b"wrong"), NOT_AUTHORIZED);
 }
+
+#[test]
+fn the_last_plus_of_a_right_covers_a_hash_and_each_message_is_checked() {
+    let conf = "@backends files\n@files_password_path passwords\n@files_acl_path acl";
+    let acl = "user mast\ntopic read masts/+/orders/+\ntopic write masts/#\n";
+    let broker = start(conf, &[("passwords", &format!("mast:{}\n", hash())), ("acl", acl)]);
+    let mut mast = log_in(&broker, "mast");
+    mast.subscribe("masts/7/orders/#", 0);
+    mast.publish("masts/7/orders/too/deep", b"");
+    mast.publish("masts/7/orders/down", b"");
+    assert_eq!(mast.message().0, "masts/7/orders/down");
+}

@@ -145,7 +145,12 @@ impl RuleSet {
             match acl.acl_type {
                 AclType::PublishClientSend => self.publish.insert(&acl.topic, rank, names),
                 AclType::PublishClientReceive => self.receive.insert(&acl.topic, rank, names),
-                AclType::SubscribePattern => self.subscribe.insert(&acl.topic, rank, names),
+                AclType::SubscribePattern => {
+                    self.subscribe.insert(&acl.topic, rank, names);
+                    if role.plus_covers_hash {
+                        self.subscribe.insert_hash_for_plus(&acl.topic, rank, names);
+                    }
+                }
                 AclType::UnsubscribePattern => self.unsubscribe.insert(&acl.topic, rank, names),
                 AclType::SubscribeLiteral => {
                     self.subscribe_literals.entry(acl.topic.as_str().into()).or_insert(rank);

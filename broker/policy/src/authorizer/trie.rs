@@ -66,18 +66,32 @@ impl Default for Trie {
 impl Trie {
     /// Adds a valid filter; of equal filters the lowest rank stays.
     pub(super) fn insert(&mut self, filter: &str, rank: u32, names: Substitution) {
+        let node = self.descend(filter.split('/').take_while(|level| *level != "#"), rank, names);
+        let slot = if filter.ends_with('#') { &mut node.multi_level } else { &mut node.end };
+        *slot = rank.min(*slot);
+    }
+
+    /// Lets the `+` at the end of a filter, or before its `#`, cover a `#` in its place.
+    pub(super) fn insert_hash_for_plus(&mut self, filter: &str, rank: u32, names: Substitution) {
+        if let Some(start) = filter.strip_suffix("/#").unwrap_or(filter).strip_suffix("/+") {
+            let node = self.descend(start.split('/').chain(["#"]), rank, names);
+            node.end = node.end.min(rank);
+        }
+    }
+
+    fn descend<'a>(
+        &mut self,
+        levels: impl Iterator<Item = &'a str>,
+        rank: u32,
+        names: Substitution,
+    ) -> &mut Node {
         let mut at = ROOT;
         self.nodes[at].best = self.nodes[at].best.min(rank);
-        for level in filter.split('/') {
-            if level == "#" {
-                let node = &mut self.nodes[at];
-                node.multi_level = node.multi_level.min(rank);
-                return;
-            }
+        for level in levels {
             at = self.child(at, level, names);
             self.nodes[at].best = self.nodes[at].best.min(rank);
         }
-        self.nodes[at].end = self.nodes[at].end.min(rank);
+        &mut self.nodes[at]
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -32,6 +32,10 @@ pub struct Role {
     /// decided by the rules for `FILTER`. Only Mosquitto's dynamic-security file sets it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub extends_to_shared: bool,
+    /// In a rule about subscribing, a `+` also covers a `#` in its place. Only the rights of
+    /// mosquitto-go-auth set it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub plus_covers_hash: bool,
 }
 
 /// Where `%u` and `%c` stand for a client's names. Elsewhere they are plain text, as in `caf%c3%a9`.
@@ -66,6 +70,7 @@ impl Role {
             acls: Vec::new(),
             substitution: Substitution::default(),
             extends_to_shared: false,
+            plus_covers_hash: false,
         }
     }
 
