@@ -5,6 +5,8 @@ use std::fmt::Display;
 
 use broker_identity::Answer;
 
+use crate::certificate_advice::certificate_advice;
+
 /// Most characters of a failure's text. Servers write parts of it.
 const TEXT_CHARS_MAX: usize = 500;
 
@@ -44,7 +46,9 @@ impl<E: Error> From<E> for Failure {
                 text = format!("{text}: {cause}");
             }
         }
-        Self::Source(text)
+        Self::Source(
+            certificate_advice(&text).map_or(text, |what| format!("the certificate {what}")),
+        )
     }
 }
 

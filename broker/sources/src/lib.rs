@@ -23,6 +23,7 @@ macro_rules! if_built {
     }};
 }
 
+mod certificate_advice;
 mod driver;
 mod entry;
 mod failure;

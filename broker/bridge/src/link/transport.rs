@@ -62,15 +62,10 @@ pub(super) async fn open(
     Ok(Box::new(WebSocket::open(stream, host, &path).await?))
 }
 
-/// Says what to do about certificates that OpenSSL takes and rustls refuses.
+/// Says whose certificate is at fault.
 fn explained(failure: Failure, whose: &str) -> Failure {
-    let known = [
-        ("UnsupportedCertVersion", "is of X.509 version 1: reissue it with a subjectAltName"),
-        ("CaUsedAsEndEntity", "is an authority's: reissue it with basicConstraints CA:FALSE"),
-        ("not valid for any names", "names no host: reissue it with a subjectAltName"),
-    ];
-    match known.iter().find(|(sign, _)| failure.text().contains(sign)) {
-        Some((_, advice)) => Failure::Source(format!("{whose} certificate {advice}")),
+    match failure.text().strip_prefix("the certificate ") {
+        Some(advice) => Failure::Source(format!("{whose} certificate {advice}")),
         None => failure.at("TLS"),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use broker_sources::remote::certificate_advice;
 use rustls::pki_types::CertificateDer;
 use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
 use tokio_tungstenite::tungstenite;
@@ -165,7 +166,10 @@ fn of_certificate(error: &CertificateError, certificate: &CertificateDer<'static
              alone takes: issue one of its own for it"
                 .to_owned()
         }
-        other => format!("the client's certificate is refused: {other}"),
+        other => match certificate_advice(&other.to_string()) {
+            Some(advice) => format!("the client's certificate {advice}"),
+            None => format!("the client's certificate is refused: {other}"),
+        },
     }
 }
 
