@@ -66,6 +66,10 @@ pub struct ListenerMqtt {
     pub assign_client_ids: bool,
     /// How an assigned identifier begins, if not as usual.
     pub assigned_client_id_prefix: Option<Arc<str>>,
+    /// How the identifier of each client must begin.
+    pub required_client_id_prefix: Option<Arc<str>>,
+    /// Whether the user's name replaces the client's identifier.
+    pub username_as_client_id: bool,
     /// Largest payload, in bytes, if it is less than a packet holds.
     pub payload_bytes_max: Option<u32>,
     /// Topic Aliases a client may set, if not as many as elsewhere.
@@ -84,6 +88,8 @@ impl Default for ListenerMqtt {
             protocol_versions: ProtocolVersion::ALL.to_vec(),
             assign_client_ids: true,
             assigned_client_id_prefix: None,
+            required_client_id_prefix: None,
+            username_as_client_id: false,
             payload_bytes_max: None,
             topic_alias_maximum: None,
             topic_alias_maximum_outbound: None,

@@ -134,6 +134,12 @@ pub struct RawListenerMqtt {
     /// How identifiers begin that the broker assigns; default: `dunlin-`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub assigned_client_id_prefix: Option<String>,
+    /// How the identifier of each client must begin; others are refused (0x87).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub required_client_id_prefix: Option<String>,
+    /// Whether the user's name replaces the client's identifier. Anonymous clients are refused (0x87).
+    #[serde(skip_serializing_if = "is_default")]
+    pub username_as_client_id: bool,
     /// Largest payload, in bytes; a message with more is refused (0x97). 0 (default): what fits in
     /// `mqtt.packet_bytes_max`.
     #[serde(skip_serializing_if = "is_default")]
@@ -155,6 +161,8 @@ impl Default for RawListenerMqtt {
             protocol_versions: ProtocolVersion::ALL.to_vec(),
             assign_client_ids: true,
             assigned_client_id_prefix: None,
+            required_client_id_prefix: None,
+            username_as_client_id: false,
             payload_bytes_max: 0,
             topic_alias_maximum: None,
             topic_alias_maximum_outbound: None,

@@ -272,6 +272,8 @@ fn mqtt(raw: &RawListener) -> Result<ListenerMqtt, ConfigError> {
         protocol_versions: mqtt.protocol_versions.clone(),
         assign_client_ids: mqtt.assign_client_ids,
         assigned_client_id_prefix: prefix.map(|prefix| prefix.as_str().into()),
+        required_client_id_prefix: mqtt.required_client_id_prefix.as_deref().map(Arc::from),
+        username_as_client_id: mqtt.username_as_client_id,
         payload_bytes_max: some(mqtt.payload_bytes_max),
         topic_alias_maximum: mqtt.topic_alias_maximum,
         topic_alias_maximum_outbound: mqtt.topic_alias_maximum_outbound,

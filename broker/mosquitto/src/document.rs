@@ -40,16 +40,21 @@ pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolic
     });
     let warnings = warnings.collect();
     let mut records = imported.records;
-    adapt_document(&mut records, texts.admits_anonymous);
+    adapt_document(&mut records, texts.admits_anonymous, texts.admits_guests);
     Ok(ReadPolicy { records, warnings })
 }
 
 /// Turns records of a document, all or some, into records that are enforced as the plugin would.
-pub fn adapt_document(records: &mut Vec<Record>, admits_anonymous: bool) {
+/// `names_users`: a listener takes user names from certificates, for which Mosquitto asks no plugin.
+pub fn adapt_document(records: &mut Vec<Record>, admits_anonymous: bool, names_users: bool) {
     for record in records.iter_mut() {
-        if let Record::Role(role) = record {
-            role.extends_to_shared = role.acls.iter().any(allows_every_subscription);
-            add_dollar_topics(&mut role.acls);
+        match record {
+            Record::Role(role) => {
+                role.extends_to_shared = role.acls.iter().any(allows_every_subscription);
+                add_dollar_topics(&mut role.acls);
+            }
+            Record::Client(client) => client.certificate |= names_users,
+            _ => {}
         }
     }
     admit_anonymous(records, admits_anonymous);

@@ -240,7 +240,12 @@ pub(crate) fn role(name: String, rules: &[AclRule]) -> Role {
         let is_denial = rule.access == Access::Deny;
         let reads = matches!(rule.access, Access::Read | Access::ReadWrite | Access::Deny);
         let writes = matches!(rule.access, Access::Write | Access::ReadWrite | Access::Deny);
-        let types = [(writes, AclType::PublishClientSend), (reads, AclType::PublishClientReceive)];
+        let types = [
+            (writes, AclType::PublishClientSend),
+            (reads, AclType::PublishClientReceive),
+            // Other subscriptions need no rule.
+            (reads && rule.topic.starts_with("$CONTROL/"), AclType::SubscribePattern),
+        ];
         for (_, acl_type) in types.into_iter().filter(|(is_meant, _)| *is_meant) {
             let (topic, priority) = (rule.topic.clone(), i32::from(is_denial));
             role.acls.push(Acl { acl_type, topic, priority, allow: !is_denial });

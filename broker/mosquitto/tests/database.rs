@@ -87,6 +87,16 @@ fn a_message_that_waits_for_pubrel_reaches_its_subscribers() {
 }
 
 #[test]
+fn the_queue_of_a_bridge_is_named_as_such() {
+    let mut with_bridge = state(FILE);
+    let session = &mut with_bridge.sessions[1];
+    session.state.client_id = broker_core::types::ClientId::new("local.edge.cloud");
+    session.expires_at = WRITTEN_AT;
+    let read = read_database(&write_database(&with_bridge), WRITTEN_AT.plus_seconds(1)).unwrap();
+    assert_eq!(read.left_out, ["messages for a bridge are left out: 1"]);
+}
+
+#[test]
 fn a_queue_is_cut_at_the_number_of_packet_identifiers() {
     let mut long = state(FILE);
     let queue = &mut long.sessions[0].state.queue;

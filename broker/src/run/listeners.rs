@@ -27,6 +27,8 @@ fn of(mqtt: &ListenerMqtt) -> ListenerOptions {
         versions: ProtocolVersion::ALL.map(|version| mqtt.protocol_versions.contains(&version)),
         assigns_client_ids: mqtt.assign_client_ids,
         assigned_id_prefix: mqtt.assigned_client_id_prefix.clone(),
+        required_id_prefix: mqtt.required_client_id_prefix.clone(),
+        username_as_client_id: mqtt.username_as_client_id,
         payload_bytes_max: mqtt.payload_bytes_max.map_or(usize::MAX, |bytes| bytes as usize),
         topic_alias_maximum: mqtt.topic_alias_maximum,
         topic_alias_maximum_outbound: mqtt.topic_alias_maximum_outbound,
@@ -54,6 +56,7 @@ mod tests {
             "[listeners.mqtt]\nmount_point = 'm/'\nqos_max = 1\nretain_available = false\n\
              protocol_versions = ['5.0']\nassign_client_ids = false\npayload_bytes_max = 7\n\
              assigned_client_id_prefix = 'p'\ntopic_alias_maximum = 3\n\
+             required_client_id_prefix = 'r'\nusername_as_client_id = true\n\
              topic_alias_maximum_outbound = 4\n",
         ));
         assert_eq!(set[0], ListenerOptions::default());
@@ -64,6 +67,8 @@ mod tests {
             versions: [false, false, true],
             assigns_client_ids: false,
             assigned_id_prefix: Some("p".into()),
+            required_id_prefix: Some("r".into()),
+            username_as_client_id: true,
             payload_bytes_max: 7,
             topic_alias_maximum: Some(3),
             topic_alias_maximum_outbound: Some(4),

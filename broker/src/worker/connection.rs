@@ -140,10 +140,11 @@ pub(super) fn linger(worker: &Rc<Worker>, socket: &Rc<Socket>) {
 
 /// Forgets a closing connection that does not take its last bytes in time.
 pub(super) fn close_in_time(worker: &Rc<Worker>, socket: &Rc<Socket>) {
-    let (spawner, worker, socket) = (worker, Rc::clone(worker), Rc::clone(socket));
+    // A socket that ends earlier gives its place back at once.
+    let (spawner, worker, socket) = (worker, Rc::clone(worker), Rc::downgrade(socket));
     spawner.spawn("close", async move {
         tokio::time::sleep(LINGER).await;
-        if socket.phase() == Phase::Closing {
+        if let Some(socket) = socket.upgrade().filter(|socket| socket.phase() == Phase::Closing) {
             worker.forget(&socket);
         }
     });

@@ -198,3 +198,16 @@ fn a_listener_takes_what_its_lines_say_and_the_other_takes_all() {
     client.send(&packet(0x33, &[0, 1, b't', 0, 9, 0, b'x']));
     assert_eq!(client.expect(DISCONNECT).body[0], RETAIN_NOT_SUPPORTED);
 }
+
+#[test]
+fn a_closed_connection_gives_its_place_back_at_once() {
+    let mut broker = Mosquitto::new();
+    let lines = "listener PORT 127.0.0.1\nmax_connections 8\nallow_anonymous true\n";
+    broker.write("m.conf", lines);
+    broker.start(&["-c", "m.conf"]);
+    for _ in 0..40 {
+        let mut client = broker.client("one", None, b"");
+        client.send(&packet(0xE0, &[]));
+        client.until_closed();
+    }
+}

@@ -66,6 +66,23 @@ fn certificates_of_version_1_serve_on_both_sides_and_name_their_users() {
     let told = client(&broker, guest).stderr;
     assert!(String::from_utf8_lossy(&told).contains("Not authorized"), "{told:?}");
     assert!(publish(&broker, "--cafile ca.crt --insecure").is_err(), "without a certificate");
+
+    // Dynamic security admits its own clients in the same way, unless they are disabled.
+    broker.stop();
+    broker.write(
+        "rights.json",
+        r#"{"defaultACLAccess": {"publishClientSend": true}, "groups": [], "roles": [],
+            "clients": [{"username": "client"}, {"username": "ec", "disabled": true}]}"#,
+    );
+    let plugin = "plugin mosquitto_dynamic_security.so\nplugin_opt_config_file rights.json\n";
+    let conf = std::fs::read_to_string(broker.path("m.conf")).unwrap();
+    broker.write("m.conf", &conf.replace("acl_file acl\n", plugin));
+    broker.start(&["-c", "m.conf"]);
+    let is_in = |name| {
+        publish(&broker, &format!("--cafile ca.crt --insecure --cert {name}.crt --key {name}.key"))
+            .is_ok()
+    };
+    assert_eq!(["client", "ec", "guest"].map(is_in), [true, false, false]);
 }
 
 #[test]

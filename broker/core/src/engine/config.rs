@@ -180,6 +180,12 @@ impl EngineConfig {
         if self.upgrades_qos { subscribed } else { published.min(subscribed) }
     }
 
+    /// Whether the limit of bytes in flight can be reached within a window of so many messages.
+    pub(super) fn may_fill_by_bytes(&self, window: u16) -> bool {
+        let most = u64::from(window) * u64::from(self.packet_bytes_max);
+        self.in_flight_bytes_max.is_some_and(|bytes| (bytes as u64) < most)
+    }
+
     /// Most bytes of a session that are sent and not acknowledged.
     pub(super) const fn in_flight_bytes(&self) -> usize {
         match self.in_flight_bytes_max {

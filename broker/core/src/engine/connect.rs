@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use broker_policy::Policy;
+use broker_policy::{Policy, realm};
 
 use super::close::WillFate;
 use super::events::Attempt;
@@ -95,6 +95,10 @@ impl Engine {
             true => self.assign_client_id(slot_of(id)),
             false => ClientId::new(connect.client_id),
         };
+        let prefix = self.listeners().options_of(slot_of(id)).required_id_prefix.as_deref();
+        if prefix.is_some_and(|prefix| !client_id.as_str().starts_with(prefix)) {
+            return Err(ReasonCode::NotAuthorized);
+        }
         Ok(PendingConnect {
             client_id,
             is_client_id_assigned,
@@ -133,6 +137,12 @@ impl Engine {
             self.refuse_user(now, connection, identity.username, reason_code);
             return;
         }
+        if self.config.options(state.listener).username_as_client_id {
+            let Some(name) = realm::name_of(identity.username.as_deref()) else {
+                return self.turn_away(now, connection, ReasonCode::NotAuthorized);
+            };
+            pending.client_id = ClientId::new(name);
+        }
         pending.identity = Some(identity);
         let (client_id, clean_start) = (pending.client_id.clone(), pending.clean_start);
         let stage = std::mem::replace(&mut state.stage, Stage::AwaitConnect);
@@ -152,10 +162,8 @@ impl Engine {
     ) {
         let version = error.refusal_version().or_else(|| connect_version(bytes));
         // 3.1.1 closes without an answer, but for the version. [MQTT-3.1.2-2], section 4.8
-        // Mosquitto does so whatever the version.
         let is_answered = match version {
-            Some(ProtocolVersion::V5) if self.config.profile == Profile::Dunlin => true,
-            Some(ProtocolVersion::V5) => error.refusal_version().is_some(),
+            Some(ProtocolVersion::V5) => true,
             Some(ProtocolVersion::V31 | ProtocolVersion::V311) => error.refusal_version().is_some(),
             None => false,
         };

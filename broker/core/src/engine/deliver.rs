@@ -130,7 +130,8 @@ impl Deliveries<'_> {
             return;
         }
         // Another member of the group may get it should this session end.
-        let delivery = match session.is_persistent() || outgoing.share.is_some() {
+        let is_kept = session.is_persistent() || outgoing.share.is_some();
+        let delivery = match is_kept || self.config.may_fill_by_bytes(window) {
             true => outgoing.delivery(qos, retain, ids),
             false => None,
         };

@@ -33,6 +33,10 @@ pub struct ListenerOptions {
     pub assigns_client_ids: bool,
     /// How an assigned identifier begins.
     pub assigned_id_prefix: Option<Arc<str>>,
+    /// How the identifier of each client must begin.
+    pub required_id_prefix: Option<Arc<str>>,
+    /// Whether the name of the authenticated user replaces the client's identifier.
+    pub username_as_client_id: bool,
     /// Largest payload, in bytes.
     pub payload_bytes_max: usize,
     /// In place of [`EngineConfig::topic_alias_maximum`].
@@ -49,6 +53,8 @@ static ALL: ListenerOptions = ListenerOptions {
     versions: [true; 3],
     assigns_client_ids: true,
     assigned_id_prefix: None,
+    required_id_prefix: None,
+    username_as_client_id: false,
     payload_bytes_max: usize::MAX,
     topic_alias_maximum: None,
     topic_alias_maximum_outbound: None,

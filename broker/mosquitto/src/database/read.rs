@@ -154,7 +154,12 @@ impl<'a> Reader<'a> {
         }
         for mut session in std::mem::take(&mut self.sessions).into_values() {
             if session.expires_at <= self.now {
-                self.leave_out("expired sessions", 1);
+                let SessionState { client_id, in_flight, queue, .. } = &session.state;
+                // Mosquitto stores the queue of its own bridge as a session without an expiry interval.
+                match client_id.as_str().starts_with("local.") {
+                    true => self.leave_out("messages for a bridge", in_flight.len() + queue.len()),
+                    false => self.leave_out("expired sessions", 1),
+                }
                 continue;
             }
             let SessionState { subscriptions, in_flight, queue, .. } = &mut session.state;

@@ -244,15 +244,16 @@ fn remote(bridge: &Bridge, global: &Settings) -> Result<BridgeRemote, Unusable> 
     });
     let (reconnect_min_milliseconds, reconnect_max_milliseconds) = pauses(own)?;
     let is_insecure = own.bool("bridge_insecure") == Some(true);
+    let protocol = match own.text("bridge_protocol_version") {
+        Some("mqttv31") => ProtocolVersion::V31,
+        Some("mqttv50") => ProtocolVersion::V5,
+        _ => ProtocolVersion::V311,
+    };
     Ok(BridgeRemote {
         addresses: addresses(bridge)?,
         round_robin: own.bool("round_robin") == Some(true),
         bind_address: bind_address.transpose()?,
-        protocol: Some(match own.text("bridge_protocol_version") {
-            Some("mqttv31") => ProtocolVersion::V31,
-            Some("mqttv50") => ProtocolVersion::V5,
-            _ => ProtocolVersion::V311,
-        }),
+        protocol: Some(protocol),
         client_id: text(&["remote_clientid", "clientid"]),
         username: text(&["remote_username", "username"]).map(Secret::Text),
         password: text(&["remote_password", "password"]).map(Secret::Text),
@@ -263,7 +264,8 @@ fn remote(bridge: &Bridge, global: &Settings) -> Result<BridgeRemote, Unusable> 
         clean_start: own.bool("cleansession") == Some(true),
         session_expiry_seconds: own
             .integer("bridge_session_expiry_interval")
-            .and_then(|n| n.try_into().ok()),
+            .and_then(|n| n.try_into().ok())
+            .or((protocol == ProtocolVersion::V5).then_some(0)),
         try_private: own.bool("try_private") != Some(false),
         outgoing_retain: own.bool("bridge_outgoing_retain") != Some(false),
         attempt_unsubscribe: own.bool("bridge_attempt_unsubscribe") != Some(false),

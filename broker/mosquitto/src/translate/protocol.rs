@@ -31,6 +31,8 @@ impl Translator<'_> {
             },
             assign_client_ids: security.bool("allow_zero_length_clientid").unwrap_or(true),
             assigned_client_id_prefix: prefix.map(str::to_owned),
+            required_client_id_prefix: global.text("clientid_prefixes").map(str::to_owned),
+            username_as_client_id: own.bool("use_username_as_clientid").unwrap_or(false),
             payload_bytes_max: u32::try_from(payload_bytes_max).unwrap_or(0),
             topic_alias_maximum: in_place_of("max_topic_alias", mqtt.topic_alias_maximum),
             topic_alias_maximum_outbound: in_place_of(

@@ -59,6 +59,14 @@ fn old_names_and_stated_limits_apply() {
 }
 
 #[test]
+fn a_bridge_of_mqtt_5_asks_for_no_session_unless_the_file_does() {
+    let expiry = |lines| bridge(&format!("address h\n{lines}")).remote.session_expiry_seconds;
+    let five = "bridge_protocol_version mqttv50";
+    let kept = "bridge_protocol_version mqttv50\nbridge_session_expiry_interval 60";
+    assert_eq!(["", five, kept].map(expiry), [None, Some(0), Some(60)]);
+}
+
+#[test]
 fn a_difference_is_a_warning_and_an_unsafe_bridge_is_suspended() {
     for (line, running, part) in [
         ("bridge_psk hunter2", 0, "not started: pre-shared keys"),

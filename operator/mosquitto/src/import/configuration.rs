@@ -140,7 +140,8 @@ fn difference(line: &Line) -> Option<(Difference, &'static str)> {
     Some(match (line.name.as_str(), line.value.split(' ').next()?) {
         ("max_qos" | "maximum_qos", "2") | ("message_size_limit", "0") => return None,
         ("max_qos" | "maximum_qos" | "message_size_limit", _)
-        | ("accept_protocol_versions" | "websockets_origin", _)
+        | ("accept_protocol_versions" | "websockets_origin" | "clientid_prefixes", _)
+        | ("use_username_as_clientid", "true" | "1")
         | ("retain_available" | "allow_zero_length_clientid", "false" | "0")
         | ("tls_version", "tlsv1.3") => (Wider, NOT_ENFORCED),
         ("crlfile", _) => {

@@ -342,3 +342,13 @@ fn an_empty_queue_takes_a_message_of_any_size_and_what_is_in_flight_has_a_limit_
         assert_eq!(rig.received(a).len(), in_flight, "{in_flight_bytes_max:?}");
     }
 }
+
+#[test]
+fn the_limit_of_bytes_in_flight_holds_for_a_clean_session() {
+    let config = EngineConfig { in_flight_bytes_max: Some(100), ..EngineConfig::default() };
+    let mut rig = Rig::with(config, open_policy());
+    let (a, b, long) = (rig.client("a"), rig.client("b"), "x".repeat(60));
+    rig.subscribe(a, "t", AtLeastOnce);
+    publish_many(&mut rig, b, &[&long, &long, &long]);
+    assert_eq!((rig.received(a).len(), rig.engine.counters().queued_messages), (1, 2));
+}

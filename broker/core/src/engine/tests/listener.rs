@@ -252,6 +252,31 @@ fn only_the_listeners_versions_and_identifiers_come_in() {
 }
 
 #[test]
+fn a_listener_may_demand_the_beginning_of_an_identifier() {
+    let options = ListenerOptions { required_id_prefix: Some("p-".into()), ..Default::default() };
+    let mut rig = Rig::with(with(options), open_policy());
+    for (client_id, code) in [("p-1", "0x00"), ("1-p-", "0x87"), ("", "0x87")] {
+        let id = rig.open_by(0);
+        rig.send(id, &Packet::Connect(connect(client_id)));
+        assert_eq!(rig.received(id)[0][8..12], *code, "{client_id}");
+    }
+}
+
+#[test]
+fn with_user_names_as_identifiers_no_client_takes_the_session_of_another_user() {
+    let options = ListenerOptions { username_as_client_id: true, ..Default::default() };
+    let mut rig = Rig::with(with(options), policy(&["ann", "bob"], &[]));
+    let ann = rig.connect_by(0, connect_as("x", "ann"));
+    let bob = rig.connect_by(0, connect_as("ann", "bob"));
+    assert!(!rig.is_closed(ann));
+    rig.connect_by(0, connect_as("y", "ann"));
+    assert!(rig.is_closed(ann) && !rig.is_closed(bob));
+    let nameless = rig.open_by(0);
+    rig.send(nameless, &Packet::Connect(connect("bob")));
+    assert!(rig.received(nameless)[0].starts_with("CONNACK 0x87") && !rig.is_closed(bob));
+}
+
+#[test]
 fn assigned_identifiers_begin_as_the_listener_or_the_profile_says() {
     let prefix = Some("x-".into());
     let own = ListenerOptions { assigned_id_prefix: prefix, ..ListenerOptions::default() };

@@ -40,14 +40,15 @@ fn an_assigned_identifier_ends_in_a_uuid() {
 }
 
 #[test]
-fn a_malformed_connect_has_no_answer_but_for_its_version() {
+fn a_malformed_connect_is_told_why() {
     let mut rig = mosquitto();
     // Will QoS without a will.
     let bytes = [0x10, 14, 0, 4, b'M', b'Q', b'T', b'T', 5, 0b0000_1010, 0, 60, 0, 0, 1, b'a'];
     let id = rig.open();
     rig.send_bytes(id, &bytes);
     assert!(rig.is_closed(id));
-    assert_eq!(rig.bytes(id), [0; 0]);
+    let answer = rig.bytes(id);
+    assert_eq!((answer[0], answer[3]), (0x20, 0x81));
     let id = rig.open();
     rig.send_bytes(id, &[&bytes[..8], &[9], &bytes[9..]].concat());
     assert!(!rig.bytes(id).is_empty());
