@@ -10,7 +10,7 @@ spec:
     credentialsSecretRef: {name: telemetry-db}
     tls: {mode: Disable}    # only for a server on this machine
 ---
-# A message keeps its ${id} when it is delivered again, so each makes exactly one row.
+# A row keeps its ${row_key} when it is delivered again, so the table gets it once.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttRule
 metadata: {name: hot}
@@ -24,6 +24,6 @@ spec:
     - sink:
         name: telemetry-db
         statement: |
-          INSERT INTO hot (id, device, temperature, at)
-          VALUES (${id}, ${username}, ${temperature}, ${timestamp})
+          INSERT INTO hot (key, device, temperature, at)
+          VALUES (${row_key}, ${username}, ${temperature}, ${timestamp})
           ON CONFLICT DO NOTHING

@@ -1,5 +1,5 @@
 CREATE TABLE hot (
-  id          bigint PRIMARY KEY,
+  key         uuid PRIMARY KEY,
   device      text NOT NULL,
   temperature double precision NOT NULL,
   at          timestamptz NOT NULL

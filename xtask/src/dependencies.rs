@@ -11,9 +11,7 @@ use serde_json::Value;
 use crate::tidy::{code_of, is_test, rust_files};
 
 /// Dependencies that stand though no source names them, by package, each with its reason.
-const UNNAMED: [(&str, &str); 2] = [
-    // Its library is called md5.
-    ("broker-rules", "md-5"),
+const UNNAMED: [(&str, &str); 1] = [
     // Chooses the Kubernetes version where the crate is built alone.
     ("mock-api", "k8s-openapi"),
 ];
@@ -101,7 +99,7 @@ impl Sources {
 
 /// Whether the code has `name::` or `use name` in it, comments aside.
 fn names(code: &str, package: &str) -> bool {
-    let name = package.replace('-', "_");
+    let name = if package == "md-5" { "md5".into() } else { package.replace('-', "_") };
     let (path, import) = (format!("{name}::"), format!("use {name}"));
     let is_word = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
     code.lines().filter(|line| !line.trim_start().starts_with("//")).any(|line| {

@@ -48,6 +48,9 @@ pub struct BrokerStatus {
     pub certificates: CertificateStatus,
     /// Links to the other brokers; none to itself.
     pub peers: Vec<PeerLink>,
+    /// The brokers to which the link has closed ten times within five minutes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unstable_links: Vec<String>,
     /// When the process started, Unix seconds.
     pub started_at: i64,
     /// Seconds since the process started.

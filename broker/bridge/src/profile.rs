@@ -1,5 +1,7 @@
 //! What the far side allows, by its CONNACK, its profile and the settings. Pure.
 
+use std::collections::BTreeSet;
+
 use broker_config::{BridgeProfile, BridgeRemote, Notifications};
 use broker_core::codec::packet::{ConnAckProperties, Publish};
 use mqtt_client::{ProtocolVersion, QoS};
@@ -139,13 +141,16 @@ pub(crate) fn azure_device(client_id: &str) -> String {
 }
 
 /// Azure IoT Hub has one topic for a device's messages. The message's own topic, its identifier and
-/// its properties follow in the form of a URL's query.
+/// its properties follow in the form of a URL's query. A message on the hub's own topic keeps its query.
 pub(crate) fn azure_topic(client_id: &str, publish: &Publish<'_>, id: Option<u64>) -> String {
     if publish.topic.starts_with("$iothub/") {
         return publish.topic.to_owned();
     }
     let events = format!("{}/messages/events/", azure_device(client_id));
-    let topic = publish.topic.strip_prefix(&events).unwrap_or(publish.topic);
+    let (topic, query) = match publish.topic.strip_prefix(&events) {
+        Some(query) if query.contains('=') => ("", Some(query)),
+        rest => (rest.unwrap_or(publish.topic), None),
+    };
     let (id, content_type) = (id.map(|id| id.to_string()), publish.properties.content_type);
     let own = [
         ("topic", Some(topic).filter(|topic| !topic.is_empty())),
@@ -159,8 +164,12 @@ pub(crate) fn azure_topic(client_id: &str, publish: &Publish<'_>, id: Option<u64
             pairs.push((name, value));
         }
     }
-    let pairs = pairs.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value)));
-    events + pairs.collect::<Vec<_>>().join("&").as_str()
+    let given = query.iter().flat_map(|query| query.split('&')).filter_map(|it| it.split_once('='));
+    let given: BTreeSet<_> = given.map(|(name, _)| name.replace("%24", "$")).collect();
+    let pairs = pairs.iter().filter(|(name, _)| !given.contains(*name));
+    let pairs = pairs.map(|(name, value)| format!("{}={}", escape(name), escape(value)));
+    events
+        + query.map(str::to_owned).into_iter().chain(pairs).collect::<Vec<_>>().join("&").as_str()
 }
 
 /// Percent-encodes all but the unreserved characters of RFC 3986.

@@ -252,3 +252,29 @@ proptest! {
         prop_assert_eq!(export(&read, DocumentForm::V2_1), export(&single.0, DocumentForm::V2_1));
     }
 }
+
+#[test]
+fn a_run_of_acl_commands_gives_what_each_gives_alone() {
+    let acl = |verb: &str, role: &str, topic: &str, allow: bool| {
+        format!(
+            r#"{verb}RoleACL "rolename":"{role}","acltype":"publishClientSend","topic":"{topic}","allow":{allow},"priority":1"#
+        )
+    };
+    let mut lines = vec![r#"createRole "rolename":"r""#.to_owned()];
+    for number in (0..40).chain([7]) {
+        lines.extend(["r", "admin"].map(|role| acl("add", role, &format!("t/{number}"), true)));
+    }
+    lines.extend([acl("add", "admin", "$CONTROL/+/v1", false), acl("remove", "r", "t/3", true)]);
+    lines.extend([r#"getRole "rolename":"r""#.to_owned(), acl("remove", "r", "t/3", true)]);
+    lines.extend(["t/4", "t/5"].map(|topic| acl("remove", "r", topic, true)));
+    let answers = |cluster: &mut Cluster, lines: &[String]| {
+        let (answer, _) = cluster.send(message(&Vec::from_iter(lines.iter().map(String::as_str))));
+        serde_json::from_str::<Value>(&answer).unwrap()["responses"].as_array().unwrap().clone()
+    };
+    let (mut together, mut alone) = (Cluster::new(), Cluster::new());
+    let each: Vec<_> = lines.chunks(1).flat_map(|line| answers(&mut alone, line)).collect();
+    assert_eq!(answers(&mut together, &lines), each);
+    assert_eq!(each.iter().filter(|answer| answer.get("error").is_some()).count(), 4);
+    assert_eq!(export(&together.0, DocumentForm::V2_1), export(&alone.0, DocumentForm::V2_1));
+    assert_eq!(State::of(&together.0).change_index, State::of(&alone.0).change_index);
+}

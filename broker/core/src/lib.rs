@@ -18,5 +18,6 @@ pub mod retained;
 pub mod router;
 pub mod session;
 pub mod stored;
+pub mod suspicion;
 pub mod topic;
 pub mod types;

@@ -49,6 +49,7 @@ impl KafkaTemplate {
     pub(crate) fn render(&self, row: &Row, client_id: &str) -> Result<KafkaRecord, EvalError> {
         let topic = String::from_utf8(self.topic.render(row)?).ok().filter(|topic| is_topic(topic));
         let key = self.key.as_ref().map_or_else(|| Ok(client_id.into()), |key| key.render(row))?;
+        row.keep(client_id.len())?;
         Ok(KafkaRecord {
             topic: topic
                 .ok_or_else(|| EvalError::new(format!("a Kafka topic needs {TOPIC_FORM}")))?,

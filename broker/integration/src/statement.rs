@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use broker_rules::{EvalError, Part, Query, ROW_INDEX, Row, Template, Value};
+use broker_rules::{EvalError, Part, Query, ROW_INDEX, ROW_KEY, Row, Template, Value};
 
 use crate::templates::{Mistake, checked, need};
 
@@ -18,7 +18,7 @@ const ONLY_VALUES: &str =
     "a placeholder stands for a value: write names of tables and columns in full";
 const OWN_PARAMETER: &str = "write ${name} for a value, not $1 or ?";
 const SHARED_ID: &str = "the rows of a FOREACH share their ${id}, so only one of them would be \
-    kept: add ${row_index} to the table's key; if the key tells the rows apart already, select id \
+    kept: make ${row_key} the table's key, or add ${row_index} to it; if the key tells the rows apart already, select id \
     under another name";
 
 /// One execution of a statement.
@@ -63,7 +63,10 @@ impl Statement {
         need(fits, KEY, format_args!("use at most {PARAMETERS_MAX} placeholders"))?;
         let parameters = scanner.parameters.iter().map(|text| checked(query, KEY, text));
         let this = Self { text: text.into(), parameters: parameters.collect::<Result<_, _>>()? };
-        let repeats_key = query.rows_share_id() && this.binds("id") && !this.binds(ROW_INDEX);
+        let repeats_key = query.rows_share_id()
+            && this.binds("id")
+            && !this.binds(ROW_INDEX)
+            && !this.binds(ROW_KEY);
         need(!(repeats_key && hides_conflicts(text)), KEY, SHARED_ID)?;
         Ok(this)
     }

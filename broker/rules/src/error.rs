@@ -26,13 +26,21 @@ impl SyntaxError {
 
 /// Why a rule can't process one message. It never quotes the message, so it may be logged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct EvalError(String);
+#[error("{message}")]
+pub struct EvalError {
+    message: String,
+    /// Whether the meter has refused the work. Such an error is never ignored.
+    pub(crate) is_of_meter: bool,
+}
 
 impl EvalError {
     /// An error that says `message`.
     pub fn new(message: impl Into<String>) -> Self {
-        Self(message.into())
+        Self { message: message.into(), is_of_meter: false }
+    }
+
+    pub(crate) const fn of_meter(message: String) -> Self {
+        Self { message, is_of_meter: true }
     }
 }
 

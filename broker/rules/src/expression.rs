@@ -5,7 +5,7 @@ use crate::error::{Result, fail};
 use crate::functions::{Function, Prepared};
 use crate::input::Input;
 use crate::limits::ROWS_MAX;
-use crate::operator::{Operator, equal};
+use crate::operator::{Operator, identical};
 use crate::path::{Step, position};
 
 /// Chains are lists and not trees, so only the nesting that the parser limits uses the stack.
@@ -19,6 +19,8 @@ pub(crate) enum Expression {
     /// `a` after `AS a.b` and `AS a.c`.
     Aliases(Vec<(Vec<Step>, usize)>),
     Access(Box<Self>, Vec<Access>),
+    /// `payload.x` after `AS payload`: the first of the alias and the message that has such a member.
+    Either(Box<[Self; 2]>),
     Array(Vec<Self>),
     Range(Box<[Self; 2]>),
     Not(Box<Self>),
@@ -47,26 +49,37 @@ pub(crate) struct Scope<'a> {
 
 impl Scope<'_> {
     pub(crate) fn evaluate(&self, expression: &Expression) -> Result<Value> {
-        let budget = &self.input.budget;
-        budget.spend(1)?;
+        let meter = &self.input.meter;
+        meter.step(4)?;
         match expression {
             Expression::Constant(value) => Ok(value.clone()),
-            Expression::Field(name) => Ok(self.input.field(name)),
+            Expression::Field(name) => self.input.field(name),
             Expression::Alias(slot) => Ok(self.alias(*slot)),
             Expression::Aliases(members) => {
                 let mut map = Value::Undefined;
                 for (steps, slot) in members {
                     self.input.walker().put(&mut map, steps, self.alias(*slot))?;
                 }
-                budget.pay(map)
+                meter.read(map)
             }
             Expression::Access(base, accesses) => accesses
                 .iter()
                 .try_fold(self.evaluate(base)?, |value, access| self.access(&value, access)),
-            Expression::Array(items) => budget.pay(self.each(items)?.into()),
+            Expression::Either(both) => {
+                let mut values = both.iter().map(|one| self.evaluate(one));
+                let is_final = |value: &Result<Value>| match value {
+                    Ok(value) => *value != Value::Undefined,
+                    // The alias may stand for a payload that is not JSON.
+                    Err(error) => error.is_of_meter,
+                };
+                values.find(is_final).unwrap_or(Ok(Value::Undefined))
+            }
+            Expression::Array(items) => {
+                meter.read(meter.array(items.iter().map(|item| self.evaluate(item)))?)
+            }
             Expression::Range(ends) => match self.ends(ends)? {
                 (first, last) if last.saturating_sub(first) < ROWS_MAX as i64 => {
-                    budget.pay((first..=last).map(Value::Int).collect())
+                    meter.array((first..=last).map(|number| Ok(Value::Int(number))))
                 }
                 _ => fail(format!("a range has more than {ROWS_MAX} elements")),
             },
@@ -97,12 +110,7 @@ impl Scope<'_> {
         if let (Operator::Or, true) | (Operator::And, false) = (operator, left.is_true()) {
             return Ok(left.is_true().into());
         }
-        let right = self.input.budget.pay(self.evaluate(right)?)?;
-        // `IN` reads its left side once for each element.
-        let reads = if let Value::Array(items) = &right { items.len().max(1) } else { 1 };
-        self.input.budget.spend(left.text_bytes().saturating_mul(reads))?;
-        let result = operator.apply(left, &right)?;
-        self.input.budget.spend(result.text_bytes()).map(|()| result)
+        operator.apply(left, &self.evaluate(right)?, &self.input.meter)
     }
 
     fn branch<'e>(
@@ -113,7 +121,8 @@ impl Scope<'_> {
         let subject = subject.map(|subject| self.evaluate(subject)).transpose()?;
         for [when, then] in branches {
             let when = self.evaluate(when)?;
-            if subject.as_ref().map_or(when.is_true(), |subject| equal(subject, &when)) {
+            let fits = subject.as_ref().map(|subject| identical(subject, &when, &self.input.meter));
+            if fits.unwrap_or(Ok(when.is_true()))? {
                 return Ok(Some(then));
             }
         }
@@ -142,9 +151,8 @@ impl Scope<'_> {
                 let Value::Array(items) = walker.open(value)? else { return Ok(Value::Undefined) };
                 let (first, last) = self.ends(ends)?;
                 let before = position(first, items.len()).saturating_sub(1);
-                walker.budget.pay(
-                    items.iter().take(position(last, items.len())).skip(before).cloned().collect(),
-                )
+                let slice = items.iter().take(position(last, items.len())).skip(before);
+                walker.meter.array(slice.cloned().map(Ok))
             }
         }
     }

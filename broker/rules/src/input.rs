@@ -1,16 +1,17 @@
 //! A message or an event, and the fields that a statement reads from it.
 
 use core::net::SocketAddr;
-use std::cell::{Cell, OnceCell};
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
 use crate::error::{Result, fail};
 use crate::functions::from_hex;
-use crate::limits::Budget;
-use crate::path::{Payload, Walker};
-use crate::{Event, Map, Value};
+use crate::meter::Meter;
+use crate::path::Walker;
+use crate::{Event, Map, Reading, Value};
 
 /// A published message. An event is a message on its topic, with its fields as a JSON object.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,6 +36,8 @@ pub struct Message<'a> {
     pub received_ms: i64,
     /// That broker's name.
     pub node: &'a str,
+    /// That broker's random identity. A restore gives it a new one.
+    pub node_id: u64,
     /// Its MQTT 5.0 properties.
     pub properties: Properties<'a>,
 }
@@ -86,88 +89,90 @@ pub(crate) const MESSAGE_FIELDS: [&str; 11] = [
 
 /// One message while a statement runs. A field costs nothing until it is read.
 pub(crate) struct Input<'a> {
-    message: &'a Message<'a>,
+    pub(crate) message: &'a Message<'a>,
     event: Option<(Event, Arc<Map>)>,
     draws: Cell<u64>,
     pub(crate) context: &'a Context<'a>,
-    pub(crate) payload: OnceCell<Arc<Payload>>,
-    pub(crate) budget: Budget,
+    pub(crate) reading: &'a Arc<Reading>,
+    pub(crate) meter: Rc<Meter>,
 }
 
 impl<'a> Input<'a> {
-    pub(crate) fn new(message: &'a Message, context: &'a Context) -> Result<Self> {
+    pub(crate) fn new(
+        message: &'a Message,
+        context: &'a Context,
+        reading: &'a Arc<Reading>,
+    ) -> Result<Self> {
         let event =
-            Event::from_topic(message.topic).map(|event| match Value::from_json(message.payload) {
+            Event::from_topic(message.topic).map(|event| match reading.fields(message.payload) {
                 Ok(Value::Map(fields)) => Ok((event, fields)),
                 _ => fail("the payload of an event must be a JSON object with its fields"),
             });
-        Ok(Self {
-            message,
-            event: event.transpose()?,
-            draws: Cell::new(0),
-            context,
-            payload: OnceCell::new(),
-            budget: Budget::share(1),
-        })
+        let (event, meter) = (event.transpose()?, Rc::new(reading.meter()));
+        Ok(Self { message, event, draws: Cell::new(0), context, reading, meter })
     }
 
     pub(crate) fn walker(&self) -> Walker<'_> {
-        Walker { payload: self.payload.get().map(Arc::as_ref), budget: &self.budget }
+        Walker { reading: self.reading, meter: &self.meter }
     }
 
-    /// The fields that `*` selects.
-    pub(crate) fn all(&self) -> Map {
-        let field = |name: &str| (name.into(), self.field(name));
+    /// The fields that `*` selects, with the members of `over` in place of their namesakes.
+    pub(crate) fn all(&self, over: &Value) -> Result<Value> {
+        let (meter, mut map) = (&self.meter, Map::new());
+        let mut add = |name| match self.field(name)? {
+            Value::Undefined if self.event.is_some() => Ok(()),
+            value => meter.entry(&mut map, meter.key(name)?).map(|slot| *slot = value),
+        };
         match &self.event {
-            Some((event, _)) => {
-                event.fields().map(field).filter(|(_, value)| *value != Value::Undefined).collect()
+            Some((event, _)) => event.fields().try_for_each(&mut add),
+            None => COMMON_FIELDS.into_iter().chain(MESSAGE_FIELDS).try_for_each(&mut add),
+        }?;
+        if let Value::Map(over) = over {
+            for (key, value) in over.iter() {
+                *meter.entry(&mut map, key.clone())? = value.clone();
             }
-            None => COMMON_FIELDS.into_iter().chain(MESSAGE_FIELDS).map(field).collect(),
         }
+        meter.wrap(map)
     }
 
-    pub(crate) fn field(&self, name: &str) -> Value {
+    pub(crate) fn field(&self, name: &str) -> Result<Value> {
+        let (message, event, meter) = (self.message, self.event.as_ref(), &*self.meter);
+        let of_event = |name| event.and_then(|(_, fields)| fields.get(name));
         if name == "payload" {
-            return self
-                .payload
-                .get_or_init(|| Arc::new(Payload::new(self.read(name))))
-                .raw
-                .clone();
+            return Ok(self.reading.payload(|| match (event, of_event(name)) {
+                (None, _) => message.payload.into(),
+                (_, Some(payload)) => payload.clone(),
+                // JSON can't carry a payload that is not UTF-8.
+                _ => optional(of_event("payload_hex").and_then(Value::as_str).and_then(from_hex)),
+            }));
         }
-        self.read(name)
-    }
-
-    fn read(&self, name: &str) -> Value {
-        let (message, event) = (self.message, self.event.as_ref());
-        if let Some(value) = event.and_then(|(_, fields)| fields.get(name)) {
-            return value.clone();
+        if let Some(value) = of_event(name) {
+            return Ok(value.clone());
         }
-        match name {
+        meter.made(match name {
             "id" => message.id.into(),
             "event" => {
                 event.map_or_else(|| "message.publish".into(), |(event, _)| event.name().into())
             }
             "timestamp" => message.received_ms.into(),
             "node" => message.node.into(),
-            "metadata" => Value::object([("rule_id", self.context.rule.into())]),
+            "metadata" => return meter.object([("rule_id", meter.made(self.context.rule))]),
             "client_attrs" => Map::new().into(),
-            // JSON can't carry a payload that is not UTF-8.
-            "payload" if event.is_some() => {
-                optional(self.read("payload_hex").as_str().and_then(from_hex))
-            }
             _ if event.is_some() => Value::Undefined,
             "clientid" => message.client_id.into(),
             "username" => optional(message.username),
             "topic" => message.topic.into(),
-            "payload" => message.payload.into(),
             "qos" => Value::Int(message.qos.into()),
-            "flags" => Value::object([("retain", message.retain.into()), ("dup", false.into())]),
-            "pub_props" => message.properties.to_value(),
+            "flags" => {
+                let flags = [("retain", message.retain), ("dup", false)];
+                return meter.object(flags.map(|(name, flag)| (name, Ok(flag.into()))));
+            }
+            "pub_props" => return message.properties.to_value(meter),
             "peerhost" => optional(message.peer.map(|peer| peer.ip().to_canonical().to_string())),
             "peername" => optional(message.peer.map(|peer| peer.to_string())),
             "publish_received_at" => message.received_ms.into(),
             _ => Value::Undefined,
-        }
+        })
     }
 
     /// Random bits that differ at each call.
@@ -187,21 +192,19 @@ fn optional(value: Option<impl Into<Value>>) -> Value {
 }
 
 impl Properties<'_> {
-    fn to_value(self) -> Value {
-        let user = || self.user.iter().map(|&(key, value)| (key, Value::from(value)));
+    fn to_value(self, meter: &Meter) -> Result<Value> {
+        let user = || self.user.iter().map(|&(key, value)| (key, meter.made(value)));
         let pairs =
-            user().map(|(key, value)| Value::object([("key", key.into()), ("value", value)]));
-        Value::object([
-            ("User-Property", Value::object(user())),
-            (
-                "User-Property-Pairs",
-                optional((!self.user.is_empty()).then(|| Value::from_iter(pairs))),
-            ),
-            ("Content-Type", optional(self.content_type)),
-            ("Response-Topic", optional(self.response_topic)),
-            ("Correlation-Data", optional(self.correlation_data)),
-            ("Message-Expiry-Interval", optional(self.message_expiry.map(i64::from))),
-            ("Payload-Format-Indicator", optional(self.payload_format.map(i64::from))),
+            user().map(|(key, value)| meter.object([("key", meter.made(key)), ("value", value)]));
+        let pairs = if self.user.is_empty() { Ok(Value::Undefined) } else { meter.array(pairs) };
+        meter.object([
+            ("User-Property", meter.object(user())),
+            ("User-Property-Pairs", pairs),
+            ("Content-Type", meter.made(optional(self.content_type))),
+            ("Response-Topic", meter.made(optional(self.response_topic))),
+            ("Correlation-Data", meter.made(optional(self.correlation_data))),
+            ("Message-Expiry-Interval", Ok(optional(self.message_expiry.map(i64::from)))),
+            ("Payload-Format-Indicator", Ok(optional(self.payload_format.map(i64::from)))),
         ])
     }
 }

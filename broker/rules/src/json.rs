@@ -3,19 +3,24 @@
 //! `serde_json` rounds numbers beyond 64 bits. Its feature against that would change every other
 //! crate of the workspace, so it only unescapes strings here.
 
-use std::fmt::Write;
+use std::io::Write as _;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
 use crate::error::{Result, fail};
-use crate::limits::{DEPTH_MAX, VALUES_MAX};
+use crate::limits::DEPTH_MAX;
+use crate::meter::{Buffer, Meter};
 use crate::{Map, Value, number};
 
-pub(crate) fn read(json: &[u8]) -> Result<Value> {
+/// The longest number that is no [`Value::Big`].
+const NUMBER_BYTES_MAX: usize = 24;
+
+pub(crate) fn read(json: &[u8], meter: &Meter) -> Result<Value> {
+    meter.step(json.len())?;
     let Ok(text) = str::from_utf8(json) else { return fail("not JSON: it is not UTF-8") };
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut reader = Reader { text, at: 0, values: 0 };
+    let mut reader = Reader { text, at: 0, meter };
     let value = reader.value(0)?;
     if reader.peek().is_some() { reader.expected("the end") } else { Ok(value) }
 }
@@ -23,7 +28,7 @@ pub(crate) fn read(json: &[u8]) -> Result<Value> {
 struct Reader<'a> {
     text: &'a str,
     at: usize,
-    values: usize,
+    meter: &'a Meter,
 }
 
 impl Reader<'_> {
@@ -48,16 +53,17 @@ impl Reader<'_> {
     }
 
     fn value(&mut self, depth: usize) -> Result<Value> {
-        self.values += 1;
-        if depth > DEPTH_MAX || self.values > VALUES_MAX {
-            return fail(format!("JSON with more than {DEPTH_MAX} levels or {VALUES_MAX} values"));
+        let meter = self.meter;
+        meter.step(8)?;
+        if depth > DEPTH_MAX {
+            return fail(format!("JSON with more than {DEPTH_MAX} levels"));
         }
         match self.peek() {
             Some(b'"') => self.string().map(Value::Text),
             Some(b'[') => {
                 let mut items = Vec::new();
-                self.list(b']', |reader| reader.value(depth + 1).map(|item| items.push(item)))?;
-                Ok(items.into())
+                self.list(b']', |reader| meter.push(&mut items, reader.value(depth + 1)?))?;
+                meter.wrap(items)
             }
             Some(b'{') => {
                 let mut map = Map::new();
@@ -66,10 +72,10 @@ impl Reader<'_> {
                     if !reader.eat(b':') {
                         return reader.expected("a colon");
                     }
-                    map.insert(key, reader.value(depth + 1)?);
+                    *meter.entry(&mut map, key)? = reader.value(depth + 1)?;
                     Ok(())
                 })?;
-                Ok(map.into())
+                meter.wrap(map)
             }
             _ => self.word(),
         }
@@ -93,6 +99,7 @@ impl Reader<'_> {
             .bytes()
             .take_while(|b| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'-' | b'.'))
             .count();
+        self.meter.afford(length)?;
         let value = match &rest[..length] {
             "true" => Some(Value::Bool(true)),
             "false" => Some(Value::Bool(false)),
@@ -101,7 +108,7 @@ impl Reader<'_> {
         };
         let Some(value) = value else { return self.expected("a value") };
         self.at += length;
-        Ok(value)
+        self.meter.made(value)
     }
 
     fn string(&mut self) -> Result<Arc<str>> {
@@ -119,67 +126,89 @@ impl Reader<'_> {
         }
         self.at += 1;
         if !escaped {
-            return Ok(self.text[start..self.at - 1].into());
+            return self.meter.key(&self.text[start..self.at - 1]);
         }
+        self.meter.allocate(self.at - start)?;
+        self.meter.afford(3 * (self.at - start))?;
         serde_json::from_str::<String>(&self.text[start - 1..self.at])
             .map(Arc::from)
             .or_else(|_| self.expected("valid escapes in the string that ends"))
     }
 }
 
-pub(crate) fn write(value: &Value, out: &mut String) {
+pub(crate) fn write(value: &Value, out: &mut Buffer) -> Result<()> {
     match value {
-        Value::Undefined | Value::Null => out.push_str("null"),
-        Value::Bool(flag) => _ = write!(out, "{flag}"),
-        Value::Int(number) => _ = write!(out, "{number}"),
-        Value::Float(number) => _ = write!(out, "{number:?}"),
-        Value::Big(digits) => out.push_str(digits),
+        Value::Undefined | Value::Null => out.push("null"),
+        Value::Bool(flag) => out.push(if *flag { "true" } else { "false" }),
+        Value::Int(number) => write_short(format_args!("{number}"), out),
+        Value::Float(number) => write_short(format_args!("{number:?}"), out),
+        Value::Big(digits) => out.push(&**digits),
         Value::Text(_) | Value::Bytes(_) => {
-            out.push('"');
-            write_in_string(value, out);
-            out.push('"');
+            out.push("\"")?;
+            write_in_string(value, out)?;
+            out.push("\"")
         }
         Value::Array(items) => {
-            out.push('[');
+            out.push("[")?;
             for (index, item) in items.iter().enumerate() {
-                out.push_str(if index == 0 { "" } else { "," });
-                write(item, out);
+                out.push(if index == 0 { "" } else { "," })?;
+                write(item, out)?;
             }
-            out.push(']');
+            out.push("]")
         }
         Value::Map(map) => {
-            out.push('{');
+            out.push("{")?;
             for (index, (key, item)) in map.iter().enumerate() {
-                out.push_str(if index == 0 { "\"" } else { ",\"" });
-                escape(key, out);
-                out.push_str("\":");
-                write(item, out);
+                out.push(if index == 0 { "\"" } else { ",\"" })?;
+                escape(key.as_bytes(), out)?;
+                out.push("\":")?;
+                write(item, out)?;
             }
-            out.push('}');
+            out.push("}")
         }
+    }
+}
+
+fn write_short(text: std::fmt::Arguments, out: &mut Buffer) -> Result<()> {
+    out.reserve(NUMBER_BYTES_MAX)?;
+    _ = out.bytes.write_fmt(text);
+    out.meter.step(8)
+}
+
+/// Writes strings and binary data as they are, and everything else as JSON.
+pub(crate) fn write_plain(value: &Value, out: &mut Buffer) -> Result<()> {
+    match value.as_bytes() {
+        Some(bytes) => out.push(bytes),
+        None => write(value, out),
     }
 }
 
 /// Writes a value between the quotes of a string.
-pub(crate) fn write_in_string(value: &Value, out: &mut String) {
+pub(crate) fn write_in_string(value: &Value, out: &mut Buffer) -> Result<()> {
     match value {
-        Value::Text(text) => escape(text, out),
-        Value::Bytes(bytes) => BASE64_STANDARD.encode_string(bytes, out),
-        other => escape(&other.to_json(), out),
+        Value::Text(text) => escape(text.as_bytes(), out),
+        Value::Bytes(bytes) => {
+            bytes.chunks(3 << 10).try_for_each(|chunk| out.push(BASE64_STANDARD.encode(chunk)))
+        }
+        other => {
+            let mut json = out.meter.buffer();
+            write(other, &mut json)?;
+            escape(&json.bytes, out)
+        }
     }
 }
 
-fn escape(mut text: &str, out: &mut String) {
-    while let Some(at) = text.bytes().position(|byte| matches!(byte, ..0x20 | b'"' | b'\\')) {
-        out.push_str(&text[..at]);
-        match text.as_bytes()[at] {
-            b'\n' => out.push_str("\\n"),
-            b'\r' => out.push_str("\\r"),
-            b'\t' => out.push_str("\\t"),
-            control @ ..0x20 => _ = write!(out, "\\u{control:04x}"),
-            other => out.extend(['\\', char::from(other)]),
-        }
+fn escape(mut text: &[u8], out: &mut Buffer) -> Result<()> {
+    while let Some(at) = text.iter().position(|byte| matches!(byte, ..0x20 | b'"' | b'\\')) {
+        out.push(&text[..at])?;
+        match text[at] {
+            b'\n' => out.push("\\n"),
+            b'\r' => out.push("\\r"),
+            b'\t' => out.push("\\t"),
+            control @ ..0x20 => write_short(format_args!("\\u{control:04x}"), out),
+            other => out.push([b'\\', other]),
+        }?;
         text = &text[at + 1..];
     }
-    out.push_str(text);
+    out.push(text)
 }

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use crate::error::{Result, fail};
+use crate::meter::Meter;
 use crate::{EvalError, Value};
 
 /// Every `f64` can be written with this many significant digits.
@@ -99,10 +100,17 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Option<Ordering> {
 }
 
 /// A float with at most `decimals` digits after the point, without needless zeros.
-pub(crate) fn with_decimals(float: f64, decimals: usize) -> String {
+pub(crate) fn with_decimals(float: f64, decimals: usize, meter: &Meter) -> Result<String> {
+    pay_for_digits(float, decimals, meter)?;
     let mut text = format!("{float:.decimals$}");
     while decimals > 0 && text.ends_with('0') && !text.ends_with(".0") {
         text.pop();
     }
-    text
+    Ok(text)
+}
+
+/// A fixed count of digits needs long division, and that is longer for a large exponent.
+pub(crate) fn pay_for_digits(float: f64, decimals: usize, meter: &Meter) -> Result<()> {
+    let magnitude = if float == 0.0 { 0 } else { float.abs().log10().abs() as usize };
+    meter.step((magnitude + decimals + 4) * (4 + magnitude / 16))
 }

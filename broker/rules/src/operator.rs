@@ -1,12 +1,12 @@
 //! The operators between two values.
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use broker_policy::topic;
 
 use crate::error::{Result, fail};
-use crate::{Value, number};
+use crate::meter::{Buffer, Meter};
+use crate::{Value, json, number};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operator {
@@ -30,13 +30,15 @@ pub(crate) enum Operator {
 }
 
 impl Operator {
-    pub(crate) fn apply(self, left: &Value, right: &Value) -> Result<Value> {
+    pub(crate) fn apply(self, left: &Value, right: &Value, meter: &Meter) -> Result<Value> {
+        pay_for_comparing(left, right, meter)?;
         let ordered = |test: fn(Ordering) -> bool| Ok(order(left, right)?.is_some_and(test).into());
         match self {
             Self::Or => Ok((left.is_true() || right.is_true()).into()),
             Self::And => Ok((left.is_true() && right.is_true()).into()),
-            Self::Equal => Ok(equal(left, right).into()),
-            Self::Unequal => Ok((!equal(left, right)).into()),
+            Self::Equal => Ok(equal(left, right, meter)?.into()),
+            Self::Unequal if [left, right].contains(&&Value::Undefined) => Ok(false.into()),
+            Self::Unequal => Ok((!equal(left, right, meter)?).into()),
             Self::Less => ordered(Ordering::is_lt),
             Self::AtMost => ordered(Ordering::is_le),
             Self::Greater => ordered(Ordering::is_gt),
@@ -49,18 +51,28 @@ impl Operator {
                 let Value::Array(items) = right else {
                     return fail(format!("IN needs an array, not {}", right.kind()));
                 };
-                Ok((items.iter().any(|item| equal(left, item)) == (self == Self::In)).into())
+                Ok((contains(items, left, meter)? == (self == Self::In)).into())
             }
             Self::Add if left.as_bytes().or(right.as_bytes()).is_some() => {
-                Ok([stringify(left), stringify(right)].concat().into())
+                let mut out = meter.buffer();
+                out.reserve(left.text_bytes() + right.text_bytes())?;
+                [left, right].into_iter().try_for_each(|side| stringify(side, &mut out))?;
+                meter.text(&out.bytes)
             }
+            _ => meter.made(self.calculate(left, right)?),
+        }
+    }
+
+    /// The operators of arithmetic. Any other one counts as the remainder.
+    pub(crate) fn calculate(self, left: &Value, right: &Value) -> Result<Value> {
+        match self {
             Self::Add => calculate(left, right, i128::checked_add, |a, b| a + b),
             Self::Subtract => calculate(left, right, i128::checked_sub, |a, b| a - b),
             Self::Multiply => calculate(left, right, i128::checked_mul, |a, b| a * b),
             _ if number::approximate(right) == Some(0.0) => fail("division by zero"),
             Self::Divide => on_floats(left, right, |a, b| a / b),
             Self::Quotient => on_integers(left, right, i128::checked_div),
-            Self::Remainder => on_integers(left, right, i128::checked_rem),
+            _ => on_integers(left, right, i128::checked_rem),
         }
     }
 }
@@ -93,28 +105,57 @@ fn on_floats(left: &Value, right: &Value, apply: fn(f64, f64) -> f64) -> Result<
     }
 }
 
-/// What `str()` makes of a value.
-pub(crate) fn stringify(value: &Value) -> Cow<'_, [u8]> {
+/// Writes what `str()` makes of a value.
+pub(crate) fn stringify(value: &Value, out: &mut Buffer) -> Result<()> {
     match value {
-        Value::Undefined => Cow::Borrowed(b"undefined"),
-        Value::Float(float) => number::with_decimals(*float, 10).into_bytes().into(),
-        other => other.to_bytes(),
+        Value::Undefined => out.push("undefined"),
+        Value::Float(float) => out.push(number::with_decimals(*float, 10, out.meter)?),
+        other => json::write_plain(other, out),
     }
 }
 
+/// Strings and long numbers are read, and may be converted.
+fn pay_for_comparing(left: &Value, right: &Value, meter: &Meter) -> Result<()> {
+    let bytes = left.text_bytes() + right.text_bytes();
+    let is_converted = bytes > 0 && left.as_bytes().zip(right.as_bytes()).is_none();
+    meter.afford(if is_converted { 3 * bytes } else { 0 })?;
+    meter.step(if is_converted { 24 } else { 2 } + bytes)
+}
+
+/// How `CASE x WHEN` compares: 5 is neither `'5'` nor 5.0.
+pub(crate) fn identical(left: &Value, right: &Value, meter: &Meter) -> Result<bool> {
+    Ok(left.kind() == right.kind() && equal(left, right, meter)?)
+}
+
 /// The operator `=`. A string is converted if it meets a number, a boolean or `null`.
-pub(crate) fn equal(left: &Value, right: &Value) -> bool {
-    match (left, right) {
+pub(crate) fn equal(left: &Value, right: &Value, meter: &Meter) -> Result<bool> {
+    pay_for_comparing(left, right, meter)?;
+    let all_equal = |pairs: &mut dyn Iterator<Item = (&Value, Option<&Value>, usize)>| {
+        for (left, right, key_bytes) in pairs {
+            meter.step(2 + key_bytes)?;
+            if !right.map_or(Ok(false), |right| equal(left, right, meter))? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    };
+    Ok(match (left, right) {
         (Value::Array(a), Value::Array(b)) => {
-            a.len() == b.len() && a.iter().zip(b.iter()).all(|(a, b)| equal(a, b))
+            a.len() == b.len() && all_equal(&mut a.iter().zip(&**b).map(|(a, b)| (a, Some(b), 0)))?
         }
         (Value::Map(a), Value::Map(b)) => {
-            a.len() == b.len() && a.iter().all(|(key, a)| b.get(key).is_some_and(|b| equal(a, b)))
+            a.len() == b.len()
+                && all_equal(&mut a.iter().map(|(key, a)| (a, b.get(key), 4 + key.len())))?
         }
         (Value::Text(text), word @ (Value::Bool(_) | Value::Null))
         | (word @ (Value::Bool(_) | Value::Null), Value::Text(text)) => **text == word.to_json(),
         _ => compare(left, right).map_or_else(|| left == right, Ordering::is_eq),
-    }
+    })
+}
+
+fn contains(items: &[Value], wanted: &Value, meter: &Meter) -> Result<bool> {
+    let mut answers = items.iter().map(|item| equal(wanted, item, meter));
+    answers.find(|answer| *answer != Ok(false)).unwrap_or(Ok(false))
 }
 
 fn compare(left: &Value, right: &Value) -> Option<Ordering> {

@@ -1,11 +1,12 @@
 //! Paths into nested values, and into strings that hold JSON.
 
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use crate::error::{Result, fail};
-use crate::limits::{Budget, ROWS_MAX};
-use crate::{Map, Value};
+use crate::error::Result;
+use crate::limits::ROWS_MAX;
+use crate::meter::Meter;
+use crate::{Map, Reading, Value, json};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -52,46 +53,24 @@ impl fmt::Display for Path {
     }
 }
 
-/// A message's payload. It is parsed at most once, for the statement and all templates.
-#[derive(Debug)]
-pub(crate) struct Payload {
-    pub(crate) raw: Value,
-    json: OnceLock<Result<Value>>,
-}
-
-impl Payload {
-    pub(crate) fn new(raw: Value) -> Self {
-        Self { raw, json: OnceLock::new() }
-    }
-
-    /// The parsed payload, if `value` is this very payload, under whatever name.
-    pub(crate) fn json_of(&self, value: &Value) -> Option<Result<&Value>> {
-        let bytes = value.as_bytes()?;
-        // Devices written in C often send the terminator of their string.
-        let json = bytes.strip_suffix(b"\0").unwrap_or(bytes);
-        let parse =
-            || Value::from_json(json).or_else(|error| fail(format!("the payload is {error}")));
-        std::ptr::eq(bytes, self.raw.as_bytes()?)
-            .then(|| self.json.get_or_init(parse).as_ref().map_err(Clone::clone))
-    }
-}
-
 /// Follows paths in the values of one message.
 #[derive(Clone, Copy)]
 pub(crate) struct Walker<'a> {
-    pub(crate) payload: Option<&'a Payload>,
-    pub(crate) budget: &'a Budget,
+    pub(crate) reading: &'a Reading,
+    pub(crate) meter: &'a Meter,
 }
 
 impl Walker<'_> {
     /// What the JSON in a string says, or the value itself. Only the payload has to be JSON.
     pub(crate) fn open(self, value: &Value) -> Result<Value> {
         let Some(bytes) = value.as_bytes() else { return Ok(value.clone()) };
-        if let Some(json) = self.payload.and_then(|payload| payload.json_of(value)) {
+        if let Some(json) = self.reading.json_of(value) {
             return json.cloned();
         }
-        self.budget.spend(bytes.len())?;
-        Value::from_json(bytes).map_or_else(|_| Ok(value.clone()), |json| self.budget.pay(json))
+        match json::read(bytes, self.meter) {
+            Err(error) if !error.is_of_meter => Ok(value.clone()),
+            read => read,
+        }
     }
 
     /// The value at the end of `steps`, or `Undefined`.
@@ -99,7 +78,10 @@ impl Walker<'_> {
         let Some((step, rest)) = steps.split_first() else { return Ok(value.clone()) };
         let opened = value.as_bytes().map(|_| self.open(value)).transpose()?;
         let child = match (opened.as_ref().unwrap_or(value), step) {
-            (Value::Map(map), Step::Key(key)) => map.get(key),
+            (Value::Map(map), Step::Key(key)) => {
+                self.meter.step(4 + key.len() / 4)?;
+                map.get(key)
+            }
             (Value::Array(items), Step::Index(index)) => {
                 position(*index, items.len()).checked_sub(1).and_then(|at| items.get(at))
             }
@@ -112,33 +94,34 @@ impl Walker<'_> {
     pub(crate) fn put(self, mut target: &mut Value, steps: &[Step], value: Value) -> Result<()> {
         for step in steps {
             if target.as_bytes().is_some() {
-                *target = self.budget.pay(self.open(target)?)?;
+                *target = self.open(target)?;
             }
-            self.budget.spend(match step {
-                Step::Key(key) => key.len() + size_of::<Map>(),
-                Step::Index(index) => position(*index, 0) * size_of::<Value>(),
-            })?;
-            target = child(target, step);
+            target = self.child(target, step)?;
         }
         *target = value;
         Ok(())
     }
-}
 
-fn child<'a>(parent: &'a mut Value, step: &Step) -> &'a mut Value {
-    match (parent, step) {
-        (Value::Map(map), Step::Key(key)) => Arc::make_mut(map).entry(key.clone()).or_default(),
-        (Value::Array(items), Step::Index(index)) => {
-            let (items, place) = (Arc::make_mut(items), position(*index, 0).max(1));
-            items.resize(items.len().max(place), Value::Undefined);
-            &mut items[place - 1]
+    /// A member or an element to change. A shared parent is copied.
+    fn child<'v>(self, parent: &'v mut Value, step: &Step) -> Result<&'v mut Value> {
+        match (&*parent, step) {
+            (Value::Map(map), Step::Key(_)) if Arc::strong_count(map) == 1 => {}
+            (Value::Array(items), Step::Index(_)) if Arc::strong_count(items) == 1 => {}
+            (Value::Map(_), Step::Key(_)) | (Value::Array(_), Step::Index(_)) => {
+                self.meter.outermost(parent)?;
+            }
+            (_, Step::Key(_)) => *parent = self.meter.wrap(Map::new())?,
+            (_, Step::Index(_)) => *parent = self.meter.wrap(Vec::<Value>::new())?,
         }
-        (other, _) => {
-            *other = match step {
-                Step::Key(_) => Value::Map(Arc::default()),
-                Step::Index(_) => Value::Array(Arc::default()),
-            };
-            child(other, step)
+        match (parent, step) {
+            (Value::Map(map), Step::Key(key)) => self.meter.entry(Arc::make_mut(map), key.clone()),
+            (Value::Array(items), Step::Index(index)) => {
+                let (items, place) = (Arc::make_mut(items), position(*index, 0).max(1));
+                self.meter.reserve(items, place)?;
+                items.resize(items.len().max(place), Value::Undefined);
+                Ok(&mut items[place - 1])
+            }
+            (other, _) => Ok(other),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! A checked statement, and how it turns a message into rows.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use broker_policy::topic;
@@ -8,9 +9,9 @@ use crate::error::{Result, brief, fail};
 use crate::expression::{Expression, Scope};
 use crate::input::{COMMON_FIELDS, Input, MESSAGE_FIELDS};
 use crate::limits::ROWS_MAX;
-use crate::row::{ROW_INDEX, Unselected};
+use crate::row::{ROW_INDEX, ROW_KEY, Unselected};
 use crate::{
-    Context, EvalError, Event, Map, Message, Path, Row, SyntaxError, Template, Value, parser,
+    Context, EvalError, Event, Message, Path, Reading, Row, SyntaxError, Template, Value, parser,
 };
 
 /// A `SELECT` or `FOREACH` statement. Clones share it.
@@ -98,8 +99,22 @@ impl Query {
     /// # Errors
     /// The message doesn't fit the statement, or exceeds a limit. Trying again doesn't help.
     pub fn run(&self, message: &Message, context: &Context) -> Result<Vec<Row>, EvalError> {
+        self.run_among(&Arc::new(Reading::new(message.payload.len(), 1)), message, context)
+    }
+
+    /// As [`Query::run`], for one of the rules that share a `reading` of this message.
+    ///
+    /// # Errors
+    /// As [`Query::run`].
+    pub fn run_among(
+        &self,
+        reading: &Arc<Reading>,
+        message: &Message,
+        context: &Context,
+    ) -> Result<Vec<Row>, EvalError> {
         let statement = &*self.0;
-        let mut scope = Scope { input: Input::new(message, context)?, aliases: Vec::new() };
+        let input = Input::new(message, context, reading)?;
+        let mut scope = Scope { input, aliases: Vec::new() };
         let mut fields = Value::Undefined;
         let (before, after) = statement.columns.split_at(statement.needed);
         select(&mut scope, before, &mut fields)?;
@@ -108,8 +123,8 @@ impl Query {
         }
         select(&mut scope, after, &mut fields)?;
         match &statement.each {
-            None => Ok(vec![Row::new(message.id, 0, fields, &scope.input, None)]),
-            Some(each) => each.run(&mut scope, message.id, &fields),
+            None => Ok(vec![Row::new(0, fields, &scope.input, None)]),
+            Some(each) => each.run(&mut scope, &fields),
         }
     }
 
@@ -119,7 +134,7 @@ impl Query {
         self.0.each.as_ref().is_some_and(|each| !each.columns.iter().any(is_own_id))
     }
 
-    /// Checks that a template names only `id`, `row_index` and what the statement selects.
+    /// Checks that a template names only `id`, `row_index`, `row_key` and what the statement selects.
     ///
     /// # Errors
     /// The first other placeholder, with its place in the template.
@@ -155,6 +170,7 @@ impl Query {
             }
         }
         names.extend(statement.each.as_ref().map(|_| Path::named(ROW_INDEX)));
+        names.push(Path::named(ROW_KEY));
         (!columns.is_empty()).then_some(names)
     }
 }
@@ -171,9 +187,10 @@ impl Each {
     }
 
     /// `named` holds the entries of `FOREACH` before the array.
-    fn run(&self, scope: &mut Scope, id: i64, named: &Value) -> Result<Vec<Row>> {
+    fn run(&self, scope: &mut Scope, named: &Value) -> Result<Vec<Row>> {
         let items = self.items(scope).or_else(|error| fail(format!("FOREACH: {error}")))?;
-        let outer = self.columns.is_empty().then(|| Arc::new(merged(scope.input.all(), named)));
+        let outer = self.columns.is_empty().then(|| scope.input.all(named)).transpose()?;
+        let meter = Rc::clone(&scope.input.meter);
         let selects_all = self.columns.iter().any(|column| matches!(column, Column::All));
         let aliases = scope.aliases.len();
         let mut rows = Vec::new();
@@ -184,34 +201,20 @@ impl Each {
                 continue;
             }
             let mut fields =
-                if selects_all { scope.input.budget.pay(named.clone())? } else { Value::Undefined };
+                if selects_all { meter.read(named.clone())? } else { Value::Undefined };
             if selects_all || outer.is_some() {
-                scope.input.walker().put(
-                    &mut fields,
-                    &self.item.0,
-                    scope.input.budget.pay(item.clone())?,
-                )?;
+                scope.input.walker().put(&mut fields, &self.item.0, meter.read(item.clone())?)?;
             }
             select(scope, &self.columns, &mut fields)?;
-            let unselected = outer.clone().map(|outer| Unselected {
-                item: fields.clone(),
-                outer,
-                rows: items.len(),
-            });
+            let unselected = outer.clone().map(|outer| Unselected { item: fields.clone(), outer });
             if unselected.is_some() && matches!(item, Value::Map(_)) {
                 fields = item.clone();
             }
-            rows.push(Row::new(id, rows.len(), fields, &scope.input, unselected));
+            let row = Row::new(rows.len(), fields, &scope.input, unselected);
+            meter.push(&mut rows, row)?;
         }
         Ok(rows)
     }
-}
-
-fn merged(mut map: Map, over: &Value) -> Map {
-    if let Value::Map(over) = over {
-        map.extend(over.iter().map(|(key, value)| (key.clone(), value.clone())));
-    }
-    map
 }
 
 fn holds(scope: &Scope, clause: &str, condition: Option<&Expression>) -> Result<bool> {
@@ -226,10 +229,10 @@ fn holds(scope: &Scope, clause: &str, condition: Option<&Expression>) -> Result<
 fn select(scope: &mut Scope, columns: &[Column], fields: &mut Value) -> Result<()> {
     for column in columns {
         let Column::One { value, name, aliased } = column else {
-            *fields = scope.input.budget.pay(merged(scope.input.all(), fields).into())?;
+            *fields = scope.input.meter.read(scope.input.all(fields)?)?;
             continue;
         };
-        let value = scope.evaluate(value).and_then(|value| scope.input.budget.pay(value));
+        let value = scope.evaluate(value).and_then(|value| scope.input.meter.read(value));
         let value =
             value.or_else(|error| fail(format!("`{}`: {error}", brief(&name.to_string()))))?;
         if *aliased {

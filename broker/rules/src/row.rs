@@ -1,23 +1,34 @@
 //! One result of a statement.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
+use sha2::{Digest, Sha256};
+
+use crate::error::Result;
+use crate::functions::uuid_text;
 use crate::input::Input;
-use crate::limits::Budget;
-use crate::path::{Payload, Walker};
-use crate::{EvalError, Map, Path, Value};
+use crate::meter::Meter;
+use crate::path::Walker;
+use crate::{EvalError, Message, Path, Reading, Value};
 
 /// The placeholder that tells the rows of a `FOREACH` apart.
 pub const ROW_INDEX: &str = "row_index";
+/// The placeholder that no other row has, in any cluster.
+pub const ROW_KEY: &str = "row_key";
 
-/// The fields that a statement has selected from a message.
+/// The fields that a statement has selected from a message. Filling a template from it is paid by
+/// the same meter as the statement.
 #[derive(Clone, Debug)]
 pub struct Row {
     id: i64,
     index: i64,
+    /// The broker that received the message, and when.
+    receipt: (u64, i64),
     fields: Value,
-    payload: Option<Arc<Payload>>,
-    unselected: Option<Box<Unselected>>,
+    reading: Arc<Reading>,
+    pub(crate) meter: Rc<Meter>,
+    unselected: Option<Unselected>,
 }
 
 /// What templates can name besides the element's members, after a `FOREACH` without `DO`.
@@ -26,54 +37,75 @@ pub struct Row {
 pub(crate) struct Unselected {
     /// A map with the element under its name.
     pub(crate) item: Value,
-    /// The fields of the message.
-    pub(crate) outer: Arc<Map>,
-    /// How many rows share them.
-    pub(crate) rows: usize,
+    /// A map with the fields of the message.
+    pub(crate) outer: Value,
 }
 
 impl Row {
     pub(crate) fn new(
-        id: i64,
         index: usize,
         fields: Value,
         input: &Input,
         unselected: Option<Unselected>,
     ) -> Self {
+        let (reading, meter) = (Arc::clone(input.reading), Rc::clone(&input.meter));
+        let Message { id, node_id, received_ms, .. } = *input.message;
         Self {
             id,
             index: index as i64,
+            receipt: (node_id, received_ms),
             fields,
-            payload: input.payload.get().cloned(),
-            unselected: unselected.map(Box::new),
+            reading,
+            meter,
+            unselected,
         }
     }
 
-    /// The value at a path, or `Undefined`. `id` is the message's number and `row_index` the row's,
-    /// unless a column has that name.
+    /// The value at a path, or `Undefined`. `id`, `row_index` and `row_key` are always there, unless a
+    /// column has that name. The rule pays for a copy of it.
     ///
     /// # Errors
-    /// The path leads into a payload that is not JSON, or the value is too large for so many rows.
+    /// The path leads into a payload that is not JSON, or the rule exceeds its limits.
     pub fn get(&self, path: &Path) -> Result<Value, EvalError> {
+        let value = self.find(path)?;
+        self.keep(self.meter.weigh(&value)?).map(|()| value)
+    }
+
+    /// Pays for memory that the caller keeps for this row.
+    ///
+    /// # Errors
+    /// The rule exceeds its limits.
+    pub fn keep(&self, bytes: usize) -> Result<(), EvalError> {
+        self.meter.allocate(bytes)
+    }
+
+    pub(crate) fn find(&self, path: &Path) -> Result<Value> {
         let Some(root) = path.root() else { return Ok(self.fields.clone()) };
-        let walker = Walker { payload: self.payload.as_deref(), budget: &Budget::share(1) };
-        let rest = &path.0[1..];
-        if let Some(unselected) = &self.unselected {
-            if let Some(value) = member(&unselected.item, root) {
-                return walker.get(value, rest);
-            }
-            if let Some(value) = unselected.outer.get(root) {
-                let budget = &Budget::share(unselected.rows);
-                return budget.pay(Walker { budget, ..walker }.get(value, rest)?);
-            }
-        }
-        match member(&self.fields, root).filter(|_| self.unselected.is_none() || root != ROW_INDEX)
+        let (walker, rest) = (Walker { reading: &self.reading, meter: &self.meter }, &path.0[1..]);
+        self.meter.step(8)?;
+        if let Some(Unselected { item, outer }) = &self.unselected
+            && let Some(value) = member(item, root).or_else(|| member(outer, root))
         {
+            return walker.get(value, rest);
+        }
+        let may_be_member = self.unselected.is_none() || ![ROW_INDEX, ROW_KEY].contains(&root);
+        match member(&self.fields, root).filter(|_| may_be_member) {
             Some(value) => walker.get(value, rest),
             None if root == "id" && rest.is_empty() => Ok(self.id.into()),
             None if root == ROW_INDEX && rest.is_empty() => Ok(self.index.into()),
+            None if root == ROW_KEY && rest.is_empty() => self.meter.made(self.key()),
             None => Ok(Value::Undefined),
         }
+    }
+
+    /// A UUID of version 8. It starts with the upper bits of the id, which rise with the time and so
+    /// keep an index compact. The other 74 bits are a hash. Users store it, so it never changes.
+    fn key(&self) -> String {
+        let (node_id, received_ms) = self.receipt;
+        let parts = [node_id.cast_signed(), self.id, received_ms, self.index].map(i64::to_be_bytes);
+        let digest = Sha256::digest(parts.as_flattened());
+        let hash = digest.iter().take(10).fold(0, |bits, &byte| bits << 8 | u128::from(byte));
+        uuid_text(u128::from(self.id.cast_unsigned() >> 8) << 80 | hash, 8, "-")
     }
 
     /// All fields as a JSON object.
@@ -81,9 +113,12 @@ impl Row {
         self.fields.to_json()
     }
 
-    /// The parsed payload, if `value` is the payload and is JSON.
-    pub(crate) fn payload_json(&self, value: &Value) -> Option<&Value> {
-        self.payload.as_ref()?.json_of(value)?.ok()
+    /// The parsed payload if `value` is the payload and is JSON, and else the value.
+    pub(crate) fn as_json<'a>(&'a self, value: &'a Value) -> Result<&'a Value> {
+        match self.reading.json_of(value) {
+            Some(Err(error)) if error.is_of_meter => Err(error),
+            json => Ok(json.and_then(Result::ok).unwrap_or(value)),
+        }
     }
 }
 

@@ -1,7 +1,8 @@
 //! Text with `${placeholders}` that a row fills.
 
 use crate::error::{Result, brief, fail};
-use crate::limits::{DEPTH_MAX, SOURCE_BYTES_MAX, WORK_BYTES_MAX};
+use crate::limits::{DEPTH_MAX, SOURCE_BYTES_MAX};
+use crate::meter::Buffer;
 use crate::path::Step;
 use crate::{EvalError, Path, Row, SyntaxError, Value, json};
 
@@ -105,57 +106,61 @@ impl Template {
     /// Fills a payload or a body. In JSON, values are escaped, and missing ones become `null`.
     ///
     /// # Errors
-    /// A value is missing where `null` can't stand, or the result is too long.
+    /// A value is missing where `null` can't stand, or the rule exceeds its limits.
     pub fn render(&self, row: &Row) -> Result<Vec<u8>, EvalError> {
         let Some(places) = &self.places else {
-            return self.render_with(row, |_, value, out| {
-                out.extend_from_slice(value);
-                Ok(())
-            });
+            return self.fill(row, |_, value, out| json::write_plain(value, out));
         };
-        let mut out = String::with_capacity(self.source.len() * 2);
-        let (mut places, mut skip) = (places.iter(), 0);
+        let (mut out, mut places, mut skip) = (row.meter.buffer(), places.iter(), 0);
         for part in &self.parts {
             match part {
-                Part::Text(text) => out.push_str(&text[std::mem::take(&mut skip)..]),
-                Part::Field(path) => match (places.next(), row.get(path)?) {
-                    (Some(Place::Value), value) => {
-                        json::write(row.payload_json(&value).unwrap_or(&value), &mut out)
-                    }
+                Part::Text(text) => out.push(&text[std::mem::take(&mut skip)..]),
+                Part::Field(path) => match (places.next(), row.find(path)?) {
+                    (Some(Place::Value), value) => json::write(row.as_json(&value)?, &mut out),
                     (Some(Place::WholeString), Value::Undefined | Value::Null) => {
                         // `null` replaces both quotes too.
-                        out.pop();
-                        out.push_str("null");
+                        out.bytes.pop();
                         skip = 1;
+                        out.push("null")
                     }
                     (_, value) => json::write_in_string(&present(path, value)?, &mut out),
                 },
-            }
-            check_rendered(out.len())?;
+            }?;
         }
-        Ok(out.into_bytes())
+        out.keep()
     }
 
     /// Fills the template. `write` gets each value as text, and checks or escapes it for its place.
+    /// It writes at most three bytes for each.
     ///
     /// # Errors
-    /// A value is missing, `write` refuses one, or the result is too long.
+    /// A value is missing, `write` refuses one, or the rule exceeds its limits.
     pub fn render_with(
         &self,
         row: &Row,
         mut write: impl FnMut(&Path, &[u8], &mut Vec<u8>) -> Result<(), EvalError>,
     ) -> Result<Vec<u8>, EvalError> {
-        let mut out = Vec::with_capacity(self.source.len() * 2);
+        self.fill(row, |path, value, out| {
+            let mut text = row.meter.buffer();
+            json::write_plain(value, &mut text)?;
+            out.reserve(3 * text.bytes.len())?;
+            write(path, &text.bytes, &mut out.bytes)
+        })
+    }
+
+    fn fill(
+        &self,
+        row: &Row,
+        mut write: impl FnMut(&Path, &Value, &mut Buffer) -> Result<()>,
+    ) -> Result<Vec<u8>> {
+        let mut out = row.meter.buffer();
         for part in &self.parts {
             match part {
-                Part::Text(text) => out.extend_from_slice(text.as_bytes()),
-                Part::Field(path) => {
-                    write(path, &present(path, row.get(path)?)?.to_bytes(), &mut out)?
-                }
-            }
-            check_rendered(out.len())?;
+                Part::Text(text) => out.push(text),
+                Part::Field(path) => write(path, &present(path, row.find(path)?)?, &mut out),
+            }?;
         }
-        Ok(out)
+        out.keep()
     }
 
     /// Fails at the first placeholder that `objection` has a message for.
@@ -182,13 +187,6 @@ fn present(path: &Path, value: Value) -> Result<Value> {
         ));
     }
     Ok(value)
-}
-
-fn check_rendered(bytes: usize) -> Result<()> {
-    if bytes > WORK_BYTES_MAX {
-        return fail(format!("the filled template is longer than {} MiB", WORK_BYTES_MAX >> 20));
-    }
-    Ok(())
 }
 
 fn push_text(parts: &mut Vec<Part>, text: &str) {

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::error::{Result, fail};
+use crate::meter::Meter;
 use crate::{EvalError, json};
 
 /// The members of a JSON object, in their order.
@@ -40,16 +41,17 @@ impl Value {
     /// Reads JSON, which may start with a byte order mark.
     ///
     /// # Errors
-    /// It is not JSON, is nested too deeply, or has too many values.
+    /// It is not JSON, is nested too deeply, or needs more than 32 MiB of memory.
     pub fn from_json(json: &[u8]) -> Result<Self, EvalError> {
-        json::read(json)
+        json::read(json, &Meter::for_payload(json.len()))
     }
 
     /// Writes JSON. `Undefined` becomes `null`, and `Bytes` a string in base64.
     pub fn to_json(&self) -> String {
-        let mut out = String::new();
-        json::write(self, &mut out);
-        out
+        let meter = Meter::unlimited();
+        let mut out = meter.buffer();
+        let bytes = json::write(self, &mut out).and_then(|()| out.keep());
+        bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default()
     }
 
     /// Strings and binary data as they are, and everything else as JSON.
@@ -102,6 +104,15 @@ impl Value {
         }
     }
 
+    /// Whether it holds text that no other value shares.
+    pub(crate) fn is_new_text(&self) -> bool {
+        match self {
+            Self::Text(text) | Self::Big(text) => Arc::strong_count(text) == 1,
+            Self::Bytes(bytes) => Arc::strong_count(bytes) == 1,
+            _ => false,
+        }
+    }
+
     pub(crate) fn is_true(&self) -> bool {
         matches!(self, Self::Bool(true))
     }
@@ -116,12 +127,6 @@ impl Value {
         } else {
             fail("the result is not a finite number")
         }
-    }
-
-    /// A map of those `members` that are there.
-    pub(crate) fn object<'a>(members: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
-        let present = members.into_iter().filter(|(_, value)| *value != Self::Undefined);
-        present.map(|(key, value)| (key.into(), value)).collect::<Map>().into()
     }
 }
 
@@ -151,11 +156,5 @@ impl From<&[u8]> for Value {
 impl From<Vec<u8>> for Value {
     fn from(bytes: Vec<u8>) -> Self {
         bytes.as_slice().into()
-    }
-}
-
-impl FromIterator<Value> for Value {
-    fn from_iter<I: IntoIterator<Item = Value>>(items: I) -> Self {
-        Vec::from_iter(items).into()
     }
 }

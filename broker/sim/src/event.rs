@@ -83,6 +83,10 @@ pub(crate) enum Event {
     Revoked,
     /// That policy is about to end.
     Granting,
+    /// Every serving node has taken the sleeper's right to subscribe, for good.
+    RightRemoved,
+    /// The sleeper has a message.
+    SleeperReceived { message: MessageId },
     /// What a new Subscription finds on a node, when all is over.
     Retained { node: NodeId, found: Vec<MessageId> },
 }
@@ -139,6 +143,8 @@ impl fmt::Display for Event {
             }
             Self::Revoked => write!(f, "policy: revoked"),
             Self::Granting => write!(f, "policy: about to grant"),
+            Self::RightRemoved => write!(f, "policy: the sleeper may not subscribe"),
+            Self::SleeperReceived { message } => write!(f, "sleeper receives {message}"),
             Self::Retained { node, found } => {
                 write!(f, "{node} has retained")?;
                 found.iter().try_for_each(|message| write!(f, " {message}"))

@@ -168,7 +168,15 @@ fn start_workers(
     let (handles, inboxes): (Vec<_>, Vec<_>) = (0..WORKERS)
         .map(|number| {
             let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);
-            (WorkerHandle { id: WorkerId(number), inbox, counters: Arc::default() }, queue)
+            (
+                WorkerHandle {
+                    id: WorkerId(number),
+                    inbox,
+                    counters: Arc::default(),
+                    lease: Arc::default(),
+                },
+                queue,
+            )
         })
         .unzip();
     let handles: Arc<[WorkerHandle]> = handles.into();

@@ -34,6 +34,12 @@ pub(crate) const LIMITED: &str = "limited";
 /// A topic that [`LIMITED`] may not have, although it subscribes to it.
 pub(crate) const PRIVATE_TOPIC: &str = "t/0/1";
 
+/// The client that loses its right to subscribe to [`SLEEPER_PREFIX`].
+pub(crate) const SLEEPER: &str = "sleeper";
+
+/// What [`SLEEPER`] subscribes to.
+pub(crate) const SLEEPER_PREFIX: &str = "t/1/";
+
 /// How often is looked whether a change has come through.
 const POLL: Duration = Duration::from_millis(50);
 
@@ -61,6 +67,10 @@ fn revoking(is_revoked: bool) -> Record {
     role(REVOKED, AclType::PublishClientSend, &topic, !is_revoked)
 }
 
+fn subscribing(is_allowed: bool) -> Record {
+    role(SLEEPER, AclType::SubscribePattern, &format!("{SLEEPER_PREFIX}#"), is_allowed)
+}
+
 /// Everybody may do everything, but for what this module's constants say.
 fn records() -> Vec<Record> {
     let default_access = DefaultAccess {
@@ -76,6 +86,8 @@ fn records() -> Vec<Record> {
         role(INTRUDER, AclType::PublishClientSend, &format!("{DENIED_PREFIX}#"), false),
         role(LIMITED, AclType::PublishClientReceive, PRIVATE_TOPIC, false),
         revoking(false),
+        subscribing(true),
+        client(SLEEPER),
         client(INTRUDER),
         client(LIMITED),
         client(REVOKED),
@@ -145,8 +157,11 @@ pub(crate) async fn establish(cluster: &Cluster) {
     enforced(cluster, revision, &[]).await;
 }
 
-/// Revokes and grants a right, again and again.
+/// Removes one right for good. Then it revokes and grants another, again and again.
 pub(crate) async fn keep_changing(cluster: Cluster, mut random: Random) {
+    sleep(random.millis(1500, 5000)).await;
+    change(&cluster, subscribing(false)).await;
+    cluster.history.note(Event::RightRemoved);
     loop {
         sleep(random.millis(1000, 6000)).await;
         change(&cluster, revoking(true)).await;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use broker_core::types::QoS;
 
 use crate::client::{
-    FOREVER_SECONDS, Numbers, PublisherPlan, SubscriberPlan, Topic, hurry, listen, publish,
-    subscribe, wander, watch,
+    FOREVER_SECONDS, Numbers, PublisherPlan, SubscriberPlan, Topic, hurry, listen, oversleep,
+    publish, subscribe, wander, watch,
 };
 use crate::cluster::Cluster;
 use crate::environment::{sleep, spawn};
@@ -74,6 +74,7 @@ pub(crate) fn start_subscribers(cluster: &Cluster, random: &mut Random, numbers:
         let random = Random::new(random.number(), client);
         spawn(subscribe(cluster.clone(), plan, random, numbers.clone()));
     }
+    spawn(oversleep(cluster.clone(), Random::new(random.number(), "sleeper"), numbers.clone()));
 }
 
 /// Starts clients that come while harm is done: new durable sessions, each with a Subscription to

@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
-use crate::{Outcome, Result};
+use crate::{Doubt, Outcome, Result};
 
 /// Writes `runs`, which cover the positions from 0 in order, and gives each position its outcome.
 ///
-/// `attempt` writes all of a range or nothing. A refused range is halved until the bad items stand
-/// alone. Nothing is written after a failure, so a retry keeps the order.
+/// `attempt` writes all of a range or nothing. A range that is turned down is halved until the bad
+/// items stand alone. Nothing is written after a failure or a doubt, so a retry keeps the order.
 pub(crate) async fn write<F: Future<Output = Result<Outcome>>>(
     mut runs: Vec<Range<usize>>,
     attempt: impl Fn(Range<usize>) -> F,
@@ -15,11 +15,24 @@ pub(crate) async fn write<F: Future<Output = Result<Outcome>>>(
     let count = runs.last().map_or(0, |run| run.end);
     let mut outcomes = Vec::with_capacity(count);
     runs.reverse();
+    // The end of the last range that was turned down, and of the last one before a part passed.
+    let (mut failed_until, mut singled_until) = (0, 0);
     while let Some(run) = runs.pop() {
         match attempt(run.clone()).await {
-            Ok(Outcome::Refused(_)) if run.len() > 1 => {
+            Ok(Outcome::Refused(_) | Outcome::Doubted(_)) if run.len() > 1 => {
                 let middle = run.start.midpoint(run.end);
+                failed_until = failed_until.max(run.end);
                 runs.extend([middle..run.end, run.start..middle]);
+            }
+            Ok(Outcome::Doubted(doubt)) => {
+                let is_singled_out = run.end <= singled_until;
+                outcomes.push(Outcome::Doubted(Doubt { is_singled_out, ..doubt }));
+                outcomes.resize(count, Outcome::Untried);
+                break;
+            }
+            Ok(Outcome::Delivered) => {
+                singled_until = failed_until;
+                outcomes.resize(run.end, Outcome::Delivered);
             }
             Ok(outcome) => outcomes.resize(run.end, outcome),
             Err(failure) => {

@@ -4,7 +4,8 @@
 //! caller. A new kind of target implements `Driver`.
 //!
 //! Within a driver, `Failure::Source` stands for [`Fault::Unavailable`] and `Failure::User` for
-//! [`Fault::Setup`]. Both hold up the queue, so the content of a message must not cause them.
+//! [`Fault::Setup`]. Both hold up the queue, so the content of a message must not cause them. An
+//! answer that a driver doesn't know for certain is a [`Doubt`], which the caller settles by experiment.
 
 // A build without some drivers leaves parts of the shared code unused.
 #![cfg_attr(
@@ -47,7 +48,7 @@ use broker_config::{SinkKind, SinkSpec, SinkTarget, TlsMode};
 use broker_sources::remote::{Failure, Pool, Protocol};
 use futures::future::BoxFuture;
 
-pub use outcome::{Fault, Item, Outcome};
+pub use outcome::{Doubt, Fault, Item, Outcome};
 
 type Result<T, E = Failure> = std::result::Result<T, E>;
 
@@ -122,7 +123,7 @@ impl Sink {
     /// Writes the items of one action, and returns their outcomes in the same order.
     ///
     /// Each request has the sink's time-out. With `ordered`, the caller writes one batch at a time,
-    /// and repeats the items with [`Outcome::Retry`] before any later one.
+    /// and repeats the items that are not settled before any later one.
     pub async fn write(&self, items: &[Item<'_>], ordered: bool) -> Vec<Outcome> {
         if items.is_empty() {
             return Vec::new();

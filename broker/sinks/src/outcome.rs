@@ -37,12 +37,33 @@ pub enum Outcome {
     Refused(String),
     /// It must be written again. The target may already have it.
     Retry(Fault),
+    /// The target has turned it down, and either of them may be at fault.
+    Doubted(Doubt),
+    /// It was not written, since an item before it is in doubt.
+    Untried,
+}
+
+/// An answer that may blame one item, or all of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Doubt {
+    /// One line without secrets.
+    pub reason: String,
+    /// Whether the target gives this answer every time, and not by chance.
+    pub is_firm: bool,
+    /// Whether this write has shown already that the item fails while others pass.
+    pub is_singled_out: bool,
 }
 
 impl Outcome {
     /// A refusal. The reason becomes one line of limited length.
     pub(crate) fn refused(reason: impl Into<String>) -> Self {
         Self::Refused(Failure::User(reason.into()).text())
+    }
+
+    /// A doubt, whose reason is cut in the same way.
+    pub(crate) fn doubted(reason: impl Into<String>, is_firm: bool) -> Self {
+        let reason = Failure::User(reason.into()).text();
+        Self::Doubted(Doubt { reason, is_firm, is_singled_out: false })
     }
 }
 

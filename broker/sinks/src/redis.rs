@@ -105,6 +105,13 @@ impl Driver for Redis {
                     *open = outcome;
                 }
             }
+            // Redis runs the commands in order, so one that passes clears the server for those before it.
+            let last_pass = outcomes.iter().rposition(|o| *o == Some(Outcome::Delivered));
+            for outcome in &mut outcomes[..last_pass.unwrap_or(0)] {
+                if let Some(Outcome::Doubted(doubt)) = outcome {
+                    doubt.is_singled_out = true;
+                }
+            }
             Ok(outcomes.into_iter().flatten().collect())
         })
     }
@@ -129,10 +136,10 @@ impl Protocol for Server {
     async fn exchange(&self, (client, _): &mut Self::Connection, job: &Job) -> Result<Vec<Value>> {
         // Behind a rejected MULTI, pipelined commands would run at every retry.
         if job.is_transaction
-            && let Outcome::Refused(reason) =
+            && let Outcome::Doubted(doubt) =
                 judge(&client.send_packed_command(&cmd("MULTI")).await?)?
         {
-            return Err(Failure::User(reason));
+            return Err(Failure::User(doubt.reason));
         }
         let count = job.commands.len();
         let replies = client.send_packed_commands(&job.commands, 0, count).await?;
@@ -154,13 +161,9 @@ fn judge(reply: &Value) -> Result<Outcome> {
     match code {
         _ if UNAVAILABLE.contains(&code) => Err(Failure::Source(text)),
         "ERR" if details.starts_with("max number of clients") => Err(Failure::Source(text)),
-        "ERR" if details.starts_with("unknown command") => Err(Failure::User(text)),
-        // A message may choose the key, but never the command.
-        "NOPERM" if !details.contains("to access") => Err(Failure::User(text)),
-        "NOSCRIPT" => Err(Failure::User(text)),
         "MOVED" | "ASK" => {
             Err(Failure::User("Redis Cluster is not supported; use one primary or a proxy".into()))
         }
-        _ => Ok(Outcome::refused(text)),
+        _ => Ok(Outcome::doubted(text, true)),
     }
 }

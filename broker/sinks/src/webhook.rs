@@ -1,6 +1,7 @@
 //! The sink `http`. Redirects are not followed, so credentials go nowhere else.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_config::{HttpSink, SinkSpec};
@@ -9,19 +10,25 @@ use broker_rules::Value;
 use broker_sources::remote::{Endpoint, Failure, Protocol, optional_secret, secret};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Limited};
+use jiff::Timestamp;
+use tokio::sync::Mutex;
 
 use crate::{Driver, Item, Link, Outcome, Result, batch};
 
 /// A longer response costs the connection, but still counts.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
+/// The longest pause that a service can ask for.
+const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 pub(crate) struct Webhook {
     config: HttpSink,
     link: Link<Service>,
     connections_max: usize,
+    /// Until when the service wants no request, and the status that said so.
+    pause: Mutex<Option<(Instant, StatusCode)>>,
 }
 
 struct Service(Endpoint);
@@ -33,6 +40,7 @@ impl Webhook {
             config: config.clone(),
             link,
             connections_max: spec.connections_max.max(1).into(),
+            pause: Mutex::default(),
         })
     }
 
@@ -71,11 +79,24 @@ impl Webhook {
         let written = batch::write(runs, |run| async move {
             let (items, calls) = (&items[run.clone()], &calls[run]);
             match self.request(items, calls, headers) {
-                Ok(request) => judge(self.link.send(Some(request)).await?, calls[0].is_path_fixed),
+                Ok(request) => judge(self.send(request).await?, calls[0].is_path_fixed),
                 Err(failure) => Ok(Outcome::Refused(failure.text())),
             }
         });
         written.await
+    }
+
+    async fn send(&self, request: Request<Bytes>) -> Result<StatusCode> {
+        let pause = *self.pause.lock().await;
+        if let Some((_, status)) = pause.filter(|(end, _)| Instant::now() < *end) {
+            return Err(Failure::Source(format!("the service answered {status} with Retry-After")));
+        }
+        let (status, headers) = self.link.send(Some(request)).await?;
+        if let (429 | 503, Some(pause)) = (status.as_u16(), asked_pause(&headers, Timestamp::now()))
+        {
+            *self.pause.lock().await = Some((Instant::now() + pause, status));
+        }
+        Ok(status)
     }
 
     /// One request for calls that differ in their bodies only.
@@ -141,7 +162,7 @@ impl Protocol for Service {
     type Connection = <Endpoint as Protocol>::Connection;
     /// `None` only checks the connection, because any request might have an effect.
     type Request = Option<Request<Bytes>>;
-    type Reply = StatusCode;
+    type Reply = (StatusCode, HeaderMap);
 
     fn address(&self) -> &str {
         self.0.address()
@@ -155,25 +176,36 @@ impl Protocol for Service {
         &self,
         connection: &mut Self::Connection,
         request: &Self::Request,
-    ) -> Result<StatusCode> {
+    ) -> Result<Self::Reply> {
         let Some(request) = request else {
             connection.0.ready().await?;
-            return Ok(StatusCode::OK);
+            return Ok(Default::default());
         };
         let (head, body) = self.0.send(connection, request.clone()).await?.into_parts();
         // The body is no part of a reason, because a service may repeat credentials there.
         let _ = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
-        Ok(head.status)
+        Ok((head.status, head.headers))
     }
+}
+
+/// Reads `Retry-After`, which has seconds or a date.
+fn asked_pause(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
+    let pause = text.parse().map(Duration::from_secs).ok().or_else(|| {
+        let end = jiff::fmt::rfc2822::parse(text).ok()?.timestamp();
+        end.duration_since(now).try_into().ok()
+    });
+    Some(pause?.min(PAUSE_MAX))
 }
 
 fn judge(status: StatusCode, is_path_fixed: bool) -> Result<Outcome> {
     let text = || format!("the service answered {status}");
     match status.as_u16() {
         200..300 => Ok(Outcome::Delivered),
-        401 | 407 | 408 | 421 | 423 | 425 | 429 | 500.. => Err(Failure::Source(text())),
-        300..=399 | 402..=405 | 410 | 415 if is_path_fixed => Err(Failure::User(text())),
-        _ => Ok(Outcome::refused(text())),
+        400 | 413 | 422 => Ok(Outcome::refused(text())),
+        401 | 407 | 408 | 421 | 423 | 425 | 429 | 502..=504 => Err(Failure::Source(text())),
+        // One of several servers may fail, or lack a path that no message has chosen.
+        other => Ok(Outcome::doubted(text(), other < 500 && !is_path_fixed)),
     }
 }
 

@@ -43,6 +43,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         config_digest: context.facts.config_digest.clone(),
         certificates: certificates(context),
         peers: peers(context, &meta),
+        unstable_links: context.links.status().unstable,
         started_at: context.facts.started_at,
         uptime_seconds: context.facts.started.elapsed().as_secs(),
         usage: Some(super::usage::read(context)),

@@ -151,6 +151,10 @@ impl Connection {
         self.push(kind, 0, body).map(|()| true)
     }
 
+    pub(super) fn has_room(&self) -> bool {
+        lock(&self.outgoing).bytes.len() <= UNSENT_BYTES_SOFT_MAX
+    }
+
     fn push(&self, kind: u8, id: u64, body: &[u8]) -> Result<(), LinkError> {
         let node = self.peer.node;
         if body.len() > FRAME_BODY_BYTES_MAX {

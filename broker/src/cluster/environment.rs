@@ -85,6 +85,11 @@ pub trait PeerLinks: Clone + Send + Sync + 'static {
     /// There is no link.
     fn send_droppable(&self, node: NodeId, kind: u8, body: &[u8]) -> Result<bool, LinkError>;
 
+    /// False while the link to `node` has more to write than droppable frames may cause.
+    fn has_room(&self, _node: NodeId) -> bool {
+        true
+    }
+
     /// Whether requests can be made to `node` now.
     fn is_live(&self, node: NodeId) -> bool;
 
@@ -231,6 +236,10 @@ impl PeerLinks for Links {
 
     fn send_droppable(&self, node: NodeId, kind: u8, body: &[u8]) -> Result<bool, LinkError> {
         Self::send_droppable(self, node, kind, body)
+    }
+
+    fn has_room(&self, node: NodeId) -> bool {
+        Self::has_room(self, node)
     }
 
     fn is_live(&self, node: NodeId) -> bool {

@@ -243,4 +243,8 @@ pub struct LinksStatus {
     pub frames_dropped: u64,
     /// Links closed because a peer read too slowly, since the start.
     pub links_overloaded: u64,
+    /// Links that this node dialled and that ended for any reason, since the start.
+    pub links_closed: u64,
+    /// The peers whose link keeps closing.
+    pub unstable: Vec<String>,
 }

@@ -16,6 +16,7 @@ use broker_core::types::NodeId;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 
+use super::closings::Closings;
 use super::connection::{Connection, Handlers, LinkEnd, Peer};
 use super::discovery::Discovery;
 use super::hello::Expected;
@@ -36,6 +37,7 @@ const ACCEPTED_PER_NODE_MAX: usize = 4;
 pub(super) struct Counters {
     pub(super) frames_dropped: AtomicU64,
     pub(super) links_overloaded: AtomicU64,
+    pub(super) links_closed: AtomicU64,
 }
 
 pub(super) struct Shared {
@@ -61,6 +63,7 @@ pub(super) struct Shared {
 struct Registry {
     dialled: BTreeMap<NodeId, Arc<Connection>>,
     accepted: BTreeMap<NodeId, Vec<Arc<Connection>>>,
+    closings: Closings,
 }
 
 /// All peer links of this node. Cheap to clone; dropping it stops nothing, [`Links::stop`] does.
@@ -159,6 +162,12 @@ impl Links {
         self.link(node)?.send_droppable(kind, body)
     }
 
+    /// False while the link to `node` has more to write than droppable frames may cause.
+    #[must_use]
+    pub fn has_room(&self, node: NodeId) -> bool {
+        self.link(node).ok().is_none_or(|link| link.has_room())
+    }
+
     /// Whether requests can be made to `node` now.
     #[must_use]
     pub fn is_live(&self, node: NodeId) -> bool {
@@ -232,6 +241,8 @@ impl Links {
             discovery_problems: self.shared.discovery_problems.load(Ordering::Relaxed),
             frames_dropped: self.shared.counters.frames_dropped.load(Ordering::Relaxed),
             links_overloaded: self.shared.counters.links_overloaded.load(Ordering::Relaxed),
+            links_closed: self.shared.counters.links_closed.load(Ordering::Relaxed),
+            unstable: registry.closings.unstable(Instant::now()),
         }
     }
 
@@ -323,7 +334,9 @@ impl Shared {
                 return;
             }
             registry.dialled.remove(&peer.node);
+            registry.closings.note(Instant::now(), &peer.name);
         }
+        self.counters.links_closed.fetch_add(1, Ordering::Relaxed);
         self.tell(&LinkEvent::Down { node: peer.node, name: peer.name.clone() });
     }
 

@@ -4,6 +4,7 @@
 //! knows no MQTT rules: those are `broker_core`'s.
 
 mod accept;
+mod closings;
 mod connection;
 mod dial;
 mod discovery;

@@ -7,7 +7,7 @@ use broker_control::{
     Batch, Context, Failure, OPERATOR_PREFIX, Outcome, Sender, State, first_import,
 };
 use broker_policy::document::import;
-use broker_policy::{Edit, Policy};
+use broker_policy::{Edit, Policy, Record};
 use broker_records::{Actor, Owner, Via};
 
 use super::{Store, unconfirmed};
@@ -20,6 +20,14 @@ const READY_POLL: Duration = Duration::from_millis(100);
 /// After an import that failed.
 const IMPORT_RETRY: Duration = Duration::from_secs(5);
 
+/// What one edit for a batch has done.
+enum Step {
+    /// It has removed these clients, which the batch deletes and creates again.
+    Removed(Vec<Record>),
+    /// It has completed the batch, and says whether that changed anything.
+    Done(Outcome, bool),
+}
+
 impl Store for Records {
     async fn run(
         &self,
@@ -28,19 +36,39 @@ impl Store for Records {
         actor: &Actor,
     ) -> Result<Option<Outcome>, Failure> {
         let (owner, reserved) = (Owner::Dynsec, &[OPERATOR_PREFIX.to_owned()]);
-        let plan = |policy: &Policy| {
-            if !sender.may_command(policy) {
-                return (Edit::new(owner), Err(Failure::NotAuthorized));
+        // Puts back the clients whose removal is committed, so that the batch finds them.
+        let mut undo = Edit::new(owner);
+        let (serial, mut outcome, is_change) = loop {
+            let is_first = undo.is_empty();
+            let plan = |policy: &Policy| {
+                let mut undo = undo.clone();
+                undo.upserts.retain(|record| policy.records().get(&record.key()).is_none());
+                let before = policy.edited(&undo).unwrap_or_else(|_| policy.clone());
+                if !sender.may_command(&before) {
+                    return (Edit::new(owner), Err(Failure::NotAuthorized));
+                }
+                let (after, outcome) = batch.run(&before, Context { sender, owner, reserved });
+                if is_first && !outcome.replaced.is_empty() {
+                    let old = outcome.replaced.iter().filter_map(|key| policy.client(key.name()));
+                    let old = old.cloned().map(Record::Client).collect();
+                    return (
+                        Edit { removals: outcome.replaced, ..Edit::new(owner) },
+                        Ok(Step::Removed(old)),
+                    );
+                }
+                let edit = after.edit_since(policy, owner);
+                let is_change = !edit.is_empty();
+                (edit, Ok(Step::Done(outcome, is_change)))
+            };
+            let edited = self.edit(actor, plan).await.map_err(unconfirmed)?;
+            match edited.value? {
+                Step::Removed(old) => undo.upserts = old,
+                Step::Done(outcome, is_change) => break (edited.serial, outcome, is_change),
             }
-            let (edited, outcome) = batch.run(policy, Context { sender, owner, reserved });
-            let edit = edited.edit_since(policy, owner);
-            let is_change = !edit.is_empty();
-            (edit, Ok((outcome, is_change)))
+            self.enforced(edited.serial).await;
         };
-        let edited = self.edit(actor, plan).await.map_err(unconfirmed)?;
-        let (mut outcome, is_change) = edited.value?;
         if is_change {
-            let brokers = self.enforced(edited.serial).await;
+            let brokers = self.enforced(serial).await;
             if !brokers.is_empty() {
                 tracing::warn!(?brokers, "these brokers did not confirm a $CONTROL change");
             }

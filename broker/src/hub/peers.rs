@@ -19,6 +19,9 @@ pub(super) trait Carrier: Send {
     /// Queues a frame; false when there is no way to the node.
     fn send(&self, node: NodeId, kind: u8, body: &[u8]) -> bool;
 
+    /// Whether more may be queued for the node without the risk of closing its link.
+    fn has_room(&self, node: NodeId) -> bool;
+
     /// Queues a frame unless the node is behind.
     fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> Carried;
 }
@@ -39,6 +42,10 @@ impl<L: PeerLinks> Carrier for L {
 
     fn send(&self, node: NodeId, kind: u8, body: &[u8]) -> bool {
         PeerLinks::send(self, node, kind, body).is_ok()
+    }
+
+    fn has_room(&self, node: NodeId) -> bool {
+        PeerLinks::has_room(self, node)
     }
 
     fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> Carried {

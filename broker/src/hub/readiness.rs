@@ -11,8 +11,8 @@ use crate::threads::GateState;
 /// applied yet; one that is behind for so long can't keep up.
 const BEHIND_MILLIS_MAX: u64 = 30_000;
 
-/// How long a node that could let clients in waits to hear what those of the other members want to
-/// hear, in milliseconds. A member that is not reached by then counts as gone.
+/// How long a node that could let clients in waits for the other members to begin to tell what their
+/// clients want to hear, in milliseconds. A member that is not reached by then counts as gone.
 const INTEREST_MILLIS_MAX: u64 = 3_000;
 
 /// What is looked at.
@@ -22,11 +22,17 @@ pub(super) struct Facts {
     pub(super) role: MetaRole,
     /// Whether a leader is heard, or this node leads with a quorum.
     pub(super) hears_leader: bool,
+    /// Whether the cluster has further members.
+    pub(super) has_others: bool,
     pub(super) is_draining: bool,
     /// Whether every worker enforces the newest policy that this node has applied.
     pub(super) is_policy_enforced: bool,
     /// Whether it is known what the sessions of all other members want to hear.
     pub(super) is_interest_known: bool,
+    /// Whether a member is telling what its sessions want to hear, and none of that is known yet.
+    pub(super) is_interest_coming: bool,
+    /// Whether this node has applied what was committed when it last woke from a freeze.
+    pub(super) has_made_up: bool,
     /// Whether identifiers can be claimed: there is a way to the leader, or this one is followed.
     pub(super) has_arbiter: bool,
     /// Whether this node has applied what was committed when it last heard a leader again: what
@@ -58,6 +64,11 @@ pub(super) struct Readiness {
     /// Since when clients could come in, were it not for the others' interest.
     waits_since: Option<Millis>,
     is_open: bool,
+    /// Until when the last verdict holds.
+    lease_end: Millis,
+    judged_at: Millis,
+    /// It was frozen, and may not have the newest rights yet.
+    is_waking: bool,
 }
 
 impl Readiness {
@@ -70,13 +81,39 @@ impl Readiness {
             served_at: Millis(0),
             waits_since: None,
             is_open: false,
+            lease_end: Millis::NEVER,
+            judged_at: Millis::NEVER,
+            is_waking: false,
         }
     }
 
     pub(super) fn judge(&mut self, now: Millis, facts: Facts) -> Verdict {
         let verdict = self.verdict(now, facts);
         self.is_open = verdict.gate == GateState::Open;
+        self.lease_end = match (verdict.is_fenced, self.can_be_left_behind(facts)) {
+            (true, _) => now,
+            (_, true) => self.lost_since.unwrap_or(now).plus(LEADERLESS_MILLIS_MAX),
+            (_, false) => Millis::NEVER,
+        };
+        self.judged_at = if self.can_be_left_behind(facts) { now } else { Millis::NEVER };
         verdict
+    }
+
+    /// Until when workers may go on by the last verdict.
+    pub(super) const fn lease_end(&self) -> Millis {
+        self.lease_end
+    }
+
+    /// Whether nothing was judged for so long that the others may have changed rights without this node.
+    /// It is then fenced until it [has made up](Facts::has_made_up). Ask before each verdict.
+    pub(super) fn wakes(&mut self, now: Millis) -> bool {
+        let was_frozen = now.since(self.judged_at) >= LEADERLESS_MILLIS_MAX;
+        self.is_waking |= was_frozen;
+        was_frozen
+    }
+
+    fn can_be_left_behind(&self, facts: Facts) -> bool {
+        self.policy == PartitionPolicy::Fence && self.has_served && facts.has_others
     }
 
     fn verdict(&mut self, now: Millis, facts: Facts) -> Verdict {
@@ -87,6 +124,10 @@ impl Readiness {
                 return verdict;
             }
         };
+        self.is_waking &= !(facts.has_made_up && facts.is_policy_enforced);
+        if self.is_waking {
+            return closed("this broker was frozen, so it is fenced until it has caught up", true);
+        }
         if facts.is_draining {
             return closed("the broker is being drained", false);
         }
@@ -102,7 +143,8 @@ impl Readiness {
         }
         // Who is let in may publish at once: to sessions elsewhere, too.
         let since = *self.waits_since.get_or_insert(now);
-        if self.is_open || facts.is_interest_known || now.since(since) >= INTEREST_MILLIS_MAX {
+        let has_waited = now.since(since) >= INTEREST_MILLIS_MAX;
+        if !facts.is_interest_coming && (self.is_open || facts.is_interest_known || has_waited) {
             return Verdict { gate: GateState::Open, is_fenced: false, is_alone };
         }
         closed("waiting to hear what the other brokers' clients subscribe to", false)
@@ -177,6 +219,9 @@ mod tests {
         phase: MetaPhase::Serving,
         role: MetaRole::Follower,
         hears_leader: true,
+        has_others: true,
+        is_interest_coming: false,
+        has_made_up: true,
         is_draining: false,
         is_policy_enforced: true,
         is_interest_known: true,
@@ -295,5 +340,35 @@ mod tests {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         assert_eq!(readiness.judge(Millis(0), SERVING).gate, GateState::Open);
         assert_eq!(readiness.judge(Millis(1), deaf).gate, GateState::Open, "a new member");
+    }
+
+    #[test]
+    fn one_that_is_being_told_a_peers_interest_is_not_ready_however_long_that_takes() {
+        let mut readiness = Readiness::new(PartitionPolicy::Fence);
+        let told = Facts { is_interest_known: false, is_interest_coming: true, ..SERVING };
+        for now in [0, 60_000] {
+            let verdict = readiness.judge(Millis(now), told);
+            assert!(!verdict.is_fenced && reason(&verdict).contains("subscribe"));
+        }
+        assert_eq!(readiness.judge(Millis(60_001), SERVING).gate, GateState::Open);
+    }
+
+    #[test]
+    fn one_that_was_frozen_is_fenced_until_it_enforces_what_it_has_missed() {
+        let mut readiness = Readiness::new(PartitionPolicy::Fence);
+        readiness.judge(Millis(1_000), SERVING);
+        assert_eq!(readiness.lease_end(), Millis(6_000));
+        assert!(!readiness.wakes(Millis(5_999)) && readiness.wakes(Millis(6_000)));
+        for facts in [
+            Facts { has_made_up: false, ..SERVING },
+            Facts { is_policy_enforced: false, ..SERVING },
+        ] {
+            assert!(readiness.judge(Millis(6_000), facts).is_fenced);
+            assert_eq!(readiness.lease_end(), Millis(6_000));
+        }
+        assert_eq!(readiness.judge(Millis(6_100), SERVING).gate, GateState::Open);
+
+        readiness.judge(Millis(6_200), Facts { has_others: false, ..SERVING });
+        assert!(!readiness.wakes(Millis(99_000)) && readiness.lease_end() == Millis::NEVER);
     }
 }

@@ -8,7 +8,8 @@ use broker_core::cluster_state::{Command, Outcome};
 use broker_core::engine::CommitOutcome;
 use broker_core::types::Millis;
 use openraft::AsyncRuntime;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::core::{Core, CoreParts};
 use super::counters::HubCounters;
@@ -20,7 +21,7 @@ use super::{Drain, Hub, HubParts, sessions};
 use crate::cluster::meta::{MetaGroup, MetaPhase, ProposeError, Proposed};
 use crate::cluster::{Environment, FrameKind, PeerLinks, WallClock, spawn};
 use crate::sync::lock;
-use crate::threads::{GateHandle, GateState, ToHub, ToWorker, WorkerId};
+use crate::threads::{GateHandle, GateState, ToHub, ToWorker, WorkerHandle, WorkerId};
 
 /// Messages of workers taken in one go, so that frames of peers have their turn.
 const BATCH_MESSAGES_MAX: usize = 256;
@@ -73,7 +74,8 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
         is_alone: false,
         look_interval: LOOK_INTERVAL,
         currency: Currency::new(parts.config.durability != Durability::Memory),
-        workers: u32::try_from(parts.workers.len()).unwrap_or(u32::MAX).max(1),
+        workers: parts.workers,
+        making_up: None,
         told: (0, None),
     };
     spawn::<E>(task.run());
@@ -95,7 +97,9 @@ struct HubTask<E: Environment> {
     /// Until it is looked again at what has no event of its own.
     look_interval: Duration,
     currency: Currency,
-    workers: u32,
+    workers: Arc<[WorkerHandle]>,
+    /// Closed when this node has applied what it missed in its last freeze.
+    making_up: Option<oneshot::Sender<()>>,
     /// What the workers were told last: clients that each moves away a second, and where to.
     told: (u32, Option<Arc<str>>),
 }
@@ -192,14 +196,22 @@ impl<E: Environment> HubTask<E> {
     /// Decides whether clients may come in.
     fn judge(&mut self) {
         self.look();
+        if self.readiness.wakes(self.clock.now()) {
+            self.making_up = Some(make_up(self.meta.clone()));
+        }
         let status = self.meta.status();
         self.currency.follow(status.phase == MetaPhase::Serving, &self.meta, self.clock);
         let members = status.members.iter().map(|member| member.node);
         self.enforced.mark_unchanged();
-        let (is_interest_known, has_arbiter, enforced) = {
+        let (is_interest_known, is_interest_coming, has_arbiter, enforced) = {
             let mut core = lock(&self.core);
             core.set_members(members.clone().collect());
-            (core.has_heard(members), core.has_arbiter(), core.enforcement.serial())
+            (
+                core.has_heard(members.clone()),
+                core.is_hearing(members),
+                core.has_arbiter(),
+                core.enforcement.serial(),
+            )
         };
         let applied = self.meta.policy().borrow().policy.serial();
         let facts = Facts {
@@ -209,10 +221,14 @@ impl<E: Environment> HubTask<E> {
             is_draining: self.drain.borrow_and_update().is_some(),
             is_policy_enforced: enforced >= Some(applied.max(self.meta.promised_serial())),
             is_interest_known,
+            is_interest_coming,
+            has_others: status.members.len() > 1,
+            has_made_up: self.making_up.as_ref().is_none_or(oneshot::Sender::is_closed),
             has_arbiter,
             is_state_current: self.currency.is_current(),
         };
         let verdict = self.readiness.judge(self.clock.now(), facts);
+        self.workers.iter().for_each(|worker| worker.lease.set_end(self.readiness.lease_end()));
         let is_settled = status.phase == MetaPhase::Serving && verdict.gate == GateState::Open;
         self.look_interval =
             if is_settled && !self.has_cluster { LOOK_INTERVAL_ALONE } else { LOOK_INTERVAL };
@@ -240,7 +256,8 @@ impl<E: Environment> HubTask<E> {
 
     /// Has the workers move their clients away, each at its share of the pace, or stop to.
     fn set_pace(&mut self) {
-        let share = |pace: u32| pace.div_ceil(self.workers).max(1);
+        let workers = u32::try_from(self.workers.len()).unwrap_or(u32::MAX).max(1);
+        let share = |pace: u32| pace.div_ceil(workers).max(1);
         let told = match &*self.drain.borrow() {
             // They need the nearest other broker, whatever a drain says.
             _ if self.is_fenced => (FENCE_CLIENTS_PER_SECOND, None),
@@ -258,6 +275,15 @@ impl<E: Environment> HubTask<E> {
         };
         lock(&self.core).tell_workers(drain);
     }
+}
+
+/// Applies all that is committed now. The sender is closed then.
+fn make_up<E: Environment>(meta: MetaGroup<E>) -> oneshot::Sender<()> {
+    let (sender, mut is_wanted) = oneshot::channel();
+    spawn::<E>(async move {
+        while meta.catch_up().await.is_err() && is_wanted.try_recv() == Err(TryRecvError::Empty) {}
+    });
+    sender
 }
 
 fn answer<E: Environment>(core: &Mutex<Core<E>>, worker: WorkerId, message: ToWorker) {

@@ -14,6 +14,7 @@ mod supervisor;
 mod thread;
 mod warnings;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use broker_admin_api::{IntegrationStatus, QueueStatus};
@@ -25,6 +26,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::cluster::feeds::Feeds;
 use crate::cluster::meta::MetaGroup;
 use health::Health;
+use rule::Readings;
 use supervisor::Supervisor;
 use thread::Thread;
 
@@ -40,6 +42,8 @@ pub(crate) struct Site {
     pub(crate) feeds: Feeds,
     /// `None` for a stand-alone broker.
     pub(crate) cluster_name: Option<String>,
+    pub(crate) data_dir: PathBuf,
+    pub(crate) readings: Readings,
 }
 
 impl Site {

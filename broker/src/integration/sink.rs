@@ -168,7 +168,9 @@ fn count(outcomes: &[Outcome], health: &Health) -> Result<(), Fault> {
             match outcome {
                 Outcome::Delivered => counts.delivered += 1,
                 Outcome::Refused(_) => counts.failed += 1,
+                Outcome::Doubted(doubt) if doubt.is_singled_out => counts.failed += 1,
                 Outcome::Retry(fault) => retry = retry.or(Some(fault)),
+                Outcome::Doubted(_) | Outcome::Untried => {}
             }
         }
         counts.retries += u64::from(retry.is_some());

@@ -28,7 +28,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const STACK_BYTES: usize = 8 << 20;
 
 /// Pauses that double.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Backoff(Duration);
 
 impl Backoff {

@@ -87,6 +87,8 @@ impl Metrics {
             "Links closed to a slow peer.",
             overloaded,
         )?;
+        let help = "Links to other brokers that have ended.";
+        page.single(Kind::Counter, "peer_links_closed_total", help, links.links_closed)?;
         let refused: Vec<_> = RefusalKind::ALL
             .into_iter()
             .zip(links.refused)

@@ -127,7 +127,7 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
 pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
     let place = TransientFolder::place()?;
     let mut translation = translate_mosquitto(args, &place)?;
-    let stays_root = rights::choose_user(&mut translation);
+    let stays_root = rights::choose_user(&mut translation, args.file());
     let text = translation.config.render();
     let path = args.file().to_owned();
     let config = Config::parse_with(&text, |name| std::env::var(name).ok())

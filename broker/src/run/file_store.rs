@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_control::{Batch, Context, Failure, Outcome, Sender};
-use broker_policy::{RecordSet, realm};
+use broker_policy::{Edit, RecordSet, realm};
 use broker_records::{Actor, Owner};
 use tokio::sync::Mutex;
 
@@ -124,15 +124,23 @@ impl Store for FileStore {
         }
         let (before, reserved) = (document.policy.clone(), &state.files.reserved_prefixes());
         let (after, outcome) = batch.run(&before, Context { sender, owner: Owner::File, reserved });
-        let changed = after.records().keys_changed_since(before.records());
-        if !changed.is_empty() {
+        if !after.records().keys_changed_since(before.records()).is_empty() {
             document.write(after).map_err(|error| {
                 Failure::Store(format!("Can't write {}: {error}", path.display()))
             })?;
-            let versions = [&before, &document.policy];
-            let plan = |enforced: &_| (state.files.edit(&path, &changed, versions, enforced), ());
-            let edited = self.records.edit(actor, plan).await.map_err(unconfirmed)?;
-            self.enforced(edited.serial).await.map_err(|e| Failure::Store(e.to_string()))?;
+            let removal = Edit { removals: outcome.replaced.clone(), ..Edit::new(Owner::File) };
+            let between = before.edited(&removal).map_err(|e| Failure::Store(e.to_string()))?;
+            let mut changed = document.policy.records().keys_changed_since(before.records());
+            changed.extend(removal.removals.iter().cloned());
+            let steps = [
+                (&removal.removals, [&before, &between]),
+                (&changed, [&between, &document.policy]),
+            ];
+            for (keys, versions) in steps.into_iter().filter(|(keys, _)| !keys.is_empty()) {
+                let plan = |enforced: &_| (state.files.edit(&path, keys, versions, enforced), ());
+                let edited = self.records.edit(actor, plan).await.map_err(unconfirmed)?;
+                self.enforced(edited.serial).await.map_err(|e| Failure::Store(e.to_string()))?;
+            }
         }
         // After a failure above, the next command starts from the file again.
         state.documents.insert(path, document);

@@ -34,6 +34,8 @@ pub(super) fn start(
         meta: meta.clone(),
         feeds: Feeds::new(meta.clone(), clock),
         cluster_name: config.cluster.as_ref().map(|cluster| cluster.name.clone()),
+        data_dir: config.data_dir.clone(),
+        readings: Default::default(),
     });
     tasks.spawn(supervisor.run(config.cluster.is_some().then(|| gate.clone())));
     if config.cluster.is_none() {

@@ -275,7 +275,7 @@ impl Part {
         let keys = keys.iter().filter(|key| key.kind() != RecordKind::Other);
         let records = keys.filter_map(|key| document.records().get(key));
         let mut records: Vec<_> = records.map(|record| Record::clone(record)).collect();
-        adapt_document(&mut records, self.admits_anonymous);
+        adapt_document(&mut records, self.admits_anonymous, self.admits_guests);
         let at = records.iter().position(|record| matches!(record, Record::Settings(_)));
         if let Some(realm) = &self.realm {
             let (records, own) = enter(realm, records);

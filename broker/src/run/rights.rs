@@ -4,12 +4,15 @@
 //! are opened as that user from the start, so that nothing there is ever the superuser's.
 
 use std::ffi::CString;
+use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use broker_mosquitto::Translation;
 use nix::errno::Errno;
-use nix::unistd::{Gid, Uid, User, getegid, initgroups, setegid, seteuid, setresgid, setresuid};
+use nix::unistd::{
+    Gid, Uid, User, getegid, getgrouplist, initgroups, setegid, seteuid, setresgid, setresuid,
+};
 
 /// Why the broker can't become another user.
 #[derive(Debug, thiserror::Error)]
@@ -36,10 +39,14 @@ pub enum RightsError {
 
 /// The user that Mosquitto becomes where none is named.
 const DEFAULT_USER: &str = "mosquitto";
+/// The bits of a file's mode.
+const READ: u32 = 4;
+const WRITE: u32 = 2;
+const ENTER: u32 = 1;
 
 /// Has a broker that the superuser starts become Mosquitto's user, where its file names none. `Some`: why
 /// it stays the superuser.
-pub(super) fn choose_user(translation: &mut Translation) -> Option<String> {
+pub(super) fn choose_user(translation: &mut Translation, file: &Path) -> Option<String> {
     if translation.names_user || !Uid::effective().is_root() {
         return None;
     }
@@ -56,6 +63,17 @@ pub(super) fn choose_user(translation: &mut Translation) -> Option<String> {
             folder.display()
         ));
     }
+    // HUP reads these again. If it can't, a user who was removed from them stays admitted.
+    let own = translation.config.listeners.iter().filter_map(|listener| listener.policy.as_ref());
+    let policies = translation.config.policy.iter().chain(own);
+    let files = policies.flat_map(|it| [&it.password_file, &it.acl_file, &it.document]).flatten();
+    if let Some(file) = files.map(PathBuf::as_path).chain([file]).find(|it| is_hidden(it, &user)) {
+        return Some(format!(
+            "user: the broker stays root, as the user {DEFAULT_USER} could not read {} at a reload; let \
+             that user read it",
+            file.display()
+        ));
+    }
     translation.config.user = Some(DEFAULT_USER.to_owned());
     None
 }
@@ -63,15 +81,27 @@ pub(super) fn choose_user(translation: &mut Translation) -> Option<String> {
 /// Whether a user can write into a folder, or make it.
 fn is_writable(folder: &Path, user: &User) -> bool {
     let folder = std::path::absolute(folder).unwrap_or_default();
-    let Some(found) = folder.ancestors().find_map(|place| place.metadata().ok()) else {
-        return false;
-    };
-    let mode = match (found.uid() == user.uid.as_raw(), found.gid() == user.gid.as_raw()) {
-        (true, _) => found.mode() >> 6,
-        (_, true) => found.mode() >> 3,
-        _ => found.mode(),
-    };
-    mode & 0o3 == 0o3
+    let found = folder.ancestors().find_map(|place| place.metadata().ok());
+    found.is_some_and(|found| allows(&found, user, WRITE | ENTER))
+}
+
+/// Whether a file exists, and a user can't read it.
+fn is_hidden(file: &Path, user: &User) -> bool {
+    let Ok(file) = file.canonicalize() else { return false };
+    let mut places = file.ancestors().zip(std::iter::once(READ).chain(std::iter::repeat(ENTER)));
+    places.any(|(place, right)| place.metadata().is_ok_and(|found| !allows(&found, user, right)))
+}
+
+fn allows(found: &Metadata, user: &User, rights: u32) -> bool {
+    let name = CString::new(user.name.as_str()).unwrap_or_default();
+    let groups = getgrouplist(&name, user.gid).unwrap_or_else(|_| vec![user.gid]);
+    let mode =
+        match (found.uid() == user.uid.as_raw(), groups.contains(&Gid::from_raw(found.gid()))) {
+            (true, _) => found.mode() >> 6,
+            (_, true) => found.mode() >> 3,
+            _ => found.mode(),
+        };
+    mode & rights == rights
 }
 
 /// Whose files are.

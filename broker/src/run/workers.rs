@@ -26,7 +26,15 @@ pub(super) fn queues(count: u8) -> (Arc<[WorkerHandle]>, Inboxes) {
     let (handles, inboxes): (Vec<_>, Vec<_>) = (0..count)
         .map(|number| {
             let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);
-            (WorkerHandle { id: WorkerId(number), inbox, counters: Arc::default() }, queue)
+            (
+                WorkerHandle {
+                    id: WorkerId(number),
+                    inbox,
+                    counters: Arc::default(),
+                    lease: Arc::default(),
+                },
+                queue,
+            )
         })
         .unzip();
     (handles.into(), inboxes)

@@ -89,8 +89,12 @@ mod tests {
 
     #[test]
     fn a_full_queue_refuses_messages_until_one_is_served() {
-        let worker =
-            WorkerHandle { id: WorkerId(0), inbox: mpsc::channel(1).0, counters: Arc::default() };
+        let worker = WorkerHandle {
+            id: WorkerId(0),
+            inbox: mpsc::channel(1).0,
+            counters: Arc::default(),
+            lease: Arc::default(),
+        };
         for (bytes, room) in [(1, QUEUE_MESSAGES_MAX), (QUEUE_BYTES_MAX / 4, 4)] {
             let (queue, mut requests) = ControlQueue::new();
             let message = ControlMessage {

@@ -356,4 +356,6 @@ pub struct WorkerHandle {
     pub inbox: mpsc::Sender<ToWorker>,
     /// What it publishes for `/metrics`.
     pub counters: Arc<WorkerCounters>,
+    /// Until when it may take clients' packets.
+    pub lease: Arc<super::Lease>,
 }

@@ -9,6 +9,7 @@ mod control;
 mod counters;
 mod gate;
 mod inspect;
+mod lease;
 mod memory;
 mod message;
 
@@ -18,6 +19,7 @@ pub use control::{ControlOrder, ControlQueue, ControlRequest, UserAddresses};
 pub use counters::{ListenerCounters, ListenerReading, WorkerCounters, WorkerReading};
 pub use gate::{Gate, GateHandle, GateState};
 pub use inspect::Inspect;
+pub use lease::Lease;
 pub use memory::{MemoryCounters, MemoryReading};
 pub use message::{
     AcceptedSocket, ClientSocket, ConnectionSlot, HUB_QUEUE_MESSAGES_MAX, InterestUpdateId,

@@ -171,6 +171,9 @@ fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
 /// Hands a socket's bytes to the engine.
 pub(super) fn receive(worker: &Worker, socket: &Socket, bytes: &[u8]) {
     let now = worker.now();
+    if worker.handle.lease.is_over(now) {
+        return worker.engine.borrow_mut().send_away(now, socket.connection);
+    }
     match worker.engine.borrow_mut().receive(now, socket.connection, bytes) {
         Intake::Open => {}
         Intake::Paused => socket.pause(),

@@ -199,7 +199,7 @@ fn a_broker_that_root_starts_becomes_the_user_that_is_named_and_goes_on_as_befor
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
     let ready = port.filter(|_| is_root).and_then(shared_with_nobody);
     let Some((mut broker, nobody)) = ready else {
-        return test_kit::left_out("root, who may become the user nobody");
+        return test_kit::left_out("running as root, to become the user nobody");
     };
     broker.start(&["-c", "m.conf"]);
     broker.log_with(&["passwd", "can't be read again"]);
@@ -234,7 +234,7 @@ fn a_broker_that_root_starts_without_a_user_becomes_mosquitto_where_the_data_fol
 {
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
     let Some(mosquitto) = id_of("mosquitto").filter(|_| is_root) else {
-        return test_kit::left_out("root, and the user of apt install mosquitto");
+        return test_kit::left_out("running as root, with Debian's package mosquitto");
     };
     let mut broker = Mosquitto::new();
     let conf = "listener PORT 127.0.0.1\nallow_anonymous true\npersistence true\npersistence_location data\nlistener 0 m.sock\n";
@@ -263,4 +263,12 @@ fn a_broker_that_root_starts_without_a_user_becomes_mosquitto_where_the_data_fol
     broker.signal("TERM");
     broker.wait();
     assert!(broker.lines_with("at the next start").is_empty(), "nothing has changed");
+
+    // As that user, a reload could not see that somebody was removed.
+    broker.write("m.conf", &format!("acl_file acl\n{conf}"));
+    broker.write("acl", "topic read #\n");
+    std::fs::set_permissions(broker.path("acl"), Permissions::from_mode(0o600)).unwrap();
+    broker.start(&["-c", "m.conf"]);
+    assert!(is_run_by(&broker, 0));
+    broker.log("could not read");
 }

@@ -1,7 +1,9 @@
 //! Rules in real broker processes, with real targets.
 
 mod alone;
+mod blame;
 mod databases;
+mod deaths;
 mod faults;
 mod single;
 

@@ -142,7 +142,8 @@ impl Node {
         let (workers, inboxes): (Vec<_>, Vec<_>) = (0..options.workers)
             .map(|number| {
                 let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);
-                (WorkerHandle { id: WorkerId(number), inbox, counters: Arc::default() }, queue)
+                let (counters, lease) = Default::default();
+                (WorkerHandle { id: WorkerId(number), inbox, counters, lease }, queue)
             })
             .unzip();
         let workers: Arc<[WorkerHandle]> = workers.into();
@@ -176,8 +177,7 @@ impl Node {
         let counters = bound.iter().map(|bound| Arc::clone(&bound.counters)).collect();
         let admission = Admission::new(options.admission);
         for bound in bound {
-            let watcher: Gate = watcher.clone();
-            let admission = Arc::clone(&admission);
+            let (watcher, admission): (Gate, _) = (watcher.clone(), Arc::clone(&admission));
             runtime.spawn(listener::run(bound, Arc::clone(&workers), admission, watcher));
         }
         runtime.spawn(broker::tls::watch(Arc::clone(&tls)));

@@ -146,6 +146,14 @@
     - 0 forward_batches_dropped_total{reason="no_link"} 0 0 9x30
   minute: 8
   quiet: [MqttMessagesDropped]
+- name: a link closes every ten seconds
+  series: ['0 peer_links_closed_total{} 0+6x30']
+  minute: 8
+  fires: [MqttLinkUnstable]
+- name: a rollout closes each link once
+  series: ['0 peer_links_closed_total{} 0+1x6 6x24']
+  minute: 8
+  quiet: [MqttLinkUnstable]
 - name: a connected client acknowledges nothing
   series: ['0,1,2 durable_queue_age_seconds{client="connected"} 0+60x30']
   minute: 17

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::{Request, Response, StatusCode, header};
@@ -15,6 +16,7 @@ use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder}
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use md5::{Digest as _, Md5};
 use operator_api::backup::S3;
 use operator_core::backup::{Failure, Reason};
 use operator_core::user::SecretData;
@@ -55,6 +57,24 @@ struct Call {
     url: String,
 }
 
+impl Call {
+    fn request(&self, body: Bytes) -> Result<Request<Full<Bytes>>, http::Error> {
+        let mut request = Request::builder().method(self.method).uri(&self.url);
+        // A bucket with Object Lock takes no data without a checksum.
+        if !body.is_empty() {
+            request = request.header("content-md5", BASE64_STANDARD.encode(Md5::digest(&body)));
+        }
+        request.header(header::CONTENT_LENGTH, body.len()).body(Full::new(body))
+    }
+}
+
+/// An answer in the XML namespace of AWS, which the parser insists on. Google has its own.
+fn as_aws(xml: &str) -> String {
+    let Some((before, rest)) = xml.split_once(" xmlns=") else { return xml.to_owned() };
+    let after = rest.splitn(3, ['"', '\'']).nth(2).unwrap_or_default();
+    format!(r#"{before} xmlns="http://s3.amazonaws.com/doc/2006-03-01/"{after}"#)
+}
+
 fn call<'a, A: S3Action<'a>>(right: &'static str, action: &A) -> Call {
     Call { right, method: A::METHOD.to_str(), url: action.sign(SIGNED_FOR).into() }
 }
@@ -85,7 +105,7 @@ impl Bucket {
         }
         for _ in 0..PAGES_MAX {
             let text = self.ask(call("s3:ListBucket", &action), Bytes::new()).await?;
-            let page = ListObjectsV2::parse_response(&text).map_err(|_| self.no_s3())?;
+            let page = ListObjectsV2::parse_response(&as_aws(&text)).map_err(|_| self.no_s3())?;
             let keys = page.contents.iter().filter_map(|object| object.key.strip_prefix(&folder));
             names.extend(keys.map(str::to_owned));
             let Some(token) = page.next_continuation_token else { return Ok(names) };
@@ -112,7 +132,8 @@ impl Bucket {
         let (key, credentials) = (self.spec.folder() + name, Some(&self.credentials));
         let action = self.signer.create_multipart_upload(credentials, &key);
         let text = self.ask(call("s3:PutObject", &action), Bytes::new()).await?;
-        let upload = CreateMultipartUpload::parse_response(&text).map_err(|_| self.no_s3())?;
+        let upload =
+            CreateMultipartUpload::parse_response(&as_aws(&text)).map_err(|_| self.no_s3())?;
         let written = self.upload(&key, upload.upload_id(), pieces).await;
         if written.is_err() {
             let action = self.signer.abort_multipart_upload(credentials, &key, upload.upload_id());
@@ -180,9 +201,7 @@ impl Bucket {
     }
 
     async fn send_once(&self, call: &Call, body: Bytes) -> Result<Response<Incoming>, String> {
-        let request = Request::builder().method(call.method).uri(&call.url);
-        let request = request.header(header::CONTENT_LENGTH, body.len()).body(Full::new(body));
-        let answer = self.client.request(request.map_err(|error| chain(&error))?);
+        let answer = self.client.request(call.request(body).map_err(|error| chain(&error))?);
         timeout(ANSWER_WITHIN, answer).await.map_err(|e| chain(&e))?.map_err(|error| chain(&error))
     }
 
@@ -206,6 +225,10 @@ impl Bucket {
             number if number == 507 || code.contains("Quota") => {
                 (Reason::DestinationFull, "make room in the bucket, or raise its quota".into())
             }
+            _ if code == "RequestTimeTooSkewed" => {
+                (Reason::DestinationFailed, "set the clock of this machine, or of the store".into())
+            }
+            200 | 500.. => (Reason::DestinationFailed, "the store has failed: try again".into()),
             401 | 403 => (
                 Reason::AccessDenied,
                 format!("check the keys in Secret {secret}, and grant them {right} on the bucket"),
@@ -268,6 +291,23 @@ fn aws_region(endpoint: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    #[test]
+    fn data_goes_with_its_checksum() {
+        let call = Call { right: "", method: "PUT", url: "http://store/a".into() };
+        let request = call.request("a".into()).unwrap();
+        assert_eq!(request.headers()["content-md5"], "DMF1ucDxtqgxw5niaXcmYQ==");
+    }
+
+    #[test]
+    fn a_listing_is_read_in_googles_namespace() {
+        let listing = "<?xml version='1.0'?><ListBucketResult \
+            xmlns='http://doc.s3.amazonaws.com/2006-03-01'><Contents><Key>a</Key><ETag>e</ETag>\
+            <LastModified>2026-01-01T00:00:00Z</LastModified><Size>1</Size></Contents></ListBucketResult>";
+        assert_eq!(ListObjectsV2::parse_response(&as_aws(listing)).unwrap().contents[0].key, "a");
+    }
+
     #[test]
     fn the_region_is_read_from_an_aws_endpoint() {
         assert_eq!(super::aws_region("https://s3.eu-west-1.amazonaws.com"), Some("eu-west-1"));

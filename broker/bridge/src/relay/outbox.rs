@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use broker_core::feed::Queued;
+use broker_core::suspicion::Suspicion;
 use broker_core::types::Millis;
 use mqtt_client::{Ack, AckKind, PacketId, QoS, ReasonCode};
 
@@ -17,8 +18,10 @@ const PACKET_IDS: u16 = 2048;
 const OUTPUT_BYTES_MAX: usize = 256 << 10;
 /// After so many failures a message travels alone, so that the next failure is its own.
 const FAILURES_IN_COMPANY: u8 = 2;
-/// After so many failures a message is a dead letter.
-const FAILURES_MAX: u8 = 5;
+/// The failures of its own that prove a message's fault, if another message has passed between two.
+const TRIES: u8 = 3;
+/// The same for a refusal that doesn't come by chance.
+const FIRM_TRIES: u8 = 2;
 
 pub(super) struct Outgoing {
     pub(super) queued: Queued,
@@ -29,7 +32,9 @@ pub(super) struct Outgoing {
     /// The identifier of an exchange that has begun.
     pub(super) packet_id: Option<PacketId>,
     is_released: bool,
-    failures: u8,
+    /// How often the connection has ended while it was in flight.
+    closings: u8,
+    suspicion: Suspicion,
 }
 
 impl Outgoing {
@@ -41,12 +46,21 @@ impl Outgoing {
             is_notification: false,
             packet_id: None,
             is_released: false,
-            failures: 0,
+            closings: 0,
+            suspicion: Suspicion::default(),
         }
     }
 
+    fn travels_alone(&self) -> bool {
+        self.closings >= FAILURES_IN_COMPANY || self.is_suspect()
+    }
+
     fn is_suspect(&self) -> bool {
-        self.failures >= FAILURES_IN_COMPANY
+        self.suspicion.failures() > 0
+    }
+
+    fn can_testify(&self) -> bool {
+        !self.is_suspect() && !self.is_notification
     }
 }
 
@@ -64,6 +78,10 @@ pub(super) struct Outbox {
     pub(super) paused_until: Millis,
     /// Why the far side refused the last message for now.
     pub(super) refusal: Option<ReasonCode>,
+    /// How many messages the far side has acknowledged.
+    passes: u64,
+    /// Failures of the oldest suspect since another message last went ahead of it.
+    failures_in_line: u8,
 }
 
 impl Outbox {
@@ -111,19 +129,55 @@ impl Outbox {
 
     /// The next message, if its turn has come.
     fn next(&mut self, limits: &profile::Limits, out: &mut Vec<u8>) -> Option<Outgoing> {
-        let item = self.waiting.front_mut()?;
+        let at = self.witness().unwrap_or(0);
+        let item = self.waiting.get_mut(at)?;
         item.qos = item.qos.min(limits.qos_max);
         if item.qos == QoS::ExactlyOnce && item.packet_id.is_none() && self.has_stale_ids {
             self.release_stale_ids(out);
             return None;
         }
-        let is_careful = item.is_suspect()
+        let is_careful = item.travels_alone()
+            || at > 0
             || self.refusal.is_some()
-            || self.in_flight.front().is_some_and(Outgoing::is_suspect);
+            || self.in_flight.front().is_some_and(Outgoing::travels_alone);
         let window = if is_careful { 1 } else { limits.window(item.qos) };
         let has_id = item.packet_id.is_some() || !self.free_ids.is_empty();
         let may_go = has_id && self.releasing == 0 && self.in_flight.len() < window;
-        self.waiting.pop_front_if(|_| may_go)
+        let mut item = may_go.then(|| self.waiting.remove(at)).flatten()?;
+        if at > 0 {
+            // The next end of the connection is its own.
+            item.closings = item.closings.max(FAILURES_IN_COMPANY);
+            // A message of QoS 0 gets no answer, so the search goes on.
+            self.failures_in_line *= u8::from(item.qos == QoS::AtMostOnce);
+        }
+        Some(item)
+    }
+
+    /// The place of a message that may overtake the suspects, to show whether the far side takes any.
+    /// The oldest suspect has two turns for each of theirs, since a recovery should find it first.
+    fn witness(&self) -> Option<usize> {
+        let is_due = self.failures_in_line >= TRIES - 1
+            && self.waiting.front()?.suspicion.needs_witness(self.passes);
+        is_due.then(|| self.waiting.iter().position(Outgoing::can_testify))?
+    }
+
+    /// Whether no more may be read, and nothing that is held can be a witness. One message is out.
+    fn is_full_of_suspects(&self) -> bool {
+        let is_full = self.waiting.len() + 1 >= WINDOW_MAX.into() || self.bytes >= HELD_BYTES_MAX;
+        is_full && self.in_flight.is_empty() && !self.waiting.iter().any(Outgoing::can_testify)
+    }
+
+    /// Notes a failure that is the message's own. Gives whether its fault is proved.
+    fn blame(&mut self, item: &mut Outgoing, tries: u8) -> bool {
+        let is_first = self
+            .waiting
+            .front()
+            .is_none_or(|it| item.queued.number < it.queued.number || !it.is_suspect());
+        self.failures_in_line = self.failures_in_line.saturating_add(is_first.into());
+        item.suspicion.fail(self.passes);
+        // A notification is no loss, and must not hold up the messages.
+        item.suspicion.is_proved(tries)
+            || (item.is_notification && item.suspicion.failures() >= tries)
     }
 
     /// Sends PUBREL for each identifier that no exchange of QoS 2 has. It waits for the open
@@ -188,21 +242,37 @@ impl Relay<'_> {
         let Some(mut item) = outbox.in_flight.remove(at) else { return };
         outbox.free_ids.extend(item.packet_id.take());
         outbox.refusal = None;
-        match ack.reason {
-            reason if item.is_released || !reason.is_error() => return self.finish(item, Ok(())),
-            ReasonCode::QuotaExceeded => {}
+        let tries = match ack.reason {
+            reason if item.is_released || !reason.is_error() => {
+                if !item.is_notification {
+                    (outbox.passes, outbox.failures_in_line) = (outbox.passes + 1, 0);
+                }
+                return self.finish(item, Ok(()));
+            }
+            _ if item.is_notification => Some(0),
+            ReasonCode::TopicNameInvalid
+            | ReasonCode::PayloadFormatInvalid
+            | ReasonCode::PacketTooLarge => Some(0),
+            ReasonCode::QuotaExceeded => None,
             // Dunlin answers so while it has no quorum. Others may mean the message itself.
-            ReasonCode::ImplementationSpecificError if self.far.is_dunlin => {}
-            ReasonCode::UnspecifiedError
-            | ReasonCode::ImplementationSpecificError
-            | ReasonCode::PacketIdentifierInUse => item.failures += 1,
-            _ => item.failures = FAILURES_MAX,
-        }
-        if item.failures >= FAILURES_MAX || item.is_notification {
+            ReasonCode::ImplementationSpecificError if self.far.is_dunlin => None,
+            ReasonCode::NotAuthorized => Some(FIRM_TRIES),
+            _ => Some(TRIES),
+        };
+        let is_firm = tries == Some(FIRM_TRIES);
+        if tries.is_some_and(|tries| tries == 0 || outbox.blame(&mut item, tries))
+            || is_firm && outbox.is_full_of_suspects()
+        {
             let reason = format!("the far side refused the message: {:?}", ack.reason);
             return self.finish(item, Err(Halt::Refuse(reason)));
         }
-        (outbox.refusal, outbox.paused_until) = (Some(ack.reason), now.plus(RETRY_MILLISECONDS));
+        outbox.refusal = Some(ack.reason);
+        if is_firm && item.suspicion.failures() == 1 {
+            // The search for a witness goes on at once.
+            outbox.failures_in_line = TRIES - 1;
+        } else {
+            outbox.paused_until = now.plus(RETRY_MILLISECONDS);
+        }
         let older =
             outbox.waiting.iter().take_while(|other| other.queued.number < item.queued.number);
         outbox.waiting.insert(older.count(), item);
@@ -214,15 +284,22 @@ impl Relay<'_> {
     pub(super) fn recall(&mut self, blame: Option<&str>) {
         self.outbox.has_stale_ids |= std::mem::take(&mut self.outbox.releasing) > 0;
         while let Some(mut item) = self.outbox.in_flight.pop_back() {
-            item.failures += u8::from(blame.is_some());
+            let was_alone = item.travels_alone();
+            item.closings = item.closings.saturating_add(blame.is_some().into());
             match blame {
-                Some(cause) if item.failures >= FAILURES_MAX => {
-                    let reason = format!(
-                        "the connection ended {FAILURES_MAX} times at this message: {cause}"
-                    );
+                Some(cause) if was_alone && self.outbox.blame(&mut item, TRIES) => {
+                    let times = item.closings;
+                    let reason =
+                        format!("the connection ended {times} times at this message: {cause}");
                     self.finish(item, Err(Halt::Refuse(reason)));
                 }
-                _ => self.outbox.waiting.push_front(item),
+                _ => {
+                    let is_overtaken = |other: &&Outgoing| {
+                        other.is_suspect() && other.queued.number < item.queued.number
+                    };
+                    let at = self.outbox.waiting.iter().take_while(is_overtaken).count();
+                    self.outbox.waiting.insert(at, item);
+                }
             }
         }
     }

@@ -33,7 +33,11 @@ fn dead_letter(original: &Queued, action: &str, _: &str) -> Vec<Publication> {
 
 /// Runs a test on a relay that has resumed an earlier run's session. Its next identifier is 2.
 fn connected(test: impl FnOnce(&mut Rig<'_>)) {
-    let (spec, status, now) = (&spec("#", "here/", "there/"), &Status::default(), Millis(1000));
+    connected_by(&spec("#", "here/", "there/"), test);
+}
+
+fn connected_by(spec: &BridgeSpec, test: impl FnOnce(&mut Rig<'_>)) {
+    let (status, now) = (&Status::default(), Millis(1000));
     let bridge = Bridge {
         spec,
         host: "h",
@@ -139,12 +143,94 @@ fn a_refused_message_leaves_the_feed_only_when_its_dead_letter_is_stored() {
     connected(|rig| {
         rig.queue(1, "here/a", QoS::AtLeastOnce, None);
         assert_eq!(rig.written(), ["there/a"]);
-        rig.hear(&[0x40, 3, 0, 2, 0x87]);
+        rig.hear(&[0x40, 3, 0, 2, 0x99]);
         for (answer, settled) in [(Accepted::NoFeed, &[][..]), (Accepted::Yes, &[1])] {
             assert_eq!(rig.commit(Ok(answer)), [OUT]);
             rig.written();
             assert_eq!(rig.relay.settled, settled);
         }
+    });
+}
+
+/// Runs a far side that acknowledges the topics that it `takes`, and else closes or refuses. Gives what
+/// it took in so many steps.
+fn far_side(rig: &mut Rig<'_>, closes: bool, takes: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut taken = Vec::new();
+    for _ in 0..100 {
+        rig.now = rig.now.plus(RETRY_MILLISECONDS / 5);
+        rig.relay.write(rig.now, &mut rig.out).unwrap();
+        let mut unread = &std::mem::take(&mut rig.out)[..];
+        while let Some(frame) = Frame::take(&mut unread, V5).unwrap() {
+            let Ok(Packet::Publish(publish)) = frame.packet() else { continue };
+            let ([high, low], is_taken) =
+                (publish.packet_id.unwrap().get().to_be_bytes(), takes(publish.topic));
+            if closes && !is_taken {
+                rig.relay.disconnected(rig.now, Some(&Broken::Stuck));
+                rig.reconnect(true);
+                break;
+            }
+            taken.extend(is_taken.then(|| publish.topic.to_owned()));
+            rig.hear(&[0x40, 3, high, low, if is_taken { 0 } else { 0x87 }]);
+        }
+    }
+    taken
+}
+
+fn queue_all(rig: &mut Rig<'_>, levels: &[&str]) {
+    let message = |level| {
+        Message::new(&plain(&format!("here/{level}"), b"", QoS::AtLeastOnce, false), Millis::NEVER)
+    };
+    let queued = |(number, level)| Queued {
+        number,
+        stamp: Stamp::default(),
+        message: message(level).unwrap(),
+    };
+    rig.relay.take(rig.now, (1..).zip(levels).map(queued).collect());
+}
+
+#[test]
+fn messages_wait_while_the_far_side_takes_none() {
+    for closes in [true, false] {
+        connected(|rig| {
+            queue_all(rig, &["a", "b", "c"]);
+            assert!(far_side(rig, closes, |_| false).is_empty());
+            assert!(rig.relay.next_batch(rig.now).is_none());
+            assert_eq!(far_side(rig, closes, |_| true), ["there/a", "there/b", "there/c"]);
+        });
+    }
+}
+
+#[test]
+fn a_run_of_messages_that_the_far_side_never_takes_does_not_block_those_behind_it() {
+    for closes in [true, false] {
+        connected(|rig| {
+            queue_all(rig, &["bad", "bad", "bad", "bad", "a", "b"]);
+            assert_eq!(far_side(rig, closes, |topic| topic != "there/bad"), ["there/a", "there/b"]);
+            assert_eq!(rig.commit(Ok(Accepted::Yes)), [OUT; 4]);
+        });
+    }
+}
+
+#[test]
+fn a_notification_is_no_witness() {
+    let spec = BridgeSpec { notifications: Notifications::Both, ..spec("#", "here/", "there/") };
+    connected_by(&spec, |rig| {
+        queue_all(rig, &["bad"]);
+        far_side(rig, true, |topic| topic != "there/bad");
+        rig.queue(2, "here/good", QoS::AtLeastOnce, None);
+        assert!(far_side(rig, true, |topic| topic != "there/bad").contains(&"there/good".into()));
+    });
+}
+
+#[test]
+fn forbidden_messages_that_fill_the_outbox_make_room() {
+    connected(|rig| {
+        queue_all(rig, &["bad"; profile::WINDOW_MAX as usize]);
+        assert_eq!(rig.relay.outbox.room(), None);
+        for _ in 0..12 {
+            far_side(rig, false, |_| false);
+        }
+        assert!(rig.relay.outbox.room().is_some());
     });
 }
 
@@ -295,5 +381,20 @@ fn the_profiles_limit_the_window_and_the_rate() {
             Limits::assumed(&broker_config::BridgeRemote { profile, ..Default::default() });
         assert_eq!(limits.window(limits.qos(2)), window);
         assert_eq!([1, 128_000].map(|bytes| profile::gap(profile, bytes)), gaps);
+    }
+}
+
+#[test]
+fn a_message_on_the_hubs_own_topic_keeps_its_properties() {
+    let events = "devices/plant/messages/events/";
+    for (rest, expected) in [
+        ("$.ct=application%2Fjson", "$.ct=application%2Fjson&%24.mid=7"),
+        ("a=1&%24.mid=own", "a=1&%24.mid=own"),
+        ("line", "topic=line&%24.mid=7"),
+    ] {
+        let topic = format!("{events}{rest}");
+        let sent =
+            profile::azure_topic("plant", &plain(&topic, b"", QoS::AtLeastOnce, false), Some(7));
+        assert_eq!(sent, format!("{events}{expected}"));
     }
 }

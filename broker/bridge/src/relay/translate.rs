@@ -103,7 +103,9 @@ impl Relay<'_> {
             )));
         }
         let comes_back = self.far.echoes && self.subscriptions.are_granted();
-        if comes_back && !publish.dup && self.incoming.map(publish.topic).is_some() {
+        // Under another local topic, it is news to the subscribers here.
+        let is_copy = |(local, _): (_, _)| !has_place || local == original.topic;
+        if comes_back && !publish.dup && self.incoming.map(publish.topic).is_some_and(is_copy) {
             self.echoes.expect(now, publish.topic, publish.payload);
         }
         Ok(())

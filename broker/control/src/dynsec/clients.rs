@@ -32,7 +32,9 @@ pub(super) fn create(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
 
 pub(super) fn delete(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let username = draft.client(command.username()?)?.username.clone();
-    draft.apply([], Some(RecordKey::client(&username)), vec![username])
+    draft.apply([], Some(RecordKey::client(&username)), vec![username.clone()])?;
+    draft.deleted.insert(username);
+    Ok(())
 }
 
 pub(super) fn enable(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {

@@ -1,10 +1,10 @@
 //! The records as a batch has changed them so far. Every change passes the guards here.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker_policy::document::fields::{field, priority, text};
-use broker_policy::record::PRIORITY_UNSET;
-use broker_policy::{Client, Edit, Group, Policy, Record, RecordKey, Role, RoleAssignment};
+use broker_policy::record::{ACLS_PER_ROLE_MAX, PRIORITY_UNSET};
+use broker_policy::{Acl, Client, Edit, Group, Policy, Record, RecordKey, Role, RoleAssignment};
 
 use super::Context;
 use crate::batch::Command;
@@ -20,6 +20,8 @@ const KEPT_BYTES_MAX: usize = 8 << 20;
 pub(super) struct Draft<'a> {
     pub(super) policy: Policy,
     pub(super) kicks: BTreeSet<String>,
+    /// The clients that were deleted.
+    pub(super) deleted: BTreeSet<String>,
     /// The groups and roles whose users are in `kicks`.
     kicked: BTreeSet<RecordKey>,
     context: Context<'a>,
@@ -27,14 +29,30 @@ pub(super) struct Draft<'a> {
     rights: [bool; 3],
     /// The records as the latest read saw them.
     last_read: Option<Policy>,
+    /// Roles that a run of commands adds ACLs to or takes them from. `policy` gets them at its end.
+    open_roles: BTreeMap<String, Role>,
+    /// How many commands have changed only those.
+    open_changes: u64,
     kept_bytes: usize,
 }
 
 impl<'a> Draft<'a> {
     pub(super) fn new(policy: &Policy, context: Context<'a>) -> Self {
         let rights = context.sender.rights(policy);
-        let (kicks, kicked, last_read, kept_bytes) = Default::default();
-        Self { policy: policy.clone(), kicks, kicked, context, rights, last_read, kept_bytes }
+        let (kicks, deleted, kicked, last_read, kept_bytes) = Default::default();
+        let (open_roles, open_changes) = Default::default();
+        Self {
+            policy: policy.clone(),
+            kicks,
+            deleted,
+            kicked,
+            context,
+            rights,
+            last_read,
+            open_roles,
+            open_changes,
+            kept_bytes,
+        }
     }
 
     /// A copy for a read. It keeps its own version of each record that changed since the last one.
@@ -59,8 +77,18 @@ impl<'a> Draft<'a> {
         removal: Option<RecordKey>,
         kicks: Vec<String>,
     ) -> Result<(), Failure> {
+        self.apply_many(1, upserts, removal, kicks)
+    }
+
+    fn apply_many(
+        &mut self,
+        commands: u64,
+        upserts: impl IntoIterator<Item = Record>,
+        removal: Option<RecordKey>,
+        kicks: Vec<String>,
+    ) -> Result<(), Failure> {
         let mut state = State::of(&self.policy);
-        state.change_index = state.change_index.saturating_add(1);
+        state.change_index = state.change_index.saturating_add(commands);
         let mut edit = Edit::new(self.context.owner).put(state.record());
         edit.upserts.extend(upserts);
         if let Some(key) = removal {
@@ -107,6 +135,44 @@ impl<'a> Draft<'a> {
         self.apply([record], None, kicks)?;
         self.kicked.insert(key);
         Ok(())
+    }
+
+    /// Changes a role's ACLs for `topic`. Storing a role costs its whole size, so a run of such changes
+    /// stores it for the first one, which passes the guards, and once more at its end.
+    pub(super) fn change_acls(
+        &mut self,
+        name: &str,
+        topic: &str,
+        users: impl Fn(&Self, &str) -> Vec<String>,
+        change: impl FnOnce(&mut Vec<Acl>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        // Only an ACL that may cover `$CONTROL` can lock the sender out.
+        let is_harmless = !topic.starts_with(['$', '#', '+', '%']);
+        if let Some(role) = self.open_roles.get_mut(name)
+            && is_harmless
+            && role.acls.len() < ACLS_PER_ROLE_MAX
+        {
+            change(&mut role.acls)?;
+            self.open_changes += 1;
+            return Ok(());
+        }
+        if self.open_roles.contains_key(name) {
+            self.close_roles()?;
+        }
+        let mut role = self.role(name)?.clone();
+        change(&mut role.acls)?;
+        self.put_shared(Record::Role(role.clone()), users)?;
+        self.open_roles.insert(name.to_owned(), role);
+        Ok(())
+    }
+
+    /// Ends a run of [`Self::change_acls`].
+    pub(super) fn close_roles(&mut self) -> Result<(), Failure> {
+        let roles = std::mem::take(&mut self.open_roles).into_values().map(Record::Role);
+        match std::mem::take(&mut self.open_changes) {
+            0 => Ok(()),
+            changes => self.apply_many(changes, roles, None, Vec::new()),
+        }
     }
 
     pub(super) fn client(&self, username: &str) -> Result<&Client, Failure> {

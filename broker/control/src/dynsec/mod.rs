@@ -9,7 +9,7 @@ mod settings;
 
 use std::collections::BTreeSet;
 
-use broker_policy::{Action, Policy};
+use broker_policy::{Action, Policy, RecordKey};
 use broker_records::Owner;
 
 use crate::batch::{Batch, Command};
@@ -42,11 +42,13 @@ const CHANGES: &[(&str, Change)] = &[
     ("createRole", roles::create),
     ("deleteRole", roles::delete),
     ("modifyRole", roles::modify),
-    ("addRoleACL", roles::add_acl),
-    ("removeRoleACL", roles::remove_acl),
     ("setAnonymousGroup", settings::set_anonymous_group),
     ("setDefaultACLAccess", settings::set_default_access),
 ];
+
+/// Users send thousands of these for one role, so a run of them is stored together.
+const ACL_CHANGES: &[(&str, Change)] =
+    &[("addRoleACL", roles::add_acl), ("removeRoleACL", roles::remove_acl)];
 
 /// The client that gives commands.
 #[derive(Debug, Clone, Copy)]
@@ -95,11 +97,14 @@ pub struct Outcome {
     pub responses: Responses,
     /// The users to disconnect. The empty name stands for clients without one.
     pub kicks: BTreeSet<String>,
+    /// The clients that were deleted, and whose names are in use again. The new records don't show
+    /// that, so the caller puts their removal into force first. That ends their sessions.
+    pub replaced: Vec<RecordKey>,
 }
 
 impl From<Responses> for Outcome {
     fn from(responses: Responses) -> Self {
-        Self { responses, kicks: BTreeSet::new() }
+        Self { responses, kicks: BTreeSet::new(), replaced: Vec::new() }
     }
 }
 
@@ -107,14 +112,26 @@ impl Batch {
     /// Runs the commands of dynamic security in order. A command that fails changes nothing, and
     /// the next one runs. The cost is that of the records touched and the users kicked.
     pub fn run(&self, policy: &Policy, context: Context<'_>) -> (Policy, Outcome) {
-        let mut draft = Draft::new(policy, context);
+        let (mut draft, mut closed) = (Draft::new(policy, context), Ok(()));
         let responses = self.answer(|command| {
+            if let Some((_, change)) = command.find(ACL_CHANGES) {
+                return change(&mut draft, command).map(|()| None);
+            }
+            closed = closed.clone().and_then(|()| draft.close_roles());
             if let Some((_, change)) = command.find(CHANGES) {
                 return change(&mut draft, command).map(|()| None);
             }
             let (name, read) = command.find(query::QUERIES).ok_or(Failure::UnknownCommand)?;
             Ok(Some((name, Data::Deferred(draft.copy_for_read()?, read(command)?))))
         });
-        (draft.policy, Outcome { responses, kicks: draft.kicks })
+        // The guards have passed, so this can't fail. If it does, no answer may claim a change.
+        if let Err(failure) = closed.and_then(|()| draft.close_roles()) {
+            return (policy.clone(), self.fail(&failure).into());
+        }
+        let is_replaced =
+            |name: &&String| policy.client(name).and(draft.policy.client(name)).is_some();
+        let replaced = draft.deleted.iter().filter(is_replaced).map(|name| RecordKey::client(name));
+        let outcome = Outcome { responses, kicks: draft.kicks, replaced: replaced.collect() };
+        (draft.policy, outcome)
     }
 }

@@ -59,19 +59,23 @@ pub(super) fn modify(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
 
 pub(super) fn add_acl(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let name = command.rolename()?;
-    let (mut role, acl) = (draft.role(name)?.clone(), acl(&command.fields)?);
-    if position(&role, &acl).is_some() {
-        return Err("ACL with this topic already exists".into());
-    }
-    role.acls.push(acl);
-    draft.put_shared(Record::Role(role), holders)
+    let (_, acl) = (draft.role(name)?, acl(&command.fields)?);
+    draft.change_acls(name, &acl.topic, holders, |acls| {
+        if position(acls, &acl).is_some() {
+            return Err("ACL with this topic already exists".into());
+        }
+        acls.push(acl.clone());
+        Ok(())
+    })
 }
 
 pub(super) fn remove_acl(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let name = command.rolename()?;
-    let (mut role, acl) = (draft.role(name)?.clone(), acl(&command.fields)?);
-    role.acls.remove(position(&role, &acl).ok_or(Failure::NotFound("ACL"))?);
-    draft.put_shared(Record::Role(role), holders)
+    let (_, acl) = (draft.role(name)?, acl(&command.fields)?);
+    draft.change_acls(name, &acl.topic, holders, |acls| {
+        acls.remove(position(acls, &acl).ok_or(Failure::NotFound("ACL"))?);
+        Ok(())
+    })
 }
 
 /// The users that hold a role, directly or through a group.
@@ -81,8 +85,8 @@ fn holders(draft: &Draft<'_>, role: &str) -> Vec<String> {
     direct.chain(members).collect()
 }
 
-fn position(role: &Role, acl: &Acl) -> Option<usize> {
-    role.acls.iter().position(|own| own.acl_type == acl.acl_type && own.topic == acl.topic)
+fn position(acls: &[Acl], acl: &Acl) -> Option<usize> {
+    acls.iter().position(|own| own.acl_type == acl.acl_type && own.topic == acl.topic)
 }
 
 /// Mosquitto skips a malformed entry in silence. That could drop a denial, so it is an error here.

@@ -127,17 +127,20 @@ impl Engine {
     /// elsewhere. Gives how many it were: fewer than `clients_max` means that nobody is left.
     pub fn drain_some(&mut self, now: Millis, clients_max: usize) -> usize {
         let ids = self.connections.not_closing(clients_max);
-        for &id in &ids {
-            let is_connecting = self.connections.get(id).is_some_and(|connection| {
-                !matches!(connection.stage, Stage::Open | Stage::AwaitConnect)
-            });
-            if is_connecting {
-                let reason_code = self.departure(ReasonCode::ServerUnavailable);
-                self.refuse_connect(now, id, reason_code);
-            } else {
-                self.fail(now, id, self.departure(ReasonCode::ServerShuttingDown));
-            }
-        }
+        ids.iter().for_each(|&id| self.send_away(now, id));
         ids.len()
+    }
+
+    /// Closes one connection as a drain does.
+    pub fn send_away(&mut self, now: Millis, id: ConnectionId) {
+        let Some(connection) = self.connections.get(id).filter(|one| !one.is_closing()) else {
+            return;
+        };
+        if matches!(connection.stage, Stage::Open | Stage::AwaitConnect) {
+            self.fail(now, id, self.departure(ReasonCode::ServerShuttingDown));
+        } else {
+            let reason_code = self.departure(ReasonCode::ServerUnavailable);
+            self.refuse_connect(now, id, reason_code);
+        }
     }
 }

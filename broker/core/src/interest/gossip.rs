@@ -1,6 +1,6 @@
 //! The exchange of interest between the workers of this node and its peers. Pure.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::destination::Destinations;
@@ -61,6 +61,8 @@ pub struct InterestGossip {
     unconfirmed: VecDeque<Unconfirmed>,
     /// Acknowledgements to peers that wait for this node's workers.
     unacknowledged: VecDeque<(u64, NodeId, InterestMessage)>,
+    /// For a peer whose first set came in parts: the update that brings it to the workers.
+    first_sets: BTreeMap<NodeId, u64>,
     actions: Vec<InterestAction>,
 }
 
@@ -87,6 +89,7 @@ impl InterestGossip {
             linked: BTreeSet::new(),
             unconfirmed: VecDeque::new(),
             unacknowledged: VecDeque::new(),
+            first_sets: BTreeMap::new(),
             actions: Vec::new(),
         }
     }
@@ -183,9 +186,13 @@ impl InterestGossip {
                 groups,
             } => {
                 let told = Known::new(filters, filters_qos0, groups);
+                let was_partial = self.inbound.is_partial(node);
                 let heard =
                     self.inbound.snapshot(node, epoch, SnapshotPart { first, last }, seq, told);
                 self.heard(node, epoch, heard);
+                if was_partial {
+                    self.first_sets.insert(node, self.updates.last());
+                }
             }
             InterestMessage::Delta { epoch, seq, changes } => {
                 let heard = self.inbound.delta(node, epoch, seq, changes);
@@ -224,6 +231,7 @@ impl InterestGossip {
             self.confirm();
         }
         for node in self.inbound.take_gone(now) {
+            self.first_sets.remove(&node);
             let Some(destination) = self.destinations.of(node) else { continue };
             let update = self.updates.send(None);
             let changes = Arc::from([RemoteInterest::Cleared(destination)]);
@@ -249,6 +257,14 @@ impl InterestGossip {
     pub fn is_heard(&self, node: NodeId) -> bool {
         self.inbound.is_complete(node)
             && !self.unacknowledged.iter().any(|(_, waiting, _)| *waiting == node)
+    }
+
+    /// Whether `node` is telling a set that takes several messages, and the workers route by none of
+    /// its filters yet.
+    #[must_use]
+    pub fn is_hearing(&self, node: NodeId) -> bool {
+        let applied = self.updates.applied_by_all();
+        self.inbound.is_partial(node) || self.first_sets.get(&node).is_some_and(|at| *at > applied)
     }
 
     /// The filters that `node` wants, as known here, and of which messages of QoS 0 alone.

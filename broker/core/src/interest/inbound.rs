@@ -22,6 +22,8 @@ struct Peer {
     known: Known,
     /// The snapshot so far.
     incoming: Known,
+    /// Whether it has ended a snapshot since it was last gone.
+    has_told: bool,
     /// When the filters go, unless the peer is heard before.
     gone_at: Option<Millis>,
 }
@@ -74,7 +76,7 @@ impl Inbound {
         let new = std::mem::take(&mut peer.incoming);
         let changes = peer.known.changes_to(&new);
         peer.known = new;
-        peer.seq = Some(seq);
+        (peer.seq, peer.has_told) = (Some(seq), true);
         Heard::Changed { seq, changes }
     }
 
@@ -127,6 +129,11 @@ impl Inbound {
     /// Whether the peer has told its whole set.
     pub(super) fn is_complete(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.seq.is_some())
+    }
+
+    /// Whether the peer has told a part of its set, and no earlier set stands in meanwhile.
+    pub(super) fn is_partial(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| !peer.has_told && peer.incoming.len() > 0)
     }
 
     /// The filters that a peer wants now, and of which it wants messages of QoS 0 alone.

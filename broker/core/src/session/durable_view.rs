@@ -1,5 +1,7 @@
 //! What an engine knows of a session that the replicated state keeps. Pure data.
 
+use std::sync::Arc;
+
 use crate::types::PacketId;
 
 /// What the engine knows of a durable session beside what every session has.
@@ -24,6 +26,8 @@ pub(crate) struct DurableView {
     /// Groups that the session is leaving: nothing is sent until the state knows, as what is not
     /// sent goes to others.
     pub(crate) leaving: usize,
+    /// The filters of SUBSCRIBEs on their way. The state may queue messages for them already.
+    pub(crate) asked: Vec<Arc<str>>,
     /// Whether the state has a will of this connection.
     pub(crate) has_will: bool,
     /// Whether nothing was proposed yet that changes its Subscriptions: they are as the state has them.
@@ -43,6 +47,7 @@ impl DurableView {
             is_marked: false,
             delivering: 0,
             leaving: 0,
+            asked: Vec::new(),
             has_will: false,
             is_as_attached: true,
         }

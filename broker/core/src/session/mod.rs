@@ -43,6 +43,7 @@ pub(crate) use table::Sessions;
 use self::on_demand::Unwritten;
 use crate::codec::packet::SubscriptionOptions;
 use crate::connection::{ConnectionSlot, Identity, Will};
+use crate::topic::{TopicFilter, matches};
 use crate::types::{Claim, ClientId, Millis, SubscriptionId};
 
 /// Index of a session in its engine.
@@ -119,6 +120,19 @@ impl Session {
     /// Whether it can outlive its connection, so that messages must be kept until acknowledged.
     pub(crate) const fn is_persistent(&self) -> bool {
         self.expiry_seconds > 0
+    }
+
+    /// Whether a message of the durable queue may go to the client. The state knows no rights, so it goes
+    /// on queueing for a Subscription whose right was removed while the client was away.
+    pub(crate) fn may_take_queued(&self, topic: &str) -> bool {
+        let asked = self.durable.iter().flat_map(|view| &view.asked);
+        let mut filters = self.subscriptions.iter().map(|one| &one.filter).chain(asked);
+        let wants = |filter: &Arc<str>| {
+            TopicFilter::parse_unbounded(filter).is_ok_and(|it| matches(it.filter(), topic))
+        };
+        // The second right also covers what a client has unsubscribed from, and saves the search.
+        self.authorizer.allows(Action::Receive, topic)
+            && (self.authorizer.allows(Action::Subscribe, topic) || filters.any(wants))
     }
 
     /// Whether the client may receive a message that has waited for it.

@@ -2,6 +2,7 @@
 
 mod decode;
 mod mosquitto_conf;
+mod rule;
 mod session;
 mod topic_filter;
 
@@ -22,7 +23,7 @@ pub struct Target {
 
 /// Every target.
 pub const TARGETS: &[Target] =
-    &[decode::TARGET, topic_filter::TARGET, session::TARGET, mosquitto_conf::TARGET];
+    &[decode::TARGET, topic_filter::TARGET, session::TARGET, mosquitto_conf::TARGET, rule::TARGET];
 
 /// What a client must not send.
 const MALFORMED: &str = include_str!("../../../core/tests/vectors/malformed.txt");

@@ -1,61 +1,89 @@
 //! Functions of maps and arrays. They also take a string that holds one as JSON.
 
-use super::{Call, Function, function, size};
+use std::sync::Arc;
+
+use super::{Call, Function, function, own, size};
 use crate::error::{Result, fail};
 use crate::limits::DEPTH_MAX;
 use crate::path::Step;
-use crate::{Map, Value};
+use crate::{Map, Value, json};
 
 pub(super) const TABLE: &[Function] = &[
-    function("map_new", 0..=0, |_| Ok(Map::new().into())),
-    function("map_get", 2..=3, |call| get(call, &dotted(call)?)),
-    function("map_put", 3..=3, |call| put(call, &dotted(call)?)),
-    function("mget", 2..=3, |call| get(call, &listed(call)?)),
-    function("mput", 3..=3, |call| put(call, &listed(call)?)),
-    function("map_size", 1..=1, |call| size(call.map(0)?.len())),
-    function("map_keys", 1..=1, |call| Ok(call.map(0)?.keys().cloned().map(Value::Text).collect())),
-    function("map_values", 1..=1, |call| Ok(call.map(0)?.values().cloned().collect())),
-    function("map_to_entries", 1..=1, |call| {
-        Ok(pairs(&*call.map(0)?)
-            .map(|[key, value]| Value::object([("key", key), ("value", value)]))
-            .collect())
+    function("map_new", 0..=0, |call| call.meter.wrap(Map::new())),
+    own("map_get", 2..=3, |call| get(call, &dotted(call)?)),
+    own("map_put", 3..=3, |call| put(call, &dotted(call)?)),
+    own("mget", 2..=3, |call| get(call, &listed(call)?)),
+    own("mput", 3..=3, |call| put(call, &listed(call)?)),
+    own("map_size", 1..=1, |call| size(call.map(0)?.len())),
+    own("map_keys", 1..=1, |call| by_key(call, |[key, _]| key)),
+    own("map_values", 1..=1, |call| by_key(call, |[_, value]| value)),
+    own("map_to_entries", 1..=1, |call| {
+        by_key(call, |[key, value]| call.meter.object([("key", key), ("value", value)]))
     }),
-    function("map_to_redis_hset_args", 1..=1, |call| Ok(pairs(&*call.map(0)?).flatten().collect())),
-    function("length", 1..=1, |call| size(call.array(0)?.len())),
-    function("first", 1..=1, |call| element(call.array(0)?.first())),
-    function("last", 1..=1, |call| element(call.array(0)?.last())),
-    function("nth", 2..=2, |call| element(call.array(1)?.get(call.before(0)?))),
-    function("sublist", 2..=3, sublist),
-    function("contains", 2..=2, |call| {
-        call.whole(1)?;
-        Ok(call.array(1)?.contains(call.value(0)).into())
+    own("map_to_redis_hset_args", 1..=1, |call| {
+        call.meter.array(call.map(0)?.iter().flat_map(pair))
     }),
+    own("length", 1..=1, |call| size(call.array(0)?.len())),
+    own("first", 1..=1, |call| element(call.array(0)?.first())),
+    own("last", 1..=1, |call| element(call.array(0)?.last())),
+    own("nth", 2..=2, |call| element(call.array(1)?.get(call.before(0)?))),
+    own("sublist", 2..=3, sublist),
+    own("contains", 2..=2, contains),
 ];
 
-fn pairs(map: &Map) -> impl Iterator<Item = [Value; 2]> {
-    map.iter().map(|(key, value)| [Value::Text(key.clone()), value.clone()])
+type Pair = [Result<Value>; 2];
+
+fn pair((key, value): (&Arc<str>, &Value)) -> Pair {
+    [Ok(Value::Text(key.clone())), Ok(value.clone())]
+}
+
+/// One element for each member of a map, in the order of the keys.
+fn by_key(call: &Call, element: impl Fn(Pair) -> Result<Value>) -> Result<Value> {
+    let map = call.map(0)?;
+    call.meter.allocate(map.len() * size_of::<[usize; 2]>())?;
+    call.meter.step(map.len())?;
+    let rounds = map.len().max(1).ilog2() as usize;
+    call.meter.step(rounds * map.keys().map(|key| 2 + key.len() / 8).sum::<usize>())?;
+    let mut members = Vec::from_iter(map.iter());
+    members.sort_unstable_by_key(|(key, _)| *key);
+    call.meter.array(members.into_iter().map(pair).map(element))
 }
 
 fn dotted(call: &Call) -> Result<Vec<Step>> {
-    steps(call.text(0)?.split('.'))
+    steps(call.text(0)?.split('.').map(|key| call.meter.key(key)))
 }
 
 fn listed(call: &Call) -> Result<Vec<Step>> {
-    match call.whole(0)? {
-        Value::Array(keys) => steps(keys.iter().map(Value::to_string)),
+    let key = |key: &Value| match call.written(|out| json::write_plain(key, out))? {
+        Value::Text(key) => call.meter.allocate(key.len()).map(|()| key),
+        binary => call
+            .meter
+            .afford(4 * binary.text_bytes())
+            .and_then(|()| call.meter.key(&binary.to_string())),
+    };
+    match call.value(0) {
+        Value::Array(keys) => steps(keys.iter().map(key)),
         Value::Undefined => call.wrong(0, "a key or an array of keys"),
-        key => steps(std::iter::once(key.to_string())),
+        one => steps(std::iter::once(key(one))),
     }
 }
 
-fn steps(keys: impl Iterator<Item = impl AsRef<str>>) -> Result<Vec<Step>> {
-    let steps: Vec<_> =
-        keys.take(DEPTH_MAX + 1).map(|key| Step::Key(key.as_ref().into())).collect();
+fn steps(keys: impl Iterator<Item = Result<Arc<str>>>) -> Result<Vec<Step>> {
+    let steps = keys.take(DEPTH_MAX + 1).map(|key| key.map(Step::Key));
+    let steps = steps.collect::<Result<Vec<_>>>()?;
     if steps.len() > DEPTH_MAX {
         fail(format!("the key has more than {DEPTH_MAX} levels"))
     } else {
         Ok(steps)
     }
+}
+
+/// No comparison reads more than the element has.
+fn contains(call: &Call) -> Result<Value> {
+    let items = call.array(1)?;
+    call.meter
+        .step(2 * call.meter.weigh(&Value::Array(Arc::clone(&items)))? / size_of::<Value>())?;
+    Ok(items.iter().any(|item| item == call.value(0)).into())
 }
 
 fn get(call: &Call, steps: &[Step]) -> Result<Value> {
@@ -77,5 +105,5 @@ fn element(found: Option<&Value>) -> Result<Value> {
 
 fn sublist(call: &Call) -> Result<Value> {
     let (skipped, next) = if call.has(2) { (call.before(0)?, 1) } else { (0, 0) };
-    Ok(call.array(next + 1)?.iter().skip(skipped).take(call.count(next)?).cloned().collect())
+    call.list(call.array(next + 1)?.iter().skip(skipped).take(call.count(next)?))
 }

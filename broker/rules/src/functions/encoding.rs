@@ -8,44 +8,84 @@ use flate2::Compression;
 use flate2::bufread::{
     DeflateDecoder, DeflateEncoder, GzEncoder, MultiGzDecoder, ZlibDecoder, ZlibEncoder,
 };
-use lz4_flex::frame::{FrameDecoder, FrameEncoder};
+use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use sha2::{Digest, Sha256};
 
-use super::{Call, Function, Options, function};
-use crate::Value;
+use super::{Call, Cost, Function, Options, function, own};
 use crate::error::{Result, fail};
-use crate::limits::{TEXT_BYTES_MAX, check_length};
+use crate::limits::check_length;
+use crate::{Value, json};
 
 const BASE64: Options = &[(1, &["urlsafe", "no_padding"]), (2, &["urlsafe", "no_padding"])];
 const LEVEL: Compression = Compression::new(6);
+/// The search for repetitions is slow in some data.
+const DEFLATE: Cost = Cost { bytes: 0, steps: 32 };
+/// Each block of a few bytes may bring new tables.
+const INFLATE: Cost = Cost { bytes: 0, steps: 16 };
+/// The state of an encoder of DEFLATE. That of a decoder is smaller.
+const STATE_BYTES: usize = 512 << 10;
 
 pub(super) const TABLE: &[Function] = &[
     function("md5", 1..=1, hash::<md5::Md5>),
     function("sha", 1..=1, hash::<sha1::Sha1>),
     function("sha256", 1..=1, hash::<Sha256>),
+    function("hash", 2..=2, |call| {
+        let data = call.bytes(1)?;
+        Ok(Value::from(match call.text(0)? {
+            "md5" => hex(&md5::Md5::digest(data)),
+            "sha" => hex(&sha1::Sha1::digest(data)),
+            "sha224" => hex(&sha2::Sha224::digest(data)),
+            "sha256" => hex(&Sha256::digest(data)),
+            "sha384" => hex(&sha2::Sha384::digest(data)),
+            _ => hex(&sha2::Sha512::digest(data)),
+        }))
+    })
+    .options(&[(0, &["md5", "sha", "sha224", "sha256", "sha384", "sha512"])]),
     function("hash_to_range", 3..=3, |call| to_range(call, Some(&Sha256::digest(call.bytes(0)?)))),
-    function("map_to_range", 3..=3, |call| to_range(call, call.value(0).as_bytes())),
+    function("map_to_range", 3..=3, |call| to_range(call, call.value(0).as_bytes()))
+        .costs(Cost::CONVERT),
     function("base64_encode", 1..=3, |call| Ok(base64(call).encode(call.bytes(0)?).into()))
         .options(BASE64),
-    function("base64_decode", 1..=3, base64_decode).options(BASE64),
-    function("json_encode", 1..=1, |call| Ok(call.value(0).to_json().into())),
-    function("json_decode", 1..=1, |call| call.json(0)),
-    function("bin2hexstr", 1..=2, |call| upper_hex(call, call.text_or(1, "")?)),
-    function("sqlserver_bin2hexstr", 1..=1, |call| upper_hex(call, "0x")),
+    function("base64_decode", 1..=3, base64_decode)
+        .options(BASE64)
+        .costs(Cost { bytes: 4, steps: 2 }),
+    own("json_encode", 1..=1, |call| call.written(|out| json::write(call.value(0), out))),
+    own("json_decode", 1..=1, |call| call.json(0)),
+    function("bin2hexstr", 1..=2, |call| upper_hex(call, call.text_or(1, "")?))
+        .costs(Cost::CONVERT),
+    function("sqlserver_bin2hexstr", 1..=1, |call| upper_hex(call, "0x")).costs(Cost::CONVERT),
     function("hexstr2bin", 1..=2, |call| {
         let digits = call.text(0)?.strip_prefix(call.text_or(1, "")?);
         digits
-            .and_then(from_hex)
-            .map_or_else(|| fail("the string is not pairs of hexadecimal digits"), Ok)
+            .and_then(|digits| from_hex(&["0".repeat(digits.len() % 2).as_str(), digits].concat()))
+            .map_or_else(|| fail("the string is not hexadecimal digits"), Ok)
     }),
-    function("gzip", 1..=1, |call| drain(GzEncoder::new(call.bytes(0)?, LEVEL))),
-    function("gunzip", 1..=1, |call| drain(MultiGzDecoder::new(call.bytes(0)?))),
-    function("zip", 1..=1, |call| drain(DeflateEncoder::new(call.bytes(0)?, LEVEL))),
-    function("unzip", 1..=1, |call| drain(DeflateDecoder::new(call.bytes(0)?))),
-    function("zip_compress", 1..=1, |call| drain(ZlibEncoder::new(call.bytes(0)?, LEVEL))),
-    function("zip_uncompress", 1..=1, |call| drain(ZlibDecoder::new(call.bytes(0)?))),
-    function("lz4_compress", 1..=1, lz4_compress),
-    function("lz4_uncompress", 1..=1, |call| drain(FrameDecoder::new(call.bytes(0)?))),
+    function("gzip", 1..=1, |call| {
+        drain(call, STATE_BYTES, || Ok(GzEncoder::new(call.bytes(0)?, LEVEL)))
+    })
+    .costs(DEFLATE),
+    function("gunzip", 1..=1, |call| {
+        drain(call, STATE_BYTES / 8, || Ok(MultiGzDecoder::new(call.bytes(0)?)))
+    })
+    .costs(INFLATE),
+    function("zip", 1..=1, |call| {
+        drain(call, STATE_BYTES, || Ok(DeflateEncoder::new(call.bytes(0)?, LEVEL)))
+    })
+    .costs(DEFLATE),
+    function("unzip", 1..=1, |call| {
+        drain(call, STATE_BYTES / 8, || Ok(DeflateDecoder::new(call.bytes(0)?)))
+    })
+    .costs(INFLATE),
+    function("zip_compress", 1..=1, |call| {
+        drain(call, STATE_BYTES, || Ok(ZlibEncoder::new(call.bytes(0)?, LEVEL)))
+    })
+    .costs(DEFLATE),
+    function("zip_uncompress", 1..=1, |call| {
+        drain(call, STATE_BYTES / 8, || Ok(ZlibDecoder::new(call.bytes(0)?)))
+    })
+    .costs(INFLATE),
+    function("lz4_compress", 1..=1, lz4_compress).costs(Cost { bytes: 4, steps: 2 }),
+    function("lz4_uncompress", 1..=1, lz4_uncompress).costs(Cost { bytes: 0, steps: 2 }),
 ];
 
 fn hex(bytes: &[u8]) -> String {
@@ -97,15 +137,50 @@ fn base64_decode(call: &Call) -> Result<Value> {
     base64(call).decode(text).map(Value::from).or_else(|_| fail("the string is not base64"))
 }
 
-fn drain(reader: impl Read) -> Result<Value> {
-    let mut out = Vec::new();
-    let length = reader.take(TEXT_BYTES_MAX as u64 + 1).read_to_end(&mut out);
-    check_length(length.or_else(|_| fail("the data is damaged, or in another format"))?)?;
-    Ok(out.into())
+/// All that a reader gives, whose own memory is `state_bytes`.
+fn drain<R: Read>(call: &Call, state_bytes: usize, open: impl Fn() -> Result<R>) -> Result<Value> {
+    call.meter.hold(state_bytes)?;
+    call.meter.step(state_bytes / 64)?;
+    let (mut reader, mut chunk) = (open()?, [0; 8 << 10]);
+    let drained = call.written(|out| {
+        loop {
+            let read = reader.read(&mut chunk);
+            match read.or_else(|_| fail("the data is damaged, or in another format"))? {
+                0 => return Ok(()),
+                length => {
+                    check_length(out.bytes.len() + length)?;
+                    call.meter.step(length / 2)?;
+                    out.push(&chunk[..length])?;
+                }
+            }
+        }
+    });
+    call.meter.release(state_bytes);
+    drained
+}
+
+/// The buffers of LZ4 for blocks of this size.
+const fn lz4_bytes(block_bytes: usize) -> usize {
+    3 * block_bytes + (128 << 10)
+}
+
+fn lz4_uncompress(call: &Call) -> Result<Value> {
+    let frame = call.bytes(0)?;
+    // The header names the size of the blocks. The old format has none, and blocks of 8 MiB.
+    let block_bytes = match frame {
+        [0x04, 0x22, 0x4d, 0x18, _, block, ..] => 256 << (2 * (block >> 4 & 7)),
+        [0x02, 0x21, 0x4c, 0x18, ..] => 8 << 20,
+        _ => 0,
+    };
+    drain(call, lz4_bytes(block_bytes), || Ok(FrameDecoder::new(frame)))
 }
 
 fn lz4_compress(call: &Call) -> Result<Value> {
-    let mut encoder = FrameEncoder::new(Vec::new());
+    const BLOCK_BYTES: usize = 64 << 10;
+    call.meter.afford(lz4_bytes(BLOCK_BYTES) + 4 * call.bytes(0)?.len())?;
+    call.meter.step(BLOCK_BYTES / 64)?;
+    let blocks = FrameInfo::new().block_size(BlockSize::Max64KB);
+    let mut encoder = FrameEncoder::with_frame_info(blocks, Vec::new());
     let frame = encoder.write_all(call.bytes(0)?).and_then(|()| Ok(encoder.finish()?));
     frame.map(Value::from).or_else(|error| fail(error.to_string()))
 }

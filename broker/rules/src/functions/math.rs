@@ -43,9 +43,13 @@ fn abs(call: &Call) -> Result<Value> {
     }
 }
 
-/// Random bits, with the version and the variant of RFC 9562.
 fn uuid(call: &Call, hyphen: &str) -> Value {
-    let bits = (call.input.draw() & !((0xf << 76) | (0b11 << 62))) | (4 << 76) | (0b10 << 62);
+    uuid_text(call.input.draw(), 4, hyphen).into()
+}
+
+/// The bits, with a version and the variant of RFC 9562.
+pub(crate) fn uuid_text(bits: u128, version: u128, hyphen: &str) -> String {
+    let bits = (bits & !((0xf << 76) | (0b11 << 62))) | (version << 76) | (0b10 << 62);
     let hex = format!("{bits:032x}");
-    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join(hyphen).into()
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join(hyphen)
 }

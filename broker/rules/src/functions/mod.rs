@@ -16,9 +16,12 @@ use std::sync::Arc;
 
 use crate::error::{Result, brief, fail, nearest};
 use crate::input::Input;
-use crate::{Map, Value, number};
+use crate::meter::{Buffer, Meter};
+use crate::pattern::Pattern;
+use crate::{Map, Value, json, number};
 
 pub(crate) use encoding::from_hex;
+pub(crate) use math::uuid_text;
 
 const TABLES: [&[Function]; 9] = [
     math::TABLE,
@@ -34,6 +37,8 @@ const TABLES: [&[Function]; 9] = [
 
 /// The most arguments of a function that takes a list.
 const MANY: usize = 64;
+/// The steps of a call with short arguments. Dates and hashes take the most.
+const CALL_STEPS: usize = 64;
 
 /// How the names of EMQX's other functions start, and why they are absent.
 const ABSENT: [(&str, &str); 5] = [
@@ -59,19 +64,40 @@ pub(crate) struct Function {
     arguments: RangeInclusive<usize>,
     options: Options,
     compile: Option<(usize, Compile)>,
+    cost: Cost,
     run: Run,
+}
+
+/// What a function takes without asking the meter, for each byte of the strings that it is given.
+#[derive(Clone, Copy, Debug)]
+struct Cost {
+    /// Memory, which includes the result.
+    bytes: usize,
+    steps: usize,
+}
+
+impl Cost {
+    /// It makes one pass, and a result of about that length.
+    const COPY: Self = Self { bytes: 3, steps: 1 };
+    /// It converts each character, and the result may be several times as long.
+    const CONVERT: Self = Self { bytes: 9, steps: 6 };
 }
 
 /// An argument that is compiled once, with the statement.
 #[derive(Debug)]
 pub(crate) enum Prepared {
     Nothing,
-    Regex(Box<regex::bytes::Regex>),
+    Regex(Box<Pattern>),
     Jq(Box<crate::jq::Program>),
 }
 
 const fn function(name: &'static str, arguments: RangeInclusive<usize>, run: Run) -> Function {
-    Function { name, arguments, options: &[], compile: None, run }
+    Function { name, arguments, options: &[], compile: None, cost: Cost::COPY, run }
+}
+
+/// A function that pays the meter itself.
+const fn own(name: &'static str, arguments: RangeInclusive<usize>, run: Run) -> Function {
+    function(name, arguments, run).costs(Cost { bytes: 0, steps: 0 })
 }
 
 /// The names of all built-in functions.
@@ -82,6 +108,10 @@ pub fn function_names() -> impl Iterator<Item = &'static str> {
 impl Function {
     const fn options(self, options: Options) -> Self {
         Self { options, ..self }
+    }
+
+    const fn costs(self, cost: Cost) -> Self {
+        Self { cost, ..self }
     }
 
     const fn compiles(self, index: usize, compile: Compile) -> Self {
@@ -138,12 +168,19 @@ impl Function {
         prepared: &Prepared,
         input: &Input,
     ) -> Result<Value> {
+        let (meter, bytes) =
+            (&*input.meter, arguments.iter().map(Value::text_bytes).sum::<usize>());
         let run = || {
             for (index, argument) in arguments.iter().enumerate() {
                 self.check_option(index, argument)?;
-                input.budget.spend(argument.text_bytes())?;
             }
-            input.budget.pay((self.run)(&Call { arguments, prepared, input })?)
+            meter.afford(bytes * self.cost.bytes)?;
+            meter.step(CALL_STEPS + bytes * self.cost.steps)?;
+            match (self.run)(&Call { arguments, prepared, input, meter })? {
+                // Arrays and maps are made through the meter, and a shared string is paid for.
+                result if result.is_new_text() => meter.made(result),
+                result => meter.read(result),
+            }
         };
         run().or_else(|error| fail(format!("{}(): {error}", self.name)))
     }
@@ -154,6 +191,7 @@ struct Call<'a> {
     arguments: &'a [Value],
     prepared: &'a Prepared,
     input: &'a Input<'a>,
+    meter: &'a Meter,
 }
 
 impl Call<'_> {
@@ -165,9 +203,16 @@ impl Call<'_> {
         self.arguments.get(index).unwrap_or(&Value::Undefined)
     }
 
-    /// An argument that the function reads to its full depth.
-    fn whole(&self, index: usize) -> Result<Value> {
-        self.input.budget.pay(self.value(index).clone())
+    /// The string that `write` makes.
+    fn written(&self, write: impl FnOnce(&mut Buffer) -> Result<()>) -> Result<Value> {
+        let mut out = self.meter.buffer();
+        write(&mut out)?;
+        out.to_value()
+    }
+
+    /// An array of values that exist already.
+    fn list<'v>(&self, items: impl Iterator<Item = &'v Value>) -> Result<Value> {
+        self.meter.array(items.cloned().map(Ok))
     }
 
     fn wrong<T>(&self, index: usize, wanted: &str) -> Result<T> {
@@ -226,9 +271,9 @@ impl Call<'_> {
 
     /// A string that has to be JSON.
     fn json(&self, index: usize) -> Result<Value> {
-        match self.input.payload.get().and_then(|payload| payload.json_of(self.value(index))) {
+        match self.input.reading.json_of(self.value(index)) {
             Some(json) => json.cloned(),
-            None => Value::from_json(self.bytes(index)?),
+            None => json::read(self.bytes(index)?, self.meter),
         }
     }
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::{Call, Function, function};
 use crate::error::{Result, fail};
-use crate::limits::{Budget, DEPTH_MAX};
+use crate::limits::DEPTH_MAX;
+use crate::meter::Meter;
 use crate::{EvalError, Map, Value, number};
 use Type::{Bool, Bytes, Double, Float, Many, Nested, U32, U64};
 
@@ -102,7 +103,7 @@ impl Type {
 }
 
 fn decode(call: &Call) -> Result<Value> {
-    Reader { rest: call.bytes(0)?, depth: 0, budget: &call.input.budget }.message(&PAYLOAD)
+    Reader { rest: call.bytes(0)?, depth: 0, meter: call.meter }.message(&PAYLOAD)
 }
 
 fn damaged() -> EvalError {
@@ -112,7 +113,7 @@ fn damaged() -> EvalError {
 struct Reader<'a> {
     rest: &'a [u8],
     depth: usize,
-    budget: &'a Budget,
+    meter: &'a Meter,
 }
 
 impl Reader<'_> {
@@ -129,29 +130,30 @@ impl Reader<'_> {
     fn delimited(&mut self) -> Result<Self> {
         let length = usize::try_from(self.varint()?).ok().filter(|_| self.depth < DEPTH_MAX);
         let rest = length.and_then(|length| self.rest.split_off(..length)).ok_or_else(damaged)?;
-        Ok(Self { rest, depth: self.depth + 1, budget: self.budget })
+        Ok(Self { rest, depth: self.depth + 1, meter: self.meter })
     }
 
     fn value(&mut self, of: Type) -> Result<Value> {
-        self.budget.spend(size_of::<Map>())?;
+        self.meter.step(24)?;
         // Sensors do send NaN, and one such metric must not cost the others.
         let float = |float| Value::float(float).unwrap_or(Value::Null);
         Ok(match of {
             U32 => Value::Int((self.varint()? as u32).into()),
-            U64 => Value::integer(self.varint()?.into()),
+            U64 => self.meter.made(Value::integer(self.varint()?.into()))?,
             Bool => (self.varint()? != 0).into(),
             Float => float(f32::from_le_bytes(self.fixed()?).into()),
             Double => float(f64::from_le_bytes(self.fixed()?)),
-            Bytes => self.delimited()?.rest.into(),
+            Bytes => self.meter.text(self.delimited()?.rest)?,
             Nested(schema) => self.delimited()?.message(schema)?,
             Many(element) => self.value(*element)?,
         })
     }
 
     fn message(mut self, schema: &Schema) -> Result<Value> {
-        let lists = schema.fields().filter(|(_, (_, of))| matches!(of, Many(_)));
-        let mut map: Map =
-            lists.map(|(_, (name, _))| (name.into(), Value::Array(Arc::default()))).collect();
+        let (meter, mut map) = (self.meter, Map::new());
+        for (_, (name, _)) in schema.fields().filter(|(_, (_, of))| matches!(of, Many(_))) {
+            *meter.entry(&mut map, meter.key(name)?)? = meter.array([])?;
+        }
         while !self.rest.is_empty() {
             let tag = self.varint()?;
             let Some((_, (name, of))) = schema.fields().find(|(number, _)| *number == tag >> 3)
@@ -165,24 +167,29 @@ impl Reader<'_> {
                 )?;
                 continue;
             };
-            match (map.entry(name.into()).or_default(), tag & 7 == of.wire()) {
-                (Value::Array(items), true) => Arc::make_mut(items).push(self.value(of)?),
+            match (meter.entry(&mut map, meter.key(name)?)?, tag & 7 == of.wire()) {
+                (Value::Array(items), true) => meter.push(Arc::make_mut(items), self.value(of)?)?,
                 (Value::Array(items), false) if tag & 7 == Bytes.wire() => {
                     let mut packed = self.delimited()?;
                     while !packed.rest.is_empty() {
-                        Arc::make_mut(items).push(packed.value(of)?);
+                        meter.push(Arc::make_mut(items), packed.value(of)?)?;
                     }
                 }
                 (slot, true) => *slot = self.value(of)?,
                 _ => return Err(damaged()),
             }
         }
-        Ok(map.into())
+        meter.wrap(map)
     }
 }
 
 fn encode(call: &Call) -> Result<Value> {
-    write_message(&PAYLOAD, &*call.map(0)?).map(Value::from)
+    let map = call.map(0)?;
+    // No field is longer than its value in memory, and each level copies those below it.
+    let bytes = call.meter.weigh(&Value::Map(Arc::clone(&map)))?;
+    call.meter.afford(4 * bytes)?;
+    call.meter.step(bytes)?;
+    write_message(&PAYLOAD, &map).map(Value::from)
 }
 
 fn write_message(schema: &Schema, map: &Map) -> Result<Vec<u8>> {

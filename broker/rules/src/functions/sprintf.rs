@@ -3,8 +3,9 @@
 use super::types::DECIMALS_MAX;
 use crate::error::{Result, fail};
 use crate::limits::check_length;
+use crate::meter::{Buffer, Meter};
 use crate::operator::stringify;
-use crate::{Value, number};
+use crate::{Value, json, number};
 
 struct Control {
     aligns_left: bool,
@@ -14,32 +15,34 @@ struct Control {
     letter: char,
 }
 
-pub(super) fn sprintf(mut format: &str, values: &[Value]) -> Result<Value> {
-    let (mut out, mut values) = (String::new(), values.iter());
+pub(super) fn sprintf(mut format: &str, values: &[Value], out: &mut Buffer) -> Result<()> {
+    let mut values = values.iter();
     while let Some((before, rest)) = format.split_once('~') {
-        out.push_str(before);
+        out.push(before)?;
+        out.meter.step(16)?;
         format = rest;
         let Some(control) = Control::read(&mut format) else {
             return fail("the format ends inside a `~`");
         };
-        let text = match control.letter {
-            '~' => "~".into(),
-            'n' => "\n".into(),
+        let mut text = out.meter.buffer();
+        match control.letter {
+            '~' => text.push("~"),
+            'n' => text.push("\n"),
             _ => values.next().map_or_else(
                 || fail("the format needs more values"),
-                |value| control.write(value),
-            )?,
-        };
-        let missing = control.width.unwrap_or(0).saturating_sub(text.chars().count());
-        check_length(missing.saturating_add(out.len() + text.len()))?;
-        let filling = control.filler.to_string().repeat(missing);
-        out.extend(if control.aligns_left { [text, filling] } else { [filling, text] });
+                |value| control.write(value, &mut text),
+            ),
+        }?;
+        let length = String::from_utf8_lossy(&text.bytes).chars().count();
+        let missing = control.width.unwrap_or(0).saturating_sub(length);
+        check_length(missing.saturating_add(out.bytes.len() + text.bytes.len()))?;
+        let (before, after) = if control.aligns_left { (0, missing) } else { (missing, 0) };
+        let filler = control.filler.to_string();
+        (0..before).try_for_each(|_| out.push(&filler))?;
+        out.push(&text.bytes)?;
+        (0..after).try_for_each(|_| out.push(&filler))?;
     }
-    if values.next().is_some() {
-        fail("the format needs fewer values")
-    } else {
-        Ok((out + format).into())
-    }
+    if values.next().is_some() { fail("the format needs fewer values") } else { out.push(format) }
 }
 
 fn eat(text: &mut &str, wanted: char) -> bool {
@@ -67,18 +70,33 @@ impl Control {
         Some(Self { aligns_left, width, precision, filler, letter: character(text)? })
     }
 
-    fn write(&self, value: &Value) -> Result<String> {
-        let decimals = self.precision.unwrap_or(6).min(DECIMALS_MAX);
-        let float = || match number::approximate(value) {
-            Some(float) if float.is_finite() => Ok(float),
-            _ => fail(format!("expected a number, found {}", value.kind())),
-        };
+    fn write(&self, value: &Value, out: &mut Buffer) -> Result<()> {
         match self.letter {
             's' => {
-                let most = self.precision.or(self.width).unwrap_or(usize::MAX);
-                Ok(String::from_utf8_lossy(&stringify(value)).chars().take(most).collect())
+                let mut whole = out.meter.buffer();
+                stringify(value, &mut whole)?;
+                out.meter.afford(6 * whole.bytes.len())?;
+                let text = String::from_utf8_lossy(&whole.bytes);
+                let end =
+                    self.precision.or(self.width).and_then(|most| text.char_indices().nth(most));
+                out.push(&text[..end.map_or(text.len(), |(at, _)| at)])
             }
-            'p' | 'w' => Ok(value.to_json()),
+            'p' | 'w' => json::write(value, out),
+            _ => out.push(self.short(value, out.meter)?),
+        }
+    }
+
+    /// The letters that write a number or a character.
+    fn short(&self, value: &Value, meter: &Meter) -> Result<String> {
+        let decimals = self.precision.unwrap_or(6).min(DECIMALS_MAX);
+        let float = || match number::approximate(value) {
+            Some(float) if float.is_finite() => {
+                number::pay_for_digits(float, decimals, meter).map(|()| float)
+            }
+            _ => fail(format!("expected a number, found {}", value.kind())),
+        };
+        meter.step(256)?;
+        match self.letter {
             'f' => Ok(format!("{:.decimals$}", float()?)),
             'e' => {
                 let text = format!("{:.*e}", decimals.saturating_sub(1), float()?);

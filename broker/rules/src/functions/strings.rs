@@ -3,19 +3,23 @@
 use std::collections::BTreeSet;
 
 use super::sprintf::sprintf;
-use super::{Call, Function, MANY, function, size};
+use super::{Call, Cost, Function, MANY, function, own, size};
 use crate::Value;
 use crate::error::{Result, fail};
-use crate::limits::{VALUES_MAX, check_length};
+use crate::limits::check_length;
 use crate::operator::stringify;
 
 pub(super) const TABLE: &[Function] = &[
-    function("lower", 1..=1, |call| Ok(call.text(0)?.to_lowercase().into())),
-    function("upper", 1..=1, |call| Ok(call.text(0)?.to_uppercase().into())),
-    function("trim", 1..=2, |call| Ok(call.text(0)?.trim_matches(unwanted(call)?).into())),
-    function("ltrim", 1..=2, |call| Ok(call.text(0)?.trim_start_matches(unwanted(call)?).into())),
-    function("rtrim", 1..=2, |call| Ok(call.text(0)?.trim_end_matches(unwanted(call)?).into())),
-    function("reverse", 1..=1, |call| Ok(String::from_iter(call.text(0)?.chars().rev()).into())),
+    function("lower", 1..=1, |call| Ok(call.text(0)?.to_lowercase().into())).costs(Cost::CONVERT),
+    function("upper", 1..=1, |call| Ok(call.text(0)?.to_uppercase().into())).costs(Cost::CONVERT),
+    function("trim", 1..=2, |call| Ok(call.text(0)?.trim_matches(unwanted(call)?).into()))
+        .costs(Cost::CONVERT),
+    function("ltrim", 1..=2, |call| Ok(call.text(0)?.trim_start_matches(unwanted(call)?).into()))
+        .costs(Cost::CONVERT),
+    function("rtrim", 1..=2, |call| Ok(call.text(0)?.trim_end_matches(unwanted(call)?).into()))
+        .costs(Cost::CONVERT),
+    function("reverse", 1..=1, |call| Ok(String::from_iter(call.text(0)?.chars().rev()).into()))
+        .costs(Cost::CONVERT),
     function("strlen", 1..=1, |call| size(call.text(0)?.chars().count())),
     function("ascii", 1..=1, |call| {
         call.bytes(0)?
@@ -26,23 +30,27 @@ pub(super) const TABLE: &[Function] = &[
     function("rm_prefix", 2..=2, |call| {
         Ok(call.text(0)?.strip_prefix(call.text(1)?).unwrap_or(call.text(0)?).into())
     }),
-    function("concat", 1..=MANY, |call| match call.arguments {
-        [Value::Array(items)] => join("", items),
-        all => join("", all),
+    own("concat", 1..=MANY, |call| match call.arguments {
+        [Value::Array(items)] => join(call, "", items),
+        all => join(call, "", all),
     }),
-    function("join_to_string", 1..=2, |call| {
-        if call.has(1) { join(call.text(0)?, &call.array(1)?) } else { join(", ", &call.array(0)?) }
+    own("join_to_string", 1..=2, |call| {
+        let (separator, next) = if call.has(1) { (call.text(0)?, 1) } else { (", ", 0) };
+        join(call, separator, &call.array(next)?)
     }),
     function("find", 2..=3, find).options(&[(2, &["leading", "trailing"])]),
     function("pad", 2..=4, pad).options(&[(2, &["leading", "trailing", "both"])]),
     function("replace", 3..=4, replace).options(&[(3, &["all", "leading", "trailing"])]),
     function("split", 2..=3, split)
         .options(&[(2, &["notrim", "leading", "trailing", "leading_notrim", "trailing_notrim"])]),
-    function("tokens", 2..=3, tokens).options(&[(2, &["nocrlf"])]),
+    function("tokens", 2..=3, tokens).options(&[(2, &["nocrlf"])]).costs(Cost::CONVERT),
     function("unescape", 1..=1, |call| {
         unescape(call.text(0)?).map_or_else(|| fail("an escape is not valid"), Ok)
+    })
+    .costs(Cost::CONVERT),
+    function("sprintf", 1..=MANY, |call| {
+        call.written(|out| sprintf(call.text(0)?, &call.arguments[1..], out))
     }),
-    function("sprintf", 1..=MANY, |call| sprintf(call.text(0)?, &call.arguments[1..])),
 ];
 
 /// The characters that trimming removes.
@@ -52,22 +60,28 @@ fn unwanted(call: &Call) -> Result<impl Fn(char) -> bool + use<>> {
 }
 
 fn characters(text: &str) -> BTreeSet<char> {
-    text.chars().collect()
+    // `collect` would copy all of them first.
+    let mut set = BTreeSet::new();
+    set.extend(text.chars());
+    set
 }
 
 fn substr(call: &Call) -> Result<Value> {
     let length = if call.has(2) { call.count(2)? } else { usize::MAX };
-    Ok(String::from_iter(call.text(0)?.chars().skip(call.count(1)?).take(length)).into())
+    let after = |text: &str, count| text.char_indices().nth(count).map_or(text.len(), |(at, _)| at);
+    let text = call.text(0)?;
+    let rest = &text[after(text, call.count(1)?)..];
+    Ok(rest[..after(rest, length)].into())
 }
 
-fn join(separator: &str, values: &[Value]) -> Result<Value> {
-    let mut out = Vec::new();
-    for (index, value) in values.iter().enumerate() {
-        out.extend_from_slice(if index == 0 { b"" } else { separator.as_bytes() });
-        out.extend_from_slice(&stringify(value));
-        check_length(out.len())?;
-    }
-    Ok(out.into())
+fn join(call: &Call, separator: &str, values: &[Value]) -> Result<Value> {
+    call.written(|out| {
+        values.iter().enumerate().try_for_each(|(index, value)| {
+            out.push(if index == 0 { "" } else { separator })?;
+            stringify(value, out)?;
+            check_length(out.bytes.len())
+        })
+    })
 }
 
 fn find(call: &Call) -> Result<Value> {
@@ -85,39 +99,47 @@ fn pad(call: &Call) -> Result<Value> {
         "both" => missing / 2,
         _ => 0,
     };
-    Ok([&filler.repeat(before), text, &filler.repeat(missing - before)].concat().into())
+    call.written(|out| {
+        out.reserve(missing * filler.len() + text.len())?;
+        call.meter.afford(missing * filler.len())?;
+        out.bytes.extend(filler.repeat(before).bytes().chain(text.bytes()));
+        out.bytes.extend(filler.repeat(missing - before).bytes());
+        Ok(())
+    })
 }
 
 /// The text between separators: between all, or around the first or the last.
-fn pieces<'a>(text: &'a str, separator: &str, which: &str) -> Result<Vec<&'a str>> {
+fn pieces<'a>(
+    text: &'a str,
+    separator: &'a str,
+    which: &str,
+) -> Box<dyn Iterator<Item = &'a str> + 'a> {
     let once = match which {
         _ if separator.is_empty() => None,
         "leading" => text.split_once(separator),
         "trailing" => text.rsplit_once(separator),
-        _ => return bounded(text.split(separator)),
+        _ => return Box::new(text.split(separator)),
     };
-    Ok(once.map_or_else(|| vec![text], |(before, after)| vec![before, after]))
-}
-
-fn bounded<T>(mut items: impl Iterator<Item = T>) -> Result<Vec<T>> {
-    let taken = items.by_ref().take(VALUES_MAX).collect();
-    items.next().map_or(Ok(taken), |_| fail(format!("the string has more than {VALUES_MAX} parts")))
+    Box::new(once.map_or_else(|| vec![text], |(before, after)| vec![before, after]).into_iter())
 }
 
 fn replace(call: &Call) -> Result<Value> {
-    let pieces = pieces(call.text(0)?, call.text(1)?, call.text_or(3, "all")?)?;
-    check_length((pieces.len() - 1).saturating_mul(call.text(2)?.len()))?;
-    Ok(pieces.join(call.text(2)?).into())
+    let (text, new) = (call.text(0)?, call.text(2)?);
+    let mut pieces = pieces(text, call.text(1)?, call.text_or(3, "all")?).enumerate();
+    call.written(|out| {
+        out.reserve(text.len())?;
+        pieces.try_for_each(|(index, piece)| {
+            check_length(index * new.len())?;
+            out.push(if index == 0 { "" } else { new })?;
+            out.push(piece)
+        })
+    })
 }
 
 fn split(call: &Call) -> Result<Value> {
     let option = call.text_or(2, "all")?;
-    let pieces = pieces(call.text(0)?, call.text(1)?, option.trim_end_matches("_notrim"))?;
-    Ok(pieces
-        .into_iter()
-        .filter(|piece| !piece.is_empty() || option.ends_with("notrim"))
-        .map(Value::from)
-        .collect())
+    let pieces = pieces(call.text(0)?, call.text(1)?, option.trim_end_matches("_notrim"));
+    texts(call, pieces.filter(|piece| !piece.is_empty() || option.ends_with("notrim")))
 }
 
 fn tokens(call: &Call) -> Result<Value> {
@@ -125,8 +147,11 @@ fn tokens(call: &Call) -> Result<Value> {
     if call.has(2) {
         separators.extend(['\r', '\n']);
     }
-    let pieces = call.text(0)?.split(|c| separators.contains(&c));
-    bounded(pieces.filter(|piece| !piece.is_empty()).map(Value::from)).map(Value::from)
+    texts(call, call.text(0)?.split(|c| separators.contains(&c)).filter(|piece| !piece.is_empty()))
+}
+
+fn texts<'a>(call: &Call, pieces: impl Iterator<Item = &'a str>) -> Result<Value> {
+    call.meter.array(pieces.map(|piece| call.meter.text(piece.as_bytes())))
 }
 
 fn unescape(mut text: &str) -> Option<Value> {

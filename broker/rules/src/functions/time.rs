@@ -132,11 +132,11 @@ fn date_to_unix_ts(call: &Call) -> Result<Value> {
     }
 }
 
-/// Unlike `strptime`, this allows a text without the offset that its format names, as EMQX does.
+/// As in EMQX, only the fields count. The text may have other separators, a rest, or no offset.
 fn read_date(mut format: &str, mut text: &str, mut offset: Offset) -> Option<Timestamp> {
     let (mut year, mut fields, mut nanosecond) = (1970, [1, 1, 0, 0, 0], 0);
     while let Some((literal, rest)) = format.split_once('%') {
-        text = text.strip_prefix(literal)?;
+        text = literal.chars().try_fold(text, |text, _| text.strip_prefix(|_| true))?;
         let letter;
         (letter, format) = rest.trim_start_matches([':', '3', '6']).split_at_checked(1)?;
         match letter {
@@ -149,5 +149,5 @@ fn read_date(mut format: &str, mut text: &str, mut offset: Offset) -> Option<Tim
     }
     let [month, day, hour, minute, second] = fields;
     let civil = DateTime::new(year, month, day, hour, minute, second, nanosecond).ok()?;
-    offset.to_timestamp(civil).ok().filter(|_| text == format)
+    offset.to_timestamp(civil).ok()
 }

@@ -1,6 +1,8 @@
 //! Functions that test and convert types, and that supply defaults.
 
-use super::{Call, Function, MANY, function};
+use std::sync::Arc;
+
+use super::{Call, Function, MANY, function, own};
 use crate::Value;
 use crate::error::{Result, fail};
 use crate::number::{self, is_integer, is_number};
@@ -10,32 +12,34 @@ use crate::operator::stringify;
 pub(super) const DECIMALS_MAX: usize = 253;
 
 pub(super) const TABLE: &[Function] = &[
-    function("is_null", 1..=1, |call| Ok((*call.value(0) == Value::Undefined).into())),
-    function("is_not_null", 1..=1, |call| Ok((*call.value(0) != Value::Undefined).into())),
-    function("is_null_var", 1..=1, |call| Ok(call.value(0).is_null().into())),
-    function("is_not_null_var", 1..=1, |call| Ok((!call.value(0).is_null()).into())),
-    function("is_str", 1..=1, |call| Ok(call.value(0).as_bytes().is_some().into())),
-    function("is_bool", 1..=1, |call| Ok(matches!(call.value(0), Value::Bool(_)).into())),
+    own("is_null", 1..=1, |call| Ok((*call.value(0) == Value::Undefined).into())),
+    own("is_not_null", 1..=1, |call| Ok((*call.value(0) != Value::Undefined).into())),
+    own("is_null_var", 1..=1, |call| Ok(call.value(0).is_null().into())),
+    own("is_not_null_var", 1..=1, |call| Ok((!call.value(0).is_null()).into())),
+    own("is_str", 1..=1, |call| Ok(call.value(0).as_bytes().is_some().into())),
+    own("is_bool", 1..=1, |call| Ok(matches!(call.value(0), Value::Bool(_)).into())),
     function("is_num", 1..=1, |call| Ok(is_number(call.value(0)).into())),
     function("is_int", 1..=1, |call| Ok(is_integer(call.value(0)).into())),
     function("is_float", 1..=1, |call| {
         Ok((is_number(call.value(0)) && !is_integer(call.value(0))).into())
     }),
-    function("is_map", 1..=1, |call| Ok(matches!(call.value(0), Value::Map(_)).into())),
-    function("is_array", 1..=1, |call| Ok(matches!(call.value(0), Value::Array(_)).into())),
-    function("is_empty", 1..=1, is_empty),
+    own("is_map", 1..=1, |call| Ok(matches!(call.value(0), Value::Map(_)).into())),
+    own("is_array", 1..=1, |call| Ok(matches!(call.value(0), Value::Array(_)).into())),
+    own("is_empty", 1..=1, is_empty),
     function("bool", 1..=1, boolean),
     function("int", 1..=1, |call| number::rounded(&numeric(call)?, f64::floor)),
     function("float", 1..=2, float),
     function("float2str", 2..=2, |call| decimals(call).map(Value::from)),
-    function("str", 1..=1, |call| Ok(Value::from(&*stringify(call.value(0))))),
-    function("str_utf8", 1..=1, |call| utf8(call).map(Value::from)),
-    function("str_utf16_le", 1..=1, |call| {
-        Ok(Vec::from_iter(utf8(call)?.encode_utf16().flat_map(u16::to_le_bytes)).into())
+    own("str", 1..=1, |call| call.written(|out| stringify(call.value(0), out))),
+    own("str_utf8", 1..=1, |call| utf8(call).map(Value::Text)),
+    own("str_utf16_le", 1..=1, |call| {
+        let text = utf8(call)?;
+        call.meter.allocate(text.len())?;
+        call.written(|out| text.encode_utf16().try_for_each(|unit| out.push(unit.to_le_bytes())))
     }),
-    function("map", 1..=1, |call| call.map(0).map(Value::Map)),
-    function("coalesce", 1..=MANY, |call| coalesce(call, Value::is_null)),
-    function("coalesce_ne", 1..=MANY, |call| {
+    own("map", 1..=1, |call| call.map(0).map(Value::Map)),
+    own("coalesce", 1..=MANY, |call| coalesce(call, Value::is_null)),
+    own("coalesce_ne", 1..=MANY, |call| {
         coalesce(call, |value| value.is_null() || value.as_str() == Some(""))
     }),
 ];
@@ -85,13 +89,16 @@ fn float(call: &Call) -> Result<Value> {
 
 fn decimals(call: &Call) -> Result<String> {
     match call.count(1)? {
-        decimals @ ..=DECIMALS_MAX => Ok(number::with_decimals(finite(call)?, decimals)),
+        decimals @ ..=DECIMALS_MAX => number::with_decimals(finite(call)?, decimals, call.meter),
         _ => fail(format!("ask for at most {DECIMALS_MAX} decimals")),
     }
 }
 
-fn utf8(call: &Call) -> Result<String> {
-    String::from_utf8(stringify(call.value(0)).into()).or_else(|_| call.wrong(0, "UTF-8"))
+fn utf8(call: &Call) -> Result<Arc<str>> {
+    match call.written(|out| stringify(call.value(0), out))? {
+        Value::Text(text) => Ok(text),
+        _ => call.wrong(0, "UTF-8"),
+    }
 }
 
 fn coalesce(call: &Call, is_absent: fn(&Value) -> bool) -> Result<Value> {
@@ -99,5 +106,6 @@ fn coalesce(call: &Call, is_absent: fn(&Value) -> bool) -> Result<Value> {
         [Value::Array(items)] => items,
         all => all,
     };
+    call.meter.step(values.len())?;
     Ok(values.iter().find(|value| !is_absent(value)).or(values.last()).cloned().unwrap_or_default())
 }

@@ -2,28 +2,34 @@
 
 use std::cmp::Ordering;
 use std::ops::{Add, Div, Mul, Neg, Rem, Sub};
+use std::sync::Arc;
 
 use jaq_core::ops::Math;
 use jaq_core::{Error, ValR};
 
-use super::value::owned;
+use super::value::{owned_array, owned_map};
 use super::{Jq, meter};
 use crate::operator::Operator;
 use crate::{Map, Value, number};
 
 fn calculate(left: Value, math: Math, right: Value) -> ValR<Jq> {
-    meter::spend(left.text_bytes() + size_of::<Value>());
-    Ok(match (left, math, meter::pay(right)) {
+    meter::step(4 + left.text_bytes());
+    Ok(match (left, math, meter::with(|meter| meter.read(right))) {
         (Value::Undefined | Value::Null, Math::Add, other)
         | (other, Math::Add, Value::Undefined | Value::Null) => Jq::of(other),
-        (Value::Text(a), Math::Add, Value::Text(b)) => Jq::of([a, b].concat()),
+        (Value::Text(a), Math::Add, Value::Text(b)) => {
+            meter::with(|meter| meter.afford(2 * (a.len() + b.len())));
+            Jq::made([a, b].concat())
+        }
         (Value::Array(a), Math::Add, Value::Array(b)) => {
-            let mut items = owned(a.len(), a);
+            let mut items = owned_array(a);
+            let length = items.len() + b.len();
+            meter::with(|meter| meter.reserve(&mut items, length));
             items.extend_from_slice(&b);
-            Jq::of(items)
+            Jq::wrapped(items)
         }
         (Value::Map(a), Math::Add | Math::Mul, Value::Map(b)) => {
-            Jq::of(merge(owned(a.len(), a), &b, matches!(math, Math::Mul)))
+            Jq::of(merge(a, &b, matches!(math, Math::Mul)))
         }
         (Value::Array(a), Math::Sub, Value::Array(b)) => a
             .iter()
@@ -34,19 +40,19 @@ fn calculate(left: Value, math: Math, right: Value) -> ValR<Jq> {
         (Value::Text(text), Math::Mul, Value::Int(times))
         | (Value::Int(times), Math::Mul, Value::Text(text)) => {
             let times = usize::try_from(times).unwrap_or(0);
-            meter::spend(text.len().saturating_mul(times));
-            Jq::of(if times == 0 { Value::Null } else { text.repeat(times).into() })
+            meter::with(|meter| meter.afford(text.len().saturating_mul(times).saturating_mul(2)));
+            Jq::made(if times == 0 { Value::Null } else { text.repeat(times).into() })
         }
         (Value::Text(text), Math::Div, Value::Text(separator)) => {
             let keeps_empty = !text.is_empty() && !separator.is_empty();
             text.split(&*separator)
                 .filter(|piece| keeps_empty || !piece.is_empty())
-                .map(Jq::of)
+                .map(|piece| Jq::text(piece.as_bytes()))
                 .collect()
         }
         (left, _, right) => match on_numbers(&left, math, &right) {
             Some(Value::Float(float)) => float.into(),
-            Some(exact) => Jq::of(exact),
+            Some(exact) => Jq::made(exact),
             None => return Err(Error::math(Jq::of(left), math, Jq::of(right))),
         },
     })
@@ -56,26 +62,25 @@ fn on_numbers(left: &Value, math: Math, right: &Value) -> Option<Value> {
     let whole = |value| number::rounded(value, f64::trunc).ok();
     let operator = match math {
         _ if !number::is_number(left) || !number::is_number(right) => return None,
-        Math::Rem => return Operator::Remainder.apply(&whole(left)?, &whole(right)?).ok(),
+        Math::Rem => return Operator::Remainder.calculate(&whole(left)?, &whole(right)?).ok(),
         Math::Add => Operator::Add,
         Math::Sub => Operator::Subtract,
         Math::Mul => Operator::Multiply,
         Math::Div => Operator::Divide,
     };
-    operator.apply(left, right).ok()
+    operator.calculate(left, right).ok()
 }
 
-fn merge(mut map: Map, over: &Map, deeply: bool) -> Map {
+fn merge(map: Arc<Map>, over: &Map, deeply: bool) -> Value {
+    let mut map = owned_map(map);
     for (key, new) in over {
-        let slot = map.entry(key.clone()).or_default();
+        let slot = meter::with(|meter| meter.entry(&mut map, key.clone()));
         *slot = match (std::mem::take(slot), new) {
-            (Value::Map(old), Value::Map(new)) if deeply => {
-                merge(owned(old.len(), old), new, true).into()
-            }
+            (Value::Map(old), Value::Map(new)) if deeply => merge(old, new, true),
             _ => new.clone(),
         };
     }
-    map
+    Jq::wrapped(map).value
 }
 
 macro_rules! operators {
@@ -111,7 +116,7 @@ fn rank(value: &Value) -> u8 {
 }
 
 fn order(left: &Value, right: &Value) -> Ordering {
-    meter::spend(8);
+    meter::step(8);
     rank(left).cmp(&rank(right)).then_with(|| match (left, right) {
         (Value::Array(a), Value::Array(b)) => {
             first_difference(a.iter().zip(b.iter())).then(a.len().cmp(&b.len()))
@@ -122,7 +127,7 @@ fn order(left: &Value, right: &Value) -> Ordering {
                 .then_with(|| first_difference(keys.iter().map(|&key| (&a[key], &b[key]))))
         }
         _ => {
-            meter::spend(left.text_bytes() + right.text_bytes());
+            meter::step(left.text_bytes() + right.text_bytes());
             number::compare(left, right).unwrap_or_else(|| left.as_bytes().cmp(&right.as_bytes()))
         }
     })
@@ -133,7 +138,9 @@ fn first_difference<'a>(pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> 
 }
 
 fn sorted_keys(map: &Map) -> Vec<&str> {
-    meter::spend(map.keys().map(|key| key.len() + size_of::<&str>()).sum());
+    let comparisons = 2 + map.len().checked_ilog2().unwrap_or(0) as usize;
+    meter::step(map.keys().map(|key| (2 + key.len() / 8) * comparisons).sum());
+    meter::with(|meter| meter.afford(2 * map.len() * size_of::<&str>()));
     let mut keys: Vec<&str> = map.keys().map(AsRef::as_ref).collect();
     keys.sort_unstable();
     keys

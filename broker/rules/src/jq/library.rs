@@ -5,8 +5,9 @@ use jaq_core::native::{self, Filter, Fun, bome, unary, v};
 use jaq_core::{Error, RunPtr, ValR};
 use jaq_std::ValT;
 
+use super::patterns::{Wanted, search};
 use super::{Jq, Metered, meter};
-use crate::Value;
+use crate::{Value, json};
 
 /// What jaq's own definitions build on. Numbers are always finite here.
 const BASICS: &str = r#"
@@ -15,10 +16,11 @@ def infinite: 1.7976931348623157e308;
 def isnan: false;
 def debug_empty: empty;
 def stderr_empty: empty;
-def matches($re; $flags): _afford($re) | _matches($re; $flags);
-def split_matches($re; $flags): _afford($re) | _split_matches($re; $flags);
-def split_($re; $flags): _afford($re) | _split($re; $flags);
-def strftime($format): _strftime($format | _afford(""));
+def escape_html: _afford | _escape_html;
+def unescape_html: _afford | _unescape_html;
+def escape_sh: _afford | _escape_sh;
+def encode_uri: _afford | _encode_uri;
+def strftime($format): _strftime($format | _afford);
 def strflocaltime($format): strftime($format);
 def localtime: gmtime;
 "#;
@@ -45,9 +47,10 @@ def rindex($part): indices($part) | last;
 def transpose: . as $rows | [range(map(length) | max // 0) as $at | $rows | map(.[$at])];
 def IN(values): . as $one | any(values; . == $one);
 # A program can't reach the unmetered filters.
-def _matches($re; $flags): matches($re; $flags);
-def _split_matches($re; $flags): split_matches($re; $flags);
-def _split($re; $flags): split_($re; $flags);
+def _escape_html: escape_html;
+def _unescape_html: unescape_html;
+def _escape_sh: escape_sh;
+def _encode_uri: encode_uri;
 def _strftime($format): strftime($format);
 "#;
 
@@ -66,26 +69,30 @@ pub(super) fn natives() -> impl Iterator<Item = Fun<Metered>> {
             "env" | "now" | "localtime" | "strflocaltime" | "debug_empty" | "stderr_empty" => None,
             // These loop as often as an argument says.
             "jn" | "yn" => None,
+            // These search without the meter.
+            "matches" | "split_matches" | "split_" => None,
             // These allocate before the meter sees a result, so `BASICS` pays in advance.
-            "matches" => Some("_matches"),
-            "split_matches" => Some("_split_matches"),
-            "split_" => Some("_split"),
+            "escape_html" => Some("_escape_html"),
+            "unescape_html" => Some("_unescape_html"),
+            "escape_sh" => Some("_escape_sh"),
+            "encode_uri" => Some("_encode_uri"),
             "strftime" => Some("_strftime"),
             other => Some(other),
         };
         Some((name?, arguments, run))
     });
-    let own: [Filter<RunPtr<Metered>>; 8] = [
+    let own: [Filter<RunPtr<Metered>>; 11] = [
         ("null", v(0), |_| bome(Ok(Jq::of(Value::Null)))),
         ("now", v(0), |cv| bome(Ok(Jq::from(cv.0.data().now_ns as f64 / 1e9)))),
         ("length", v(0), |cv| bome(length(cv.1))),
         ("has", v(1), |cv| unary(cv, |all, key| Ok(all.member(&key)?.is_some().into()))),
-        ("tojson", v(0), |cv| bome(Ok(cv.1.paid().to_json().into()))),
-        ("fromjson", v(0), |cv| {
-            bome(read(cv.1, "JSON", |text| Value::from_json(text.as_bytes()).ok()))
-        }),
-        ("_number", v(0), |cv| bome(read(cv.1, "a number", crate::number::from_text))),
-        ("_afford", v(1), |cv| unary(cv, afford)),
+        ("tojson", v(0), |cv| bome(Ok(cv.1.written(json::write)))),
+        ("fromjson", v(0), |cv| bome(from_json(cv.1))),
+        ("_number", v(0), |cv| bome(to_number(cv.1))),
+        ("_afford", v(0), |cv| bome(Ok(afford(cv.1)))),
+        ("matches", v(2), |cv| bome(search(Wanted::Matches, cv))),
+        ("split_matches", v(2), |cv| bome(search(Wanted::Both, cv))),
+        ("split_", v(2), |cv| bome(search(Wanted::Gaps, cv))),
     ];
     jaq_core::funs::<Metered>().chain(standard).chain(own.map(native::run::<Metered>))
 }
@@ -100,15 +107,27 @@ fn length(of: Jq) -> ValR<Jq> {
     }
 }
 
-fn read(text: Jq, wanted: &'static str, parse: fn(&str) -> Option<Value>) -> ValR<Jq> {
-    meter::spend(text.value.text_bytes());
-    text.value.as_str().and_then(parse).map(Jq::made).ok_or_else(|| Error::typ(text, wanted))
+fn from_json(text: Jq) -> ValR<Jq> {
+    let read = |json: &str| {
+        meter::with(|meter| match json::read(json.as_bytes(), meter) {
+            Err(error) if error.is_of_meter => Err(error),
+            read => Ok(read.ok()),
+        })
+    };
+    text.value.as_str().and_then(read).map(Jq::of).ok_or_else(|| Error::typ(text, "JSON"))
 }
 
-/// Pays for compiling a pattern, and for a match of each of its groups at each byte of a text.
-fn afford(text: Jq, pattern: Jq) -> ValR<Jq> {
-    let pattern = pattern.try_as_bytes()?;
-    let groups = pattern.iter().filter(|&&byte| byte == b'(').count() + 1;
-    meter::spend((text.value.text_bytes() + pattern.len() + 16).saturating_mul(groups * 64));
-    Ok(text)
+fn to_number(text: Jq) -> ValR<Jq> {
+    let digits = text.as_bytes().and_then(|bytes| str::from_utf8(bytes).ok());
+    let number = digits.and_then(crate::number::from_text);
+    number.map(Jq::made).ok_or_else(|| Error::typ(text, "a number"))
+}
+
+/// Pays for escaping a text, or for a date in that format. Five bytes of a format can ask for 255.
+fn afford(text: Jq) -> Jq {
+    let bytes = text.value.as_bytes().unwrap_or_default();
+    let special = bytes.iter().filter(|byte| **byte == b'%').count();
+    meter::with(|meter| meter.afford(18 * bytes.len() + 3 * 255 * special));
+    meter::step(4_096 + 4 * bytes.len() + 64 * special);
+    text
 }

@@ -1,8 +1,9 @@
-//! The function `jq`: the interpreter jaq, on our values and within a message's budget.
+//! The function `jq`: the interpreter jaq, on our values and on a message's meter.
 
 mod arithmetic;
 mod library;
 mod meter;
+mod patterns;
 mod value;
 
 use std::fmt;
@@ -21,8 +22,8 @@ use value::Jq;
 const BRACKETS_MAX: usize = 200;
 /// The greatest [`height`] of a program. jaq's parser and compiler recurse along it.
 const HEIGHT_MAX: usize = 256;
-/// What one step of the interpreter takes from the budget.
-const STEP_BYTES: usize = 32;
+/// The meter's steps for one of the interpreter.
+const STEPS: usize = 32;
 
 /// A compiled program.
 pub(crate) struct Program(Filter<Metered>);
@@ -44,12 +45,15 @@ impl DataT for Metered {
 struct Run<'a> {
     terms: &'a Lut<Metered>,
     now_ns: i64,
+    patterns: &'a patterns::Compiled,
+    /// Each computation that waits for its turn has a clone.
+    _held: meter::Held<256>,
 }
 
 impl<'a> HasLut<'a, Metered> for Run<'a> {
     /// jaq asks for the table at every step.
     fn lut(&self) -> &'a Lut<Metered> {
-        meter::spend(STEP_BYTES);
+        meter::step(STEPS);
         self.terms
     }
 }
@@ -81,16 +85,15 @@ impl Program {
 
     /// The array of the program's outputs.
     pub(crate) fn run(&self, value: Value, input: &Input) -> Result<Value> {
-        meter::run(&input.budget, || {
-            let run = Run { terms: &self.0.lut, now_ns: input.context.now_ns };
+        meter::run(&input.meter, || {
+            let (now_ns, patterns) = (input.context.now_ns, &patterns::Compiled::default());
+            let run = Run { terms: &self.0.lut, now_ns, patterns, _held: meter::Held::new() };
             let outputs = self.0.id.run((Ctx::<Metered>::new(run, Vars::new([])), Jq::of(value)));
-            outputs
-                .map(|output| match output.map_err(jaq_core::Exn::get_err) {
-                    Ok(output) => Ok(output.paid()),
-                    Err(Ok(error)) => fail(format!("the program raised an error ({error})")),
-                    Err(Err(_)) => fail("the program halted"),
-                })
-                .collect()
+            input.meter.array(outputs.map(|output| match output.map_err(jaq_core::Exn::get_err) {
+                Ok(output) => Ok(output.read()),
+                Err(Ok(error)) => fail(format!("the program raised an error ({error})")),
+                Err(Err(_)) => fail("the program halted"),
+            }))
         })
     }
 }

@@ -9,7 +9,9 @@ use jaq_core::val::Range;
 use jaq_core::{Error, ValR, ValX};
 
 use super::meter;
-use crate::{EvalError, Map, Value, number};
+use crate::error::Result as Metered;
+use crate::meter::Buffer;
+use crate::{EvalError, Map, Value, json, number};
 
 /// The longest path. jaq drops a path recursively, and `null` can be indexed without end.
 const PATH_STEPS_MAX: u16 = 1024;
@@ -18,31 +20,60 @@ pub(super) struct Jq {
     pub(super) value: Value,
     /// How many indexes and slices in a row have led to it.
     steps: u16,
+    /// Its place in one of jaq's lists, or among its variables.
+    held: meter::Held<96>,
 }
 
 impl Jq {
+    /// A value that is paid for.
     pub(super) fn of(value: impl Into<Value>) -> Self {
-        Self { value: value.into(), steps: 0 }
+        Self { value: value.into(), steps: 0, held: meter::Held::new() }
     }
 
+    /// A value that was just made. It is small, or there was room for it.
     pub(super) fn made(value: impl Into<Value>) -> Self {
-        Self::of(meter::pay(value.into()))
+        Self::of(meter::with(|meter| meter.read(meter.made(value)?)))
     }
 
-    pub(super) fn paid(self) -> Value {
-        meter::pay(self.value)
+    pub(super) fn text(bytes: &[u8]) -> Self {
+        Self::of(meter::with(|meter| meter.text(bytes)))
+    }
+
+    /// Elements or members that were added through the meter.
+    pub(super) fn wrapped(filled: impl Into<Value>) -> Self {
+        Self::of(meter::with(|meter| meter.wrap(filled)))
+    }
+
+    fn joined(slices: &[&[Value]]) -> Self {
+        Self::of(meter::with(|meter| {
+            meter.array(slices.iter().copied().flatten().cloned().map(Ok))
+        }))
+    }
+
+    /// The value, to be put into another one.
+    pub(super) fn read(self) -> Value {
+        meter::with(|meter| meter.read(self.value))
+    }
+
+    /// The string that `write` makes of it.
+    pub(super) fn written(self, write: fn(&Value, &mut Buffer) -> Metered<()>) -> Self {
+        Self::of(meter::with(|meter| {
+            let mut out = meter.buffer();
+            write(&self.value, &mut out)?;
+            meter.text(&out.bytes)
+        }))
     }
 
     fn part(&self, value: Value) -> Self {
         if self.steps == PATH_STEPS_MAX {
             meter::stop(EvalError::new(format!("a path has more than {PATH_STEPS_MAX} steps")));
         }
-        meter::spend(size_of::<Self>());
-        Self { value, steps: self.steps + 1 }
+        meter::step(8);
+        Self { value, steps: self.steps + 1, held: self.held.clone() }
     }
 
     pub(super) fn member(&self, key: &Self) -> ValR<Option<&Value>, Self> {
-        meter::spend(key.value.text_bytes());
+        meter::step(key.value.text_bytes());
         match (&self.value, &key.value) {
             (Value::Undefined | Value::Null, _) => Ok(None),
             (Value::Map(map), Value::Text(key)) => Ok(map.get(key)),
@@ -72,17 +103,25 @@ fn span(range: Range<&Jq>, length: usize) -> ValR<std::ops::Range<usize>, Jq> {
     Ok(start..bound(range.end, length)?.max(start))
 }
 
-/// An array or a map to change. The copy of a shared one is paid for.
-pub(super) fn owned<T: Clone>(length: usize, shared: Arc<T>) -> T {
+/// An array to change. The copy of a shared one is paid for.
+pub(super) fn owned_array(items: Arc<Vec<Value>>) -> Vec<Value> {
+    owned(items, Value::Array)
+}
+
+pub(super) fn owned_map(map: Arc<Map>) -> Map {
+    owned(map, Value::Map)
+}
+
+fn owned<T: Clone>(shared: Arc<T>, value: fn(Arc<T>) -> Value) -> T {
     Arc::try_unwrap(shared).unwrap_or_else(|shared| {
-        meter::spend(length * size_of::<Value>());
+        meter::with(|meter| meter.outermost(&value(Arc::clone(&shared))));
         T::clone(&shared)
     })
 }
 
 /// The first output of an update. None deletes the member.
 fn first<'a>(mut outputs: impl Iterator<Item = ValX<'a, Jq>>) -> ValX<'a, Option<Value>, Jq> {
-    Ok(outputs.next().transpose()?.map(Jq::paid))
+    Ok(outputs.next().transpose()?.map(Jq::read))
 }
 
 impl jaq_core::ValT for Jq {
@@ -123,17 +162,18 @@ impl jaq_core::ValT for Jq {
     }
 
     fn range(self, range: Range<&Self>) -> ValR<Self> {
-        meter::spend(self.value.text_bytes());
+        meter::step(self.value.text_bytes());
         let slice = match &self.value {
             Value::Undefined | Value::Null => Value::Null,
-            Value::Array(items) => items[span(range, items.len())?].to_vec().into(),
+            Value::Array(items) => Self::joined(&[&items[span(range, items.len())?]]).value,
             Value::Text(text) => {
                 let span = span(range, text.chars().count())?;
-                String::from_iter(text.chars().take(span.end).skip(span.start)).into()
+                let at = |count| text.char_indices().nth(count).map_or(text.len(), |(at, _)| at);
+                Self::text(&text.as_bytes()[at(span.start)..at(span.end)]).value
             }
             _ => return Err(Error::typ(self, "an array or a string")),
         };
-        Ok(self.part(meter::pay(slice)))
+        Ok(self.part(slice))
     }
 
     fn map_values<'a, I: Iterator<Item = ValX<'a, Self>>>(
@@ -148,12 +188,11 @@ impl jaq_core::ValT for Jq {
             Value::Map(map) => {
                 let mut updated = Map::new();
                 for (key, value) in map.iter() {
-                    meter::spend(key.len());
-                    updated.extend(
-                        first(update(self.part(value.clone())))?.map(|new| (key.clone(), new)),
-                    );
+                    if let Some(new) = first(update(self.part(value.clone())))? {
+                        *meter::with(|meter| meter.entry(&mut updated, key.clone())) = new;
+                    }
                 }
-                Ok(Self::of(updated))
+                Ok(Self::wrapped(updated))
             }
             _ => opt.fail(self, |other| Error::typ(other, "an array or a map").into()),
         }
@@ -174,27 +213,24 @@ impl jaq_core::ValT for Jq {
         }
         if let Value::Text(key) = &key.value {
             let mut map =
-                if let Value::Map(map) = self.value { owned(map.len(), map) } else { Map::new() };
-            meter::spend(if new.is_none() { map.len() } else { 0 });
+                if let Value::Map(map) = self.value { owned_map(map) } else { Map::new() };
+            meter::step(if new.is_none() { 2 * map.len() } else { 0 });
             match new {
-                Some(new) => map.insert(key.clone(), new),
-                None => map.shift_remove(key),
-            };
-            return Ok(Self::of(map));
+                Some(new) => *meter::with(|meter| meter.entry(&mut map, key.clone())) = new,
+                None => drop(map.shift_remove(key)),
+            }
+            return Ok(Self::wrapped(map));
         }
-        let mut items = if let Value::Array(items) = self.value {
-            owned(items.len(), items)
-        } else {
-            Vec::new()
-        };
+        let mut items =
+            if let Value::Array(items) = self.value { owned_array(items) } else { Vec::new() };
         let at = key
             .position(items.len())?
             .ok_or_else(|| Error::typ(key.clone(), "an index within the array"))?;
-        meter::spend(at.saturating_sub(items.len()).saturating_mul(size_of::<Value>()));
-        meter::spend(if new.is_none() { items.len() } else { 0 });
+        meter::with(|meter| meter.reserve(&mut items, at.saturating_add(1)));
+        meter::step(if new.is_none() { items.len() } else { 0 });
         items.resize(items.len().max(at + 1), Value::Null);
         items.splice(at..=at, new);
-        Ok(Self::of(items))
+        Ok(Self::wrapped(items))
     }
 
     fn map_range<'a, I: Iterator<Item = ValX<'a, Self>>>(
@@ -207,12 +243,12 @@ impl jaq_core::ValT for Jq {
             return opt.fail(self, |other| Error::typ(other, "an array").into());
         };
         let span = span(range, items.len())?;
-        let new = match first(update(Self::made(items[span.clone()].to_vec())))? {
+        let new = match first(update(Self::joined(&[&items[span.clone()]])))? {
             Some(Value::Array(new)) => new,
             Some(other) => return Err(Error::typ(Self::of(other), "an array").into()),
             None => Arc::default(),
         };
-        Ok(Self::made([&items[..span.start], &new, &items[span.end..]].concat()))
+        Ok(Self::joined(&[&items[..span.start], &new, &items[span.end..]]))
     }
 
     fn as_bool(&self) -> bool {
@@ -220,7 +256,7 @@ impl jaq_core::ValT for Jq {
     }
 
     fn into_string(self) -> Self {
-        Self::made(&*self.paid().to_bytes())
+        if self.value.as_bytes().is_some() { self } else { self.written(json::write) }
     }
 }
 
@@ -231,7 +267,7 @@ impl jaq_std::ValT for Jq {
     }
 
     fn is_int(&self) -> bool {
-        meter::spend(self.value.text_bytes());
+        meter::step(self.value.text_bytes());
         number::is_integer(&self.value)
     }
 
@@ -240,7 +276,7 @@ impl jaq_std::ValT for Jq {
     }
 
     fn as_f64(&self) -> Option<f64> {
-        meter::spend(self.value.text_bytes());
+        meter::step(self.value.text_bytes());
         number::approximate(&self.value)
     }
 
@@ -249,24 +285,26 @@ impl jaq_std::ValT for Jq {
     }
 
     fn as_bytes(&self) -> Option<&[u8]> {
-        meter::spend(self.value.text_bytes());
+        // jaq's filters of strings make a copy or two before we see their result.
+        meter::with(|meter| meter.afford(3 * self.value.text_bytes()));
+        meter::step(self.value.text_bytes());
         self.value.as_bytes()
     }
 
     fn as_sub_str(&self, part: &[u8]) -> Self {
-        Self::made(part)
+        Self::text(part)
     }
 
     fn from_utf8_bytes(bytes: impl AsRef<[u8]> + Send + 'static) -> Self {
-        Self::made(bytes.as_ref())
+        Self::text(bytes.as_ref())
     }
 }
 
 impl Clone for Jq {
     /// Some of jaq's loops take no step of the interpreter, but all of them clone.
     fn clone(&self) -> Self {
-        meter::spend(4);
-        Self { value: self.value.clone(), steps: self.steps }
+        meter::step(4);
+        Self { value: self.value.clone(), steps: self.steps, held: self.held.clone() }
     }
 }
 
@@ -293,8 +331,9 @@ conversions! {
     number: usize => Self::of(Value::integer(number as i128));
     text: String => Self::made(text);
     range: Range<Jq> => {
-        let end = |end: Option<Jq>| end.map_or(Value::Null, |end| end.value);
-        Self::made(Value::object([("start", end(range.start)), ("end", end(range.end))]))
+        let end = |end: Option<Jq>| Ok(end.map_or(Value::Null, Jq::read));
+        let ends = [("start", end(range.start)), ("end", end(range.end))];
+        Self::of(meter::with(|meter| meter.object(ends)))
     };
     // jq writes 50.0 as 50, and NaN as null.
     number: f64 => if number.fract() == 0.0 && number.abs() < 2f64.powi(53) {
@@ -306,6 +345,6 @@ conversions! {
 
 impl FromIterator<Jq> for Jq {
     fn from_iter<I: IntoIterator<Item = Jq>>(items: I) -> Self {
-        Self::of(Value::from_iter(items.into_iter().map(Self::paid)))
+        Self::of(meter::with(|meter| meter.array(items.into_iter().map(|item| Ok(item.read())))))
     }
 }

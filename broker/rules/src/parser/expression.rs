@@ -246,11 +246,17 @@ impl Parser<'_> {
         };
         self.alias_read = self.alias_read.max(slot);
         steps.drain(..used);
-        Ok(if steps.is_empty() {
-            base
-        } else {
-            Expression::Access(base.into(), vec![Access::Steps(steps)])
-        })
+        if steps.is_empty() {
+            return Ok(base);
+        }
+        let member = |base| Expression::Access(Box::new(base), vec![Access::Steps(steps.clone())]);
+        if whole.is_none() || used > 1 || token.text != "payload" {
+            return Ok(member(base));
+        }
+        let mut both = [member(base), member(Expression::Field(token.text.into()))];
+        // EMQX asks the message first in WHERE, and the alias first elsewhere.
+        both.rotate_left(self.is_in_where.into());
+        Ok(Expression::Either(both.into()))
     }
 
     /// A name, and the keys and plain indexes after it.

@@ -47,6 +47,7 @@ struct Parser<'a> {
     aliases: Vec<Path>,
     /// The last of them that an expression has read.
     alias_read: Option<usize>,
+    is_in_where: bool,
     /// Names that must be fields. They are checked once the sources are known.
     fields: Vec<Token<'a>>,
     /// How many regular expressions and jq programs are compiled.
@@ -119,7 +120,7 @@ impl<'a> Parser<'a> {
         while self.eat(",") {
             self.source(&mut statement)?;
         }
-        self.alias_read = None;
+        (self.alias_read, self.is_in_where) = (None, true);
         statement.condition = self.clause("WHERE")?;
         let mut aliased = (1..)
             .zip(&statement.columns)

@@ -1,11 +1,13 @@
 //! No statement and no message can crash a rule or keep it busy for ever.
 
-use broker_rules::{Query, Template, Value, function_names};
+use std::sync::Arc;
+
+use broker_rules::{Query, Reading, Template, Value, function_names};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use crate::{message, outcome, seeded, table, value};
+use crate::{CONTEXT, message, outcome, seeded, table, value};
 
 #[test]
 fn deep_nesting_is_refused_and_long_chains_work() {
@@ -32,7 +34,7 @@ fn results_cannot_grow_without_bound() {
     );
     assert!(
         value(&format!("pad('', 999) AS a, {} a", "[a, a] AS a,".repeat(50)), b"")
-            .contains("64 MiB")
+            .contains("too many steps")
     );
     assert!(value(&format!("1 AS a, {} a", "[a] AS a,".repeat(99)), b"").contains("64 levels"));
     let zeros = |count| format!("[{}0]", "0,".repeat(count));
@@ -42,19 +44,81 @@ fn results_cannot_grow_without_bound() {
     );
     assert!(
         outcome("FOREACH payload DO payload FROM 't'", &message(zeros(9000).as_bytes()))
-            .contains("64 MiB")
+            .contains("too many steps")
+    );
+}
+
+/// The outcome for one of so many rules.
+fn among(readers: usize, sql: &str, payload: &str) -> String {
+    let (reading, message) =
+        (Arc::new(Reading::new(payload.len(), readers)), message(payload.as_bytes()));
+    let query = Query::parse(&format!("{sql} FROM 't'")).unwrap();
+    let template = Template::parse("${.}").unwrap();
+    let rows = query.run_among(&reading, &message, &CONTEXT);
+    let rendered =
+        rows.and_then(|rows| rows.iter().try_for_each(|row| template.render(row).map(drop)));
+    rendered.map_or_else(|error| format!("! {error}"), |()| "done".into())
+}
+
+#[test]
+fn work_that_grows_with_the_square_of_a_payload_is_stopped_and_linear_work_is_not() {
+    let list = |item: &str, count| vec![item; count].join(",");
+    let (rows, long, digits) = (list("1", 2_000), list("1.5", 5_000), "1".repeat(20_000));
+    let payload = format!(r#"{{"a":[{rows}],"b":[{long}],"c":[{long}],"s":"{digits}"}}"#);
+    let cases = r#"
+        SELECT regex_replace(payload.s, '\w+@\w+|\d', '*') => ! too many steps
+        SELECT regex_replace(payload.s, '\d', '*') => done
+        SELECT jq('.s | [splits("\\w+@\\w+|\\d")]', payload) => ! too many steps
+        SELECT jq('.s | test("\\w+@\\w+|\\d")', payload) => done
+        FOREACH payload.a DO sprintf('~8s', payload.b) => ! too many steps
+        FOREACH payload.a DO strlen(join_to_string('', payload.b)) => ! the rule needs too
+        FOREACH payload.a DO CASE payload.b WHEN payload.c THEN 1 END => ! too many steps
+        FOREACH payload.a DO contains(2, payload.b) => ! too many steps
+        FOREACH payload.a DO nth(item, payload.b) => done
+    "#;
+    table(cases, |sql| among(32, sql, &payload));
+}
+
+#[test]
+fn rules_share_the_memory_of_a_message_and_small_objects_count_at_their_real_size() {
+    let padded = "SELECT strlen(pad('', 3000000))";
+    assert_eq!(among(2, padded, ""), "done");
+    assert!(
+        among(16, padded, "").contains("too much memory for this message (64 MiB in all, which 16")
+    );
+    // 300 KB of JSON, and 22 MB of maps.
+    let nests =
+        format!("[{}0]", format!("{}0{},", r#"{"":"#.repeat(60), "}".repeat(60)).repeat(1_000));
+    assert_eq!(among(16, "SELECT length(payload)", &nests), "done");
+    assert!(among(16, "SELECT length(concat(' ', payload))", &nests).contains("too much memory"));
+    let twice = format!("[{nests},{nests}]");
+    assert!(among(1, "SELECT length(payload)", &twice).contains("needs more than 32 MiB"));
+}
+
+#[test]
+fn rules_that_share_a_reading_get_the_same_parsed_payload() {
+    let (reading, message) = (Arc::new(Reading::new(9, 2)), message(br#"{"a":[1]}"#));
+    let path = Template::parse("${a}").unwrap().single().unwrap().clone();
+    let selected = || {
+        let query = Query::parse("SELECT payload.a AS a FROM 't'").unwrap();
+        query.run_among(&reading, &message, &CONTEXT).unwrap()[0].get(&path).unwrap()
+    };
+    assert!(
+        matches!((selected(), selected()), (Value::Array(a), Value::Array(b)) if Arc::ptr_eq(&a, &b))
     );
 }
 
 #[test]
 fn a_jq_program_is_stopped_and_sees_only_the_message() {
     let cases = r#"
-        def f: f; try f catch 1 => ! 64 MiB
-        last(range(1e18)) => ! 64 MiB
+        def f: f; try f catch 1 => ! too many steps
+        last(range(1e18)) => ! too many steps
         "a" * 99999999999 => ! 64 MiB
-        "a" | last(recurse(. + .)) => ! 64 MiB
+        "a" | last(recurse(. + .)) => ! the rule needs too
         .[99999999999] = 1 => ! 64 MiB
-        "a" * 2000000 | _matches(""; "g") => ! 64 MiB
+        "a" * 2000000 | matches(""; "g") => ! the rule needs too
+        [0, 1] | sort_by(range(1e9)) => ! the rule needs too
+        "<" * 4000000 | _escape_html => ! 64 MiB
         last(recurse([.])) => ! 64 levels
         def f: 1 + f; f => ! recurses too deeply
         setpath([range(9999) | "a"]; 1) => ! jq():

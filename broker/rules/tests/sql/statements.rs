@@ -14,7 +14,10 @@ fn select_names_and_filters_fields() {
         select qos from 't' where payload.t > 60; =>
         SELECT payload.t AS x, x * 2 AS y, qos FROM "t" WHERE y = 103 => {"x":51.5,"y":103.0,"qos":1}
         SELECT payload.t, payload.a[2] FROM "t" WHERE payload.n = 7 => {"payload":{"t":51.5,"a":[null,20]}}
-        SELECT payload.end AS payload FROM "t" WHERE is_null(payload.t) => {"payload":{"x-y":1}}
+        SELECT 'ON' AS payload, payload.t AS t FROM "t" WHERE payload.t > 35 => {"payload":"ON","t":51.5}
+        SELECT payload.end AS payload FROM "t" WHERE payload.'x-y' = 1 => {"payload":{"x-y":1}}
+        SELECT map_put('t', 1, '{}') AS payload, payload.t AS t FROM "t" WHERE payload.t > 35 => {"payload":{"t":1},"t":1}
+        SELECT date_to_unix_ts('second', '%Y-%m-%d %H:%M', '1970/01/02T00:01:07Z') AS t FROM "t" => {"t":86460}
         SELECT 1 AS a.b, 2 AS a.c, map_size(a) AS "the size" FROM "t" => {"a":{"b":1,"c":2},"the size":2}
         SELECT qos + 1, username /* none */ FROM "t" -- done => {"qos + 1":2,"username":null}
         SELECT 1 / 0 AS x FROM "t" WHERE qos = 0 =>
@@ -44,7 +47,8 @@ fn operators_bind_and_convert_as_documented() {
         [1 + 2 * 3, 10 - 3 - 2, 7 div 2, -7 mod 2, 7 / 2, -(1 + 1), 2 * -qos, 1e2] => [7,5,3,-1,3.5,-2,-2,100.0]
         [true OR true AND false, NOT 1 = 2 AND false, false AND 1 / 0] => [true,false,false]
         [1 = 1.0, payload.n < 10, 'a' = 1, true = 'true', 'a' < "b", payload.nil = null] => [true,true,false,true,true,true]
-        [payload.no > 1, payload.no <= 1, payload.nil > 1, payload.no != 1] => [false,false,false,true]
+        [payload.no > 1, payload.no <= 1, payload.nil > 1, payload.no != 1] => [false,false,false,false]
+        [payload.nil != 1, username <> 'backend', payload.no != payload.none] => [true,false,false]
         [qos IN (0, 1), 20 NOT IN payload.a, topic =~ 'plant/+/data', topic =~ 'x/#'] => [true,false,true,false]
         'it''s ' + 1 => "it's 1"
         [payload.a[1], payload.a[-1], payload.a[qos + 1], payload.a[9], payload.a[2..-1], [1..2]] => [10,30,20,null,[20,30],[1,2]]
@@ -205,4 +209,36 @@ fn jq_programs_transform_the_payload() {
 #[test]
 fn a_payload_may_end_with_the_terminator_of_a_c_string() {
     assert_eq!(value("payload.t", b"{\"t\":5}\0"), "5");
+}
+
+#[test]
+fn regular_expressions_find_what_perl_finds_and_jq_counts_characters() {
+    let cases = r#"
+        [regex_replace('abc', 'x*', '-'), regex_replace('aab', 'a*', '-')] => ["-a-b-c-","-b-"]
+        [regex_replace('ab ab', '^a|b$', '_'), regex_replace('a ab', '\ba\b', '_')] => ["_b a_","_ ab"]
+        [regex_extract('abcd', '(a|ab)(c|bcd)'), regex_extract('x', 'y(z)')] => [["a","bcd"],[]]
+        [regex_match('ä ö', '\bö'), regex_match('äö', '\bö'), regex_match('', '')] => [true,false,true]
+        regex_match('a', concat('(', 'a')) => ! not valid: unclosed group
+        jq('match("(?<n>ö)(x)?") | [.offset, .length, .captures[].name]', '"äö"') => [[1,1,"n"]]
+        jq('[match("((a)(b))"; "g").captures[].offset]', '"äabab"') => [[1,1,2,3,3,4]]
+        jq('gsub(""; "-"), gsub("\\w"; "_"), test("Ä."; "i"), [splits("b")]', '"äb"') => ["-ä-b-","ä_",true,["ä",""]]
+        jq('try test("(") catch "bad"', '""') => ["bad"]
+    "#;
+    table(cases, |expression| value(expression, b""));
+}
+
+#[test]
+fn the_edges_of_functions_and_patterns_give_the_values_of_emqx() {
+    let cases = r#"
+        [map_keys('{"z":1,"a":2}'), map_values('{"z":1,"a":2}')] => [["a","z"],[2,1]]
+        map_to_entries('{"z":1,"a":2}')[1] => {"key":"a","value":2}
+        [CASE '5' WHEN 5 THEN 1 END, CASE 5.0 WHEN 5 THEN 1 END, CASE 5 WHEN 5 THEN 1 END] => [null,null,1]
+        [regex_extract('a', '(a)(b)?'), regex_extract('b', '(a)?(b)')] => [["a"],["","b"]]
+        [regex_match('a-b.c', '^[\w-.]+$'), regex_match('{a}', '^{a}$'), regex_match('aa', '^a{2}$')] => [true,true,true]
+        [regex_match('a b', 'a\hb\Z'), regex_match('a.b', '\Qa.b\E'), regex_match('axb', '\Qa.b')] => [true,true,false]
+        [regex_match('[', '^[[a]$'), regex_match(']7', '^[][:digit:]]+$'), regex_match('&', '[a&&b]')] => [true,true,true]
+        [bin2hexstr(hexstr2bin('ABC')), hash('md5', 'a') = md5('a')] => ["0ABC",true]
+        hash('crc', 'a') => ! must be 'md5' or
+    "#;
+    table(cases, |expression| value(expression, b""));
 }

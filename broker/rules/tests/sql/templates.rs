@@ -35,7 +35,7 @@ fn a_template_is_filled_as_text_or_as_json() {
 fn a_template_names_only_the_id_and_what_is_selected() {
     let cases = r#"
         ${id} ${payload.a} ${.} => 42 1 {"payload":{"a":1},"q":1}
-        x ${qos} => ! column 3: the rule doesn't select `qos`; add it to the SQL, or use one of: payload.a, q, id
+        x ${qos} => ! column 3: the rule doesn't select `qos`; add it to the SQL, or use one of: payload.a, q, id, row_key
         ${payload.b} => ! doesn't select `payload.b`
     "#;
     table(cases, |template| {
@@ -66,4 +66,25 @@ proptest! {
         let wanted = json!({"a": text, "b": format!("\"{text}"), format!("k{text}"): [text]});
         prop_assert_eq!(serde_json::from_str(&filled).ok(), Some(wanted));
     }
+}
+
+#[test]
+fn a_rows_key_never_changes_and_differs_between_rows_brokers_and_times() {
+    let keys = |message: &Message| {
+        let template = Template::parse("${row_key}").unwrap();
+        let rows = rows("FOREACH payload FROM 't'", message).unwrap();
+        Vec::from_iter(
+            rows.iter().map(|row| String::from_utf8(template.render(row).unwrap()).unwrap()),
+        )
+    };
+    let first =
+        Message { id: 1_700_000_000_123_000, ..message(br#"[{"row_key": 1}, {"row_key": 1}]"#) };
+    assert_eq!(keys(&first)[0], "060a2418-2020-8eea-9221-153a7a1e0e05");
+    let others = [
+        Message { node_id: 1, ..first },
+        Message { received_ms: 1, ..first },
+        Message { id: first.id + 1, ..first },
+    ];
+    let all = others.iter().chain([&first]).flat_map(keys);
+    assert_eq!(all.collect::<std::collections::BTreeSet<_>>().len(), 8);
 }

@@ -12,7 +12,8 @@ use broker_integration::KafkaRecord;
 use broker_sources::remote::{Failure, within};
 use futures::future::{BoxFuture, join_all, select_ok};
 use rskafka::chrono::{DateTime, Utc};
-use rskafka::client::error::{Error, ProtocolError};
+use rskafka::client::error::Error;
+use rskafka::client::error::ProtocolError::{InvalidRecord, MessageTooLarge, RecordListTooLarge};
 use rskafka::client::partition::Compression;
 use rskafka::record::Record;
 use tokio::sync::{Mutex, Semaphore};
@@ -144,15 +145,15 @@ impl Kafka {
         let records = entries.iter().map(|entry| entry.to_record(now)).collect();
         match client.produce(records, compression).await {
             Ok(_) => Ok(Outcome::Delivered),
+            Err(error @ Error::ServerError { protocol_error: MessageTooLarge, .. }) => {
+                Ok(Outcome::refused(failure(error).at(topic).text()))
+            }
             Err(
                 error @ Error::ServerError {
-                    protocol_error:
-                        ProtocolError::MessageTooLarge
-                        | ProtocolError::RecordListTooLarge
-                        | ProtocolError::InvalidRecord,
+                    protocol_error: RecordListTooLarge | InvalidRecord,
                     ..
                 },
-            ) => Ok(Outcome::Refused(failure(error).at(topic).text())),
+            ) => Ok(Outcome::doubted(failure(error).at(topic).text(), true)),
             Err(error) => Err(failure(error)),
         }
     }
@@ -232,10 +233,10 @@ impl Entry<'_> {
     }
 }
 
-/// A missing or forbidden topic is the message's fault if the message chose it.
+/// A missing or forbidden topic may be the message's fault if the message chose it.
 fn blame(failure: Failure, record: &KafkaRecord) -> Result<Outcome> {
     match failure {
-        Failure::User(reason) if !record.is_topic_fixed => Ok(Outcome::refused(reason)),
+        Failure::User(reason) if !record.is_topic_fixed => Ok(Outcome::doubted(reason, true)),
         failure => Err(failure),
     }
 }

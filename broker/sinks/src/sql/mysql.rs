@@ -19,6 +19,13 @@ const DATA_ERRORS: [u16; 22] = [
     1118, 1210, 1267, 1270, 1271, 1300, 1301, 1366, 1369, 1411, 1525, 1526, 1977, 3819, 3854, 3988,
     4035, 4036, 4037, 4038, 4039, 4040,
 ];
+/// A value is too long, is no value of its column's type, or its key exists.
+const REFUSED: [u16; 5] = [1062, 1264, 1265, 1366, 1406];
+/// How the SQLSTATEs start that blame the server: connections, read-only transactions, deadlocks and
+/// interrupted queries.
+const UNAVAILABLE: [&str; 4] = ["08", "25", "40", "70"];
+/// The server is read-only.
+const READ_ONLY: u16 = 1290;
 /// A column has neither a value nor a default.
 const NO_DEFAULT: u16 = 1364;
 /// More warnings that mean a loss: NULL, range, truncation, foreign keys and checks.
@@ -88,15 +95,15 @@ impl Protocol for Server {
             let written = write(client, &statement, rows).await;
             let refusal = match written {
                 Ok(refusal) => refusal,
-                Err(Error::Server(error)) if is_about_data(&error) => {
-                    Some(reason(error.code, &error.message))
+                Err(Error::Server(error)) if !is_unavailable(&error) => {
+                    Some(judge(error.code, &error.message, is_about_data(&error)))
                 }
                 Err(error) => return Err(failure(error)),
             };
             client.close(statement).await?;
-            if let Some(reason) = refusal {
+            if let Some(outcome) = refusal {
                 client.query_drop("ROLLBACK").await?;
-                return Ok(Outcome::refused(reason));
+                return Ok(outcome);
             }
         }
         client.query_drop("COMMIT").await?;
@@ -110,7 +117,7 @@ async fn write(
     client: &mut Conn,
     statement: &Statement,
     rows: Vec<Vec<Cell>>,
-) -> Result<Option<String>, Error> {
+) -> Result<Option<Outcome>, Error> {
     for row in rows {
         client.exec_drop(statement, row).await?;
         if client.get_warnings() == 0 {
@@ -122,7 +129,7 @@ async fn write(
                 && level != "Note"
                 && (LOSS_WARNINGS.contains(&code) || DATA_ERRORS.contains(&code))
             {
-                return Ok(Some(reason(code, &String::from_utf8_lossy(&text))));
+                return Ok(Some(judge(code, &String::from_utf8_lossy(&text), true)));
             }
         }
     }
@@ -143,6 +150,17 @@ fn cells(values: &[Value]) -> Vec<Cell> {
 fn bytes(row: &[Cell]) -> usize {
     let content = |cell: &Cell| if let Cell::Bytes(bytes) = cell { bytes.len() } else { 0 };
     row.iter().map(|cell| PARAMETER_OVERHEAD + content(cell)).sum()
+}
+
+fn judge(code: u16, message: &str, is_firm: bool) -> Outcome {
+    match REFUSED.contains(&code) {
+        true => Outcome::refused(reason(code, message)),
+        false => Outcome::doubted(reason(code, message), is_firm),
+    }
+}
+
+fn is_unavailable(error: &ServerError) -> bool {
+    error.code == READ_ONLY || UNAVAILABLE.iter().any(|class| error.state.starts_with(class))
 }
 
 fn is_about_data(error: &ServerError) -> bool {

@@ -22,8 +22,15 @@ use crate::{Outcome, Result};
 /// How the SQLSTATEs start that pass by themselves or need an administrator: connections, a standby,
 /// deadlocks, a full disk, locks, shutdown and damaged files.
 const UNAVAILABLE: [&str; 10] = ["08", "25", "28", "40", "53", "55", "57", "58", "XX001", "XX002"];
-/// How the SQLSTATEs start that blame the statement, the schema or the rights.
+/// How the SQLSTATEs start that a check without values reports: they blame the statement, the schema
+/// or the rights.
 const SETUP: [&str; 5] = ["2200H", "26", "3D", "3F", "42"];
+/// A value is too long, or its key exists.
+const REFUSED: [&str; 2] = ["22001", "23505"];
+/// Gives a transaction that has changed nothing a record in the log. Without one, `COMMIT` doesn't wait
+/// for a synchronous standby. The rows that it found may be of a commit whose wait was cancelled.
+const WAIT_FOR_STANDBY: &str = "SELECT pg_logical_emit_message(true, 'dunlin', '') \
+    WHERE current_setting('synchronous_standby_names') <> '' AND txid_current_if_assigned() IS NULL";
 /// The statements that `EXPLAIN` takes.
 const EXPLAINABLE: [&str; 6] = ["INSERT", "UPDATE", "DELETE", "MERGE", "SELECT", "WITH"];
 
@@ -32,8 +39,14 @@ pub(crate) struct Server {
     pub(crate) timeout: Duration,
 }
 
+pub(crate) struct Connection {
+    link: PostgresConnection,
+    /// The statements that end a transaction.
+    commit: String,
+}
+
 impl Protocol for Server {
-    type Connection = PostgresConnection;
+    type Connection = Connection;
     type Request = Job;
     type Reply = Outcome;
 
@@ -41,20 +54,29 @@ impl Protocol for Server {
         &self.config.address
     }
 
-    async fn connect(&self) -> Result<PostgresConnection> {
-        PostgresConnection::open(login(&self.config), &self.config.database, self.timeout).await
+    async fn connect(&self) -> Result<Connection> {
+        let (login, database) = (login(&self.config), &self.config.database);
+        let link = PostgresConnection::open(login, database, self.timeout).await?;
+        // Other servers that speak this protocol lack the functions.
+        let trial = format!("{WAIT_FOR_STANDBY} AND pg_backend_pid() = 0");
+        let commit = match link.client.batch_execute(&trial).await {
+            Ok(()) => format!("{WAIT_FOR_STANDBY}; COMMIT"),
+            Err(error) => objection(&error).map(|_| "COMMIT".to_owned())?,
+        };
+        Ok(Connection { link, commit })
     }
 
-    async fn exchange(&self, connection: &mut PostgresConnection, job: &Job) -> Result<Outcome> {
-        connection.is_busy = true;
-        let outcome = self.transact(&connection.client, job).await;
-        connection.is_busy = false;
+    async fn exchange(&self, connection: &mut Connection, job: &Job) -> Result<Outcome> {
+        let Connection { link, commit } = connection;
+        link.is_busy = true;
+        let outcome = self.transact(&link.client, job, commit).await;
+        link.is_busy = false;
         outcome
     }
 }
 
 impl Server {
-    async fn transact(&self, client: &Client, job: &Job) -> Result<Outcome> {
+    async fn transact(&self, client: &Client, job: &Job, commit: &str) -> Result<Outcome> {
         // The locks of a broker that has vanished would hold up the one that repeats its batch.
         let begin = format!(
             "BEGIN; SET LOCAL idle_in_transaction_session_timeout = {}",
@@ -68,18 +90,24 @@ impl Server {
             Err(error) => return Err(Failure::User(reason(objection(&error)?))),
         };
         let outcome = run(client, statement, job).await?;
-        if outcome != Outcome::Delivered {
+        if outcome != Outcome::Delivered || job.rows == 0 {
             client.batch_execute("ROLLBACK").await?;
             return Ok(outcome);
         }
         // Deferred constraints are checked here.
-        judge(client.batch_execute("COMMIT").await)
+        judge(client.batch_execute(commit).await)
     }
 }
 
 async fn run(client: &Client, mut statement: Statement, job: &Job) -> Result<Outcome> {
     if job.rows == 0 {
-        return judge(explain(client, &job.statement, statement.params()).await);
+        let plan = explain(client, &job.statement, statement.params()).await;
+        if let Some(error) = plan.as_ref().err().and_then(Error::as_db_error)
+            && is_among(error, &SETUP)
+        {
+            return Err(Failure::User(reason(error)));
+        }
+        return judge(plan);
     }
     let types = widened(statement.params(), &job.values);
     if types != statement.params() {
@@ -142,13 +170,11 @@ async fn execute(
 fn judge(result: Result<(), Error>) -> Result<Outcome> {
     let Err(error) = result else { return Ok(Outcome::Delivered) };
     let error = objection(&error)?;
-    // Row-level security and the parsers of some types blame one row with a code of the set-up.
-    let is_about_a_value = error.routine() == Some("ExecWithCheckOptions")
-        || error.where_().is_some_and(|place| place.contains("portal parameter $"));
-    if is_among(error, &SETUP) && !is_about_a_value {
-        return Err(Failure::User(reason(error)));
-    }
-    Ok(Outcome::refused(reason(error)))
+    let names_a_value = error.where_().is_some_and(|place| place.contains("portal parameter $"));
+    Ok(match names_a_value || is_among(error, &REFUSED) {
+        true => Outcome::refused(reason(error)),
+        false => Outcome::doubted(reason(error), true),
+    })
 }
 
 /// The error of a server that works. Any other error is a failure.

@@ -104,5 +104,5 @@ async fn a_missing_topic_holds_up_the_queue_unless_the_message_chose_it(sink: &S
     // Kafka can't create `a_b` beside `a.b`.
     deliver(sink, record("a.b", "k", "")).await;
     let batch = [record("a_b", "k", ""), record("a_b", "chooser", ""), record("a.b", "k", "")];
-    expect(sink, &batch, &["Setup…a_b…create it", "Refused…a_b", OK]).await;
+    expect(sink, &batch, &["Setup…a_b…create it", "Doubted…a_b", OK]).await;
 }

@@ -32,7 +32,7 @@ async fn a_lenient_server_cuts_no_value_short() {
         "Refused…body",
         "Refused…max_allowed_packet",
         "Refused…range",
-        "Refused…null",
+        "Doubted…null",
         "Refused…id",
         OK,
     ];
@@ -54,7 +54,7 @@ async fn a_lenient_server_cuts_no_value_short() {
             vec![1_700_000_000_123.into(), vec![0xff_u8, 0].into(), json.into()],
         )
     };
-    expect(&sink, &[typed("[1]"), typed("no json")], &[OK, "Refused"]).await;
+    expect(&sink, &[typed("[1]"), typed("no json")], &[OK, "Doubted"]).await;
     assert_eq!(db.sql("SELECT unix_timestamp(at), hex(b), j FROM u"), "1700000000.123\tFF00\t[1]");
 }
 

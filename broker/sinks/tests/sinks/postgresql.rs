@@ -1,5 +1,7 @@
 //! The sink `postgresql`.
 
+use std::time::{Duration, Instant};
+
 use broker_config::{SinkSpec, SqlSink};
 use broker_sinks::Sink;
 use test_servers::{Postgres, Proxy};
@@ -37,7 +39,7 @@ async fn a_batch_is_few_statements_in_order_and_loses_only_its_bad_rows() {
         OK,
         "Refused…too long",
         "Refused…out of range",
-        "Refused…null",
+        "Doubted…null",
         "Refused…0x00",
         "Refused…bigint",
         OK,
@@ -64,7 +66,7 @@ async fn a_batch_is_few_statements_in_order_and_loses_only_its_bad_rows() {
     }
     db.sql("ALTER TABLE t ADD UNIQUE (body) INITIALLY DEFERRED, ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (id > 0)");
     let batch = rows("INSERT INTO t VALUES ($1, $2)", "[1,1], [2,1], [-3,3], [4,4]");
-    expect(&sink, &batch, &[OK, "Refused…23505", "Refused…policy", OK]).await;
+    expect(&sink, &batch, &[OK, "Refused…23505", "Doubted…policy", OK]).await;
 }
 
 #[tokio::test]
@@ -92,7 +94,7 @@ async fn values_take_the_types_of_their_columns() {
         db.sql(&format!("DROP TABLE t; CREATE TABLE t (v {column})"));
         let batch =
             rows(&format!("INSERT INTO t VALUES ({expression})"), &format!("[{value}], [null]"));
-        expect(&sink, &batch, &[if stored.is_empty() { "Refused" } else { OK }, OK]).await;
+        expect(&sink, &batch, &[if stored.is_empty() { "SQLSTATE" } else { OK }, OK]).await;
         assert_eq!(db.sql("SET timezone = UTC; SELECT v FROM t"), stored, "{column}");
     }
 }
@@ -101,16 +103,16 @@ async fn values_take_the_types_of_their_columns() {
 async fn rows_wait_through_faults_of_the_set_up_the_server_and_the_login() {
     let Some((mut db, sink)) = start() else { return };
     let batch = rows(INSERT, "[1,1], [2,2]");
-    for (harm, mend, fault) in [
-        ("ALTER TABLE t RENAME body TO b", "ALTER TABLE t RENAME b TO body", "Setup…body"),
+    for (harm, mend, [check, fault]) in [
+        ("ALTER TABLE t RENAME body TO b", "ALTER TABLE t RENAME b TO body", ["Setup…body"; 2]),
         (
             "REVOKE pg_write_all_data FROM broker",
             "GRANT pg_write_all_data TO broker",
-            "Setup…denied",
+            ["Setup…denied", "Doubted…denied"],
         ),
     ] {
         db.sql(harm);
-        assert_like(sink.probe(&[INSERT]).await, fault);
+        assert_like(sink.probe(&[INSERT]).await, check);
         expect(&sink, &batch, &[fault]).await;
         db.sql(mend);
         sink.probe(&[INSERT, "INSERT INTO t VALUES (0, 'probe')"]).await.unwrap();
@@ -137,5 +139,31 @@ async fn rows_wait_through_faults_of_the_set_up_the_server_and_the_login() {
     link.cut();
     expect(&sink, &batch, &["Unavailable"]).await;
     link.heal();
+    expect(&sink, &batch, &[OK]).await;
+}
+
+#[tokio::test]
+async fn a_repeated_batch_waits_for_the_synchronous_standby_although_it_changes_nothing() {
+    let Some((db, sink)) = start() else { return };
+    let batch = rows(INSERT, "[1,1], [2,2]");
+    expect(&sink, &batch, &[OK]).await;
+    let name_standby = |name: &str| {
+        db.sql(&format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'"));
+        db.sql("SELECT pg_reload_conf()");
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while db.sql("SHOW synchronous_standby_names") != name {
+            assert!(Instant::now() < deadline, "the setting is not in force");
+        }
+    };
+    name_standby("away");
+    // Commits wait only once the checkpointer has read the setting.
+    db.sql("CHECKPOINT");
+    let hasty = SinkSpec {
+        postgresql: Some(database(&db.server)),
+        timeout_milliseconds: 2_000,
+        ..patient()
+    };
+    expect(&Sink::new(&hasty).unwrap(), &batch, &["Unavailable…no answer"]).await;
+    name_standby("");
     expect(&sink, &batch, &[OK]).await;
 }

@@ -29,7 +29,8 @@ async fn each_good_command_runs_once_beside_bad_ones() {
     let batch = ["RPUSH list a", "INCR list", "RPUSH list", "SET other 1", "RPUSH list b\r\nPING"]
         .map(command);
     for ordered in [false, true] {
-        let expected = [OK, "Refused…WRONGTYPE", "Refused…arguments", "Refused…NOPERM", OK];
+        let expected =
+            [OK, "WRONGTYPE…singled_out: true", "Doubted…arguments", "Doubted…NOPERM", OK];
         assert_outcomes(&write(&sink, &batch, ordered).await, &expected);
         assert_eq!(redis.commands("LPOP list 9"), "a\nb\r\nPING");
     }
@@ -39,9 +40,9 @@ async fn each_good_command_runs_once_beside_bad_ones() {
 async fn commands_wait_through_faults_of_the_set_up_the_server_and_the_login() {
     let Some((mut redis, sink)) = start() else { return };
     let batch = ["RPUSH list a", "RPUSH list b"].map(command);
-    expect(&sink, &[command("RPUSCH list a")], &["Setup…unknown command"]).await;
+    expect(&sink, &[command("RPUSCH list a")], &["unknown command…singled_out: false"]).await;
     for (harm, fault) in [
-        ("ACL SETUSER default -rpush", "Setup…rpush"),
+        ("ACL SETUSER default -rpush", "Doubted…rpush"),
         ("ACL SETUSER default -multi", "Setup…multi"),
         ("ACL SETUSER default +@all\nCONFIG SET maxmemory 1", "Unavailable…OOM"),
     ] {

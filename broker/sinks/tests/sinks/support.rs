@@ -15,15 +15,18 @@ pub(crate) fn patient() -> SinkSpec {
     SinkSpec { timeout_milliseconds: 60_000, ..SinkSpec::default() }
 }
 
-/// Writes `requests` with the identifiers from 1.
+/// Writes `requests` with the identifiers from 1. It goes on behind one that is in doubt.
 pub(crate) async fn write(sink: &Sink, requests: &[Request], ordered: bool) -> Vec<Outcome> {
     let items: Vec<_> = requests
         .iter()
         .zip(1..)
         .map(|(request, id)| Item { id, row: 0, action: "a", request })
         .collect();
-    let outcomes = sink.write(&items, ordered).await;
+    let mut outcomes = sink.write(&items, ordered).await;
     assert_eq!(outcomes.len(), requests.len());
+    while let Some(at) = outcomes.iter().position(|outcome| *outcome == Outcome::Untried) {
+        outcomes.splice(at.., sink.write(&items[at..], ordered).await);
+    }
     outcomes
 }
 

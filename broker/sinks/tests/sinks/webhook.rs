@@ -67,15 +67,22 @@ async fn the_status_decides_and_nothing_overtakes_a_request_that_waits() {
         ("401", "Unavailable"),
         ("408", "Unavailable"),
         ("429", "Unavailable"),
-        ("302", "Setup"),
-        ("404", "Setup"),
+        ("502", "Unavailable"),
+        ("302", "Doubted…firm: false"),
+        ("404", "Doubted…firm: false"),
+        ("500", "Doubted…firm: false"),
         ("413", "Refused"),
     ] {
         expect(&sink, &[post(status)], &[outcome]).await;
     }
     let chosen = HttpRequest { is_path_fixed: false, ..call("404") };
     let broken = HttpRequest { headers: vec![("site".into(), "a\r\nb: c".into())], ..call("") };
-    expect(&sink, &[chosen, broken].map(Request::Http), &["Refused…404", "Refused…site"]).await;
+    expect(
+        &sink,
+        &[chosen, broken].map(Request::Http),
+        &["Doubted…404…firm: true", "Refused…site"],
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -141,4 +148,27 @@ async fn a_probe_sends_no_request_and_a_cut_link_makes_requests_wait() {
     link.heal();
     expect(&sink, &[post("kept")], &[OK]).await;
     assert_eq!(bodies(&seen), ["kept"]);
+}
+
+#[tokio::test]
+async fn no_request_goes_out_before_the_time_of_retry_after() {
+    use std::io::{Read as _, Write as _};
+    let dates = [("Fri, 01 Jan 2100 00:00:00 GMT", true), ("Sat, 01 Jan 2000 00:00:00 GMT", false)];
+    for (after, is_paused) in
+        [("600", true), ("0", false), ("soon", false)].into_iter().chain(dates)
+    {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        thread::spawn(move || {
+            let mut socket = listener.accept().unwrap().0;
+            for head in [format!("429 Busy\r\nretry-after: {after}"), "200 OK".into()] {
+                if socket.read(&mut [0; 4096]).is_ok_and(|bytes| bytes > 0) {
+                    write!(socket, "HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n").unwrap();
+                }
+            }
+        });
+        let sink = open(HttpSink { url, ..HttpSink::default() });
+        expect(&sink, &[post("")], &["Unavailable…429"]).await;
+        expect(&sink, &[post("")], &[if is_paused { "Unavailable…Retry-After" } else { OK }]).await;
+    }
 }

@@ -122,6 +122,11 @@ impl<E: Environment> Member<E> {
         let _ = self.left.await;
     }
 
+    /// This member's first message with a number above `after`. [`FeedMember::read`] still gives it.
+    pub fn next_after(&self, after: u64) -> Option<Queued> {
+        self.feeds.store.feeds().next_after(&self.feed, self.attachment, after).ok().flatten()
+    }
+
     fn is_cut_off(&self) -> bool {
         let since = Millis(self.feeds.clock.now().0.saturating_sub(CUT_OFF_MILLIS));
         since > self.joined_at && !self.feeds.store.is_confirmed_at(since)

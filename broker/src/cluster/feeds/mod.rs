@@ -85,6 +85,12 @@ impl<E: Environment> Feeds<E> {
         self.store.feeds().specs()
     }
 
+    /// How many feeds whose names start with `prefix` want messages of the topic.
+    #[must_use]
+    pub fn count_wanting(&self, prefix: &str, topic: &str) -> usize {
+        self.store.feeds().count_wanting(prefix, topic)
+    }
+
     /// How far a feed is behind in the whole cluster; `None` if it does not exist.
     #[must_use]
     pub fn lag(&self, feed: &str) -> Option<FeedLag> {

@@ -33,6 +33,7 @@ impl<E: Environment> Core<E> {
             arbiter.node_down(now, node);
         }
         self.interest.link_down(node);
+        self.untold.remove(&node);
         self.leader_changed(now);
         self.carry_out(now);
     }

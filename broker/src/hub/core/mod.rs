@@ -4,6 +4,7 @@
 mod forward;
 mod leadership;
 mod members;
+mod pacing;
 mod rests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,7 +15,7 @@ use broker_core::claim::{
     ToArbiter, ToPeer, WorkerIndex,
 };
 use broker_core::engine::ClaimOutcome;
-use broker_core::interest::{InterestAction, InterestGossip};
+use broker_core::interest::{InterestAction, InterestGossip, InterestMessage};
 use broker_core::types::{Millis, NodeId};
 use broker_policy::Policy;
 use bytes::Bytes;
@@ -46,6 +47,9 @@ pub(super) struct Core<E: Environment = Process> {
     /// Requests to the arbiter that have come while no quorum was known to follow it.
     waiting_requests: VecDeque<(NodeId, ToArbiter)>,
     interest: InterestGossip,
+    /// Messages about this node's filters that wait for room in a link, and when to look again.
+    untold: BTreeMap<NodeId, VecDeque<InterestMessage>>,
+    room_due: Option<Millis>,
     rests: Rests,
     pub(super) enforcement: Enforcement,
     leadership: Leadership,
@@ -94,6 +98,8 @@ impl<E: Environment> Core<E> {
                 waiting_requests: VecDeque::new(),
                 interest: InterestGossip::new(workers, WORKERS_MAX as u8, first)
                     .with_sticky_groups(parts.is_sticky),
+                untold: BTreeMap::new(),
+                room_due: None,
                 rests: Rests::default(),
                 enforcement: Enforcement::new(parts.workers.len()),
                 leadership: Leadership::default(),
@@ -234,6 +240,7 @@ impl<E: Environment> Core<E> {
         }
         self.interest.handle_timeout(now);
         self.give_up_rests(now);
+        self.tell_waiting(now);
         self.carry_out(now);
     }
 
@@ -251,6 +258,11 @@ impl<E: Environment> Core<E> {
     /// Whether this node knows what the sessions of all these nodes want to hear.
     pub(super) fn has_heard(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
         nodes.into_iter().all(|node| node == self.this || self.interest.is_heard(node))
+    }
+
+    /// Whether one of these nodes is telling a large set of filters, of which none is in force yet.
+    pub(super) fn is_hearing(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
+        nodes.into_iter().any(|node| self.interest.is_hearing(node))
     }
 
     /// Whether there is a leader that identifiers can be claimed of.
@@ -273,7 +285,7 @@ impl<E: Environment> Core<E> {
     fn next_timeout(&self) -> Option<Millis> {
         let arbiter = self.arbiter.as_ref().and_then(Arbiter::next_timeout);
         let (interest, rests) = (self.interest.next_timeout(), self.rests.next_timeout());
-        let timeouts = [self.claims.next_timeout(), arbiter, interest, rests];
+        let timeouts = [self.claims.next_timeout(), arbiter, interest, rests, self.room_due];
         timeouts.into_iter().flatten().min()
     }
 
@@ -293,7 +305,7 @@ impl<E: Environment> Core<E> {
                 self.tell_node(now, node, message);
             }
             for action in interest {
-                self.carry_out_interest(action);
+                self.carry_out_interest(now, action);
             }
         }
         let next = self.next_timeout();
@@ -353,7 +365,7 @@ impl<E: Environment> Core<E> {
         }
     }
 
-    fn carry_out_interest(&mut self, action: InterestAction) {
+    fn carry_out_interest(&mut self, now: Millis, action: InterestAction) {
         match action {
             InterestAction::ToWorkers { update, except, changes } => {
                 let update = InterestUpdateId(update);
@@ -364,9 +376,7 @@ impl<E: Environment> Core<E> {
                     }
                 }
             }
-            InterestAction::ToPeer { node, message } => {
-                self.to_peer(node, &PeerMessage::Interest(message));
-            }
+            InterestAction::ToPeer { node, message } => self.tell_interest(now, node, message),
             InterestAction::Confirm { worker, seq } => {
                 self.tell_worker(usize::from(worker.0), ToWorker::InterestConfirmed { seq });
             }

@@ -15,8 +15,17 @@ use crate::integration::letter::Cause;
 pub(super) struct Origin {
     /// The index of the message.
     pub(super) message: usize,
+    /// The message's place in the queue.
+    pub(super) number: u64,
     pub(super) id: u64,
     pub(super) row: u32,
+}
+
+impl Origin {
+    /// The first row of the message at this index.
+    pub(super) const fn of(message: usize, queued: &Queued) -> Self {
+        Self { message, number: queued.number, id: queued.stamp.id, row: 0 }
+    }
 }
 
 /// The rows of one action, in order. An action fills one of the two lists.
@@ -70,7 +79,7 @@ impl Batch {
     pub(super) fn dead_letters(&self, actions: &[Action]) -> Vec<(Origin, &Queued, Cause)> {
         let letters = self.failures().map(|(message, action, Failure { reason, rows: failed })| {
             let (queued, rows) = (&self.messages[message].0, self.messages[message].1);
-            let origin = Origin { message, id: queued.stamp.id, row: 0 };
+            let origin = Origin::of(message, queued);
             let Some(action) = action else {
                 let note = queued.stamp.note.as_deref().unwrap_or(WHOLE_RULE).to_owned();
                 return (origin, queued, Cause::new(reason, None, Some(note)));

@@ -1,19 +1,46 @@
 //! Hands a batch to a rule's targets until each row is taken or refused for good.
 
-use std::collections::VecDeque;
+use std::cell::RefCell;
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_core::feed::{Accepted, FeedMember as _, Publication};
 use broker_integration::Request;
 use broker_records::Digest;
 use broker_sinks::{Fault, Outcome};
 use futures::future::join_all;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::Running;
 use super::batch::{Batch, Origin, Outputs, Undelivered};
+use super::line::{Evidence, Line, Progress, Turn};
 use crate::integration::thread::Backoff;
+
+/// How long an unordered rule searches for a witness between two pauses.
+const SEARCH_TIME: Duration = Duration::from_secs(1);
+/// An ordered rule searches for this part of a pause. A target that recovers during a search takes one
+/// row ahead of its turn.
+const ORDERED_SEARCH_DIVISOR: u32 = 20;
+
+/// What the batches of one action share.
+#[derive(Default)]
+pub(super) struct Target {
+    evidence: RefCell<Evidence>,
+    /// Held while a row is tried ahead of its turn, so that its batch doesn't send it too.
+    scouting: Mutex<()>,
+}
+
+/// One action's way to its target.
+struct Way<'a, T, S> {
+    name: &'a dyn Display,
+    target: &'a Target,
+    /// Gives one outcome for each row.
+    send: S,
+    /// Finds the action's first row among those of a message.
+    first_row: &'a dyn Fn(Batch) -> Option<(Origin, T)>,
+}
 
 impl Running<'_> {
     /// Runs all actions at once, writes the dead letters, and then acknowledges.
@@ -41,7 +68,10 @@ impl Running<'_> {
                     rows.iter().map(|(at, request)| (at.id, at.row, Arc::clone(request)));
                 sink.write(&name[..12], requests.collect(), spec.ordered).await
             };
-            return self.retry(action, outputs.requests, write).await;
+            let first_row =
+                &|mut batch: Batch| batch.outputs.remove(&at)?.requests.into_iter().next();
+            let way = Way { name: action, target: &self.targets[at], send: write, first_row };
+            return self.retry(&way, outputs.requests).await;
         }
         let full = |publication: &Publication| {
             Outcome::Refused(String::from(match publication.feed {
@@ -49,7 +79,7 @@ impl Running<'_> {
                 None => "the retained messages or the subscribers' queues are full",
             }))
         };
-        self.retry(action, outputs.publications, async |rows| self.publish(rows, full).await).await
+        self.publish_all(action, outputs.publications, full).await
     }
 
     async fn write_dead_letters(&self, batch: &mut Batch) {
@@ -63,15 +93,25 @@ impl Running<'_> {
             }
         }
         // A full queue has counted the drop.
-        let publish = async |rows: &[_]| self.publish(rows, |_| Outcome::Delivered).await;
-        let target = "dead letters";
-        let (kept, _) =
-            tokio::join!(self.retry(target, kept, publish), self.retry(target, announced, publish));
+        let publish = |rows| self.publish_all(&"dead letters", rows, |_| Outcome::Delivered);
+        let (kept, _) = tokio::join!(publish(kept), publish(announced));
         batch.leave_queued(kept.unsent);
         for (origin, reason) in kept.refused {
             health.error(&reason, "a dead letter can't be kept, so its message stays queued");
             batch.leave_queued([origin]);
         }
+    }
+
+    /// The cluster's answers leave no doubt, so no row is tried ahead of its turn.
+    async fn publish_all(
+        &self,
+        name: &dyn Display,
+        rows: Vec<(Origin, Publication)>,
+        full: impl Fn(&Publication) -> Outcome,
+    ) -> Undelivered {
+        let send = async |rows: &[(Origin, Publication)]| self.publish(rows, &full).await;
+        self.retry(&Way { name, target: &Target::default(), send, first_row: &|_| None }, rows)
+            .await
     }
 
     async fn publish(
@@ -100,47 +140,113 @@ impl Running<'_> {
     /// Sends the rows in order, and repeats those that may succeed later, until the rule stops.
     async fn retry<T>(
         &self,
-        target: impl Display,
+        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
         rows: Vec<(Origin, T)>,
-        send: impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>,
     ) -> Undelivered {
         let (mut problem, mut backoff) = (self.context.health.problem(), Backoff::default());
-        let (mut waiting, mut refused) = (VecDeque::from(rows), Vec::new());
+        let evidence = &way.target.evidence;
+        drop(way.target.scouting.lock().await);
+        let mut line = Line::new(rows, &mut evidence.borrow_mut());
         let mut count_max = self.limits.messages_max;
-        while !waiting.is_empty() {
-            let (count, started) = (waiting.len().min(count_max), Instant::now());
-            let outcomes = send(&waiting.make_contiguous()[..count]).await;
-            let (mut again, mut first_fault) = (Vec::new(), None);
-            for (row, outcome) in waiting.drain(..outcomes.len()).zip(outcomes) {
-                match outcome {
-                    Outcome::Delivered => {}
-                    Outcome::Refused(reason) => refused.push((row.0, reason)),
-                    Outcome::Retry(fault) => {
-                        first_fault.get_or_insert(fault);
-                        again.push(row);
-                    }
-                }
-            }
-            if again.len() < count {
+        while let Some(turn) = line.turn(count_max) {
+            let started = Instant::now();
+            let Progress { has_settled, fault, doubt, .. } =
+                self.attempt(way, &mut line, turn).await;
+            if has_settled {
                 backoff = Backoff::default();
-                if started.elapsed() < self.limits.timeout / 4 {
-                    count_max = self.limits.messages_max.min(count_max * 2);
-                }
-            } else if started.elapsed() >= self.limits.timeout {
-                // A slow target would never finish the same rows in time.
-                count_max = count.div_ceil(2);
             }
-            again.into_iter().rev().for_each(|row| waiting.push_front(row));
-            let Some(fault) = first_fault else {
-                problem.clear();
-                continue;
+            count_max = match (turn, started.elapsed()) {
+                // A large attempt is wasted if all its rows fail.
+                _ if doubt.is_some() => 1,
+                (_, time) if has_settled && time < self.limits.timeout / 4 => {
+                    self.limits.messages_max.min(count_max * 2)
+                }
+                // A slow target would never finish the same rows in time.
+                (Turn::Others(count), time) if !has_settled && time >= self.limits.timeout => {
+                    count.div_ceil(2)
+                }
+                _ => count_max,
             };
-            problem.set(format_args!("{target}: {fault}"));
+            let pause = backoff.clone().pause();
+            let reason = match (fault, doubt) {
+                (Some(fault), _) => fault,
+                (None, Some(doubt)) => {
+                    let wants_witness = line.wants_witness(&doubt, &evidence.borrow());
+                    if wants_witness && self.search(way, &mut line, pause).await {
+                        continue;
+                    }
+                    format!("{}; messages wait until one passes", doubt.reason)
+                }
+                (None, None) => {
+                    problem.clear();
+                    continue;
+                }
+            };
+            problem.set(format_args!("{}: {reason}", way.name));
             self.context.health.count(|counts| counts.retries += 1);
             if self.context.unless_stopped(sleep(backoff.pause())).await.is_none() {
                 break;
             }
         }
-        Undelivered { refused, unsent: waiting.iter().map(|(origin, _)| *origin).collect() }
+        line.undelivered()
+    }
+
+    async fn attempt<T>(
+        &self,
+        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
+        line: &mut Line<T>,
+        turn: Turn,
+    ) -> Progress {
+        let started = Instant::now();
+        let outcomes = (way.send)(line.rows(turn)).await;
+        let progress = line.settle(turn, outcomes, &mut way.target.evidence.borrow_mut());
+        line.was_unanswered |= progress.fault.is_some() && started.elapsed() >= self.limits.timeout;
+        progress
+    }
+
+    /// Tries the rows behind the suspects in order, first of this batch and then of the queue. Gives
+    /// whether one has passed. `pause` is the one that follows otherwise.
+    async fn search<T>(
+        &self,
+        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
+        line: &mut Line<T>,
+        pause: Duration,
+    ) -> bool {
+        let is_ordered = self.work.definition.spec.ordered;
+        let time = if is_ordered { pause / ORDERED_SEARCH_DIVISOR } else { SEARCH_TIME };
+        let deadline = Instant::now() + time;
+        loop {
+            let end = if line.has_others() {
+                let Progress { has_passed, fault, .. } =
+                    self.attempt(way, line, Turn::Others(1)).await;
+                (has_passed || fault.is_some()).then_some(has_passed)
+            } else {
+                self.scout(way).await
+            };
+            if end.is_some() || Instant::now() >= deadline {
+                return end == Some(true);
+            }
+        }
+    }
+
+    /// Tries the next message that is in no batch yet. See [`Evidence::scouted`].
+    async fn scout<T>(
+        &self,
+        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
+    ) -> Option<bool> {
+        let (evidence, _turn) = (&way.target.evidence, way.target.scouting.lock().await);
+        let after = evidence.borrow().scouted_until.max(self.dispatched_until.get());
+        let Some(queued) = self.member.next_after(after) else { return Some(false) };
+        let (mut batch, number) = (Batch::default(), queued.number);
+        self.evaluate(&mut batch, queued);
+        self.trail.rest();
+        let Some(row) =
+            (way.first_row)(batch).filter(|(row, _)| !evidence.borrow().has_passed(*row))
+        else {
+            evidence.borrow_mut().scouted_until = number;
+            return None;
+        };
+        let outcome = (way.send)(std::slice::from_ref(&row)).await.pop()?;
+        evidence.borrow_mut().scouted(row.0, &outcome)
     }
 }

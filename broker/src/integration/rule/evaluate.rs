@@ -10,7 +10,7 @@ use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
 use broker_integration::{Action, PublishTemplate, Rule};
-use broker_rules::{Context, Properties, Row};
+use broker_rules::{Context, Properties, Reading, Row};
 
 use super::batch::{Batch, Origin, Outputs};
 use super::replay::Replay;
@@ -19,10 +19,17 @@ use crate::integration::plan::Key;
 
 /// A message that has passed this many rules and bridges is not published again.
 const HOPS_MAX: u8 = 8;
-/// The rendered rows of one message, over all actions. Further rows become a dead letter.
-const RENDERED_BYTES_MAX: usize = 64 << 20;
 /// The memory of a rendered row beside its content.
 const ROW_OVERHEAD_BYTES: usize = 128;
+
+/// What a rule knows of a message beside the message itself.
+pub(super) struct Occasion<'a> {
+    /// The name of the broker that received it.
+    pub(super) node: &'a str,
+    pub(super) now_ns: i64,
+    /// `Err`: the reason why it must not be evaluated.
+    pub(super) reading: Result<Arc<Reading>, String>,
+}
 
 /// A compiled rule.
 pub(super) struct Evaluator {
@@ -33,12 +40,12 @@ pub(super) struct Evaluator {
 }
 
 impl Evaluator {
-    /// Adds a message to the batch. `node` is the name of the broker that received it.
-    pub(super) fn add(&self, batch: &mut Batch, queued: Queued, node: &str, now_ns: i64) {
-        let origin = Origin { message: batch.messages.len(), id: queued.stamp.id, row: 0 };
+    /// Adds a message to the batch.
+    pub(super) fn add(&self, batch: &mut Batch, queued: Queued, occasion: Occasion<'_>) {
+        let origin = Origin::of(batch.messages.len(), &queued);
         let least = batch.bytes + queued.message.bytes();
         let evaluate = AssertUnwindSafe(|| {
-            let rows = self.rows(&queued, node, now_ns)?;
+            let rows = self.rows(&queued, occasion)?;
             self.render(batch, origin, &queued, &rows).map(|()| rows.len())
         });
         // After a restart of the thread, the same message would panic again and block the queue.
@@ -56,7 +63,8 @@ impl Evaluator {
         queued.stamp.note.is_some() || self.rule.query.reads(queued.message.topic())
     }
 
-    fn rows(&self, queued: &Queued, node: &str, now_ns: i64) -> Result<Vec<Row>, String> {
+    fn rows(&self, queued: &Queued, occasion: Occasion<'_>) -> Result<Vec<Row>, String> {
+        let Occasion { node, now_ns, reading } = occasion;
         let Queued { stamp, message, .. } = queued;
         if self.letters.is_own(stamp) {
             return Ok(Vec::new());
@@ -79,6 +87,7 @@ impl Evaluator {
             peer: stamp.address,
             received_ms: stamp.received_at.0.cast_signed(),
             node,
+            node_id: stamp.node.0,
             properties: Properties {
                 user: &user,
                 content_type: properties.content_type,
@@ -90,7 +99,7 @@ impl Evaluator {
             },
         };
         let context = Context { rule: &self.letters.key.name, now_ns, seed: self.seed };
-        self.rule.query.run(&message, &context).map_err(|error| error.to_string())
+        self.rule.query.run_among(&reading?, &message, &context).map_err(|error| error.to_string())
     }
 
     fn render(
@@ -102,7 +111,6 @@ impl Evaluator {
     ) -> Result<(), String> {
         let (actions, replay) = (&self.rule.actions, Replay::of(&queued.stamp));
         let only = replay.as_ref().map(|replay| replay.action_in(actions)).transpose()?;
-        let bytes_max = batch.bytes + RENDERED_BYTES_MAX;
         for at in (0..actions.len()).filter(|at| only.is_none_or(|only| only == *at)) {
             for (index, row) in (0..).zip(rows) {
                 if replay.as_ref().is_some_and(|replay| !replay.repeats(index, rows.len())) {
@@ -110,13 +118,9 @@ impl Evaluator {
                 }
                 let (origin, outputs) =
                     (Origin { row: index, ..first }, batch.outputs.entry(at).or_default());
-                let rendered = match batch.bytes < bytes_max {
-                    true => self.render_row(&actions[at], row, origin, queued, outputs),
-                    false => Err(format!(
-                        "the rows of one message exceed {} MiB: select less",
-                        RENDERED_BYTES_MAX >> 20
-                    )),
-                };
+                let room = row.keep(ROW_OVERHEAD_BYTES).map_err(|error| error.to_string());
+                let rendered =
+                    room.and_then(|()| self.render_row(&actions[at], row, origin, queued, outputs));
                 match rendered {
                     Ok(bytes) => batch.bytes += bytes + ROW_OVERHEAD_BYTES,
                     Err(reason) => batch.refuse(origin, Some(at), reason),
@@ -163,6 +167,7 @@ impl Evaluator {
         let message =
             message_of(template, row, &queued.message, (carried > 0).then_some(stamp.hops))?;
         let bytes = message.bytes();
+        row.keep(size_of::<Publication>()).map_err(|error| error.to_string())?;
         outputs.publications.push((origin, Publication { feed, stamp, message }));
         Ok(bytes)
     }

@@ -3,13 +3,18 @@
 mod batch;
 mod deliver;
 mod evaluate;
+mod line;
+mod readings;
 mod replay;
+mod trail;
 
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_admin_api::IntegrationKind;
 use broker_config::BatchSpec;
 use broker_core::feed::{FeedError, FeedMember as _, Queued};
 use broker_core::types::NodeId;
@@ -25,7 +30,11 @@ use super::thread::{Backoff, Context, Work};
 use crate::cluster::feeds::Member;
 use crate::cluster::{Environment as _, Process};
 use batch::Batch;
-use evaluate::Evaluator;
+use deliver::Target;
+use evaluate::{Evaluator, Occasion};
+use trail::{DEATHS_MAX, Trail};
+
+pub(crate) use readings::Readings;
 
 /// The batches that an unordered rule has under way.
 const BATCHES_MAX: usize = 4;
@@ -50,7 +59,17 @@ impl Work for RuleWork {
         };
         let limits = Limits::of(&self.definition);
         let serve = async |member: &Member| {
-            let running = Running { work, context, member, evaluator, limits };
+            let running = Running {
+                work,
+                context,
+                member,
+                limits,
+                targets: evaluator.rule.actions.iter().map(|_| Target::default()).collect(),
+                evaluator,
+                trail: Trail::open(&context.site.data_dir, &spec.name),
+                nodes: RefCell::default(),
+                dispatched_until: Cell::new(0),
+            };
             tokio::select! {
                 result = running.serve() => result,
                 never = running.probe() => match never {},
@@ -95,8 +114,6 @@ struct Intake {
     due: Option<Instant>,
     /// Messages that were read, but not evaluated.
     unread: VecDeque<Queued>,
-    /// The names of the brokers that messages came from.
-    nodes: BTreeMap<NodeId, String>,
 }
 
 /// A rule that is a member of its feed.
@@ -106,6 +123,13 @@ struct Running<'a> {
     member: &'a Member,
     evaluator: Evaluator,
     limits: Limits,
+    /// One for each action.
+    targets: Vec<Target>,
+    trail: Trail,
+    /// The names of the brokers that messages came from.
+    nodes: RefCell<BTreeMap<NodeId, String>>,
+    /// The highest number of a message in a batch that has left.
+    dispatched_until: Cell<u64>,
 }
 
 impl Running<'_> {
@@ -131,19 +155,18 @@ impl Running<'_> {
     /// Gives the batch when it is full or due, but only if it `may_leave`. Cancel-safe.
     async fn fill(&self, intake: &mut Intake, may_leave: bool) -> Result<Batch, FeedError> {
         let Limits { messages_max, bytes_max, linger, .. } = self.limits;
-        let Intake { batch, due, unread, nodes } = intake;
+        let Intake { batch, due, unread } = intake;
         while batch.messages.len() < messages_max && batch.bytes < bytes_max {
             while unread.front().is_some_and(|queued| self.is_for_successor(queued)) {
+                self.trail.rest();
                 sleep(SUCCESSOR_POLL).await;
             }
             if let Some(queued) = unread.pop_front() {
-                let node = nodes.entry(queued.stamp.node);
-                let node = node.or_insert_with_key(|node| self.context.site.name_of(*node));
-                let now_ns = i64::try_from(jiff::Timestamp::now().as_nanosecond());
-                self.evaluator.add(batch, queued, node, now_ns.unwrap_or(i64::MAX));
+                self.evaluate(batch, queued);
                 due.get_or_insert_with(|| Instant::now() + linger);
                 continue;
             }
+            self.trail.rest();
             let read = self.member.read(messages_max - batch.messages.len(), bytes_max);
             let read = match due.filter(|_| may_leave) {
                 Some(_) if linger.is_zero() => break,
@@ -153,11 +176,32 @@ impl Running<'_> {
             let Ok(read) = read else { break };
             *unread = read?.into();
         }
+        self.trail.rest();
         if !may_leave {
             std::future::pending::<()>().await;
         }
         *due = None;
+        let numbers = batch.messages.iter().map(|(queued, _)| queued.number);
+        self.dispatched_until.set(numbers.fold(self.dispatched_until.get(), u64::max));
         Ok(std::mem::take(batch))
+    }
+
+    /// Adds a message to a batch. The caller lets the trail rest before it waits.
+    fn evaluate(&self, batch: &mut Batch, queued: Queued) {
+        let (site, mut nodes) = (&self.context.site, self.nodes.borrow_mut());
+        let node = nodes.entry(queued.stamp.node).or_insert_with_key(|node| site.name_of(*node));
+        let now_ns = i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX);
+        let reading = if self.trail.begin(queued.number) {
+            let (kind, topic) = (IntegrationKind::Rule.as_str(), queued.message.topic());
+            let readers = site.feeds.count_wanting(kind, topic);
+            Ok(site.readings.of(queued.number, queued.message.bytes(), readers))
+        } else {
+            Err(format!(
+                "the broker died {DEATHS_MAX} times while the rule evaluated this message: give the \
+                 broker more memory, or simplify the rule"
+            ))
+        };
+        self.evaluator.add(batch, queued, Occasion { node, now_ns, reading });
     }
 
     /// Whether the message belongs to a new `FROM` that another broker has declared first.

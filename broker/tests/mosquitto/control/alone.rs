@@ -8,7 +8,7 @@ use serde_json::json;
 use test_kit::free_port;
 
 use super::*;
-use crate::support::client::{CONNACK, PUBACK, connect_with_will, publish_qos1};
+use crate::support::client::{PUBACK, connect_with_will, publish_qos1};
 
 fn started(lines: &str) -> (Mosquitto, Client) {
     let mut broker = folder(lines);
@@ -213,4 +213,25 @@ fn the_broker_lists_its_listeners_and_plugins() {
     let plugin = json!({"name": "dynamic-security", "control-endpoints": [DYNAMIC_SECURITY_TOPIC]});
     assert_eq!(ask("listPlugins")["data"]["plugins"], json!([plugin]));
     assert_eq!(ask("listClients")["error"], "Unknown command");
+}
+
+#[test]
+fn an_acl_file_gives_the_brokers_commands_without_dynamic_security() {
+    let mut broker = Mosquitto::new();
+    broker.write("acl", "topic $CONTROL/broker/v1/#\n");
+    let lines = "enable_control_api true\nallow_anonymous true\nacl_file acl\n";
+    broker.write("m.conf", &format!("user root\nlistener PORT 127.0.0.1\n{lines}"));
+    broker.start(&["-c", "m.conf"]);
+    let mut client = broker.client("a", None, b"");
+    client.subscribe(&response_topic(BROKER_TOPIC), 0);
+    client.publish(BROKER_TOPIC, &message("listListeners"));
+    assert_eq!(client.answer()["data"]["listeners"][0]["port"], broker.address.port());
+}
+
+#[test]
+fn a_client_that_is_deleted_and_created_in_one_message_loses_its_session() {
+    for lines in ["persistence true\n", ""] {
+        let (broker, mut admin) = started(lines);
+        replace_a_client(&mut admin, broker.address);
+    }
 }

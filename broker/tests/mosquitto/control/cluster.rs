@@ -151,10 +151,15 @@ fn a_silent_broker_is_named_and_enforces_the_change_when_it_is_back() {
     let (brokers, addresses) = cluster(3, file.path(), true);
     let mut admin = administrator(addresses[0]);
     admin.ok(CREATE_ANN);
+    admin.ok(&CREATE_ANN.replace("ann", "bob"));
+    let mut reader = log_in(addresses[0], "bob", "secret");
+    reader.subscribe("valve", 0);
     let mut device = log_in(addresses[2], "ann", "secret");
     let log_in_at = |broker: &Broker| {
         let mut client = Client::try_plain(broker.process.listener("plain")).ok()?;
-        Some(client.connect("", Some("ann"), b"secret"))
+        // A broker that has just woken closes the connection.
+        client.try_send(&connect("", Some("ann"), b"secret", true)).ok()?;
+        Some(client.receive()?.body[1])
     };
 
     brokers[2].process.signal("STOP");
@@ -168,7 +173,17 @@ fn a_silent_broker_is_named_and_enforces_the_change_when_it_is_back() {
     let line = brokers[0].process.log("these brokers did not confirm a $CONTROL change");
     assert_eq!(line["brokers"], r#"["fleet-2"]"#);
 
+    device.send(&crate::support::client::publish_qos1("valve", b"by a right that is gone", false));
     brokers[2].process.signal("CONT");
-    device.until_closed();
+    assert_eq!(device.receive().map(|packet| packet.kind()), Some(DISCONNECT));
     eventually("it refuses ann too", || log_in_at(&brokers[2]).filter(|code| *code == refusal));
+    reader.publish("valve", b"by right");
+    assert_eq!(reader.message().1, b"by right");
+}
+
+#[test]
+fn a_client_that_is_deleted_and_created_in_one_message_loses_its_session() {
+    let file = file();
+    let (_brokers, addresses) = cluster(3, file.path(), true);
+    replace_a_client(&mut administrator(addresses[0]), addresses[1]);
 }

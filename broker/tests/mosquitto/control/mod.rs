@@ -10,7 +10,7 @@ use broker_control::{DYNAMIC_SECURITY_TOPIC, first_records, hash_password, respo
 use broker_policy::document::{DocumentForm, export};
 use serde_json::Value;
 
-use crate::support::client::{Client, DISCONNECT};
+use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
 use crate::support::mosquitto::Mosquitto;
 
 const NOT_AUTHORIZED: u8 = 0x87;
@@ -79,4 +79,24 @@ impl Client {
     fn expect_kick(&mut self) {
         assert_eq!(self.expect(DISCONNECT).body[0], 0x98);
     }
+}
+
+/// Deletes and creates a client in one message, and checks that its session has ended.
+fn replace_a_client(admin: &mut Client, address: SocketAddr) {
+    let has_session = || {
+        let mut device = Client::plain(address);
+        device.send(&connect("p", Some("ann"), b"secret", false));
+        let answer = device.expect(CONNACK).body;
+        assert_eq!(answer[1], 0);
+        answer[0] == 1
+    };
+    admin.ok(CREATE_ANN);
+    assert_eq!([has_session(), has_session()], [false, true]);
+    let commands = [r#"deleteClient "username":"ann""#, CREATE_ANN]
+        .map(|line| serde_json::from_slice::<Value>(&message(line)).unwrap()["commands"][0].take());
+    let both = serde_json::json!({"commands": commands}).to_string();
+    admin.publish(DYNAMIC_SECURITY_TOPIC, both.as_bytes());
+    let answers = String::from_utf8(admin.message().1).unwrap();
+    assert!(!answers.contains("error"), "{answers}");
+    assert!(!has_session());
 }

@@ -93,6 +93,7 @@ impl<'a> Found<'a> {
         findings.push(upgrading);
         findings.push(self.paused());
         findings.extend(self.sources_answer());
+        findings.extend(self.links_stable());
         findings.extend(super::revocation_checks::finding(self.input.cluster, self.answers()));
         findings
     }
@@ -319,6 +320,21 @@ impl<'a> Found<'a> {
         });
         let message = messages.collect::<Vec<_>>().join("; ");
         Some(Finding::new(SOURCES_ANSWER, false, "SourceFailed", message))
+    }
+
+    /// A warning that leaves `Ready` alone; `None` until a link has been unstable.
+    fn links_stable(&self) -> Option<Finding> {
+        const TYPE: &str = "LinksStable";
+        let links = Vec::from_iter(self.answers().flat_map(|answer| {
+            answer.unstable_links.iter().map(|peer| format!("from {} to {peer}", answer.name))
+        }));
+        if links.is_empty() {
+            self.input.before.conditions.iter().find(|condition| condition.type_ == TYPE)?;
+            return Some(Finding::new(TYPE, true, "NoneCloses", ""));
+        }
+        let message =
+            format!("links keep closing, so messages may not cross: {}", links.join(", "));
+        Some(Finding::new(TYPE, false, "KeepsClosing", message))
     }
 
     fn paused(&self) -> Finding {

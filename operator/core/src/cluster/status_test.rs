@@ -81,12 +81,14 @@ fn broker(ordinal: u64) -> Observed {
             uptime_seconds: 1,
             usage: None,
             failing_sources: Default::default(),
+            unstable_links: Vec::new(),
             integrations: Vec::new(),
         }),
     }
 }
 
 struct Case {
+    before: MqttClusterStatus,
     cluster: ValidatedCluster,
     brokers: Vec<Observed>,
     wanted: Wanted,
@@ -98,6 +100,7 @@ struct Case {
 
 fn well() -> Case {
     Case {
+        before: MqttClusterStatus { founded: true, ..MqttClusterStatus::default() },
         cluster: validated("{version: 0.1.0}"),
         brokers: (0..3).map(broker).collect(),
         wanted: Wanted {
@@ -123,7 +126,7 @@ impl Case {
     fn status(&self) -> MqttClusterStatus {
         build(&StatusInput {
             cluster: &self.cluster,
-            before: &MqttClusterStatus { founded: true, ..MqttClusterStatus::default() },
+            before: &self.before,
             brokers: &self.brokers,
             wanted: &self.wanted,
             membership: &self.membership,
@@ -297,4 +300,14 @@ fn a_failing_source_is_named_with_its_cause_and_leaves_the_cluster_ready() {
     let message = r#"source "db" failed on fleet-1, fleet-2: wrong password"#;
     assert_eq!(condition(&status, SOURCES_ANSWER).message, message);
     assert_eq!(condition(&status, "Ready").status, "True");
+}
+
+#[test]
+fn a_link_that_keeps_closing_is_named_until_it_holds() {
+    let mut case = well();
+    case.brokers[1].status.as_mut().unwrap().unstable_links.push("fleet-2".into());
+    let before = case.status();
+    let unstable = condition(&before, "LinksStable");
+    assert!(unstable.status == "False" && unstable.message.ends_with("from fleet-1 to fleet-2"));
+    assert_eq!(condition(&Case { before, ..well() }.status(), "LinksStable").status, "True");
 }

@@ -87,6 +87,7 @@ fn meaning(condition: &Condition) -> Option<(Area, bool)> {
         ("Available", "False", _) => (Area::Readiness, true),
         ("PolicyInSync", "False", _) => (Area::Policy, true),
         ("SourcesAnswer" | "RevocationCurrent", "False", _) => (Area::Source, false),
+        ("LinksStable", "False", _) => (Area::Membership, true),
         ("CertificatesRenewed", "False", _) => (Area::Certificate, false),
         ("QueuesFit", "False", _) => (Area::Capacity, false),
         _ => return None,

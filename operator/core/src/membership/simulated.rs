@@ -286,6 +286,7 @@ impl SimulatedCluster {
             uptime_seconds: 0,
             usage: None,
             failing_sources: Default::default(),
+            unstable_links: Vec::new(),
             integrations: Vec::new(),
         }
     }

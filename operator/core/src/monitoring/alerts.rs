@@ -115,7 +115,7 @@ pub fn of_operator(namespace: &str, runbook: &str) -> Value {
     json!({"groups": [{"name": "dunlin.operator", "rules": [rule]}]})
 }
 
-fn consensus() -> [Alert; 3] {
+fn consensus() -> [Alert; 4] {
     let members = r#"mqtt_broker_raft_members{$brokers,part="voter"}"#;
     // Without `vector(0)`, a cluster whose brokers are all gone would have no series and no alert.
     let voters = format!("(max({members}) or vector(0))");
@@ -156,6 +156,14 @@ fn consensus() -> [Alert; 3] {
             expression: format!("{present} < clamp_min({voters}, 1) unless ({no_quorum})"),
             pending_seconds: 10 * MINUTE,
             summary: "A voter is down, cut off or not scraped. The next loss may cost the quorum.",
+        },
+        Alert {
+            name: "MqttLinkUnstable",
+            severity: WARNING,
+            // A rollout closes each of a broker's at most six links once.
+            expression: "increase(mqtt_broker_peer_links_closed_total{$brokers}[5m]) > 10".into(),
+            pending_seconds: 2 * MINUTE,
+            summary: "Links between brokers keep closing, so messages may not cross.",
         },
     ]
 }

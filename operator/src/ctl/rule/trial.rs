@@ -74,6 +74,7 @@ pub(super) fn test(source: &Source, args: &TestArgs) -> Result<Answer> {
         peer: Some(args.peer),
         received_ms: now.as_millisecond(),
         node: "test",
+        node_id: 0,
         properties: Properties { user: &user, ..Properties::default() },
     };
     let nanos = now.as_nanosecond();

@@ -141,6 +141,7 @@ impl State {
             uptime_seconds: 1,
             usage: None,
             failing_sources: Default::default(),
+            unstable_links: Vec::new(),
             integrations: broker.enforced.records().filter_map(|one| self.running(one)).collect(),
         })
     }

@@ -70,6 +70,8 @@ pub struct FeedStore {
 struct FeedIndex {
     /// Positions in [`FeedsState::feeds`]; `None` without feeds.
     filters: Option<FilterTrie<usize>>,
+    /// The name at each position.
+    names: Vec<String>,
     changes: u64,
 }
 
@@ -87,6 +89,19 @@ impl FeedStore {
         let mut is_wanted = false;
         self.for_each_match(topic, |_| is_wanted = true);
         is_wanted
+    }
+
+    /// How many feeds whose names start with `prefix` have a filter that matches the topic.
+    #[must_use]
+    pub fn count_wanting(&self, prefix: &str, topic: &str) -> usize {
+        let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
+        let mut positions = Vec::new();
+        if let Some(filters) = &index.filters {
+            filters.for_each_match(topic, |position| positions.push(*position));
+        }
+        positions.sort_unstable();
+        positions.dedup();
+        positions.into_iter().filter(|position| index.names[*position].starts_with(prefix)).count()
     }
 
     /// A random number that tells this cluster from others in a ring of bridges. It is the identifier
@@ -146,7 +161,8 @@ impl FeedStore {
             feed.head.spec.filters.iter().for_each(|filter| filters.insert(filter, position));
         }
         let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
-        *index = FeedIndex { filters, changes: index.changes + 1 };
+        let names = state.feeds.iter().map(|feed| feed.head.spec.name.clone()).collect();
+        *index = FeedIndex { filters, names, changes: index.changes + 1 };
         let version = if state.feeds.is_empty() { 0 } else { index.changes };
         self.version.store(version, Ordering::Release);
     }

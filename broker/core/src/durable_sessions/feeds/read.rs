@@ -95,6 +95,22 @@ impl FeedStore {
         chosen.load()
     }
 
+    /// A member's first message with a number above `after`, whether it has read it or not.
+    ///
+    /// # Errors
+    /// The message can't be read from its file.
+    pub fn next_after(
+        &self,
+        name: &str,
+        attachment: u64,
+        after: u64,
+    ) -> Result<Option<Queued>, MessageLost> {
+        let moves = self.state().get_mut(name).map_or(0, |feed| feed.head.moves);
+        let cursor = &mut FeedCursor { after, moves, read: BTreeMap::new() };
+        let found = self.read(name, attachment, cursor, 1, usize::MAX)?.pop();
+        Ok(found.filter(|queued| queued.number > after))
+    }
+
     /// Looks at a part of the queue. Returns whether to go on.
     fn scan(
         &self,

@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use broker_policy::Action;
-
 use super::super::close::WillFate;
 use super::super::outgoing::Sent;
 use super::super::output::AckPacket;
@@ -158,7 +156,7 @@ impl Proposals<'_> {
             Ok(message) => message,
             Err(lost) => return Some(lost),
         };
-        if !session.authorizer.allows(Action::Receive, message.topic()) {
+        if !session.may_take_queued(message.topic()) {
             self.counters.dropped.receive_denied += 1;
             self.finish_seq(slot, seq);
             return None;

@@ -12,7 +12,7 @@ use crate::codec::packet::{Subscribe, Unsubscribe};
 use crate::durable_sessions::{Operation, SessionRef};
 use crate::engine::events::Event;
 use crate::engine::parts::Proposals;
-use crate::session::{SessionSlot, Sessions, Subscription, SubscriptionState};
+use crate::session::{DurableView, SessionSlot, Sessions, Subscription, SubscriptionState};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis, PacketId};
 
@@ -58,6 +58,9 @@ impl Engine {
             return self.durable_subscribed(now, id, *answer, Verdict::Done);
         }
         self.sessions.subscriptions_change(slot);
+        if let Some(view) = self.sessions.view_mut(slot) {
+            view.asked.extend(subscriptions.iter().map(|one| Arc::clone(&one.filter)));
+        }
         let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
         let session = SessionRef { client_id: &client_id, attachment };
         let operation = Operation::Subscribe { session, subscriptions };
@@ -81,6 +84,11 @@ impl Engine {
         }
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let Some(slot) = session else { return };
+        if let Some(DurableView { asked, .. }) = self.sessions.view_mut(slot) {
+            // Answers come in the order of the proposals.
+            let count = subscribe.filters.iter().flatten().count();
+            *asked = asked.split_off(count.min(asked.len()));
+        }
         let (mut reason_codes, mut cursors) = (Vec::new(), Vec::new());
         let mut seq = InterestSeq::default();
         for filter in subscribe.filters {
@@ -227,9 +235,13 @@ impl Proposals<'_> {
 impl Sessions {
     /// From here on the session's Subscriptions may be other ones in the state.
     fn subscriptions_change(&mut self, slot: SessionSlot) {
-        if let Some(view) = self.get_mut(slot).and_then(|one| one.durable.as_mut()) {
+        if let Some(view) = self.view_mut(slot) {
             view.is_as_attached = false;
         }
+    }
+
+    fn view_mut(&mut self, slot: SessionSlot) -> Option<&mut DurableView> {
+        self.get_mut(slot)?.durable.as_deref_mut()
     }
 
     /// How the state names the session and its time on this connection.

@@ -446,3 +446,25 @@ fn the_end_of_a_connection_waits_for_company_unless_something_follows_from_it() 
     rig.lose(id);
     assert_eq!(reaches(&rig), [Reach::Committed], "others of the group get what it leaves");
 }
+
+#[test]
+fn a_session_that_was_away_gets_nothing_for_a_subscription_whose_right_is_removed() {
+    use broker_policy::AclType::SubscribePattern;
+    let allowing = |acls: &[_]| std::sync::Arc::new(policy(&["u"], acls));
+    let mut rig = Rig::durable();
+    rig.engine.set_policy(rig.now, allowing(&[]));
+    let device = || Connect { user_name: Some("u"), ..returning("s") };
+    let first = rig.connect(device());
+    rig.subscribe(first, "secret/#", AtLeastOnce);
+    rig.subscribe(first, "open/#", AtLeastOnce);
+    rig.lose(first);
+    rig.engine.set_policy(rig.now, allowing(&[(SubscribePattern, "secret/#", false)]));
+    let publisher = rig.client("p");
+    for (id, topic) in [(1, "secret/a"), (2, "open/a")] {
+        rig.send(publisher, &Packet::Publish(publish(topic, AtLeastOnce, id, "x")));
+    }
+    let second = rig.open();
+    rig.send(second, &Packet::Connect(device()));
+    let received = rig.received(second);
+    assert!(received.len() == 2 && received[1].contains("open/a"), "{received:?}");
+}

@@ -1,5 +1,7 @@
 //! Two hubs in one process: links and workers are the test's.
 
+mod pacing;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
@@ -48,6 +50,10 @@ impl Carrier for Wire {
         true
     }
 
+    fn has_room(&self, _node: NodeId) -> bool {
+        *self.carried.lock().unwrap() != Carried::Behind || self.frames.lock().unwrap().is_empty()
+    }
+
     fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> Carried {
         let carried = *self.carried.lock().unwrap();
         if carried == Carried::Queued {
@@ -73,27 +79,7 @@ impl Pair {
     fn new() -> Self {
         let frames = Frames::default();
         let carried = Arc::new(Mutex::new(Carried::Queued));
-        let node = |id| {
-            let (handles, inboxes): (Vec<_>, Vec<_>) = (0..WORKERS)
-                .map(|number| {
-                    let (inbox, receiver) = mpsc::channel(QUEUE);
-                    let id = WorkerId(number);
-                    (WorkerHandle { id, inbox, counters: Arc::default() }, receiver)
-                })
-                .unzip();
-            let carrier =
-                Wire { from: id, frames: Arc::clone(&frames), carried: Arc::clone(&carried) };
-            let core = Core::new(CoreParts {
-                this: id,
-                start: 1,
-                clock: Clock::start(),
-                carrier: Box::new(carrier),
-                workers: &handles,
-                counters: Arc::default(),
-                is_sticky: false,
-            });
-            (id, Node { core, inboxes })
-        };
+        let node = |id| Self::new_node(id, &frames, &carried);
         let mut pair = Self { nodes: [node(A), node(B)], frames, carried };
         for (node, peer) in [(A, B), (B, A)] {
             lock(&pair.node(node).core).link_up(peer);
@@ -102,6 +88,30 @@ impl Pair {
         }
         pair.carry();
         pair
+    }
+
+    fn new_node(id: NodeId, frames: &Frames, carried: &Arc<Mutex<Carried>>) -> (NodeId, Node) {
+        let (handles, inboxes): (Vec<_>, Vec<_>) = (0..WORKERS)
+            .map(|number| {
+                let (inbox, receiver) = mpsc::channel(QUEUE);
+                let id = WorkerId(number);
+                (
+                    WorkerHandle { id, inbox, counters: Arc::default(), lease: Arc::default() },
+                    receiver,
+                )
+            })
+            .unzip();
+        let carrier = Wire { from: id, frames: Arc::clone(frames), carried: Arc::clone(carried) };
+        let core = Core::new(CoreParts {
+            this: id,
+            start: 1,
+            clock: Clock::start(),
+            carrier: Box::new(carrier),
+            workers: &handles,
+            counters: Arc::default(),
+            is_sticky: false,
+        });
+        (id, Node { core, inboxes })
     }
 
     fn node(&mut self, id: NodeId) -> &mut Node {

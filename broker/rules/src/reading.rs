@@ -1,0 +1,65 @@
+//! What all rules that read one message share: its parsed payload, and its memory and steps.
+
+use std::sync::OnceLock;
+
+use crate::error::{Result, fail};
+use crate::meter::{Meter, parsed_bytes_max};
+use crate::{EvalError, Value, json};
+
+/// One message, while its rules run on any threads. Each part is made by the first that needs it.
+#[derive(Debug)]
+pub struct Reading {
+    payload_bytes: usize,
+    readers: usize,
+    /// The fields of an event.
+    fields: OnceLock<Result<Value>>,
+    payload: OnceLock<Value>,
+    json: OnceLock<Result<Value>>,
+}
+
+impl Reading {
+    /// For a message with such a payload, which `readers` rules read. Each gets an equal share of the
+    /// message's memory and steps.
+    pub fn new(payload_bytes: usize, readers: usize) -> Self {
+        let (fields, payload, json) = Default::default();
+        Self { payload_bytes, readers: readers.max(1), fields, payload, json }
+    }
+
+    /// The most memory that it holds.
+    pub fn bytes_max(&self) -> usize {
+        size_of::<Self>() + 3 * self.payload_bytes + parsed_bytes_max(self.payload_bytes)
+    }
+
+    pub(crate) fn meter(&self) -> Meter {
+        Meter::for_rule(self.payload_bytes, self.readers)
+    }
+
+    /// The fields of an event, which are its payload.
+    pub(crate) fn fields(&self, json: &[u8]) -> Result<Value> {
+        self.fields.get_or_init(|| Value::from_json(json)).clone()
+    }
+
+    /// The field `payload`.
+    pub(crate) fn payload(&self, make: impl FnOnce() -> Value) -> Value {
+        self.payload.get_or_init(make).clone()
+    }
+
+    /// The parsed payload, if `value` is this very payload, under whatever name.
+    pub(crate) fn json_of(&self, value: &Value) -> Option<Result<&Value>> {
+        let bytes = value.as_bytes()?;
+        // Devices written in C often send the terminator of their string.
+        let text = bytes.strip_suffix(b"\0").unwrap_or(bytes);
+        let parse = || {
+            json::read(text, &Meter::for_payload(text.len())).or_else(|error| {
+                if error.is_of_meter {
+                    let most = parsed_bytes_max(text.len()) >> 20;
+                    let reason = format!("the payload's JSON needs more than {most} MiB of memory");
+                    return Err(EvalError::of_meter(reason));
+                }
+                fail(format!("the payload is {error}"))
+            })
+        };
+        std::ptr::eq(bytes, self.payload.get()?.as_bytes()?)
+            .then(|| self.json.get_or_init(parse).as_ref().map_err(Clone::clone))
+    }
+}

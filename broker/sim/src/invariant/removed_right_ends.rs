@@ -1,0 +1,31 @@
+//! No message that is published after a confirmed removal of a right reaches that user, whether it is
+//! connected at that time or not.
+
+use std::collections::BTreeSet;
+
+use super::Invariant;
+use crate::event::{Event, MessageId};
+
+#[derive(Debug, Default)]
+pub(super) struct RemovedRightEnds {
+    /// What was sent since the removal; `None` before it.
+    later: Option<BTreeSet<MessageId>>,
+}
+
+impl Invariant for RemovedRightEnds {
+    fn name(&self) -> &'static str {
+        "removed_right_ends"
+    }
+
+    fn observe(&mut self, event: &Event) -> Result<(), String> {
+        match (event, &mut self.later) {
+            (Event::RightRemoved, later) => *later = Some(BTreeSet::new()),
+            (Event::Sent { message, .. }, Some(later)) => drop(later.insert(message.clone())),
+            (Event::SleeperReceived { message }, Some(later)) if later.contains(message) => {
+                return Err(format!("the sleeper has received {message}"));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

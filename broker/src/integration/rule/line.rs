@@ -1,0 +1,208 @@
+//! The rows of one batch that wait for one target, and whom a failure is blamed on. Pure.
+//!
+//! A row that the target turns down without a clear reason is a *suspect*. It is repeated before the
+//! rows behind it. Those are tried one by one, until one passes and so becomes a *witness*.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use broker_core::suspicion::Suspicion;
+use broker_sinks::{Doubt, Outcome};
+
+use super::batch::{Origin, Undelivered};
+
+/// The failures that prove a fault if the answer is always the same.
+const FIRM_TRIES: u8 = 2;
+/// The same if a target may give that answer by chance.
+const CHANCE_TRIES: u8 = 5;
+/// The same after a time-out. The target may still be at work on the row, and refuse it for that.
+const UNANSWERED_TRIES: u8 = 10;
+
+/// What all batches of one action know of its target.
+#[derive(Default)]
+pub(super) struct Evidence {
+    /// How many rows it has taken.
+    passes: u64,
+    /// The messages up to this number were tried ahead of their turn since a row last passed in its turn.
+    pub(super) scouted_until: u64,
+    /// The messages up to this number had failed before a row passed ahead of its turn.
+    witnessed_until: u64,
+    /// The rows that passed ahead of their turn, by their message's number and their index.
+    passed: BTreeSet<(u64, u32)>,
+}
+
+impl Evidence {
+    /// Notes the outcome of a row that was tried ahead of its turn. `None`: the search goes on.
+    /// Otherwise it says whether a witness is found.
+    pub(super) fn scouted(&mut self, row: Origin, outcome: &Outcome) -> Option<bool> {
+        if matches!(outcome, Outcome::Retry(_)) {
+            return Some(false);
+        }
+        self.scouted_until = row.number;
+        (*outcome == Outcome::Delivered).then(|| {
+            (self.passes, self.witnessed_until) = (self.passes + 1, row.number);
+            self.passed.insert((row.number, row.row))
+        })
+    }
+
+    /// Whether the row has passed ahead of its turn.
+    pub(super) fn has_passed(&self, row: Origin) -> bool {
+        self.passed.contains(&(row.number, row.row))
+    }
+
+    fn pass(&mut self) {
+        self.passes += 1;
+        (self.scouted_until, self.witnessed_until) = (0, 0);
+    }
+}
+
+/// The rows of one attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Turn {
+    /// The oldest suspect.
+    Suspect,
+    /// So many of the others, oldest first.
+    Others(usize),
+}
+
+/// What an attempt has come to.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// Whether a row was delivered or refused.
+    pub(super) has_settled: bool,
+    pub(super) has_passed: bool,
+    /// Why the target takes nothing at present.
+    pub(super) fault: Option<String>,
+    /// The first doubt that remains.
+    pub(super) doubt: Option<Doubt>,
+}
+
+pub(super) struct Line<T> {
+    suspects: VecDeque<((Origin, T), Suspicion)>,
+    others: VecDeque<(Origin, T)>,
+    refused: Vec<(Origin, String)>,
+    /// Whether an attempt has run out of time.
+    pub(super) was_unanswered: bool,
+}
+
+impl<T> Line<T> {
+    /// Leaves out the rows that have passed ahead of their turn.
+    pub(super) fn new(mut rows: Vec<(Origin, T)>, evidence: &mut Evidence) -> Self {
+        if !evidence.passed.is_empty() {
+            let last = rows.last().map_or(0, |(origin, _)| origin.number);
+            rows.retain(|(origin, _)| !evidence.has_passed(*origin));
+            evidence.passed.retain(|(number, _)| *number > last);
+        }
+        let (suspects, refused) = Default::default();
+        Self { suspects, others: rows.into(), refused, was_unanswered: false }
+    }
+
+    /// The rows that are next in order, at most so many; `None` at the end.
+    pub(super) fn turn(&self, count_max: usize) -> Option<Turn> {
+        let others = self.has_others().then(|| Turn::Others(self.others.len().min(count_max)));
+        self.suspects.front().map(|_| Turn::Suspect).or(others)
+    }
+
+    pub(super) fn has_others(&self) -> bool {
+        !self.others.is_empty()
+    }
+
+    pub(super) fn rows(&mut self, turn: Turn) -> &[(Origin, T)] {
+        match turn {
+            Turn::Suspect => std::slice::from_ref(&self.suspects[0].0),
+            Turn::Others(count) => &self.others.make_contiguous()[..count],
+        }
+    }
+
+    /// Whether the oldest suspect has failed so often that other rows may overtake it.
+    pub(super) fn wants_witness(&self, doubt: &Doubt, evidence: &Evidence) -> bool {
+        self.suspects.front().is_some_and(|(_, suspicion)| {
+            suspicion.needs_witness(evidence.passes)
+                && suspicion.failures() >= self.tries(doubt) - 1
+        })
+    }
+
+    const fn tries(&self, doubt: &Doubt) -> u8 {
+        match (self.was_unanswered, doubt.is_firm) {
+            (true, _) => UNANSWERED_TRIES,
+            (false, true) => FIRM_TRIES,
+            (false, false) => CHANCE_TRIES,
+        }
+    }
+
+    /// Takes in one outcome for each row of the turn.
+    pub(super) fn settle(
+        &mut self,
+        turn: Turn,
+        outcomes: Vec<Outcome>,
+        evidence: &mut Evidence,
+    ) -> Progress {
+        let sent: Vec<_> = match turn {
+            Turn::Suspect => self.suspects.pop_front().into_iter().collect(),
+            Turn::Others(count) => {
+                self.others.drain(..count).map(|row| (row, Suspicion::default())).collect()
+            }
+        };
+        let has_passed = outcomes.contains(&Outcome::Delivered);
+        if has_passed {
+            evidence.pass();
+        }
+        let mut progress = Progress { has_settled: has_passed, has_passed, ..Progress::default() };
+        let mut again = Vec::new();
+        for ((row, mut suspicion), outcome) in sent.into_iter().zip(outcomes) {
+            let is_doubted = matches!(outcome, Outcome::Doubted(_));
+            match self.verdict(row.0, &mut suspicion, outcome, evidence, &mut progress) {
+                Some(refusal) => self.refused.extend(refusal.map(|reason| (row.0, reason))),
+                None if turn == Turn::Suspect => self.suspects.push_front((row, suspicion)),
+                None if is_doubted => self.suspects.push_back((row, suspicion)),
+                None => again.push(row),
+            }
+        }
+        again.into_iter().rev().for_each(|row| self.others.push_front(row));
+        progress
+    }
+
+    /// `None`: the row stays. Otherwise it is done, with the reason if it is refused.
+    fn verdict(
+        &mut self,
+        row: Origin,
+        suspicion: &mut Suspicion,
+        outcome: Outcome,
+        evidence: &Evidence,
+        progress: &mut Progress,
+    ) -> Option<Option<String>> {
+        let doubt = match outcome {
+            Outcome::Delivered => return Some(None),
+            Outcome::Refused(reason) => {
+                progress.has_settled = true;
+                return Some(Some(reason));
+            }
+            Outcome::Untried => return None,
+            Outcome::Retry(fault) => {
+                progress.fault.get_or_insert_with(|| fault.to_string());
+                return None;
+            }
+            Outcome::Doubted(doubt) => doubt,
+        };
+        if *suspicion == Suspicion::default()
+            && (doubt.is_singled_out || doubt.is_firm && row.number <= evidence.witnessed_until)
+        {
+            *suspicion = Suspicion::WITNESSED;
+        }
+        suspicion.fail(evidence.passes);
+        if !suspicion.is_proved(self.tries(&doubt)) {
+            progress.doubt.get_or_insert(doubt);
+            return None;
+        }
+        if !doubt.is_firm {
+            // The witness may have passed by chance too, so it testifies against one row only.
+            self.suspects.iter_mut().for_each(|(_, other)| *other = Suspicion::default());
+        }
+        progress.has_settled = true;
+        Some(Some(doubt.reason))
+    }
+
+    pub(super) fn undelivered(self) -> Undelivered {
+        let rows = self.suspects.into_iter().map(|(row, _)| row).chain(self.others);
+        Undelivered { refused: self.refused, unsent: rows.map(|(origin, _)| origin).collect() }
+    }
+}

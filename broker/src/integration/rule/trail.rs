@@ -1,0 +1,96 @@
+//! Notes in a file what a rule is evaluating, so that a message that ends the process is known at the
+//! next start. IO.
+//!
+//! The file only has to outlive the process, so it is never synced. Until a death it costs two writes
+//! for each read of the queue, and from then on one more for each message.
+
+use std::cell::Cell;
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use broker_records::Digest;
+
+/// So often a broker dies at a message before that becomes a dead letter. The first death names no
+/// message, and one more might be chance.
+pub(super) const DEATHS_MAX: u64 = 3;
+
+/// A message's number, or 0 for any, and how often the broker has died there if it dies now.
+type Mark = [u64; 2];
+
+/// Nothing is being evaluated.
+const IDLE: Mark = [0, 0];
+
+pub(super) struct Trail {
+    path: PathBuf,
+    /// `None` if it can't be opened. Rules run all the same.
+    file: Option<File>,
+    /// What the last process left.
+    found: Mark,
+    written: Cell<Mark>,
+}
+
+impl Trail {
+    pub(super) fn open(data_dir: &Path, rule: &str) -> Self {
+        let path =
+            data_dir.join(format!("rule-{:.16}.trail", Digest::of(rule.as_bytes()).to_string()));
+        let file = File::options().read(true).write(true).create(true).truncate(false).open(&path);
+        let (file, mut bytes) = (file.ok(), [[0; 8]; 2]);
+        let is_read =
+            file.iter().any(|file| file.read_exact_at(bytes.as_flattened_mut(), 0).is_ok());
+        let found = if is_read { bytes.map(u64::from_le_bytes) } else { IDLE };
+        Self { path, file, found, written: Cell::new(found) }
+    }
+
+    /// Call it before a message is evaluated. False if the broker has died at it too often.
+    pub(super) fn begin(&self, number: u64) -> bool {
+        let [at, deaths] = self.found;
+        self.write(match deaths {
+            0 => [0, 1],
+            _ if at == number => [number, deaths + 1],
+            _ => [number, 2],
+        });
+        at != number || deaths < DEATHS_MAX
+    }
+
+    /// Call it before the thread waits.
+    pub(super) fn rest(&self) {
+        self.write(IDLE);
+    }
+
+    fn write(&self, mark: Mark) {
+        if self.written.replace(mark) != mark
+            && let Some(file) = &self.file
+        {
+            let _ = file.write_all_at(mark.map(u64::to_le_bytes).as_flattened(), 0);
+        }
+    }
+}
+
+impl Drop for Trail {
+    fn drop(&mut self) {
+        if self.written.get() == IDLE {
+            let _ = std::fs::remove_file(&self.path);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_message_that_a_broker_died_at_three_times_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || Trail::open(folder.path(), "r");
+        for _ in 0..DEATHS_MAX {
+            let trail = open();
+            assert!(trail.begin(7) && trail.begin(8));
+        }
+        let trail = open();
+        assert_eq!([7, 8, 9].map(|number| trail.begin(number)), [true, false, true]);
+        trail.rest();
+        drop(trail);
+        assert_eq!(folder.path().read_dir().unwrap().count(), 0);
+    }
+}
