@@ -192,10 +192,15 @@ impl Worker {
         let is_handed_over = self.restored.look(&self.scope, &cluster, &prepared);
         self.integrate(&cluster, &prepared, &objects);
         self.driver.declare_revoked(&cluster);
+        // The revision depends on the feature level, which a restarted operator learns from the brokers.
+        let is_founded = cluster.status.as_ref().is_some_and(|status| status.founded);
+        let is_provisional = is_founded && self.driver.compiled().is_none();
         self.compile(&prepared, &objects, is_news || is_handed_over).await;
         self.issue(&prepared, &objects);
         self.restored.judge(&objects, &self.credentials);
-        self.tell_cluster(&objects);
+        if !is_provisional {
+            self.tell_cluster(&objects);
+        }
         let looked = started.elapsed();
         let reached = self.enforce(&prepared).await;
         if reached == Reached::Enforced {
@@ -203,7 +208,9 @@ impl Worker {
                 .enforced(&self.scope, &cluster, &prepared, &objects, &self.credentials)
                 .await;
         }
-        self.tell_cluster(&objects);
+        if !self.driver.must_compile(&prepared.cluster) {
+            self.tell_cluster(&objects);
+        }
         let started = Instant::now();
         self.tend_revocations(&cluster, &prepared, &objects);
         self.report(&cluster, &prepared, &objects, reached);
