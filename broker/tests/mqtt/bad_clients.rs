@@ -136,34 +136,29 @@ fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand() {
 }
 
 #[test]
-fn who_sends_a_byte_a_second_costs_what_was_sent_and_a_connect_is_not_waited_for() {
+fn who_sends_byte_by_byte_costs_what_was_sent_and_a_connect_is_not_waited_for() {
     const COUNT: usize = 200;
-    const BYTES: usize = 6;
     let broker = Broker::founded_with(|raw| raw.mqtt.connect_timeout_seconds = 3);
     let before = resident(&broker);
     let mut bystander = Bystander::of(&broker);
-    let beginning = connect("dawdler", Some("pump"), b"secret", true);
+    let beginning = connect("dawdler", Some("pump"), &[b'x'; 10_000], true);
     let mut outside: Vec<_> =
         (0..COUNT).map(|_| Client::plain(broker.process.listener("plain"))).collect();
     // Half a megabyte is announced by each of these.
     let large = packet(0x30, &vec![0; 500_000]);
     let mut inside: Vec<_> = (0..COUNT).map(|n| broker.plain(&format!("dawdler-{n}"))).collect();
-    for number in 0..BYTES {
+    // No CONNECT is complete before the deadline, and its bytes must not put off the broker's time-out.
+    let mut number = 0;
+    eventually("only who came in is there", || {
         for client in &mut outside {
             // The broker has closed it at some time.
             let _ = client.try_send(&beginning[number..=number]);
         }
-        for client in &mut inside {
-            client.send(&large[number..=number]);
-        }
+        inside.iter_mut().for_each(|client| client.send(&large[number..=number]));
         bystander.is_served();
-        // What such a client does.
-        std::thread::sleep(std::time::Duration::from_secs(1));
-    }
-    outside.iter_mut().for_each(Client::until_closed);
-    eventually("only who came in is there", || {
+        number += 1;
         let open = broker.metric(r#"listener_connections{listener="plain"}"#);
-        (open == COUNT as u64 + 1).then_some(())
+        (number > 5 && open == COUNT as u64 + 1).then_some(())
     });
     until_grown_by_less(&broker, before, 2 * COUNT as u64 * 16 * KIB);
     bystander.is_served();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker::cluster::FrameKind;
 use broker::cluster::meta::{
-    MembershipError, MetaPhase, MetaRole, MetaStatus, ProposeError, Proposed,
+    MembershipError, MetaPhase, MetaRole, MetaStatus, MetaTiming, ProposeError, Proposed,
 };
 use broker_core::cluster_state::{Command, Outcome};
 use broker_policy::{Client, PolicyChange, Record, RecordKey, Revision};
@@ -209,7 +209,10 @@ async fn leadership_is_handed_over_on_request_and_on_shutdown() {
 
 #[tokio::test]
 async fn a_removed_node_serves_no_more_also_after_a_restart() {
-    let cluster = Cluster::new(3);
+    // The nodes share this test's thread. A busy machine must not cost the leader its place.
+    let (election_min, election_max) = (Duration::from_secs(4), Duration::from_secs(6));
+    let timing = MetaTiming { election_min, election_max, ..MetaTiming::default() };
+    let cluster = Cluster::with_timing(3, timing);
     let [a, b, c] = three(&cluster).await;
     add_user("pump", &a, &[&a, &b, &c]).await;
     step(&a, async || a.meta.remove(c.id, None).await).await;

@@ -3,6 +3,7 @@
 use crate::support::alone::Alone;
 use crate::support::client::{Client, PUBLISH};
 use crate::support::eventually;
+use crate::support::metrics::number;
 use mqtt_client::{Options, ProtocolVersion, Session};
 
 /// Connects a client whose session outlives the connection.
@@ -29,11 +30,15 @@ fn the_largest_packet_that_is_permitted_is_kept_over_a_kill() {
     let mut payload: Vec<u8> = Vec::from_iter(0..251).repeat(packet / 251 + 1);
     payload.truncate(packet - 100);
     assert_eq!(publisher.publish_acknowledged("t", b"before"), 0);
-    // On a busy machine the commit outlasts the broker's patience (0x83), and a client sends again.
-    let code = eventually("the commit is confirmed", || {
-        Some(publisher.publish_acknowledged("t", &payload)).filter(|code| *code != 0x83)
+    // On a busy machine the commit outlasts the broker's patience (0x83). The log keeps its order, so a
+    // later acknowledgement settles whether the message is kept. If not, a client sends it again.
+    eventually("the message is kept", || {
+        assert!(matches!(publisher.publish_acknowledged("t", &payload), 0 | 0x83));
+        eventually("the log goes on", || {
+            (publisher.publish_acknowledged("$delayed/3600/other", b"") == 0).then_some(())
+        });
+        (number(broker.metrics, r#"durable_queued{unit="messages"}"#) == 2).then_some(())
     });
-    assert_eq!(code, 0);
     broker.kill();
     broker.start();
     let mut subscriber = connect(&broker, "s");
