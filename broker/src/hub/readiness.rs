@@ -11,8 +11,8 @@ use crate::threads::GateState;
 /// applied yet; one that is behind for so long can't keep up.
 const BEHIND_MILLIS_MAX: u64 = 30_000;
 
-/// How long a node that could let clients in waits for the other members to begin to tell what their
-/// clients want to hear, in milliseconds. A member that is not reached by then counts as gone.
+/// How long a node that could let clients in waits to reach the other members, in milliseconds. A member
+/// that is not reached by then counts as gone, and so do its subscriptions.
 const INTEREST_MILLIS_MAX: u64 = 3_000;
 
 /// What is looked at.
@@ -29,6 +29,8 @@ pub(super) struct Facts {
     pub(super) is_policy_enforced: bool,
     /// Whether it is known what the sessions of all other members want to hear.
     pub(super) is_interest_known: bool,
+    /// Whether a member is reached, and has not told that yet.
+    pub(super) is_interest_awaited: bool,
     /// Whether a member is telling what its sessions want to hear, and none of that is known yet.
     pub(super) is_interest_coming: bool,
     /// Whether this node has applied what was committed when it last woke from a freeze.
@@ -143,7 +145,7 @@ impl Readiness {
         }
         // Who is let in may publish at once: to sessions elsewhere, too.
         let since = *self.waits_since.get_or_insert(now);
-        let has_waited = now.since(since) >= INTEREST_MILLIS_MAX;
+        let has_waited = now.since(since) >= INTEREST_MILLIS_MAX && !facts.is_interest_awaited;
         if !facts.is_interest_coming && (self.is_open || facts.is_interest_known || has_waited) {
             return Verdict { gate: GateState::Open, is_fenced: false, is_alone };
         }
@@ -220,6 +222,7 @@ mod tests {
         role: MetaRole::Follower,
         hears_leader: true,
         has_others: true,
+        is_interest_awaited: false,
         is_interest_coming: false,
         has_made_up: true,
         is_draining: false,
@@ -343,14 +346,19 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_being_told_a_peers_interest_is_not_ready_however_long_that_takes() {
-        let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        let told = Facts { is_interest_known: false, is_interest_coming: true, ..SERVING };
-        for now in [0, 60_000] {
-            let verdict = readiness.judge(Millis(now), told);
-            assert!(!verdict.is_fenced && reason(&verdict).contains("subscribe"));
+    fn one_that_lacks_the_interest_of_a_live_peer_is_not_ready_however_long_that_takes() {
+        let deaf = Facts { is_interest_known: false, ..SERVING };
+        for facts in [
+            Facts { is_interest_coming: true, ..deaf },
+            Facts { is_interest_awaited: true, ..deaf },
+        ] {
+            let mut readiness = Readiness::new(PartitionPolicy::Fence);
+            for now in [0, 60_000] {
+                let verdict = readiness.judge(Millis(now), facts);
+                assert!(!verdict.is_fenced && reason(&verdict).contains("subscribe"));
+            }
+            assert_eq!(readiness.judge(Millis(60_001), SERVING).gate, GateState::Open);
         }
-        assert_eq!(readiness.judge(Millis(60_001), SERVING).gate, GateState::Open);
     }
 
     #[test]

@@ -203,11 +203,12 @@ impl<E: Environment> HubTask<E> {
         self.currency.follow(status.phase == MetaPhase::Serving, &self.meta, self.clock);
         let members = status.members.iter().map(|member| member.node);
         self.enforced.mark_unchanged();
-        let (is_interest_known, is_interest_coming, has_arbiter, enforced) = {
+        let (is_interest_known, is_interest_awaited, is_interest_coming, has_arbiter, enforced) = {
             let mut core = lock(&self.core);
             core.set_members(members.clone().collect());
             (
                 core.has_heard(members.clone()),
+                core.awaits(members.clone()),
                 core.is_hearing(members),
                 core.has_arbiter(),
                 core.enforcement.serial(),
@@ -221,6 +222,7 @@ impl<E: Environment> HubTask<E> {
             is_draining: self.drain.borrow_and_update().is_some(),
             is_policy_enforced: enforced >= Some(applied.max(self.meta.promised_serial())),
             is_interest_known,
+            is_interest_awaited,
             is_interest_coming,
             has_others: status.members.len() > 1,
             has_made_up: self.making_up.as_ref().is_none_or(oneshot::Sender::is_closed),

@@ -31,6 +31,16 @@ pub enum InterestChange {
 }
 
 impl InterestChange {
+    /// The filter that it is about.
+    #[must_use]
+    pub fn filter(&self) -> &str {
+        let (Self::Added(filter)
+        | Self::AddedQoS0(filter)
+        | Self::Removed(filter)
+        | Self::Shared { filter, .. }) = self;
+        filter
+    }
+
     /// The change as others take it in: of the worker or node that they know as `destination`;
     /// `node` names it when it is another node.
     #[must_use]

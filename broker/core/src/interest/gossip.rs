@@ -259,6 +259,12 @@ impl InterestGossip {
             && !self.unacknowledged.iter().any(|(_, waiting, _)| *waiting == node)
     }
 
+    /// Whether `node` can be reached, and has not told its whole set yet.
+    #[must_use]
+    pub fn is_awaited(&self, node: NodeId) -> bool {
+        self.linked.contains(&node) && !self.inbound.is_complete(node)
+    }
+
     /// Whether `node` is telling a set that takes several messages, and the workers route by none of
     /// its filters yet.
     #[must_use]

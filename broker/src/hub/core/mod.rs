@@ -15,7 +15,7 @@ use broker_core::claim::{
     ToArbiter, ToPeer, WorkerIndex,
 };
 use broker_core::engine::ClaimOutcome;
-use broker_core::interest::{InterestAction, InterestGossip, InterestMessage};
+use broker_core::interest::{InterestAction, InterestGossip};
 use broker_core::types::{Millis, NodeId};
 use broker_policy::Policy;
 use bytes::Bytes;
@@ -48,7 +48,7 @@ pub(super) struct Core<E: Environment = Process> {
     waiting_requests: VecDeque<(NodeId, ToArbiter)>,
     interest: InterestGossip,
     /// Messages about this node's filters that wait for room in a link, and when to look again.
-    untold: BTreeMap<NodeId, VecDeque<InterestMessage>>,
+    untold: BTreeMap<NodeId, pacing::Untold>,
     room_due: Option<Millis>,
     rests: Rests,
     pub(super) enforcement: Enforcement,
@@ -258,6 +258,11 @@ impl<E: Environment> Core<E> {
     /// Whether this node knows what the sessions of all these nodes want to hear.
     pub(super) fn has_heard(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
         nodes.into_iter().all(|node| node == self.this || self.interest.is_heard(node))
+    }
+
+    /// Whether one of these nodes can be reached, and has not told all its filters yet.
+    pub(super) fn awaits(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
+        nodes.into_iter().any(|node| self.interest.is_awaited(node))
     }
 
     /// Whether one of these nodes is telling a large set of filters, of which none is in force yet.
