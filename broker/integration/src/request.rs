@@ -23,6 +23,12 @@ pub enum Request {
 }
 
 impl Request {
+    /// Whether the target runs the user's code on it, so that its content may cause a time-out. In a
+    /// store, a time-out of some requests means that a partition is down.
+    pub const fn runs_code(&self) -> bool {
+        matches!(self, Self::Sql(_) | Self::Http(_))
+    }
+
     /// The approximate size of the data, for the limit of a batch.
     pub fn bytes(&self) -> usize {
         let headers = |all: &Named<Vec<u8>>| -> usize {

@@ -1,6 +1,6 @@
 //! Whether a message or its target is at fault is found out by trying other messages.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, RwLock};
 
 use broker_admin_api::IntegrationStatus;
 use test_servers::{Postgres, Web};
@@ -95,4 +95,26 @@ fn one_success_during_an_outage_costs_at_most_one_message() {
     assert!(letters(&status) <= 1, "{status:?}");
     *is_down.lock().unwrap() = false;
     assert_eq!(broker.dead_letters("r").len(), 1);
+}
+
+#[test]
+fn a_message_that_a_service_never_answers_does_not_block_the_rule() {
+    let stall = Arc::new(RwLock::new(()));
+    let (_stalled, shared) = (stall.write().unwrap(), Arc::clone(&stall));
+    let web = Web::start(move |request| {
+        drop((request.body == "poison").then(|| shared.read()));
+        (200, String::new())
+    });
+    let action = r#"{ sink = { name = "web", body = "${payload}" } }"#;
+    let (url, rule) = (web.url("/"), rule("r", ALL, &[action]));
+    let sink = format!("[[sink]]\nname = \"web\"\ntimeout_milliseconds = 300\nhttp.url = {url:?}");
+    let broker = Single::started(&format!("{sink}\n{rule}"));
+    broker.publish("in", &["poison"]);
+    for retries in [5, 8] {
+        broker.until("r", |status| status.counts.retries > retries);
+    }
+    assert_eq!(broker.until_problem("r", WAIT).dead_letters.unwrap().messages, 0);
+    broker.publish("in", &["good"]);
+    let [letter] = broker.dead_letters("r").try_into().unwrap();
+    assert!(letter.payload == "poison" && letter.reason.contains("no answer"), "{letter:?}");
 }

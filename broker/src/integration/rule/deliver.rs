@@ -1,6 +1,6 @@
 //! Hands a batch to a rule's targets until each row is taken or refused for good.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use broker_core::feed::{Accepted, FeedMember as _, Publication};
 use broker_integration::Request;
 use broker_records::Digest;
-use broker_sinks::{Fault, Outcome};
+use broker_sinks::{Doubt, Fault, Outcome};
 use futures::future::join_all;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -30,6 +30,8 @@ pub(super) struct Target {
     evidence: RefCell<Evidence>,
     /// Held while a row is tried ahead of its turn, so that its batch doesn't send it too.
     scouting: Mutex<()>,
+    /// No witness is sought before this time.
+    next_search: Cell<Option<Instant>>,
 }
 
 /// One action's way to its target.
@@ -66,7 +68,19 @@ impl Running<'_> {
             let write = async |rows: &[(Origin, Arc<Request>)]| {
                 let requests =
                     rows.iter().map(|(at, request)| (at.id, at.row, Arc::clone(request)));
-                sink.write(&name[..12], requests.collect(), spec.ordered).await
+                let started = Instant::now();
+                let outcomes = sink.write(&name[..12], requests.collect(), spec.ordered).await;
+                // A message that stands alone may be what the server chokes on, if the server is there.
+                if let ([(_, request)], [Outcome::Retry(fault)]) = (rows, &outcomes[..])
+                    && started.elapsed() >= self.limits.timeout
+                    && request.runs_code()
+                    && sink.probe(None).await.is_ok()
+                {
+                    let reason = fault.to_string();
+                    let doubt = Doubt { reason, is_firm: false, is_singled_out: false };
+                    return vec![Outcome::Doubted(doubt)];
+                }
+                outcomes
             };
             let first_row =
                 &|mut batch: Batch| batch.outputs.remove(&at)?.requests.into_iter().next();
@@ -199,9 +213,9 @@ impl Running<'_> {
     ) -> Progress {
         let started = Instant::now();
         let outcomes = (way.send)(line.rows(turn)).await;
-        let progress = line.settle(turn, outcomes, &mut way.target.evidence.borrow_mut());
-        line.was_unanswered |= progress.fault.is_some() && started.elapsed() >= self.limits.timeout;
-        progress
+        let has_failed = outcomes.iter().any(|outcome| *outcome != Outcome::Delivered);
+        line.was_unanswered |= has_failed && started.elapsed() >= self.limits.timeout;
+        line.settle(turn, outcomes, &mut way.target.evidence.borrow_mut())
     }
 
     /// Tries the rows behind the suspects in order, first of this batch and then of the queue. Gives
@@ -214,7 +228,10 @@ impl Running<'_> {
     ) -> bool {
         let is_ordered = self.work.definition.spec.ordered;
         let time = if is_ordered { pause / ORDERED_SEARCH_DIVISOR } else { SEARCH_TIME };
-        let deadline = Instant::now() + time;
+        let (started, next_search) = (Instant::now(), &way.target.next_search);
+        if next_search.get().is_some_and(|next| started < next) {
+            return false;
+        }
         loop {
             let end = if line.has_others() {
                 let Progress { has_passed, fault, .. } =
@@ -223,7 +240,12 @@ impl Running<'_> {
             } else {
                 self.scout(way).await
             };
-            if end.is_some() || Instant::now() >= deadline {
+            let spent = started.elapsed();
+            if is_ordered && end != Some(true) && spent >= self.limits.timeout {
+                // One attempt without an answer takes far more than the share of a search.
+                next_search.set(Some(started + spent * ORDERED_SEARCH_DIVISOR));
+            }
+            if end.is_some() || spent >= time {
                 return end == Some(true);
             }
         }
