@@ -271,12 +271,13 @@ impl Deliveries<'_> {
         delivery: Delivery,
     ) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
+        let window = self.connections.at(connection).map_or(0, |state| state.send_window);
         if delivery.qos == QoS::AtMostOnce {
             self.outputs().send_delivery(now, connection, &delivery, None, false);
             return;
         }
         let is_kept = session.is_persistent() || delivery.share.is_some();
-        let kept = is_kept.then(|| delivery.clone());
+        let kept = (is_kept || self.config.may_fill_by_bytes(window)).then(|| delivery.clone());
         let packet_id = session.in_flight.push(delivery.qos, kept);
         if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), false)
             == Sent::TooLarge

@@ -351,4 +351,6 @@ fn the_limit_of_bytes_in_flight_holds_for_a_clean_session() {
     rig.subscribe(a, "t", AtLeastOnce);
     publish_many(&mut rig, b, &[&long, &long, &long]);
     assert_eq!((rig.received(a).len(), rig.engine.counters().queued_messages), (1, 2));
+    rig.send(a, &Packet::PubAck(ack(1)));
+    assert_eq!(rig.received(a).len(), 1, "also for those that have waited");
 }
