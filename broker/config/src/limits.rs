@@ -51,6 +51,8 @@ pub struct Retained {
     pub bytes_max: Option<u64>,
     /// Longest time that one is kept; `None`: as long as it asks.
     pub expiry_max: Option<Duration>,
+    /// Whether a new subscription gets one only while its publisher may publish it.
+    pub check_source: bool,
 }
 
 /// Limits of the whole process; 0 stands for what each says.
@@ -132,7 +134,8 @@ mod tests {
         durable_bytes_max: None,
         durable_cache_bytes: None,
     };
-    const RETAINED: Retained = Retained { messages_max: 1, bytes_max: None, expiry_max: None };
+    const RETAINED: Retained =
+        Retained { messages_max: 1, bytes_max: None, expiry_max: None, check_source: false };
 
     #[test]
     fn what_is_kept_by_default_stays_well_below_the_first_mark_of_the_budget() {

@@ -393,11 +393,14 @@ pub struct RawRetained {
     /// (default): as long as it asks, since a last known value has no age of its own.
     #[serde(skip_serializing_if = "is_default")]
     pub expiry_max_seconds: u32,
+    /// Whether a new subscription gets a retained message only while its publisher may publish it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub check_source: bool,
 }
 
 impl Default for RawRetained {
     fn default() -> Self {
-        Self { messages_max: 1_000_000, bytes_max: 0, expiry_max_seconds: 0 }
+        Self { messages_max: 1_000_000, bytes_max: 0, expiry_max_seconds: 0, check_source: false }
     }
 }
 

@@ -79,6 +79,7 @@ impl TryFrom<RawConfig> for Config {
             sessions,
             retained: Retained {
                 messages_max: raw.retained.messages_max,
+                check_source: raw.retained.check_source,
                 bytes_max: some(raw.retained.bytes_max),
                 expiry_max: some(raw.retained.expiry_max_seconds)
                     .map(|seconds| Duration::from_secs(seconds.into())),

@@ -154,8 +154,8 @@ fn every_fault_is_told_with_its_line_and_what_to_write() {
 
 #[test]
 fn a_value_that_changes_nothing_is_neither_refused_nor_told_of() {
-    let built = build("proxy_protocol_v2_require_tls false\ncheck_retain_source 0 # no\n");
+    let built = build("proxy_protocol_v2_require_tls false\nqueue_qos0_messages 0 # no\n");
     assert_eq!((built.faults.0.len(), built.warnings.len()), (0, 0));
-    let built = build("check_retain_source true\n");
+    let built = build("queue_qos0_messages true\n");
     assert_eq!(built.warnings.len(), 1);
 }

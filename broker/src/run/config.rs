@@ -183,6 +183,7 @@ pub(super) fn engine(config: &Config) -> EngineConfig {
         output_bytes_soft_max: mqtt.output_bytes_max as usize,
         subscriptions_max: sessions.subscriptions_max as usize,
         topic_levels_max: usize::from(mqtt.topic_levels_max),
+        checks_retained_source: config.retained.check_source,
         retained_expiry_seconds_max: config
             .retained
             .expiry_max

@@ -32,7 +32,8 @@ pub(super) fn start(
 ) -> Integrations {
     let (integrations, supervisor) = Integrations::new(Site {
         meta: meta.clone(),
-        feeds: Feeds::new(meta.clone(), clock),
+        feeds: Feeds::new(meta.clone(), clock)
+            .checking_retained_source(config.retained.check_source),
         cluster_name: config.cluster.as_ref().map(|cluster| cluster.name.clone()),
         data_dir: config.data_dir.clone(),
         readings: Default::default(),

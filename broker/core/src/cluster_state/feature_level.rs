@@ -11,7 +11,7 @@
 pub const FEATURE_LEVEL_FIRST: u16 = 1;
 
 /// Highest level that this broker knows.
-pub const FEATURE_LEVEL_MAX: u16 = 5;
+pub const FEATURE_LEVEL_MAX: u16 = 6;
 
 /// Something that a cluster does only once all of its members know it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +38,8 @@ pub enum Feature {
     OutsideIdentities,
     /// The state holds the queues of rules and bridges.
     Feeds,
+    /// A retained message may name its publisher, behind its packet.
+    RetainedAuthors,
 }
 
 impl Feature {
@@ -49,6 +51,7 @@ impl Feature {
             Self::Claims | Self::BridgeStateWills | Self::DatedCertificates => 3,
             Self::OwnedRecords | Self::OutsideIdentities => 4,
             Self::Feeds => 5,
+            Self::RetainedAuthors => 6,
         }
     }
 

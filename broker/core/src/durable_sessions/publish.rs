@@ -16,7 +16,7 @@ use super::{SHARDS, SessionKey};
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::retained::RetainedChange;
-use crate::router::Message;
+use crate::router::{Author, Message};
 use crate::stored::StoredMessage;
 use crate::topic::SYS_PREFIX;
 use crate::types::{ClientId, Millis, QoS, SubscriptionId};
@@ -314,6 +314,12 @@ impl Applying<'_> {
             return;
         }
         let Ok(message) = Message::new(&publish, expires_at) else { return };
+        // The state doesn't know whether a broker will ask for the author.
+        let is_named = publish.retain
+            && !publish.payload.is_empty()
+            && self.store.has_feature(Feature::RetainedAuthors);
+        let author = Author { client_id: client_id.as_str(), username: username.as_deref() };
+        let message = message.by(is_named.then_some(author));
         if !publish.topic.starts_with(EVENTS_PREFIX) && self.store.feeds().want(publish.topic) {
             let stamp = Stamp::of(self.now, client_id.as_str(), username.as_deref());
             self.offer(publish.topic, MessageForm::of(&message), stamp);

@@ -203,7 +203,8 @@ impl Engine {
         }
         publish.properties.message_expiry_seconds = will.message_expiry_seconds;
         if publish.retain {
-            self.proposals().propose_retained(now, &publish);
+            let author = crate::router::Author { client_id: client_id.as_str(), username };
+            self.proposals().retain_due(now, &publish, author);
         }
         self.proposals().offer_due(now, &publish, client_id.as_str(), username);
         self.route(now, &publish, publisher, Scope::All);

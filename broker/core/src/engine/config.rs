@@ -97,6 +97,8 @@ pub struct EngineConfig {
     pub topic_levels_max: usize,
     /// Longest time that a retained message is kept, in seconds; `u32::MAX` for any.
     pub retained_expiry_seconds_max: u32,
+    /// Whether a new Subscription gets a retained message only while its publisher may publish it.
+    pub checks_retained_source: bool,
     /// How fast the clients of each listener may publish, by its number; empty where none is
     /// limited.
     pub listener_rates: Arc<[ListenerRates]>,
@@ -158,6 +160,7 @@ impl Default for EngineConfig {
             subscriptions_max: sessions.subscriptions_max as usize,
             topic_levels_max: usize::from(mqtt.topic_levels_max),
             retained_expiry_seconds_max: u32::MAX,
+            checks_retained_source: false,
             listener_rates: Arc::default(),
             listeners: Arc::default(),
             output_bytes_soft_max: mqtt.output_bytes_max as usize,

@@ -18,7 +18,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::durable_sessions::DelayLimits;
 use crate::person::{has_topic, is_user};
-use crate::router::Message;
+use crate::router::{Author, Message};
 use crate::session::SessionSlot;
 use crate::types::{ClientId, Millis, QoS};
 
@@ -179,10 +179,8 @@ impl Engine {
         let Held { message, client_id, username } = held;
         let Some(mut publish) = message.publish() else { return };
         let username = username.as_deref();
-        let authorizer = self.policy.authorizer(username, client_id.as_str());
-        if self.policy.admits(username, client_id.as_str()).is_err()
-            || !Self::may_publish(&authorizer, publish.topic)
-        {
+        let author = Author { client_id: client_id.as_str(), username };
+        if !author.may_publish(&self.policy, publish.topic) {
             self.counters.dropped.count(DropReason::PublishDenied);
             return;
         }
@@ -192,7 +190,7 @@ impl Engine {
         }
         publish.properties.message_expiry_seconds = seconds_left(now, message.expires_at());
         if publish.retain {
-            self.proposals().propose_retained(now, &publish);
+            self.proposals().retain_due(now, &publish, author);
         }
         self.proposals().offer_due(now, &publish, client_id.as_str(), username);
         let publisher = match self.sessions.slot_of(client_id.as_str()) {

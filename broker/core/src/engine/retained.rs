@@ -12,7 +12,7 @@ use super::{Effect, Engine};
 use crate::codec::packet::Publish;
 use crate::engine::parts::{Deliveries, Outputs, Proposals};
 use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch, payload_digest};
-use crate::router::Message;
+use crate::router::{Author, Message};
 use crate::session::{Delivery, OnDemand, RetainedCursor, SessionSlot};
 use crate::types::{Millis, ProposalId, QoS};
 
@@ -78,7 +78,9 @@ impl Engine {
                 after.as_deref(),
                 now,
                 budget,
-                &mut |message| match self.proposals().offer_retained(now, slot, &cursor, message) {
+                &mut |message| match self.is_withheld(message)
+                    || self.proposals().offer_retained(now, slot, &cursor, message)
+                {
                     true => ControlFlow::Continue(()),
                     false => ControlFlow::Break(()),
                 },
@@ -100,6 +102,11 @@ impl Engine {
                 return;
             }
         }
+    }
+
+    /// Whether no new Subscription gets the message, since its publisher has lost the right.
+    pub(super) fn is_withheld(&self, message: &RetainedMessage) -> bool {
+        self.config.checks_retained_source && message.has_outlived_right(&self.policy)
     }
 
     fn search_later(&mut self, now: Millis, slot: SessionSlot) {
@@ -129,8 +136,9 @@ impl Engine {
                     return ControlFlow::Break(());
                 };
                 room = left;
-                if let Some(qos @ (QoS::AtLeastOnce | QoS::ExactlyOnce)) =
-                    self.deliveries().receives_retained(slot, &cursor, message)
+                if !self.is_withheld(message)
+                    && let Some(qos @ (QoS::AtLeastOnce | QoS::ExactlyOnce)) =
+                        self.deliveries().receives_retained(slot, &cursor, message)
                 {
                     self.proposals().queue_retained(slot, message, qos, &cursor, Wait::Nothing);
                 }
@@ -146,12 +154,29 @@ impl Engine {
 }
 
 impl Proposals<'_> {
-    /// Has the cluster keep the message, or take the topic's message away if this one is empty.
-    /// [MQTT-3.3.1-5] [MQTT-3.3.1-6]
+    /// A retained PUBLISH as it is kept, before it has its time of expiry.
+    pub(super) fn to_retain(
+        &self,
+        publish: &Publish<'_>,
+        author: Option<Author<'_>>,
+    ) -> Option<Message> {
+        let is_named = self.config.checks_retained_source && self.durable.knows_authors();
+        Some(Message::new(publish, Millis::NEVER).ok()?.by(author.filter(|_| is_named)))
+    }
+
+    /// Retains a will or a delayed message.
+    pub(super) fn retain_due(&mut self, now: Millis, publish: &Publish<'_>, author: Author<'_>) {
+        let message = self.to_retain(publish, Some(author));
+        self.propose_retained(now, publish, message);
+    }
+
+    /// Has the cluster keep the [message](Self::to_retain), or take the topic's message away if this one
+    /// is empty. [MQTT-3.3.1-5] [MQTT-3.3.1-6]
     pub(super) fn propose_retained(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
+        message: Option<Message>,
     ) -> Option<ProposalId> {
         // What takes a message away makes room.
         if !publish.payload.is_empty()
@@ -163,7 +188,7 @@ impl Proposals<'_> {
             [] => None,
             _ => {
                 let expires_at = self.outputs().retained_expiry(now, publish);
-                Some(Message::new(publish, expires_at).ok()?)
+                Some(message?.expiring_at(expires_at))
             }
         };
         self.propose_retained_batches();

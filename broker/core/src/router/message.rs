@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use broker_policy::{Action, Policy};
 use serde::de::{Deserializer, Visitor};
 use serde::ser::Serializer;
 use serde::{Deserialize, Serialize};
@@ -25,7 +26,8 @@ pub(crate) const FRAME_LIMITS: DecodeLimits = DecodeLimits {
 ///
 /// It is kept as the MQTT 5.0 PUBLISH of QoS 0 that would carry it, without the properties that
 /// belong to one hop (Topic Alias, Subscription Identifier) and without the Message Expiry
-/// Interval, which is kept as a point in time.
+/// Interval, which is kept as a point in time. The [`Author`] of a retained message may follow the
+/// packet, as postcard.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
     qos: QoS,
@@ -33,6 +35,24 @@ pub struct Message {
     expires_at: Millis,
     #[serde(serialize_with = "write_frame", deserialize_with = "read_frame")]
     frame: Box<[u8]>,
+}
+
+/// The client that published a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Author<'a> {
+    /// Its Client Identifier.
+    pub client_id: &'a str,
+    /// Its user name, as a session holds it.
+    pub username: Option<&'a str>,
+}
+
+impl Author<'_> {
+    /// Whether this client could connect and publish to the topic now.
+    #[must_use]
+    pub fn may_publish(self, policy: &Policy, topic: &str) -> bool {
+        policy.admits(self.username, self.client_id).is_ok()
+            && policy.authorizer(self.username, self.client_id).allows(Action::Publish, topic)
+    }
 }
 
 fn write_frame<S: Serializer>(frame: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
@@ -69,6 +89,21 @@ impl Message {
         encode_at_rest(publish, &mut frame)?;
         let (qos, retain) = (publish.qos, publish.retain);
         Ok(Self { qos, retain, expires_at, frame: frame.into() })
+    }
+
+    /// The same message with its author, if there is one. It must have none yet.
+    pub(crate) fn by(self, author: Option<Author<'_>>) -> Self {
+        match author.and_then(|author| postcard::to_stdvec(&author).ok()) {
+            Some(name) => Self { frame: [&self.frame, &name[..]].concat().into(), ..self },
+            None => self,
+        }
+    }
+
+    /// Whether it names an author who has lost the right to publish it.
+    #[must_use]
+    pub fn has_outlived_right(&self, policy: &Policy) -> bool {
+        matches!(split(&self.frame), Some((publish, Some(author)))
+            if !author.may_publish(policy, publish.topic))
     }
 
     /// The same message with another end of its Message Expiry Interval.
@@ -157,14 +192,25 @@ pub(crate) fn encode_at_rest(publish: &Publish<'_>, out: &mut Vec<u8>) -> Result
 
 /// Reads what [`encode_at_rest`] wrote; `None` for anything else.
 pub(crate) fn decode_at_rest(frame: &[u8]) -> Option<Publish<'_>> {
-    match decode(frame, Some(ProtocolVersion::V5), &FRAME_LIMITS) {
-        Ok(Decoded::Packet { packet: Packet::Publish(publish), consumed })
-            if consumed == frame.len() =>
-        {
-            Some(publish)
-        }
-        _ => None,
+    split(frame).map(|(publish, _)| publish)
+}
+
+#[inline]
+fn split(frame: &[u8]) -> Option<(Publish<'_>, Option<Author<'_>>)> {
+    let Ok(Decoded::Packet { packet: Packet::Publish(publish), consumed }) =
+        decode(frame, Some(ProtocolVersion::V5), &FRAME_LIMITS)
+    else {
+        return None;
+    };
+    match &frame[consumed..] {
+        [] => Some((publish, None)),
+        rest => Some((publish, Some(read_author(rest)?))),
     }
+}
+
+#[cold]
+fn read_author(bytes: &[u8]) -> Option<Author<'_>> {
+    postcard::take_from_bytes(bytes).ok().filter(|(_, rest)| rest.is_empty()).map(|(it, _)| it)
 }
 
 #[cfg(test)]

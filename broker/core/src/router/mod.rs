@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub(crate) use durability::DurabilityRules;
 pub use durability::{AcknowledgeWhen, DurabilityRule};
 pub(crate) use entry::Subscriber;
-pub use message::Message;
+pub use message::{Author, Message};
 pub(crate) use message::{FRAME_LIMITS, decode_at_rest, encode_at_rest};
 pub(crate) use route::{OwnMessages, Route, Target, merge};
 pub(crate) use route_cache::hash_topic;

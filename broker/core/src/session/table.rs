@@ -19,6 +19,13 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
+    /// The session's client, as the author of a message.
+    pub(crate) fn author(&self, slot: SessionSlot) -> Option<crate::router::Author<'_>> {
+        let session = self.get(slot)?;
+        let username = session.identity.username.as_deref();
+        Some(crate::router::Author { client_id: session.client_id.as_str(), username })
+    }
+
     /// A number for the next session.
     pub(crate) const fn next_serial(&mut self) -> u32 {
         self.serial = self.serial.wrapping_add(1);

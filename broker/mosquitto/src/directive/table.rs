@@ -91,7 +91,7 @@ pub const DIRECTIVES: &[Directive] = &[
     applied("cafile", Text, Listener),
     applied("capath", Text, Listener),
     applied("certfile", Text, Listener),
-    warned("check_retain_source", Bool, Global, "false", "a retained message stays when its publisher loses the right to publish it: take it away by an empty one"),
+    applied("check_retain_source", Bool, Global),
     warned("ciphers", Text, Listener, "", "the cipher suites are those that rustls holds safe"),
     warned("ciphers_tls1.3", Text, Listener, "", "the cipher suites are those that rustls holds safe"),
     bridge("cleansession", Bool),

@@ -164,3 +164,11 @@ fn inflight(config: &MosquittoConfig) -> u16 {
         Some(count) => u16::try_from(count).unwrap_or(u16::MAX),
     }
 }
+
+/// Mosquitto checks the source by default, which changes nothing where everybody may publish.
+pub(super) fn retained(config: &MosquittoConfig) -> broker_config::RawRetained {
+    let mut securities = (0..config.listeners.len()).map(|listener| config.security(listener));
+    let has_rights = securities.any(|it| it.acl_file.is_some() || it.dynamic_security.is_some());
+    let check_source = config.global.bool("check_retain_source").unwrap_or(has_rights);
+    broker_config::RawRetained { check_source, ..Default::default() }
+}

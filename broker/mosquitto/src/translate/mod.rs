@@ -209,7 +209,7 @@ impl Translator<'_> {
             listeners,
             sessions: self.sessions(config, is_persistent),
             mqtt,
-            retained: Default::default(),
+            retained: limits::retained(config),
             limits: self.limits(config),
             sys: sys(config),
             redirect: Default::default(),

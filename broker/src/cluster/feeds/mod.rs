@@ -46,6 +46,8 @@ pub struct Feeds<E: Environment = Process> {
     runtime: Option<Handle>,
     /// What is left of [`RESERVE_BYTES`].
     reserve: Arc<AtomicUsize>,
+    /// Whether a new filter leaves out retained messages whose publishers have lost the right.
+    checks_retained_source: bool,
 }
 
 impl<E: Environment> Feeds<E> {
@@ -53,7 +55,21 @@ impl<E: Environment> Feeds<E> {
     #[must_use]
     pub fn new(meta: MetaGroup<E>, clock: E::Clock) -> Self {
         let (runtime, reserve) = (Handle::try_current().ok(), Arc::new(RESERVE_BYTES.into()));
-        Self { store: meta.sessions(), meta, clock, runtime, reserve }
+        Self {
+            store: meta.sessions(),
+            meta,
+            clock,
+            runtime,
+            reserve,
+            checks_retained_source: false,
+        }
+    }
+
+    /// Applies `retained.check_source`.
+    #[must_use]
+    pub const fn checking_retained_source(mut self, is_checked: bool) -> Self {
+        self.checks_retained_source = is_checked;
+        self
     }
 
     /// Replaces the set of feeds by that of the records with this serial, unless a newer one is in

@@ -24,6 +24,10 @@ impl<E: Environment> Feeds<E> {
             while let RetainedSearch::Stopped { after } = search {
                 let mut found = Vec::new();
                 search = self.find_retained(filter, after.as_deref(), &mut found);
+                if self.checks_retained_source {
+                    let policy = self.meta.policy().borrow().policy.clone();
+                    found.retain(|message| !message.has_outlived_right(&policy));
+                }
                 found.retain(|message| {
                     let (topic, earlier) = (message.topic(), &filters[..position]);
                     !topic.starts_with(EVENTS_PREFIX)

@@ -34,7 +34,7 @@ const PARTLY_OPEN: [(&str, &[&str]); 3] = [
             "durable_cache_bytes",
         ],
     ),
-    ("retained", &["expiry_max_seconds"]),
+    ("retained", &["expiry_max_seconds", "check_source"]),
 ];
 
 /// Keys that a field of the spec stands for.
@@ -212,7 +212,12 @@ mod tests {
             durable_cache_bytes: 1,
             ..RawSessions::default()
         };
-        let retained = RawRetained { bytes_max: 1, expiry_max_seconds: 1, messages_max: 1 };
+        let retained = RawRetained {
+            bytes_max: 1,
+            expiry_max_seconds: 1,
+            messages_max: 1,
+            check_source: true,
+        };
         let tables = [
             ("sessions", serde_json::to_value(sessions).unwrap()),
             ("retained", serde_json::to_value(retained).unwrap()),

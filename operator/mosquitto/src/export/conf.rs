@@ -88,7 +88,7 @@ fn limits(cluster: &ValidatedCluster, report: &mut Report) -> String {
         };
         for (key, value) in keys {
             let directive = match key.as_str() {
-                "mqtt.packet_bytes_max" | "mqtt.profile" => continue,
+                "mqtt.packet_bytes_max" | "mqtt.profile" | "retained.check_source" => continue,
                 "mqtt.keep_alive_max_seconds" | "delayed.messages_max" if *value == 0 => continue,
                 "mqtt.keep_alive_max_seconds" => "max_keepalive",
                 "mqtt.upgrade_outgoing_qos" => "upgrade_outgoing_qos",

@@ -64,6 +64,7 @@ pub(super) fn build(
             "mqtt": changed(json!(mqtt), &json!(RawMqtt::default())),
             "limits": changed(json!(limits), &json!(RawLimits::default())),
             "sys": changed(json!(config.sys), &json!(RawSys::default())),
+            "retained": {"check_source": config.retained.check_source.then_some(true)},
             "delayed": {"messages_max": config.delayed.messages_max},
             "sessions": {
                 "subscriptions_max": sessions.subscriptions_max,

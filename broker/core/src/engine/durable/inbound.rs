@@ -97,8 +97,9 @@ impl Proposals<'_> {
         let is_let_by = publish.payload.is_empty() && durable.store.is_disk_low();
         let is_retained_here = published.is_retained && !is_let_by;
         // Its bytes are looked at before anything is done, so it is encoded here already.
+        let slot = published.publisher.session();
         let kept = match published.is_retained {
-            true => Message::new(publish, Millis::NEVER).ok(),
+            true => self.to_retain(publish, slot.and_then(|slot| self.sessions.author(slot))),
             false => None,
         };
         let has_room = (is_wanted || is_retained_here) && self.has_durable_room(kept.as_ref());
@@ -107,7 +108,6 @@ impl Proposals<'_> {
             // A session that subscribes before it is retained has it as any message.
             for_state.shards = ALL_SHARDS;
         }
-        let slot = published.publisher.session();
         let key = slot.and_then(|slot| self.sessions.durable_key(slot));
         let mut is_remembered = published.packet_id.is_some() && key.is_some();
         let mut is_retained = published.is_retained;
@@ -228,6 +228,11 @@ impl Deliveries<'_> {
 }
 
 impl DurablePart {
+    /// Whether all brokers can read a retained message that names its author.
+    pub(in crate::engine) fn knows_authors(&self) -> bool {
+        self.proposer().is_some_and(|durable| durable.store.has_feature(Feature::RetainedAuthors))
+    }
+
     /// What the state is to do with a message of which this node may not know everybody who wants it;
     /// `None`: it does.
     #[inline]

@@ -117,7 +117,9 @@ impl Engine {
         };
         self.router.put_route(route);
         if publish.retain && !is_full && proposal.is_none() {
-            proposal = self.proposals().propose_retained(now, publish);
+            let mut proposals = self.proposals();
+            let message = proposals.to_retain(publish, proposals.sessions.author(session));
+            proposal = proposals.propose_retained(now, publish, message);
         }
         Outcome { reason_code, proposal, is_awaited }
     }

@@ -258,3 +258,39 @@ fn a_new_password_leaves_the_session_to_who_knows_it() {
     set_client(&mut rig, |client| client.password = Some(hash.clone()));
     assert_eq!(return_as_u(&mut rig), ["CONNACK 0x00 present", r#"PUBLISH t q1 #1 "x""#]);
 }
+
+#[test]
+fn a_retained_message_is_withheld_while_its_publisher_lacks_the_right() {
+    let retained =
+        |topic, qos| Packet::Publish(Publish { retain: true, ..publish(topic, qos, 1, "x") });
+    for is_checked in [true, false] {
+        let config = EngineConfig { checks_retained_source: is_checked, ..EngineConfig::default() };
+        let mut rig = Rig::durable_with(config);
+        rig.engine.set_policy(rig.now, Arc::new(policy(&["u", "v"], &[])));
+        rig.state.as_mut().unwrap().policy = policy(&["u", "v"], &[]);
+        // Each of these takes another way into the store.
+        let waiting = rig.connect(Connect { user_name: Some("v"), ..returning("waiting") });
+        rig.subscribe(waiting, "t/queued", AtLeastOnce);
+        let last = |topic| Some(Will { retain: true, ..will(topic, 0) });
+        let clean = rig.connect(Connect { will: last("t/will"), ..as_user("a", "u") });
+        rig.send(clean, &retained("t/plain", AtMostOnce));
+        rig.send(clean, &retained("t/queued", AtLeastOnce));
+        let will = last("t/durable-will");
+        let durable = rig.connect(Connect { will, user_name: Some("u"), ..returning("b") });
+        [clean, durable].into_iter().for_each(|connection| rig.lose(connection));
+        rig.expire();
+        rig.send(waiting, &retained("t/other", AtMostOnce));
+        let count = |rig: &mut Rig| {
+            let reader = rig.connect(as_user("reader", "v"));
+            rig.send(reader, &subscribe(1, "t/#", AtMostOnce));
+            rig.received(reader).iter().filter(|packet| packet.contains("retain")).count()
+        };
+        assert_eq!(count(&mut rig), 5);
+
+        set_client(&mut rig, |client| client.disabled = true);
+        assert_eq!(count(&mut rig), if is_checked { 1 } else { 5 });
+        set_client(&mut rig, |client| client.disabled = false);
+        set_acls(&mut rig, &[(AclType::PublishClientSend, "t/plain")]);
+        assert_eq!(count(&mut rig), if is_checked { 4 } else { 5 });
+    }
+}
