@@ -5,7 +5,7 @@ use crate::error::{Result, fail};
 use crate::functions::{Function, Prepared};
 use crate::input::Input;
 use crate::limits::ROWS_MAX;
-use crate::operator::{Operator, identical};
+use crate::operator::{Numbers, Operator, alike};
 use crate::path::{Step, position};
 
 /// Chains are lists and not trees, so only the nesting that the parser limits uses the stack.
@@ -14,13 +14,11 @@ pub(crate) enum Expression {
     Constant(Value),
     /// A field of the message.
     Field(Box<str>),
-    /// The value of an earlier `AS`, by its position.
-    Alias(usize),
-    /// `a` after `AS a.b` and `AS a.c`.
-    Aliases(Vec<(Vec<Step>, usize)>),
+    /// A path into what the statement has selected so far.
+    Selected(Place, Vec<Step>),
     Access(Box<Self>, Vec<Access>),
-    /// `payload.x` after `AS payload`: the first of the alias and the message that has such a member.
-    Either(Box<[Self; 2]>),
+    /// A name with several meanings: the first that has a value.
+    First(Vec<Self>),
     Array(Vec<Self>),
     Range(Box<[Self; 2]>),
     Not(Box<Self>),
@@ -41,10 +39,22 @@ pub(crate) enum Access {
     Slice([Expression; 2]),
 }
 
+/// Where an alias has its value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// The map of the columns after `SELECT` or `FOREACH`.
+    Columns,
+    /// The element of a `FOREACH`.
+    Item,
+    /// The map of the columns after `DO`.
+    Do,
+}
+
 /// What the names in an expression stand for.
 pub(crate) struct Scope<'a> {
     pub(crate) input: Input<'a>,
-    pub(crate) aliases: Vec<Value>,
+    /// A value for each [`Place`].
+    pub(crate) places: [Value; 3],
 }
 
 impl Scope<'_> {
@@ -54,19 +64,14 @@ impl Scope<'_> {
         match expression {
             Expression::Constant(value) => Ok(value.clone()),
             Expression::Field(name) => self.input.field(name),
-            Expression::Alias(slot) => Ok(self.alias(*slot)),
-            Expression::Aliases(members) => {
-                let mut map = Value::Undefined;
-                for (steps, slot) in members {
-                    self.input.walker().put(&mut map, steps, self.alias(*slot))?;
-                }
-                meter.read(map)
+            Expression::Selected(place, steps) => {
+                self.input.walker().get(&self.places[*place as usize], steps)
             }
             Expression::Access(base, accesses) => accesses
                 .iter()
                 .try_fold(self.evaluate(base)?, |value, access| self.access(&value, access)),
-            Expression::Either(both) => {
-                let mut values = both.iter().map(|one| self.evaluate(one));
+            Expression::First(meanings) => {
+                let mut values = meanings.iter().map(|one| self.evaluate(one));
                 let is_final = |value: &Result<Value>| match value {
                     Ok(value) => *value != Value::Undefined,
                     // The alias may stand for a payload that is not JSON.
@@ -83,7 +88,7 @@ impl Scope<'_> {
                 }
                 _ => fail(format!("a range has more than {ROWS_MAX} elements")),
             },
-            Expression::Not(inner) => Ok((!self.evaluate(inner)?.is_true()).into()),
+            Expression::Not(inner) => Ok((self.evaluate(inner)? == false.into()).into()),
             Expression::Chain(first, rest) => {
                 rest.iter().try_fold(self.evaluate(first)?, |left, (operator, right)| {
                     self.operate(&left, *operator, right)
@@ -96,10 +101,6 @@ impl Scope<'_> {
                 function.call(&self.each(arguments)?, prepared, &self.input)
             }
         }
-    }
-
-    fn alias(&self, slot: usize) -> Value {
-        self.aliases.get(slot).cloned().unwrap_or_default()
     }
 
     fn each(&self, expressions: &[Expression]) -> Result<Vec<Value>> {
@@ -121,7 +122,9 @@ impl Scope<'_> {
         let subject = subject.map(|subject| self.evaluate(subject)).transpose()?;
         for [when, then] in branches {
             let when = self.evaluate(when)?;
-            let fits = subject.as_ref().map(|subject| identical(subject, &when, &self.input.meter));
+            let fits = subject
+                .as_ref()
+                .map(|subject| alike(subject, &when, Numbers::ByType, &self.input.meter));
             if fits.unwrap_or(Ok(when.is_true()))? {
                 return Ok(Some(then));
             }
@@ -143,12 +146,15 @@ impl Scope<'_> {
             Access::Index(index) => match self.evaluate(index)? {
                 Value::Int(index) => walker.get(value, &[Step::Index(index)]),
                 Value::Text(key) => walker.get(value, &[Step::Key(key)]),
+                Value::Undefined | Value::Null => Ok(Value::Undefined),
                 other => {
                     fail(format!("an index must be an integer or a string, not {}", other.kind()))
                 }
             },
             Access::Slice(ends) => {
-                let Value::Array(items) = walker.open(value)? else { return Ok(Value::Undefined) };
+                let Value::Array(items) = walker.open(value)? else {
+                    return fail(format!("a slice needs an array, not {}", value.kind()));
+                };
                 let (first, last) = self.ends(ends)?;
                 let before = position(first, items.len()).saturating_sub(1);
                 let slice = items.iter().take(position(last, items.len())).skip(before);

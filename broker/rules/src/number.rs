@@ -102,11 +102,26 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Option<Ordering> {
 /// A float with at most `decimals` digits after the point, without needless zeros.
 pub(crate) fn with_decimals(float: f64, decimals: usize, meter: &Meter) -> Result<String> {
     pay_for_digits(float, decimals, meter)?;
-    let mut text = format!("{float:.decimals$}");
+    let mut text = if decimals < 19 && float.abs() <= 2f64.powi(53) {
+        // Erlang scales the fraction and rounds it half up, so 0.125 is 0.13 and 1.45 is 1.5.
+        let unit = 10u128.pow(decimals as u32);
+        let fraction = (float.abs().fract() * unit as f64).round() as u128;
+        with_point(float, &(float.abs() as u128 * unit + fraction).to_string(), decimals)
+    } else {
+        format!("{float:.decimals$}")
+    };
     while decimals > 0 && text.ends_with('0') && !text.ends_with(".0") {
         text.pop();
     }
     Ok(text)
+}
+
+/// The sign of `float`, and `digits` with a point before the last `decimals` of them.
+pub(crate) fn with_point(float: f64, digits: &str, decimals: usize) -> String {
+    let digits = format!("{digits:0>width$}", width = decimals + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - decimals);
+    let sign = if float.is_sign_negative() { "-" } else { "" };
+    [sign, whole, if decimals == 0 { "" } else { "." }, fraction].concat()
 }
 
 /// A fixed count of digits needs long division, and that is longer for a large exponent.

@@ -122,18 +122,36 @@ fn pay_for_comparing(left: &Value, right: &Value, meter: &Meter) -> Result<()> {
     meter.step(if is_converted { 24 } else { 2 } + bytes)
 }
 
-/// How `CASE x WHEN` compares: 5 is neither `'5'` nor 5.0.
-pub(crate) fn identical(left: &Value, right: &Value, meter: &Meter) -> Result<bool> {
-    Ok(left.kind() == right.kind() && equal(left, right, meter)?)
+/// The operator `=`. A string is converted if it meets a number, a boolean or `null`.
+fn equal(left: &Value, right: &Value, meter: &Meter) -> Result<bool> {
+    match (left, right) {
+        (Value::Text(text), word @ (Value::Bool(_) | Value::Null))
+        | (word @ (Value::Bool(_) | Value::Null), Value::Text(text)) => {
+            Ok(**text == word.to_json())
+        }
+        (Value::Text(_), _) | (_, Value::Text(_)) => {
+            Ok(compare(left, right).is_some_and(Ordering::is_eq))
+        }
+        _ => alike(left, right, Numbers::ByValue, meter),
+    }
 }
 
-/// The operator `=`. A string is converted if it meets a number, a boolean or `null`.
-pub(crate) fn equal(left: &Value, right: &Value, meter: &Meter) -> Result<bool> {
+/// Whether 5 is 5.0.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Numbers {
+    /// For `=` and `eq()`.
+    ByValue,
+    /// For `IN` and `CASE x WHEN`.
+    ByType,
+}
+
+/// Equality that converts no string.
+pub(crate) fn alike(left: &Value, right: &Value, numbers: Numbers, meter: &Meter) -> Result<bool> {
     pay_for_comparing(left, right, meter)?;
-    let all_equal = |pairs: &mut dyn Iterator<Item = (&Value, Option<&Value>, usize)>| {
+    let all_alike = |pairs: &mut dyn Iterator<Item = (&Value, Option<&Value>, usize)>| {
         for (left, right, key_bytes) in pairs {
             meter.step(2 + key_bytes)?;
-            if !right.map_or(Ok(false), |right| equal(left, right, meter))? {
+            if !right.map_or(Ok(false), |right| alike(left, right, numbers, meter))? {
                 return Ok(false);
             }
         }
@@ -141,20 +159,23 @@ pub(crate) fn equal(left: &Value, right: &Value, meter: &Meter) -> Result<bool> 
     };
     Ok(match (left, right) {
         (Value::Array(a), Value::Array(b)) => {
-            a.len() == b.len() && all_equal(&mut a.iter().zip(&**b).map(|(a, b)| (a, Some(b), 0)))?
+            a.len() == b.len() && all_alike(&mut a.iter().zip(&**b).map(|(a, b)| (a, Some(b), 0)))?
         }
         (Value::Map(a), Value::Map(b)) => {
             a.len() == b.len()
-                && all_equal(&mut a.iter().map(|(key, a)| (a, b.get(key), 4 + key.len())))?
+                && all_alike(&mut a.iter().map(|(key, a)| (a, b.get(key), 4 + key.len())))?
         }
-        (Value::Text(text), word @ (Value::Bool(_) | Value::Null))
-        | (word @ (Value::Bool(_) | Value::Null), Value::Text(text)) => **text == word.to_json(),
-        _ => compare(left, right).map_or_else(|| left == right, Ordering::is_eq),
+        _ if numbers == Numbers::ByType
+            && number::is_integer(left) != number::is_integer(right) =>
+        {
+            false
+        }
+        _ => number::compare(left, right).map_or_else(|| left == right, Ordering::is_eq),
     })
 }
 
 fn contains(items: &[Value], wanted: &Value, meter: &Meter) -> Result<bool> {
-    let mut answers = items.iter().map(|item| equal(wanted, item, meter));
+    let mut answers = items.iter().map(|item| alike(wanted, item, Numbers::ByType, meter));
     answers.find(|answer| *answer != Ok(false)).unwrap_or(Ok(false))
 }
 
@@ -163,6 +184,7 @@ fn compare(left: &Value, right: &Value) -> Option<Ordering> {
         return Some(left.cmp(right));
     }
     match (left, right) {
+        (Value::Undefined, Value::Undefined) | (Value::Null, Value::Null) => Some(Ordering::Equal),
         (Value::Bool(left), Value::Bool(right)) => Some(left.cmp(right)),
         (Value::Text(text), _) => number::compare(&number::from_text(text)?, right),
         (_, Value::Text(text)) => number::compare(left, &number::from_text(text)?),

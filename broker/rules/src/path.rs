@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::error::Result;
-use crate::limits::ROWS_MAX;
 use crate::meter::Meter;
 use crate::{Map, Reading, Value, json};
 
@@ -13,13 +12,10 @@ pub(crate) enum Step {
     Key(Arc<str>),
     /// From 1; a negative one counts from the end.
     Index(i64),
-}
-
-impl Step {
-    /// Whether [`Walker::put`] can follow it.
-    pub(crate) fn is_writable(&self) -> bool {
-        !matches!(self, Self::Index(index) if !(1..=ROWS_MAX as i64).contains(index))
-    }
+    /// `[0]` in an alias: a new first element.
+    Prepend,
+    /// `[-0]` in an alias: a new last element.
+    Append,
 }
 
 /// What a placeholder names: `payload.readings[1]`, or `.` for the whole row.
@@ -35,8 +31,23 @@ impl Path {
     pub(crate) fn root(&self) -> Option<&str> {
         match self.0.first()? {
             Step::Key(key) => Some(key),
-            Step::Index(_) => None,
+            _ => None,
         }
+    }
+
+    /// The keys before the first index.
+    pub(crate) fn keys(&self) -> &[Step] {
+        &self.0[..self.0.iter().take_while(|step| matches!(step, Step::Key(_))).count()]
+    }
+
+    /// What a row is sure to have of a column with this name. An index makes an array of one element.
+    pub(crate) fn in_row(&self) -> Self {
+        let steps = self.0.iter().map_while(|step| match step {
+            Step::Key(_) => Some(step.clone()),
+            Step::Index(_) => Some(Step::Index(1)),
+            Step::Prepend | Step::Append => None,
+        });
+        Self(steps.collect())
     }
 }
 
@@ -49,6 +60,8 @@ impl fmt::Display for Path {
             Step::Key(key) if position == 0 => f.write_str(key),
             Step::Key(key) => write!(f, ".{key}"),
             Step::Index(index) => write!(f, "[{index}]"),
+            Step::Prepend => f.write_str("[0]"),
+            Step::Append => f.write_str("[-0]"),
         })
     }
 }
@@ -90,38 +103,46 @@ impl Walker<'_> {
         child.map_or(Ok(Value::Undefined), |child| self.get(child, rest))
     }
 
-    /// Sets the value at the end of `steps`, and makes the maps and arrays on the way.
+    /// Sets the value at the end of `steps`, and makes the maps and arrays on the way. As in EMQX, an
+    /// index beyond an array changes nothing, and a new array has one element whatever the index.
     pub(crate) fn put(self, mut target: &mut Value, steps: &[Step], value: Value) -> Result<()> {
         for step in steps {
             if target.as_bytes().is_some() {
                 *target = self.open(target)?;
             }
-            target = self.child(target, step)?;
+            let Some(child) = self.child(target, step)? else { return Ok(()) };
+            target = child;
         }
         *target = value;
         Ok(())
     }
 
     /// A member or an element to change. A shared parent is copied.
-    fn child<'v>(self, parent: &'v mut Value, step: &Step) -> Result<&'v mut Value> {
-        match (&*parent, step) {
-            (Value::Map(map), Step::Key(_)) if Arc::strong_count(map) == 1 => {}
-            (Value::Array(items), Step::Index(_)) if Arc::strong_count(items) == 1 => {}
-            (Value::Map(_), Step::Key(_)) | (Value::Array(_), Step::Index(_)) => {
-                self.meter.outermost(parent)?;
-            }
-            (_, Step::Key(_)) => *parent = self.meter.wrap(Map::new())?,
-            (_, Step::Index(_)) => *parent = self.meter.wrap(Vec::<Value>::new())?,
+    fn child<'v>(self, parent: &'v mut Value, mut step: &Step) -> Result<Option<&'v mut Value>> {
+        match (&*parent, matches!(step, Step::Key(_))) {
+            (Value::Map(map), true) if Arc::strong_count(map) == 1 => {}
+            (Value::Array(items), false) if Arc::strong_count(items) == 1 => {}
+            (Value::Map(_), true) | (Value::Array(_), false) => self.meter.outermost(parent)?,
+            (_, true) => *parent = self.meter.wrap(Map::new())?,
+            (_, false) => (*parent, step) = (self.meter.wrap(Vec::<Value>::new())?, &Step::Append),
         }
         match (parent, step) {
-            (Value::Map(map), Step::Key(key)) => self.meter.entry(Arc::make_mut(map), key.clone()),
-            (Value::Array(items), Step::Index(index)) => {
-                let (items, place) = (Arc::make_mut(items), position(*index, 0).max(1));
-                self.meter.reserve(items, place)?;
-                items.resize(items.len().max(place), Value::Undefined);
-                Ok(&mut items[place - 1])
+            (Value::Map(map), Step::Key(key)) => {
+                self.meter.entry(Arc::make_mut(map), key.clone()).map(Some)
             }
-            (other, _) => Ok(other),
+            (Value::Array(items), Step::Index(index)) => {
+                let at = position(*index, items.len()).checked_sub(1);
+                Ok(at.and_then(|at| Arc::make_mut(items).get_mut(at)))
+            }
+            (Value::Array(items), end) => {
+                let items = Arc::make_mut(items);
+                let at = if *end == Step::Prepend { 0 } else { items.len() };
+                self.meter.reserve(items, items.len() + 1)?;
+                self.meter.step(items.len() - at)?;
+                items.insert(at, Value::Undefined);
+                Ok(items.get_mut(at))
+            }
+            _ => Ok(None),
         }
     }
 }

@@ -55,7 +55,10 @@ impl Pattern {
         let nfa =
             NFA::compiler().syntax(syntax.utf8(false).nest_limit(32)).configure(limits).build(text);
         meter.step(nfa.as_ref().map_or(COMPILED_BYTES_MAX, NFA::memory_usage))?;
-        let nfa = nfa.or_else(|error| invalid(&error))?;
+        let nfa = nfa.or_else(|error| match error.size_limit() {
+            Some(_) => fail("the regular expression is too large; lower its counts, or write `+`"),
+            None => invalid(&error),
+        })?;
         let groups_bytes =
             2 * nfa.states().len() * nfa.group_info().slot_len() * size_of::<usize>();
         if groups_bytes > GROUPS_BYTES_MAX {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_policy::topic;
 
 use crate::error::{Result, brief, fail};
-use crate::expression::{Expression, Scope};
+use crate::expression::{Expression, Place, Scope};
 use crate::input::{COMMON_FIELDS, Input, MESSAGE_FIELDS};
 use crate::limits::ROWS_MAX;
 use crate::row::{ROW_INDEX, ROW_KEY, Unselected};
@@ -114,17 +114,19 @@ impl Query {
     ) -> Result<Vec<Row>, EvalError> {
         let statement = &*self.0;
         let input = Input::new(message, context, reading)?;
-        let mut scope = Scope { input, aliases: Vec::new() };
-        let mut fields = Value::Undefined;
+        let mut scope = Scope { input, places: Default::default() };
         let (before, after) = statement.columns.split_at(statement.needed);
-        select(&mut scope, before, &mut fields)?;
+        select(&mut scope, before, Place::Columns)?;
         if !holds(&scope, "WHERE", statement.condition.as_ref())? {
             return Ok(Vec::new());
         }
-        select(&mut scope, after, &mut fields)?;
+        select(&mut scope, after, Place::Columns)?;
         match &statement.each {
-            None => Ok(vec![Row::new(0, fields, &scope.input, None)]),
-            Some(each) => each.run(&mut scope, &fields),
+            None => {
+                let fields = std::mem::take(&mut scope.places[Place::Columns as usize]);
+                Ok(vec![Row::new(0, fields, &scope.input, None)])
+            }
+            Some(each) => each.run(&mut scope),
         }
     }
 
@@ -158,14 +160,19 @@ impl Query {
     fn names(&self) -> Option<Vec<Path>> {
         let statement = &*self.0;
         let columns = statement.each.as_ref().map_or(&statement.columns, |each| &each.columns);
-        let mut names: Vec<_> = columns.iter().filter_map(Column::name).cloned().collect();
+        let mut names: Vec<_> = columns.iter().filter_map(Column::name).map(Path::in_row).collect();
         if names.len() == columns.len() {
             names.push(Path::named("id"));
         } else {
             names.extend(statement.fields().map(Path::named));
             if let Some(each) = &statement.each {
                 names.extend(
-                    statement.columns.iter().filter_map(Column::name).chain([&each.item]).cloned(),
+                    statement
+                        .columns
+                        .iter()
+                        .filter_map(Column::name)
+                        .chain([&each.item])
+                        .map(Path::in_row),
                 );
             }
         }
@@ -186,17 +193,15 @@ impl Each {
         }
     }
 
-    /// `named` holds the entries of `FOREACH` before the array.
-    fn run(&self, scope: &mut Scope, named: &Value) -> Result<Vec<Row>> {
+    fn run(&self, scope: &mut Scope) -> Result<Vec<Row>> {
+        let named = &scope.places[Place::Columns as usize].clone();
         let items = self.items(scope).or_else(|error| fail(format!("FOREACH: {error}")))?;
         let outer = self.columns.is_empty().then(|| scope.input.all(named)).transpose()?;
         let meter = Rc::clone(&scope.input.meter);
         let selects_all = self.columns.iter().any(|column| matches!(column, Column::All));
-        let aliases = scope.aliases.len();
         let mut rows = Vec::new();
         for item in items.iter() {
-            scope.aliases.truncate(aliases);
-            scope.aliases.push(item.clone());
+            scope.places[Place::Item as usize] = item.clone();
             if !holds(scope, "INCASE", self.condition.as_ref())? {
                 continue;
             }
@@ -205,7 +210,9 @@ impl Each {
             if selects_all || outer.is_some() {
                 scope.input.walker().put(&mut fields, &self.item.0, meter.read(item.clone())?)?;
             }
-            select(scope, &self.columns, &mut fields)?;
+            scope.places[Place::Do as usize] = fields;
+            select(scope, &self.columns, Place::Do)?;
+            let mut fields = std::mem::take(&mut scope.places[Place::Do as usize]);
             let unselected = outer.clone().map(|outer| Unselected { item: fields.clone(), outer });
             if unselected.is_some() && matches!(item, Value::Map(_)) {
                 fields = item.clone();
@@ -225,20 +232,18 @@ fn holds(scope: &Scope, clause: &str, condition: Option<&Expression>) -> Result<
         .or_else(|error| fail(format!("{clause}: {error}")))
 }
 
-/// Adds columns to `fields`, and their aliases to the scope.
-fn select(scope: &mut Scope, columns: &[Column], fields: &mut Value) -> Result<()> {
+/// Adds columns to the map at `place`, where later ones can read them.
+fn select(scope: &mut Scope, columns: &[Column], place: Place) -> Result<()> {
     for column in columns {
-        let Column::One { value, name, aliased } = column else {
+        let Column::One { value, name, .. } = column else {
+            let fields = &mut scope.places[place as usize];
             *fields = scope.input.meter.read(scope.input.all(fields)?)?;
             continue;
         };
         let value = scope.evaluate(value).and_then(|value| scope.input.meter.read(value));
         let value =
             value.or_else(|error| fail(format!("`{}`: {error}", brief(&name.to_string()))))?;
-        if *aliased {
-            scope.aliases.push(value.clone());
-        }
-        scope.input.walker().put(fields, &name.0, value)?;
+        scope.input.walker().put(&mut scope.places[place as usize], &name.0, value)?;
     }
     Ok(())
 }

@@ -33,7 +33,7 @@ fn subbits(call: &Call) -> Result<Value> {
     let (start, wanted) =
         if call.has(2) { (call.before(1)?, call.count(2)?) } else { (0, call.count(1)?) };
     let length = wanted.min((data.len() * 8).saturating_sub(start));
-    if length == 0 {
+    if start >= data.len() * 8 {
         return Ok(Value::Undefined);
     }
     // Groups of eight bits, with their widths. Only the last one can be narrower.
@@ -56,7 +56,7 @@ fn subbits(call: &Call) -> Result<Value> {
         (true, 32) => Value::float(f32::from_bits(bits as u32).into()),
         (true, 64) => Value::float(f64::from_bits(bits as u64)),
         (true, _) => fail("a float has 16, 32 or 64 bits"),
-        _ if call.is(4, "signed") => {
+        _ if length > 0 && call.is(4, "signed") => {
             Ok(Value::integer((bits << (128 - length)).cast_signed() >> (128 - length)))
         }
         _ => Ok(i128::try_from(bits)

@@ -6,23 +6,21 @@ use super::{Call, Function, function, own, size};
 use crate::error::{Result, fail};
 use crate::limits::DEPTH_MAX;
 use crate::path::Step;
-use crate::{Map, Value, json};
+use crate::{Map, Value, json, number};
 
 pub(super) const TABLE: &[Function] = &[
     function("map_new", 0..=0, |call| call.meter.wrap(Map::new())),
     own("map_get", 2..=3, |call| get(call, &dotted(call)?)),
-    own("map_put", 3..=3, |call| put(call, &dotted(call)?)),
+    own("map_put", 3..=3, |call| put(call, call.value(2).clone(), &dotted(call)?)),
     own("mget", 2..=3, |call| get(call, &listed(call)?)),
-    own("mput", 3..=3, |call| put(call, &listed(call)?)),
+    own("mput", 3..=3, |call| put(call, Value::Map(call.map(2)?), &listed(call)?)),
     own("map_size", 1..=1, |call| size(call.map(0)?.len())),
     own("map_keys", 1..=1, |call| by_key(call, |[key, _]| key)),
     own("map_values", 1..=1, |call| by_key(call, |[_, value]| value)),
     own("map_to_entries", 1..=1, |call| {
         by_key(call, |[key, value]| call.meter.object([("key", key), ("value", value)]))
     }),
-    own("map_to_redis_hset_args", 1..=1, |call| {
-        call.meter.array(call.map(0)?.iter().flat_map(pair))
-    }),
+    own("map_to_redis_hset_args", 1..=1, hset_arguments),
     own("length", 1..=1, |call| size(call.array(0)?.len())),
     own("first", 1..=1, |call| element(call.array(0)?.first())),
     own("last", 1..=1, |call| element(call.array(0)?.last())),
@@ -49,7 +47,27 @@ fn by_key(call: &Call, element: impl Fn(Pair) -> Result<Value>) -> Result<Value>
     call.meter.array(members.into_iter().map(pair).map(element))
 }
 
-fn dotted(call: &Call) -> Result<Vec<Step>> {
+/// Fields and values as strings. As in EMQX, what is no string, number or boolean is left out.
+fn hset_arguments(call: &Call) -> Result<Value> {
+    let mut words = Vec::new();
+    let Value::Map(map) = call.opened(0)? else { return call.meter.wrap(words) };
+    call.meter.step(map.len())?;
+    for (key, value) in map.iter() {
+        let word = match value {
+            Value::Undefined | Value::Null | Value::Array(_) | Value::Map(_) => continue,
+            Value::Text(_) | Value::Bytes(_) => value.clone(),
+            Value::Float(float) => {
+                call.meter.made(number::with_decimals(*float, 6, call.meter)?)?
+            }
+            other => call.meter.made(call.written(|out| json::write(other, out))?)?,
+        };
+        call.meter.push(&mut words, Value::Text(key.clone()))?;
+        call.meter.push(&mut words, word)?;
+    }
+    call.meter.wrap(words)
+}
+
+pub(super) fn dotted(call: &Call) -> Result<Vec<Step>> {
     steps(call.text(0)?.split('.').map(|key| call.meter.key(key)))
 }
 
@@ -93,8 +111,7 @@ fn get(call: &Call, steps: &[Step]) -> Result<Value> {
     }
 }
 
-fn put(call: &Call, steps: &[Step]) -> Result<Value> {
-    let mut map = Value::Map(call.map(2)?);
+fn put(call: &Call, mut map: Value, steps: &[Step]) -> Result<Value> {
     call.input.walker().put(&mut map, steps, call.value(1).clone())?;
     Ok(map)
 }

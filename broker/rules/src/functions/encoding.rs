@@ -4,10 +4,8 @@ use std::io::{Read, Write};
 
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine, alphabet};
-use flate2::Compression;
-use flate2::bufread::{
-    DeflateDecoder, DeflateEncoder, GzEncoder, MultiGzDecoder, ZlibDecoder, ZlibEncoder,
-};
+use flate2::bufread::{DeflateDecoder, DeflateEncoder, MultiGzDecoder, ZlibDecoder, ZlibEncoder};
+use flate2::{Compression, GzBuilder};
 use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use sha2::{Digest, Sha256};
 
@@ -18,6 +16,25 @@ use crate::{Value, json};
 
 const BASE64: Options = &[(1, &["urlsafe", "no_padding"]), (2, &["urlsafe", "no_padding"])];
 const LEVEL: Compression = Compression::new(6);
+/// The system that zlib names in the header of gzip.
+const UNIX: u8 = 3;
+const HASHES: &[&str] = &[
+    "md5",
+    "sha",
+    "sha1",
+    "sha224",
+    "sha256",
+    "sha384",
+    "sha512",
+    "sha512_224",
+    "sha512_256",
+    "sha3_224",
+    "sha3_256",
+    "sha3_384",
+    "sha3_512",
+    "blake2b",
+    "blake2s",
+];
 /// The search for repetitions is slow in some data.
 const DEFLATE: Cost = Cost { bytes: 0, steps: 32 };
 /// Each block of a few bytes may bring new tables.
@@ -26,21 +43,12 @@ const INFLATE: Cost = Cost { bytes: 0, steps: 16 };
 const STATE_BYTES: usize = 512 << 10;
 
 pub(super) const TABLE: &[Function] = &[
-    function("md5", 1..=1, hash::<md5::Md5>),
-    function("sha", 1..=1, hash::<sha1::Sha1>),
-    function("sha256", 1..=1, hash::<Sha256>),
-    function("hash", 2..=2, |call| {
-        let data = call.bytes(1)?;
-        Ok(Value::from(match call.text(0)? {
-            "md5" => hex(&md5::Md5::digest(data)),
-            "sha" => hex(&sha1::Sha1::digest(data)),
-            "sha224" => hex(&sha2::Sha224::digest(data)),
-            "sha256" => hex(&Sha256::digest(data)),
-            "sha384" => hex(&sha2::Sha384::digest(data)),
-            _ => hex(&sha2::Sha512::digest(data)),
-        }))
-    })
-    .options(&[(0, &["md5", "sha", "sha224", "sha256", "sha384", "sha512"])]),
+    function("md5", 1..=1, |call| Ok(hash("md5", call.bytes(0)?))),
+    function("sha", 1..=1, |call| Ok(hash("sha", call.bytes(0)?))),
+    function("sha256", 1..=1, |call| Ok(hash("sha256", call.bytes(0)?))),
+    function("hash", 2..=2, |call| Ok(hash(call.text(0)?, call.bytes(1)?)))
+        .options(&[(0, HASHES)])
+        .costs(Cost { bytes: 0, steps: 2 }),
     function("hash_to_range", 3..=3, |call| to_range(call, Some(&Sha256::digest(call.bytes(0)?)))),
     function("map_to_range", 3..=3, |call| to_range(call, call.value(0).as_bytes()))
         .costs(Cost::CONVERT),
@@ -61,7 +69,9 @@ pub(super) const TABLE: &[Function] = &[
             .map_or_else(|| fail("the string is not hexadecimal digits"), Ok)
     }),
     function("gzip", 1..=1, |call| {
-        drain(call, STATE_BYTES, || Ok(GzEncoder::new(call.bytes(0)?, LEVEL)))
+        drain(call, STATE_BYTES, || {
+            Ok(GzBuilder::new().operating_system(UNIX).buf_read(call.bytes(0)?, LEVEL))
+        })
     })
     .costs(DEFLATE),
     function("gunzip", 1..=1, |call| {
@@ -103,8 +113,24 @@ pub(crate) fn from_hex(text: &str) -> Option<Value> {
     text.as_bytes().chunks(2).map(byte).collect::<Option<Vec<_>>>().map(Value::from)
 }
 
-fn hash<D: Digest>(call: &Call) -> Result<Value> {
-    Ok(hex(&D::digest(call.bytes(0)?)).into())
+/// The digest by one of [`HASHES`].
+fn hash(algorithm: &str, data: &[u8]) -> Value {
+    Value::from(match algorithm {
+        "md5" => hex(&md5::Md5::digest(data)),
+        "sha" | "sha1" => hex(&sha1::Sha1::digest(data)),
+        "sha224" => hex(&sha2::Sha224::digest(data)),
+        "sha256" => hex(&Sha256::digest(data)),
+        "sha384" => hex(&sha2::Sha384::digest(data)),
+        "sha512" => hex(&sha2::Sha512::digest(data)),
+        "sha512_224" => hex(&sha2::Sha512_224::digest(data)),
+        "sha512_256" => hex(&sha2::Sha512_256::digest(data)),
+        "sha3_224" => hex(&sha3::Sha3_224::digest(data)),
+        "sha3_256" => hex(&sha3::Sha3_256::digest(data)),
+        "sha3_384" => hex(&sha3::Sha3_384::digest(data)),
+        "sha3_512" => hex(&sha3::Sha3_512::digest(data)),
+        "blake2b" => hex(&blake2::Blake2b512::digest(data)),
+        _ => hex(&blake2::Blake2s256::digest(data)),
+    })
 }
 
 /// Maps a big-endian number, or else the first argument, into a range.
@@ -116,9 +142,9 @@ fn to_range(call: &Call, number: Option<&[u8]>) -> Result<Value> {
     let width = i128::from(distance) + 1;
     let offset = match number {
         Some(bytes) => bytes.iter().fold(0, |rest, &byte| (rest * 256 + i128::from(byte)) % width),
-        None => call.integer(0)?.rem_euclid(width),
+        None => call.integer(0)? % width,
     };
-    Ok(Value::integer(least + offset))
+    least.checked_add(offset).map(Value::integer).ok_or_else(crate::number::overflow)
 }
 
 fn base64(call: &Call) -> GeneralPurpose {

@@ -1,10 +1,13 @@
 //! Functions of numbers, and random values.
 
-use super::{Call, Function, function};
+use super::{Call, Function, function, own};
 use crate::error::Result;
+use crate::operator::Operator;
 use crate::{Value, number};
 
 pub(super) const TABLE: &[Function] = &[
+    own("div", 2..=2, |call| Operator::Quotient.apply(call.value(0), call.value(1), call.meter)),
+    own("mod", 2..=2, |call| Operator::Remainder.apply(call.value(0), call.value(1), call.meter)),
     function("abs", 1..=1, abs),
     function("ceil", 1..=1, |call| number::rounded(call.value(0), f64::ceil)),
     function("floor", 1..=1, |call| number::rounded(call.value(0), f64::floor)),
@@ -23,9 +26,10 @@ pub(super) const TABLE: &[Function] = &[
     function("sinh", 1..=1, |call| Value::float(call.float(0)?.sinh())),
     function("cosh", 1..=1, |call| Value::float(call.float(0)?.cosh())),
     function("tanh", 1..=1, |call| Value::float(call.float(0)?.tanh())),
-    function("asinh", 1..=1, |call| Value::float(call.float(0)?.asinh())),
-    function("acosh", 1..=1, |call| Value::float(call.float(0)?.acosh())),
-    function("atanh", 1..=1, |call| Value::float(call.float(0)?.atanh())),
+    // The standard library has own formulas for these three, whose last digit often differs from C's.
+    function("asinh", 1..=1, |call| Value::float(libm::asinh(call.float(0)?))),
+    function("acosh", 1..=1, |call| Value::float(libm::acosh(call.float(0)?))),
+    function("atanh", 1..=1, |call| Value::float(libm::atanh(call.float(0)?))),
     function("power", 2..=2, |call| Value::float(call.float(0)?.powf(call.float(1)?))),
     function("fmod", 2..=2, |call| Value::float(call.float(0)? % call.float(1)?)),
     function("random", 0..=0, |call| {

@@ -3,6 +3,7 @@
 mod bits;
 mod collections;
 mod encoding;
+mod fields;
 mod math;
 mod patterns;
 mod sparkplug;
@@ -17,13 +18,14 @@ use std::sync::Arc;
 use crate::error::{Result, brief, fail, nearest};
 use crate::input::Input;
 use crate::meter::{Buffer, Meter};
-use crate::pattern::Pattern;
+use crate::pcre::Pcre;
 use crate::{Map, Value, json, number};
 
 pub(crate) use encoding::from_hex;
 pub(crate) use math::uuid_text;
 
-const TABLES: [&[Function]; 9] = [
+const TABLES: [&[Function]; 10] = [
+    fields::TABLE,
     math::TABLE,
     types::TABLE,
     strings::TABLE,
@@ -41,10 +43,12 @@ const MANY: usize = 64;
 const CALL_STEPS: usize = 64;
 
 /// How the names of EMQX's other functions start, and why they are absent.
-const ABSENT: [(&str, &str); 5] = [
+const ABSENT: [(&str, &str); 7] = [
     ("schema_", "there is no schema registry"),
     ("kv_store_", "rules keep no state"),
     ("proc_dict_", "rules keep no state"),
+    ("term_", "Erlang's binary format is unknown here; use json_encode() and json_decode()"),
+    ("contains_topic", "an event has one filter; compare `topic` with `=` or `=~`"),
     ("getenv", "rules can't read the broker's environment"),
     (
         "join_to_sql_values_string",
@@ -87,7 +91,7 @@ impl Cost {
 #[derive(Debug)]
 pub(crate) enum Prepared {
     Nothing,
-    Regex(Box<Pattern>),
+    Regex(Box<Pcre>),
     Jq(Box<crate::jq::Program>),
 }
 
@@ -287,6 +291,9 @@ impl Call<'_> {
     fn map(&self, index: usize) -> Result<Arc<Map>> {
         match self.opened(index)? {
             Value::Map(map) => Ok(map),
+            Value::Array(items) if items.is_empty() => {
+                self.meter.allocate(size_of::<Map>()).map(|()| Arc::default())
+            }
             _ => self.wrong(index, "a map"),
         }
     }

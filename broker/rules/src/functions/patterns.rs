@@ -1,16 +1,12 @@
 //! Functions whose argument is a small program.
 
-use regex_automata::util::captures::Captures;
-use regex_automata::util::syntax;
-
 use super::{Call, Function, Prepared, own};
 use crate::Value;
 use crate::error::{Result, fail};
 use crate::jq::Program;
 use crate::limits::check_length;
 use crate::meter::{Buffer, Meter};
-use crate::pattern::Pattern;
-use crate::pcre;
+use crate::pcre::{Found, Pcre};
 
 pub(super) const TABLE: &[Function] = &[
     own("regex_match", 2..=2, |call| {
@@ -39,68 +35,65 @@ fn prepare(pattern: Option<&Value>) -> Result<Prepared> {
     Ok(Prepared::Regex(compile(pattern, &Meter::unlimited())?.into()))
 }
 
-/// A pattern in ASCII works on bytes, as in EMQX. That also keeps `\w{64}` small.
-fn compile(pattern: &Value, meter: &Meter) -> Result<Pattern> {
+fn compile(pattern: &Value, meter: &Meter) -> Result<Pcre> {
     let Some(text) = pattern.as_str() else { return fail("a regular expression is a string") };
-    meter.step(text.len())?;
-    meter.afford(16 * text.len())?;
-    Pattern::compile(&pcre::translate(text), syntax::Config::new().unicode(!text.is_ascii()), meter)
+    Pcre::compile(text, meter)
 }
 
-fn with_pattern(call: &Call, run: impl Fn(&Pattern) -> Result<Value>) -> Result<Value> {
+fn with_pattern(call: &Call, run: impl Fn(&Pcre) -> Result<Value>) -> Result<Value> {
     match call.prepared {
         Prepared::Regex(pattern) => run(pattern),
         _ => run(&compile(call.value(1), call.meter)?),
     }
 }
 
-fn group<'a>(text: &'a [u8], captures: &Captures, index: usize) -> &'a [u8] {
-    captures.get_group(index).map_or(b"", |found| &text[found.range()])
-}
-
-fn extract(call: &Call, pattern: &Pattern) -> Result<Value> {
-    let text = call.bytes(0)?;
-    let captures = pattern.find(text, 0, call.meter)?;
-    // Groups at the end that took no part are left out.
-    let groups = captures.iter().flat_map(|captures| {
-        let last = (0..captures.group_len()).rfind(|index| captures.get_group(*index).is_some());
-        (1..=last.unwrap_or(0)).map(|index| group(text, captures, index))
-    });
+fn extract(call: &Call, pattern: &Pcre) -> Result<Value> {
+    let found = pattern.find(call.bytes(0)?, 0, call.meter)?;
+    let groups = found.iter().flat_map(|found| (1..=found.last()).map(|index| found.group(index)));
     call.meter.array(groups.map(|group| call.meter.text(group)))
 }
 
-fn replace(call: &Call, pattern: &Pattern) -> Result<Value> {
+fn replace(call: &Call, pattern: &Pcre) -> Result<Value> {
     let (text, replacement) = (call.bytes(0)?, call.bytes(2)?);
     call.written(|out| {
-        let mut copied = 0;
-        for captures in pattern.matches(text, call.meter) {
-            let captures = captures?;
-            let Some(whole) = captures.get_group(0) else { continue };
-            out.push(&text[std::mem::replace(&mut copied, whole.end)..whole.start])?;
-            expand(replacement, |index| group(text, &captures, index), out)?;
+        let (mut copied, mut from) = (0, 0);
+        while from <= text.len()
+            && let Some(found) = pattern.find(text, from, call.meter)?
+        {
+            out.push(&text[copied..found.whole.start])?;
+            expand(replacement, &found, out)?;
+            copied = found.whole.end;
+            from = copied + usize::from(found.whole.is_empty());
         }
         out.push(&text[copied..])
     })
 }
 
-/// In a replacement, `&` is the match and `\1` a group. A backslash protects any other character.
-fn expand<'a>(
-    mut rest: &'a [u8],
-    group: impl Fn(usize) -> &'a [u8],
-    out: &mut Buffer,
-) -> Result<()> {
+/// In a replacement, `&` is the match, and `\1`, `\g1` and `\g{1}` are a group. A backslash protects any
+/// other character, also a zero.
+fn expand<'a>(mut rest: &'a [u8], found: &Found<'a>, out: &mut Buffer) -> Result<()> {
+    out.meter.step(rest.len())?;
     loop {
         let piece;
         (piece, rest) = match rest {
             [] => return Ok(()),
-            [b'&', rest @ ..] => (group(0), rest),
-            [b'\\', digit @ b'0'..=b'9', rest @ ..]
-            | [b'\\', b'g', b'{', digit @ b'0'..=b'9', b'}', rest @ ..] => {
-                (group(usize::from(digit - b'0')), rest)
-            }
+            [b'&', rest @ ..] => (found.group(0), rest),
+            [b'\\', b'g', b'{', rest @ ..] => group(found, rest, b"}")?,
+            [b'\\', b'g', _, ..] => group(found, &rest[2..], b"")?,
+            [b'\\', b'1'..=b'9', ..] => group(found, &rest[1..], b"")?,
             [b'\\', byte, rest @ ..] | [byte, rest @ ..] => (std::slice::from_ref(byte), rest),
         };
         check_length(out.bytes.len() + piece.len())?;
         out.push(piece)?;
+    }
+}
+
+/// The group whose number starts `text`, and what follows that number and `close`.
+fn group<'a>(found: &Found<'a>, text: &'a [u8], close: &[u8]) -> Result<(&'a [u8], &'a [u8])> {
+    let (digits, rest) =
+        text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
+    match String::from_utf8_lossy(digits).parse().ok().zip(rest.strip_prefix(close)) {
+        Some((index, rest)) => Ok((found.group(index), rest)),
+        None => fail("write a group in the replacement as `\\1`, `\\g1` or `\\g{1}`"),
     }
 }

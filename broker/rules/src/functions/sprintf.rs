@@ -26,23 +26,37 @@ pub(super) fn sprintf(mut format: &str, values: &[Value], out: &mut Buffer) -> R
         };
         let mut text = out.meter.buffer();
         match control.letter {
-            '~' => text.push("~"),
-            'n' => text.push("\n"),
+            '~' => repeat('~', control.times(), &mut text),
+            'n' => repeat('\n', control.times(), &mut text),
             _ => values.next().map_or_else(
                 || fail("the format needs more values"),
                 |value| control.write(value, &mut text),
             ),
         }?;
-        let length = String::from_utf8_lossy(&text.bytes).chars().count();
-        let missing = control.width.unwrap_or(0).saturating_sub(length);
-        check_length(missing.saturating_add(out.bytes.len() + text.bytes.len()))?;
-        let (before, after) = if control.aligns_left { (0, missing) } else { (missing, 0) };
-        let filler = control.filler.to_string();
-        (0..before).try_for_each(|_| out.push(&filler))?;
-        out.push(&text.bytes)?;
-        (0..after).try_for_each(|_| out.push(&filler))?;
+        control.align(&text.bytes, out)?;
     }
     if values.next().is_some() { fail("the format needs fewer values") } else { out.push(format) }
+}
+
+fn repeat(character: char, times: usize, out: &mut Buffer) -> Result<()> {
+    check_length(times.saturating_add(out.bytes.len()))?;
+    (0..times).try_for_each(|_| out.push(character.encode_utf8(&mut [0; 4])))
+}
+
+/// A float as Erlang rounds it: to 21 digits, and then half up. `last` gets the exponent of the first
+/// digit, and gives that of the last one to keep. The result has the digits and the first exponent.
+fn rounded(float: f64, last: impl Fn(i32) -> i32) -> (String, i32) {
+    let text = format!("{:.20e}", float.abs()).replace('.', "");
+    let (digits, first) = text.split_once('e').unwrap_or_default();
+    let first = first.parse().unwrap_or(0);
+    let kept = match last(first) - (first - 20) {
+        dropped @ ..=0 => digits.to_owned() + &"0".repeat(dropped.unsigned_abs() as usize),
+        dropped => {
+            let unit = 10u128.pow(dropped.unsigned_abs().min(30));
+            ((digits.parse().unwrap_or(0) + unit / 2) / unit).to_string()
+        }
+    };
+    (kept, first)
 }
 
 fn eat(text: &mut &str, wanted: char) -> bool {
@@ -70,6 +84,26 @@ impl Control {
         Some(Self { aligns_left, width, precision, filler, letter: character(text)? })
     }
 
+    /// How often a character is written.
+    fn times(&self) -> usize {
+        self.precision.or(self.width).unwrap_or(1)
+    }
+
+    /// Writes a text in its field. Stars replace a number that doesn't fit.
+    fn align(&self, text: &[u8], out: &mut Buffer) -> Result<()> {
+        check_length(out.bytes.len() + text.len())?;
+        let Some(width) = self.width.filter(|_| !matches!(self.letter, 'p' | 'i')) else {
+            return out.push(text);
+        };
+        match width.checked_sub(String::from_utf8_lossy(text).chars().count()) {
+            None => repeat('*', width, out),
+            Some(missing) if self.aligns_left => {
+                out.push(text).and_then(|()| repeat(self.filler, missing, out))
+            }
+            Some(missing) => repeat(self.filler, missing, out).and_then(|()| out.push(text)),
+        }
+    }
+
     fn write(&self, value: &Value, out: &mut Buffer) -> Result<()> {
         match self.letter {
             's' => {
@@ -79,35 +113,45 @@ impl Control {
                 let text = String::from_utf8_lossy(&whole.bytes);
                 let end =
                     self.precision.or(self.width).and_then(|most| text.char_indices().nth(most));
-                out.push(&text[..end.map_or(text.len(), |(at, _)| at)])
+                let text = &text[..end.map_or(text.len(), |(at, _)| at)];
+                out.push(text)?;
+                let missing = self.precision.unwrap_or(0).saturating_sub(text.chars().count());
+                repeat(self.filler, missing, out)
             }
+            'c' => match u32::try_from(number::exact(value)?).ok().and_then(char::from_u32) {
+                Some(character) => repeat(character, self.times(), out),
+                None => fail("the number is not a character"),
+            },
             'p' | 'w' => json::write(value, out),
             _ => out.push(self.short(value, out.meter)?),
         }
     }
 
-    /// The letters that write a number or a character.
+    /// The letters that write a number.
     fn short(&self, value: &Value, meter: &Meter) -> Result<String> {
         let decimals = self.precision.unwrap_or(6).min(DECIMALS_MAX);
         let float = || match number::approximate(value) {
             Some(float) if float.is_finite() => {
-                number::pay_for_digits(float, decimals, meter).map(|()| float)
+                number::pay_for_digits(float, decimals + 21, meter).map(|()| float)
             }
             _ => fail(format!("expected a number, found {}", value.kind())),
         };
         meter.step(256)?;
         match self.letter {
-            'f' => Ok(format!("{:.decimals$}", float()?)),
+            'f' => {
+                let float = float()?;
+                let digits = rounded(float, |_| -(decimals as i32)).0;
+                Ok(number::with_point(float, digits.trim_start_matches('0'), decimals))
+            }
             'e' => {
-                let text = format!("{:.*e}", decimals.saturating_sub(1), float()?);
-                Ok(if text.contains("e-") { text } else { text.replace('e', "e+") })
+                let (float, decimals) = (float()?, decimals.saturating_sub(1));
+                let (mut digits, first) = rounded(float, |first| first - decimals as i32);
+                let exponent = first + i32::from(digits.len() > decimals + 1);
+                digits.truncate(decimals + 1);
+                Ok(format!("{}e{exponent:+}", number::with_point(float, &digits, decimals)))
             }
             'b' => self.in_base(value),
             'B' => Ok(self.in_base(value)?.to_uppercase()),
-            'c' => match u32::try_from(number::exact(value)?).ok().and_then(char::from_u32) {
-                Some(character) => Ok(character.into()),
-                None => fail("the number is not a character"),
-            },
             'i' => Ok(String::new()),
             _ => fail("the format may use ~s, ~p, ~w, ~f, ~e, ~b, ~B, ~c, ~i, ~n and ~~"),
         }

@@ -10,7 +10,11 @@ use crate::limits::check_length;
 use crate::operator::stringify;
 
 pub(super) const TABLE: &[Function] = &[
-    function("lower", 1..=1, |call| Ok(call.text(0)?.to_lowercase().into())).costs(Cost::CONVERT),
+    function("lower", 1..=1, |call| {
+        // `str::to_lowercase` would make a final sigma, which EMQX doesn't.
+        Ok(String::from_iter(call.text(0)?.chars().flat_map(char::to_lowercase)).into())
+    })
+    .costs(Cost::CONVERT),
     function("upper", 1..=1, |call| Ok(call.text(0)?.to_uppercase().into())).costs(Cost::CONVERT),
     function("trim", 1..=2, |call| Ok(call.text(0)?.trim_matches(unwanted(call)?).into()))
         .costs(Cost::CONVERT),
@@ -51,12 +55,23 @@ pub(super) const TABLE: &[Function] = &[
     function("sprintf", 1..=MANY, |call| {
         call.written(|out| sprintf(call.text(0)?, &call.arguments[1..], out))
     }),
+    function("sprintf_s", 2..=2, |call| {
+        call.written(|out| sprintf(call.text(0)?, &call.array(1)?, out))
+    }),
 ];
+
+/// Unicode's Pattern_White_Space, which Erlang trims. It lacks the no-break space.
+const fn is_space(character: char) -> bool {
+    matches!(
+        character,
+        '\t'..='\r' | ' ' | '\u{85}' | '\u{200e}' | '\u{200f}' | '\u{2028}' | '\u{2029}'
+    )
+}
 
 /// The characters that trimming removes.
 fn unwanted(call: &Call) -> Result<impl Fn(char) -> bool + use<>> {
     let listed = call.has(1).then(|| call.text(1).map(characters)).transpose()?;
-    Ok(move |c: char| listed.as_ref().map_or(c.is_whitespace(), |listed| listed.contains(&c)))
+    Ok(move |c: char| listed.as_ref().map_or(is_space(c), |listed| listed.contains(&c)))
 }
 
 fn characters(text: &str) -> BTreeSet<char> {

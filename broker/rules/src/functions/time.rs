@@ -1,18 +1,19 @@
 //! Functions of dates and times. The local zone is UTC, so that all brokers agree.
 
-use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::fmt::strtime;
-use jiff::tz::{Offset, TimeZone};
+use jiff::civil::{Date, Time};
+use jiff::tz::Offset;
+use jiff::{SignedDuration, Timestamp};
 
 use super::sprintf::digits;
-use super::{Call, Function, function};
+use super::{Call, Cost, Function, Prepared, function};
 use crate::Value;
 use crate::error::{Result, fail};
 
 const UNITS: &[&str] = &["second", "millisecond", "microsecond", "nanosecond"];
 /// The longest format of a date.
 const FORMAT_BYTES_MAX: usize = 256;
+/// What may follow a `%` in a format.
+const FIELDS: [&str; 12] = ["Y", "m", "d", "H", "M", "S", "3N", "6N", "N", "z", ":z", "::z"];
 
 pub(super) const TABLE: &[Function] = &[
     function("now_timestamp", 0..=1, |call| Ok(Unit::of(call, 0).count(now(call)?)))
@@ -21,8 +22,13 @@ pub(super) const TABLE: &[Function] = &[
         .options(&[(0, UNITS)]),
     function("unix_ts_to_rfc3339", 1..=2, to_rfc3339).options(&[(1, UNITS)]),
     function("rfc3339_to_unix_ts", 1..=2, from_rfc3339).options(&[(1, UNITS)]),
-    function("format_date", 3..=4, format_date).options(&[(0, UNITS)]),
-    function("date_to_unix_ts", 3..=4, date_to_unix_ts).options(&[(0, UNITS)]),
+    function("format_date", 3..=4, format_date)
+        .options(&[(0, UNITS)])
+        .costs(Cost::CONVERT)
+        .compiles(2, |format| {
+            fields(format.and_then(Value::as_str).unwrap_or_default()).map(|_| Prepared::Nothing)
+        }),
+    function("date_to_unix_ts", 3..=4, date_to_unix_ts).options(&[(0, UNITS)]).costs(Cost::CONVERT),
     function("timezone_to_offset_seconds", 1..=1, offset_seconds),
     function("timezone_to_second", 1..=1, offset_seconds),
     function("mongo_date", 0..=2, mongo_date).options(&[(1, UNITS)]),
@@ -84,6 +90,7 @@ fn offset_seconds(call: &Call) -> Result<Value> {
 
 fn offset(call: &Call, index: usize) -> Result<Offset> {
     let offset = match call.value(index).as_str() {
+        None if *call.value(index) == Value::Undefined => Some(Offset::UTC),
         Some("local" | "") => Some(Offset::UTC),
         Some(mut text) => read_offset(&mut text).filter(|_| text.is_empty()),
         None => call
@@ -114,40 +121,86 @@ fn read_offset(text: &mut &str) -> Option<Offset> {
     Offset::from_seconds(sign * seconds).ok()
 }
 
+/// The fields of a format, each after the text before it. The last entry has the rest and no field.
+fn fields(mut format: &str) -> Result<Vec<(&str, &'static str)>> {
+    if format.len() > FORMAT_BYTES_MAX {
+        return fail(format!("a format has at most {FORMAT_BYTES_MAX} bytes"));
+    }
+    let mut fields = Vec::new();
+    while let Some((literal, rest)) = format.split_once('%') {
+        let Some(field) = FIELDS.into_iter().find(|field| rest.starts_with(field)) else {
+            return fail(format!("a format may use only %{}", FIELDS.join(", %")));
+        };
+        fields.push((literal, field));
+        format = &rest[field.len()..];
+    }
+    fields.push((format, ""));
+    Ok(fields)
+}
+
+/// The digits of `%3N`, `%6N` and `%N`.
+fn fraction_digits(field: &str) -> usize {
+    field.trim_end_matches('N').parse().unwrap_or(9)
+}
+
 fn format_date(call: &Call) -> Result<Value> {
     let time = if call.has(3) { Unit::of(call, 0).time(call.integer(3)?)? } else { now(call)? };
-    let zoned = time.to_zoned(TimeZone::fixed(offset(call, 1)?));
-    let format = Some(call.text(2)?).filter(|format| format.len() <= FORMAT_BYTES_MAX);
-    match format.map(|format| strtime::format(format, &zoned)) {
-        Some(Ok(text)) => Ok(text.into()),
-        _ => fail("the format is too long, or has an unknown `%`"),
-    }
+    let offset = offset(call, 1)?;
+    let (civil, seconds) = (offset.to_datetime(time), offset.seconds().abs());
+    let sign = if offset.is_negative() { '-' } else { '+' };
+    let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+    let write = |field: &str| match field {
+        "" => String::new(),
+        "Y" => format!("{:04}", civil.year()),
+        "m" => format!("{:02}", civil.month()),
+        "d" => format!("{:02}", civil.day()),
+        "H" => format!("{:02}", civil.hour()),
+        "M" => format!("{:02}", civil.minute()),
+        "S" => format!("{:02}", civil.second()),
+        "z" => format!("{sign}{hours:02}{minutes:02}"),
+        ":z" => format!("{sign}{hours:02}:{minutes:02}"),
+        "::z" => format!("{sign}{hours:02}:{minutes:02}:{:02}", seconds % 60),
+        _ => format!("{:09}", civil.subsec_nanosecond())[..fraction_digits(field)].to_owned(),
+    };
+    call.written(|out| {
+        fields(call.text(2)?)?.into_iter().try_for_each(|(literal, field)| {
+            out.push(literal).and_then(|()| out.push(write(field)))
+        })
+    })
 }
 
 fn date_to_unix_ts(call: &Call) -> Result<Value> {
     let (offset, next) = if call.has(3) { (offset(call, 1)?, 2) } else { (Offset::UTC, 1) };
-    match read_date(call.text(next)?, call.text(next + 1)?, offset) {
+    match read_date(&fields(call.text(next)?)?, call.text(next + 1)?, offset) {
         Some(time) => Ok(Unit::of(call, 0).count(time)),
         None => fail("the string is not a date in that format"),
     }
 }
 
-/// As in EMQX, only the fields count. The text may have other separators, a rest, or no offset.
-fn read_date(mut format: &str, mut text: &str, mut offset: Offset) -> Option<Timestamp> {
-    let (mut year, mut fields, mut nanosecond) = (1970, [1, 1, 0, 0, 0], 0);
-    while let Some((literal, rest)) = format.split_once('%') {
-        text = literal.chars().try_fold(text, |text, _| text.strip_prefix(|_| true))?;
-        let letter;
-        (letter, format) = rest.trim_start_matches([':', '3', '6']).split_at_checked(1)?;
-        match letter {
-            "Y" => year = digits(&mut text, 4).parse().ok()?,
-            "N" => nanosecond = format!("{:0<9}", digits(&mut text, 9)).parse().ok()?,
-            "z" if text.is_empty() => {}
-            "z" => offset = read_offset(&mut text)?,
-            _ => fields["mdHMS".find(letter)?] = digits(&mut text, 2).parse().ok()?,
+/// As in EMQX, only the fields count. The text may have other separators or a rest, and may end before
+/// a fraction or an offset. Its offset and the `given` one both apply.
+fn read_date(fields: &[(&str, &str)], mut text: &str, given: Offset) -> Option<Timestamp> {
+    let (mut year, mut numbers, mut nanoseconds, mut own) = (1970, [1, 1, 0, 0, 0], 0, Offset::UTC);
+    for pair in fields.windows(2) {
+        let [(literal, field), (_, next)] = *pair else { continue };
+        text = literal.chars().fold(text, |text, _| text.strip_prefix(|_| true).unwrap_or(text));
+        match field.as_bytes() {
+            [.., b'N' | b'z'] if text.is_empty() => {}
+            [.., b'N'] => {
+                let fraction = digits(&mut text, fraction_digits(field));
+                nanoseconds = format!("{fraction:0<9}").parse().ok()?;
+                if next.ends_with('z') {
+                    digits(&mut text, usize::MAX);
+                }
+            }
+            [.., b'z'] => own = read_offset(&mut text)?,
+            b"Y" => year = digits(&mut text, 4).parse().ok()?,
+            _ => numbers["mdHMS".find(field)?] = digits(&mut text, 2).parse().ok()?,
         }
     }
-    let [month, day, hour, minute, second] = fields;
-    let civil = DateTime::new(year, month, day, hour, minute, second, nanosecond).ok()?;
-    offset.to_timestamp(civil).ok()
+    let [month, day, hour @ ..=24, minute @ ..60, second @ ..=60] = numbers else { return None };
+    let seconds = i64::from(hour) * 3600 + i64::from(minute) * 60 + i64::from(second);
+    let midnight = Date::new(year, month, day).ok()?.to_datetime(Time::MIN);
+    let since = SignedDuration::new(seconds - i64::from(own.seconds()), nanoseconds);
+    given.to_timestamp(midnight).ok()?.checked_add(since).ok()
 }

@@ -6,12 +6,16 @@ use super::{Call, Function, MANY, function, own};
 use crate::Value;
 use crate::error::{Result, fail};
 use crate::number::{self, is_integer, is_number};
-use crate::operator::stringify;
+use crate::operator::{Numbers, alike, stringify};
 
 /// The most digits after the point, as in EMQX.
 pub(super) const DECIMALS_MAX: usize = 253;
 
 pub(super) const TABLE: &[Function] = &[
+    own("null", 0..=0, |_| Ok(Value::Undefined)),
+    own("eq", 2..=2, |call| {
+        alike(call.value(0), call.value(1), Numbers::ByValue, call.meter).map(Value::from)
+    }),
     own("is_null", 1..=1, |call| Ok((*call.value(0) == Value::Undefined).into())),
     own("is_not_null", 1..=1, |call| Ok((*call.value(0) != Value::Undefined).into())),
     own("is_null_var", 1..=1, |call| Ok(call.value(0).is_null().into())),
@@ -38,9 +42,12 @@ pub(super) const TABLE: &[Function] = &[
         call.written(|out| text.encode_utf16().try_for_each(|unit| out.push(unit.to_le_bytes())))
     }),
     own("map", 1..=1, |call| call.map(0).map(Value::Map)),
-    own("coalesce", 1..=MANY, |call| coalesce(call, Value::is_null)),
+    own("coalesce", 1..=MANY, |call| coalesce(call, |_| false)),
     own("coalesce_ne", 1..=MANY, |call| {
-        coalesce(call, |value| value.is_null() || value.as_str() == Some(""))
+        coalesce(call, |value| match value {
+            Value::Array(items) => items.is_empty(),
+            other => other.as_str() == Some(""),
+        })
     }),
 ];
 
@@ -58,7 +65,8 @@ fn is_empty(call: &Call) -> Result<Value> {
 fn boolean(call: &Call) -> Result<Value> {
     match call.value(0) {
         Value::Bool(flag) => Ok((*flag).into()),
-        Value::Int(bit @ (0 | 1)) => Ok((*bit == 1).into()),
+        Value::Int(0) | Value::Float(0.0) => Ok(false.into()),
+        Value::Int(1) | Value::Float(1.0) => Ok(true.into()),
         _ if call.is(0, "true") || call.is(0, "false") => Ok(call.is(0, "true").into()),
         _ => fail("only 0, 1, 'true' and 'false' convert to a boolean"),
     }
@@ -101,11 +109,13 @@ fn utf8(call: &Call) -> Result<Arc<str>> {
     }
 }
 
-fn coalesce(call: &Call, is_absent: fn(&Value) -> bool) -> Result<Value> {
+/// The first value that is there. Without one, a final `null` stays.
+fn coalesce(call: &Call, is_blank: fn(&Value) -> bool) -> Result<Value> {
     let values = match call.arguments {
         [Value::Array(items)] => items,
         all => all,
     };
     call.meter.step(values.len())?;
-    Ok(values.iter().find(|value| !is_absent(value)).or(values.last()).cloned().unwrap_or_default())
+    let found = values.iter().find(|value| !value.is_null() && !is_blank(value));
+    Ok(found.or(values.last().filter(|last| last.is_null())).cloned().unwrap_or_default())
 }

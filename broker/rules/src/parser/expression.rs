@@ -6,16 +6,12 @@ use super::lexer::Kind;
 use super::{Parsed, Parser};
 use crate::expression::{Access, Expression};
 use crate::functions::{Function, Prepared};
-use crate::input::{COMMON_FIELDS, MESSAGE_FIELDS};
 use crate::limits::DEPTH_MAX;
 use crate::operator::Operator;
-use crate::path::Step;
-use crate::{Path, Value, number};
+use crate::{Value, number};
 
 /// The most regular expressions and jq programs in a statement.
 const COMPILED_MAX: usize = 64;
-/// The most keys that a statement copies to read maps of nested aliases.
-const MEMBERS_MAX: usize = 16_384;
 
 const NOT_POWER: u8 = 3;
 const SIGN_POWER: u8 = 7;
@@ -102,8 +98,9 @@ impl Parser<'_> {
     }
 
     fn access(&mut self) -> Parsed<Option<Access>> {
+        let at = self.peek(0).at;
         if let Some(step) = self.step()? {
-            return Ok(Some(Access::Steps(vec![step])));
+            return self.readable(at, vec![step]).map(|steps| Some(Access::Steps(steps)));
         }
         if !self.eat("[") {
             return Ok(None);
@@ -117,6 +114,9 @@ impl Parser<'_> {
     }
 
     fn primary(&mut self) -> Parsed<Expression> {
+        if self.peek(1).is("(") && ["div", "mod", "null"].iter().any(|name| self.peek(0).is(name)) {
+            return self.call();
+        }
         let words = [
             ("true", true.into()),
             ("false", false.into()),
@@ -128,6 +128,7 @@ impl Parser<'_> {
         }
         match self.peek(0).kind {
             Kind::Number => self.number(""),
+            _ if self.at_quoted_name() => self.reference(),
             Kind::Quoted => Ok(Expression::Constant(self.take().content().into())),
             _ if self.eat("(") => {
                 self.expression().and_then(|inner| self.expect(")").map(|()| inner))
@@ -214,85 +215,5 @@ impl Parser<'_> {
             );
         }
         Ok(Expression::Call(function, arguments, prepared))
-    }
-
-    /// A path that starts at the latest alias that fits, or else at a field.
-    fn reference(&mut self) -> Parsed<Expression> {
-        let token = self.peek(0);
-        let Path(mut steps) = self.path()?;
-        let is_field = COMMON_FIELDS.contains(&token.text) || MESSAGE_FIELDS.contains(&token.text);
-        let members: Vec<_> = (self.aliases.iter().enumerate())
-            .filter_map(|(slot, alias)| {
-                Some((alias.0.strip_prefix(steps.as_slice())?.to_vec(), slot))
-            })
-            .collect();
-        let whole = self.aliases.iter().rposition(|alias| steps.starts_with(&alias.0));
-        let (base, used, slot) = match (whole, members.last()) {
-            (Some(slot), _) => (Expression::Alias(slot), self.aliases[slot].0.len(), Some(slot)),
-            (None, Some(&(_, slot))) if !is_field => {
-                self.members += members.iter().map(|(steps, _)| steps.len()).sum::<usize>();
-                if self.members > MEMBERS_MAX {
-                    return self.refuse(
-                        token.at,
-                        "nested aliases are read too often; give the map one alias",
-                    );
-                }
-                (Expression::Aliases(members), steps.len(), Some(slot))
-            }
-            _ => {
-                self.fields.push(token);
-                (Expression::Field(token.text.into()), 1, None)
-            }
-        };
-        self.alias_read = self.alias_read.max(slot);
-        steps.drain(..used);
-        if steps.is_empty() {
-            return Ok(base);
-        }
-        let member = |base| Expression::Access(Box::new(base), vec![Access::Steps(steps.clone())]);
-        if whole.is_none() || used > 1 || token.text != "payload" {
-            return Ok(member(base));
-        }
-        let mut both = [member(base), member(Expression::Field(token.text.into()))];
-        // EMQX asks the message first in WHERE, and the alias first elsewhere.
-        both.rotate_left(self.is_in_where.into());
-        Ok(Expression::Either(both.into()))
-    }
-
-    /// A name, and the keys and plain indexes after it.
-    pub(super) fn path(&mut self) -> Parsed<Path> {
-        let at = self.peek(0).at;
-        let mut steps = vec![self.key()?];
-        while let Some(step) = self.step()? {
-            steps.push(step);
-        }
-        if steps.len() > DEPTH_MAX {
-            return self.refuse(at, format!("a path has at most {DEPTH_MAX} levels"));
-        }
-        Ok(Path(steps))
-    }
-
-    fn key(&mut self) -> Parsed<Step> {
-        match self.peek(0).kind {
-            Kind::Word | Kind::Quoted => Ok(Step::Key(self.take().content().into())),
-            _ => self.expected("a name"),
-        }
-    }
-
-    fn step(&mut self) -> Parsed<Option<Step>> {
-        if self.eat(".") {
-            return self.key().map(Some);
-        }
-        let in_brackets = self.peek(0).is("[") && self.peek(2).is("]");
-        match self.peek(1).text.parse().ok().filter(|_| in_brackets) {
-            Some(0) => {
-                self.refuse(self.peek(1).at, "the first element of an array has the index 1")
-            }
-            Some(index) => {
-                self.next += 3;
-                Ok(Some(Step::Index(index)))
-            }
-            None => Ok(None),
-        }
     }
 }

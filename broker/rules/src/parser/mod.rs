@@ -2,11 +2,12 @@
 
 mod expression;
 mod lexer;
+mod name;
 
 use broker_policy::topic;
 
 use crate::error::{brief, nearest};
-use crate::expression::Expression;
+use crate::expression::{Access, Expression, Place};
 use crate::limits::SOURCE_BYTES_MAX;
 use crate::path::Step;
 use crate::query::{Column, Each, Statement};
@@ -43,8 +44,10 @@ struct Parser<'a> {
     tokens: Vec<Token<'a>>,
     next: usize,
     depth: usize,
-    /// The aliases in scope. Their values have the same positions when the statement runs.
-    aliases: Vec<Path>,
+    /// The aliases in scope.
+    aliases: Vec<(Place, Path)>,
+    /// Where the list that is being parsed puts its columns. A condition has no such place.
+    list: Option<Place>,
     /// The last of them that an expression has read.
     alias_read: Option<usize>,
     is_in_where: bool,
@@ -52,8 +55,6 @@ struct Parser<'a> {
     fields: Vec<Token<'a>>,
     /// How many regular expressions and jq programs are compiled.
     compiled: usize,
-    /// How many keys of nested aliases are copied.
-    members: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -109,7 +110,8 @@ impl<'a> Parser<'a> {
         if !is_each && !self.eat("SELECT") {
             return self.expected("`SELECT` or `FOREACH`");
         }
-        let mut statement = Statement { columns: self.columns()?, ..Statement::default() };
+        let mut statement =
+            Statement { columns: self.columns(Place::Columns)?, ..Statement::default() };
         if is_each {
             statement.each = Some(self.each(statement.columns.pop())?);
         }
@@ -148,53 +150,64 @@ impl<'a> Parser<'a> {
             );
         };
         let item = if aliased { name } else { Path::named("item") };
-        if !aliased {
-            self.aliases.push(item.clone());
-        }
+        self.aliases.truncate(self.aliases.len() - usize::from(aliased));
+        self.aliases.push((Place::Item, item.clone()));
         let with_item = self.aliases.len();
-        let columns = if self.eat("DO") { self.columns()? } else { Vec::new() };
+        let columns = if self.eat("DO") { self.columns(Place::Do)? } else { Vec::new() };
         self.aliases.truncate(with_item);
         let condition = self.clause("INCASE")?;
         self.aliases.pop();
         Ok(Each { array, item, columns, condition })
     }
 
-    fn columns(&mut self) -> Parsed<Vec<Column>> {
-        let mut columns = vec![self.column()?];
+    fn columns(&mut self, place: Place) -> Parsed<Vec<Column>> {
+        self.list = Some(place);
+        let mut columns = vec![self.column(place)?];
         while self.eat(",") {
+            let at = self.peek(0).at;
             if columns.len() == COLUMNS_MAX {
-                return self
-                    .refuse(self.peek(0).at, format!("select at most {COLUMNS_MAX} columns"));
+                return self.refuse(at, format!("select at most {COLUMNS_MAX} columns"));
             }
-            columns.push(self.column()?);
+            let column = self.column(place)?;
+            if column.name().is_some_and(|name| loses_element(name, &columns)) {
+                return self.refuse(
+                    at,
+                    "an index in a column's name makes an array of one element, and an earlier \
+                     column has made it; give each column a name with `AS`, or append with `[-0]`",
+                );
+            }
+            columns.push(column);
         }
+        self.list = None;
         Ok(columns)
     }
 
-    fn column(&mut self) -> Parsed<Column> {
+    fn column(&mut self, place: Place) -> Parsed<Column> {
         if self.eat("*") {
             return Ok(Column::All);
         }
-        let (start, at) = (self.next, self.peek(0).at);
-        let path = if self.at_name() { Some(self.path()?) } else { None };
-        let path_end = std::mem::replace(&mut self.next, start);
+        let (start, first) = (self.next, self.peek(0));
+        let path = if self.at_name() || self.at_quoted_name() { Some(self.path()?) } else { None };
+        let (path_end, is_bracket_next) = (self.next, self.peek(0).is("["));
+        self.next = start;
         let value = self.expression()?;
-        let is_writable = |path: &Path| path.0.iter().all(Step::is_writable);
         if !self.eat("AS") {
-            let path = path.filter(|path| path_end == self.next && is_writable(path));
-            let name =
-                path.unwrap_or_else(|| Path::named(&self.source[at..self.end_of(self.next)]));
+            let is_slice = matches!(&value, Expression::Access(_, all) if matches!(all[..], [Access::Slice(_)]));
+            let name = match path {
+                Some(path) if path_end == self.next || (is_bracket_next && is_slice) => path,
+                _ if start + 1 == self.next => Path::named(&first.content()),
+                _ => Path::named(&self.source[first.at..self.end_of(self.next)]),
+            };
             return Ok(Column::One { value, name, aliased: false });
         }
-        let first = self.peek(0);
-        if first.is("FROM") {
+        if self.peek(0).is("FROM") {
             return self.expected("a name");
         }
         let name = self.path()?;
-        if !is_writable(&name) {
-            return self.refuse(first.at, "an index in an alias must be a small positive number");
+        if self.peek(0).is("[") {
+            return self.refuse(self.peek(0).at, "an index in an alias must be a number");
         }
-        self.aliases.push(name.clone());
+        self.aliases.push((place, name.clone()));
         Ok(Column::One { value, name, aliased: true })
     }
 
@@ -207,16 +220,21 @@ impl<'a> Parser<'a> {
     }
 
     fn check_fields(&self, statement: &Statement) -> Parsed<()> {
-        let unknown =
-            self.fields.iter().find(|token| !statement.fields().any(|field| field == token.text));
+        let unknown = self
+            .fields
+            .iter()
+            .find(|token| !statement.fields().any(|field| field == token.content()));
         let Some(token) = unknown else { return Ok(()) };
-        let name = brief(token.text);
-        let known = statement.fields().chain(self.aliases.iter().filter_map(Path::root));
+        let name = token.content();
+        let name = brief(&name);
+        let known =
+            statement.fields().chain(self.aliases.iter().filter_map(|(_, alias)| alias.root()));
         let hint = match nearest(name, known) {
             _ if statement.each.as_ref().is_some_and(|each| each.item.root() == Some(name)) => {
                 "only DO and INCASE see the element".into()
             }
             _ if name == "retain" => "write `flags.retain`".into(),
+            _ if name == "user_properties" => "write `pub_props.'User-Property'`".into(),
             _ if name == "headers" => "use `username`, `peerhost` or `pub_props`".into(),
             Some(near) if near == name => "define the alias before you use it".into(),
             Some(near) => format!("did you mean `{near}`?"),
@@ -228,6 +246,31 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// Whether a column would replace the element that an earlier one has put into a new array, or be dropped.
+fn loses_element(name: &Path, earlier: &[Column]) -> bool {
+    let array = name.keys();
+    let Some(Step::Index(index)) = name.0.get(array.len()) else { return false };
+    let is_whole = |column: &Column| column.name().is_none_or(|other| array.starts_with(&other.0));
+    let collides = |other: &Path| match other.0.strip_prefix(array) {
+        Some([Step::Index(taken), ..]) => taken != index || index.unsigned_abs() > 1,
+        _ => false,
+    };
+    earlier.iter().filter_map(Column::name).any(collides) && !earlier.iter().any(is_whole)
+}
+
+/// What to select in place of an event that only EMQX has.
+fn instead_of(event: &str) -> String {
+    if event.ends_with("check_authn_complete") {
+        "select \"$events/client_connack\", whose `reason_code` tells how a login ended".into()
+    } else if event.ends_with("check_authz_complete") {
+        "select \"$events/message_dropped\" with `reason = 'not_authorized'` for refused messages, \
+         or \"$events/session_subscribed\" for granted subscriptions"
+            .into()
+    } else {
+        format!("use one of: {}", Event::ALL.map(Event::topic).join(", "))
+    }
+}
+
 fn add_source(statement: &mut Statement, filter: String) -> Result<(), String> {
     topic::validate_filter(&filter).map_err(|error| error.to_string())?;
     match filter.split('/').next() {
@@ -235,10 +278,7 @@ fn add_source(statement: &mut Statement, filter: String) -> Result<(), String> {
             let wanted =
                 |event: &Event| event.topics().iter().any(|name| topic::matches(&filter, name));
             if !Event::ALL.iter().any(wanted) {
-                return Err(format!(
-                    "there is no such event; use one of: {}",
-                    Event::ALL.map(Event::topic).join(", ")
-                ));
+                return Err(format!("there is no such event; {}", instead_of(&filter)));
             }
             let all = Event::ALL.into_iter();
             statement.events =

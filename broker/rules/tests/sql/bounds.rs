@@ -52,7 +52,10 @@ fn results_cannot_grow_without_bound() {
 fn among(readers: usize, sql: &str, payload: &str) -> String {
     let (reading, message) =
         (Arc::new(Reading::new(payload.len(), readers)), message(payload.as_bytes()));
-    let query = Query::parse(&format!("{sql} FROM 't'")).unwrap();
+    let query = match Query::parse(&format!("{sql} FROM 't'")) {
+        Ok(query) => query,
+        Err(error) => return format!("! {error}"),
+    };
     let template = Template::parse("${.}").unwrap();
     let rows = query.run_among(&reading, &message, &CONTEXT);
     let rendered =
@@ -74,6 +77,8 @@ fn work_that_grows_with_the_square_of_a_payload_is_stopped_and_linear_work_is_no
         FOREACH payload.a DO strlen(join_to_string('', payload.b)) => ! the rule needs too
         FOREACH payload.a DO CASE payload.b WHEN payload.c THEN 1 END => ! too many steps
         FOREACH payload.a DO contains(2, payload.b) => ! too many steps
+        FOREACH payload.a DO eq(payload.b, payload.c) => ! too many steps
+        FOREACH payload.a DO hash('sha3_512', payload.s) => ! too many steps
         FOREACH payload.a DO nth(item, payload.b) => done
     "#;
     table(cases, |sql| among(32, sql, &payload));
@@ -113,12 +118,13 @@ fn a_jq_program_is_stopped_and_sees_only_the_message() {
     let cases = r#"
         def f: f; try f catch 1 => ! too many steps
         last(range(1e18)) => ! too many steps
-        "a" * 99999999999 => ! 64 MiB
+        "a" * 99999999999 => ! too much memory
         "a" | last(recurse(. + .)) => ! the rule needs too
-        .[99999999999] = 1 => ! 64 MiB
-        "a" * 2000000 | matches(""; "g") => ! the rule needs too
-        [0, 1] | sort_by(range(1e9)) => ! the rule needs too
-        "<" * 4000000 | _escape_html => ! 64 MiB
+        .[99999999999] = 1 => ! too much memory
+        "a" * 60000 | length => done
+        "a" * 60000 | matches(""; "g") => ! the rule needs too
+        [0, 1] | sort_by(range(1e9)) => ! too much memory
+        "<" * 100000 | _escape_html => ! too much memory
         last(recurse([.])) => ! 64 levels
         def f: 1 + f; f => ! recurses too deeply
         setpath([range(9999) | "a"]; 1) => ! jq():
@@ -129,7 +135,8 @@ fn a_jq_program_is_stopped_and_sees_only_the_message() {
         $ENV => ! not defined
         include "a"; . => ! can't load modules
     "#;
-    table(cases, |program| value(&format!("jq('{program}', null)"), b""));
+    // The share of one of many rules is used up sooner than a whole message's.
+    table(cases, |program| among(64, &format!("SELECT jq('{program}', null)"), ""));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod bounds;
+mod emqx;
 mod manual;
 mod statements;
 mod templates;

@@ -13,7 +13,7 @@ fn select_names_and_filters_fields() {
         SELECT payload.t AS temp, clientid FROM "t" WHERE payload.t > 50 => {"temp":51.5,"clientid":"pump"}
         select qos from 't' where payload.t > 60; =>
         SELECT payload.t AS x, x * 2 AS y, qos FROM "t" WHERE y = 103 => {"x":51.5,"y":103.0,"qos":1}
-        SELECT payload.t, payload.a[2] FROM "t" WHERE payload.n = 7 => {"payload":{"t":51.5,"a":[null,20]}}
+        SELECT payload.t, payload.a[2] FROM "t" WHERE payload.n = 7 => {"payload":{"t":51.5,"a":[20]}}
         SELECT 'ON' AS payload, payload.t AS t FROM "t" WHERE payload.t > 35 => {"payload":"ON","t":51.5}
         SELECT payload.end AS payload FROM "t" WHERE payload.'x-y' = 1 => {"payload":{"x-y":1}}
         SELECT map_put('t', 1, '{}') AS payload, payload.t AS t FROM "t" WHERE payload.t > 35 => {"payload":{"t":1},"t":1}
@@ -117,6 +117,8 @@ fn a_mistake_is_refused_with_its_line_and_column() {
         SELECT * FROM "a/#/b" => ! column 15: `#` must stand alone
         SELECT * FROM "$share/g/t" => ! remove the prefix
         SELECT * FROM "$events/message_acked" => ! no such event
+        SELECT * FROM "$events/client_check_authn_complete" => ! select "$events/client_connack"
+        SELECT * FROM "$events/auth/check_authz_complete" => ! `reason = 'not_authorized'`
         SELECT * FROM "t => ! column 15: the closing " is missing
         SELECT * FROM "t" WHERE¶ => ! line 1, column 24: expected a field, a value or a function, found the end
         SELECT * FROM "t" WHERE topic LIKE 'a' => ! use regex_match()
@@ -214,7 +216,7 @@ fn a_payload_may_end_with_the_terminator_of_a_c_string() {
 #[test]
 fn regular_expressions_find_what_perl_finds_and_jq_counts_characters() {
     let cases = r#"
-        [regex_replace('abc', 'x*', '-'), regex_replace('aab', 'a*', '-')] => ["-a-b-c-","-b-"]
+        [regex_replace('abc', 'x*', '-'), regex_replace('aab', 'a*', '-')] => ["-a-b-c-","--b-"]
         [regex_replace('ab ab', '^a|b$', '_'), regex_replace('a ab', '\ba\b', '_')] => ["_b a_","_ ab"]
         [regex_extract('abcd', '(a|ab)(c|bcd)'), regex_extract('x', 'y(z)')] => [["a","bcd"],[]]
         [regex_match('ä ö', '\bö'), regex_match('äö', '\bö'), regex_match('', '')] => [true,false,true]
@@ -223,22 +225,6 @@ fn regular_expressions_find_what_perl_finds_and_jq_counts_characters() {
         jq('[match("((a)(b))"; "g").captures[].offset]', '"äabab"') => [[1,1,2,3,3,4]]
         jq('gsub(""; "-"), gsub("\\w"; "_"), test("Ä."; "i"), [splits("b")]', '"äb"') => ["-ä-b-","ä_",true,["ä",""]]
         jq('try test("(") catch "bad"', '""') => ["bad"]
-    "#;
-    table(cases, |expression| value(expression, b""));
-}
-
-#[test]
-fn the_edges_of_functions_and_patterns_give_the_values_of_emqx() {
-    let cases = r#"
-        [map_keys('{"z":1,"a":2}'), map_values('{"z":1,"a":2}')] => [["a","z"],[2,1]]
-        map_to_entries('{"z":1,"a":2}')[1] => {"key":"a","value":2}
-        [CASE '5' WHEN 5 THEN 1 END, CASE 5.0 WHEN 5 THEN 1 END, CASE 5 WHEN 5 THEN 1 END] => [null,null,1]
-        [regex_extract('a', '(a)(b)?'), regex_extract('b', '(a)?(b)')] => [["a"],["","b"]]
-        [regex_match('a-b.c', '^[\w-.]+$'), regex_match('{a}', '^{a}$'), regex_match('aa', '^a{2}$')] => [true,true,true]
-        [regex_match('a b', 'a\hb\Z'), regex_match('a.b', '\Qa.b\E'), regex_match('axb', '\Qa.b')] => [true,true,false]
-        [regex_match('[', '^[[a]$'), regex_match(']7', '^[][:digit:]]+$'), regex_match('&', '[a&&b]')] => [true,true,true]
-        [bin2hexstr(hexstr2bin('ABC')), hash('md5', 'a') = md5('a')] => ["0ABC",true]
-        hash('crc', 'a') => ! must be 'md5' or
     "#;
     table(cases, |expression| value(expression, b""));
 }

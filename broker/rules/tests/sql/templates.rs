@@ -44,6 +44,16 @@ fn a_template_names_only_the_id_and_what_is_selected() {
 }
 
 #[test]
+fn a_template_names_an_element_by_its_place_in_the_row() {
+    let cases = "
+        ${payload.a[1]} ${b[2]} => 6 8
+        ${payload.a[2]} => ! use one of: payload.a[1], b
+    ";
+    let sql = "SELECT payload.a[2], 7 AS b[-0], 8 AS b[-0] FROM 't'";
+    table(cases, |template| render(sql, template, &message(br#"{"a":[5,6]}"#)));
+}
+
+#[test]
 fn an_element_cannot_pose_as_the_publisher() {
     let message = message(br#"[{"clientid":"boss","id":1,"v":5}]"#);
     assert_eq!(

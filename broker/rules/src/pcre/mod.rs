@@ -1,0 +1,99 @@
+//! Regular expressions as PCRE, which EMQX uses, reads them.
+//!
+//! The library can't look ahead, which `$` does before a final line break. So a group of our own takes
+//! that break, and a match gives it back.
+
+mod translate;
+
+use std::ops::Range;
+
+use regex_automata::util::captures::Captures;
+use regex_automata::util::syntax;
+
+use crate::error::{Result, fail};
+use crate::meter::Meter;
+use crate::pattern::Pattern;
+use translate::{BREAK_GROUP, translate};
+
+/// A compiled pattern.
+#[derive(Debug)]
+pub(crate) struct Pcre {
+    pattern: Pattern,
+    /// The library's numbers of the author's groups, from that of the whole match on.
+    groups: Vec<usize>,
+    /// Those of the groups that take a final line break.
+    breaks: Vec<usize>,
+    /// Whether something after a `$` might want that break too.
+    goes_on_after_end: bool,
+}
+
+/// A match.
+pub(crate) struct Found<'a> {
+    pub(crate) whole: Range<usize>,
+    text: &'a [u8],
+    groups: &'a [usize],
+    captures: Captures,
+}
+
+impl Pcre {
+    /// A pattern in ASCII works on bytes, as in EMQX. That also keeps `\w{64}` small.
+    pub(crate) fn compile(text: &str, meter: &Meter) -> Result<Self> {
+        meter.step(text.len().saturating_mul(16))?;
+        meter.afford(text.len().saturating_mul(96))?;
+        let (translated, goes_on_after_end) = translate(text)?;
+        let syntax = syntax::Config::new().unicode(!text.is_ascii());
+        let pattern = Pattern::compile(&translated, syntax, meter)?;
+        let (mut groups, mut breaks) = (Vec::new(), Vec::new());
+        for (index, name) in pattern.names().enumerate() {
+            let is_break = name.is_some_and(|name| name.starts_with(BREAK_GROUP));
+            meter.push(if is_break { &mut breaks } else { &mut groups }, index)?;
+        }
+        Ok(Self { pattern, groups, breaks, goes_on_after_end })
+    }
+
+    pub(crate) fn is_match(&self, text: &[u8], meter: &Meter) -> Result<bool> {
+        self.check(text)?;
+        self.pattern.is_match(text, meter)
+    }
+
+    /// The first match that starts at `from` or later.
+    pub(crate) fn find<'a>(
+        &'a self,
+        text: &'a [u8],
+        from: usize,
+        meter: &Meter,
+    ) -> Result<Option<Found<'a>>> {
+        self.check(text)?;
+        Ok(self.pattern.find(text, from, meter)?.and_then(|captures| {
+            let mut whole = captures.get_group(0)?.range();
+            if let Some(taken) = self.breaks.iter().find_map(|index| captures.get_group(*index)) {
+                whole.end = taken.start;
+            }
+            Some(Found { whole, text, groups: &self.groups, captures })
+        }))
+    }
+
+    fn check(&self, text: &[u8]) -> Result<()> {
+        if self.goes_on_after_end && text.ends_with(b"\n") {
+            return fail(
+                "the pattern goes on after `$`, and the text ends with a line break; \
+                 write `\\z` for `$`, or trim() the text",
+            );
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Found<'a> {
+    /// The text of a group. It is empty if the group took no part, or doesn't exist.
+    pub(crate) fn group(&self, index: usize) -> &'a [u8] {
+        let span = self.groups.get(index).and_then(|index| self.captures.get_group(*index));
+        let end = self.whole.end;
+        span.map_or(b"", |span| &self.text[span.start.min(end)..span.end.min(end)])
+    }
+
+    /// The number of the last group that took part.
+    pub(crate) fn last(&self) -> usize {
+        self.groups.iter().rposition(|index| self.captures.get_group(*index).is_some()).unwrap_or(0)
+    }
+}
