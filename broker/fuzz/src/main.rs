@@ -92,7 +92,9 @@ fn run_one(target: &Target, limits: Limits, folder: &std::path::Path) -> ExitCod
         Some(failure) => {
             let file = failure.file.display();
             eprintln!("{name}: {}\n{name}: replay it with", failure.message);
-            eprintln!("  cargo run -p broker-fuzz -- replay {name} {file}");
+            // Another build would choose other sizes, and would not check the time.
+            let program = std::env::args().next().unwrap_or_default();
+            eprintln!("  {program} replay {name} {file}");
             ExitCode::FAILURE
         }
     }

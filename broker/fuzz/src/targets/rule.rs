@@ -1,13 +1,17 @@
 //! Rules on large payloads: whatever they do, they stay within the memory that `docs/rule-sql.md` names.
+//! Under `make fuzz` they must also stay within the CPU time that their steps stand for.
 //!
 //! An input has four lines. The first is a statement, or bytes that choose one. The others are the start,
 //! the repeated part and the end of the payload.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use broker_rules::{
-    Context, MESSAGE_BYTES_MAX, Message, Properties, Query, Reading, Template, function_names,
+    Context, MESSAGE_BYTES_MAX, MESSAGE_STEPS_MAX, Message, Properties, Query, Reading, Template,
+    function_names,
 };
+use rustix::time::{ClockId, clock_gettime};
 
 use super::Target;
 use crate::allocation::measure;
@@ -20,6 +24,16 @@ pub(super) const TARGET: Target = Target {
     words: &[b"payload", b"payload.a", b"[", b"]", b"{\"\":", b"}", b",", b"\\u0001", b"1e300"],
     bytes_max: 256,
 };
+
+/// The CPU time of all steps of a message in this build, if they are spent on the slowest known loop.
+static YARDSTICK: LazyLock<Duration> = LazyLock::new(|| {
+    let query = Query::parse("SELECT jq('last(range(1e18))', 0) FROM 't'");
+    cpu_time(|| query.map(|query| query.run(&Message::default(), &Context::default())))
+});
+/// How many times slower than that loop a step may be.
+const SLOWDOWN_MAX: f64 = 3.0;
+/// The steps that the one parsing of a payload is worth, for each byte. No rule pays them.
+const PARSING_STEPS: usize = 16;
 
 const LEAVES: [&str; 14] = [
     "payload",
@@ -160,13 +174,32 @@ fn check(input: &[u8]) {
     let properties = Properties { user: &user, ..Properties::default() };
     let message = Message { topic: "t", payload: &payload, properties, ..Message::default() };
     let Ok(template) = Template::parse(r#"{"row": ${.}, "text": "${.}"}"#) else { return };
-    let reading = Arc::new(Reading::new(payload.len(), readers));
-    let (_, taken) = measure(|| {
+    let run = || {
+        let reading = Arc::new(Reading::new(payload.len(), readers));
         let rows = query.run_among(&reading, &message, &Context::default()).unwrap_or_default();
         Vec::from_iter(rows.iter().filter_map(|row| template.render(row).ok()))
-    });
+    };
+    let mut time = Duration::ZERO;
+    let ((), taken) = measure(|| time = cpu_time(run));
+    let reading = Reading::new(payload.len(), readers);
     // Each of the rules may take as much as this one, but they parse the payload once.
     let least = (3 << 19) + 4 * payload.len();
     let own = ((MESSAGE_BYTES_MAX - reading.bytes_max()) / readers).max(least);
     assert!(taken.peak <= reading.bytes_max() + own, "{taken:?} for one of {readers}: {query:?}");
+    if is_instrumented() {
+        let steps = (MESSAGE_STEPS_MAX / readers).max((1 << 20) + 16 * payload.len());
+        let share = (steps + PARSING_STEPS * payload.len()) as f64 / MESSAGE_STEPS_MAX as f64;
+        let most = YARDSTICK.mul_f64(SLOWDOWN_MAX * share);
+        // A busy machine slows a single run down.
+        assert!(
+            time <= most || cpu_time(run) <= most,
+            "work that the meter misses: {time:?}, over {most:?}, for one of {readers}: {query:?}"
+        );
+    }
+}
+
+fn cpu_time<T>(work: impl FnOnce() -> T) -> Duration {
+    let start = clock_gettime(ClockId::ThreadCPUTime);
+    drop(work());
+    (clock_gettime(ClockId::ThreadCPUTime) - start).try_into().unwrap_or_default()
 }
