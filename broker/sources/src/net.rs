@@ -37,6 +37,12 @@ pub fn host_and_port(address: &str, default_port: u16) -> Result<(&str, u16)> {
         .ok_or_else(|| Failure::Source("the address must be host or host:port".into()))
 }
 
+/// Joins a host and a port that a server has named.
+pub fn address_of(host: &str, port: impl std::fmt::Display) -> String {
+    let is_bare_v6 = host.contains(':') && !host.starts_with('[');
+    if is_bare_v6 { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
 /// Opens a TCP connection, with TLS if `tls` is given.
 pub async fn connect(
     (host, port): (&str, u16),

@@ -3,7 +3,7 @@
 pub use crate::certificate_advice::certificate_advice;
 pub use crate::failure::Failure;
 pub use crate::files::{optional_secret, secret};
-pub use crate::net::{Login, SocketTask, Stream, connect, host_and_port, within};
+pub use crate::net::{Login, SocketTask, Stream, address_of, connect, host_and_port, within};
 pub use crate::pool::{Pool, Protocol};
 #[cfg(feature = "redis")]
 pub use crate::redis::connect as connect_redis;

@@ -1,18 +1,22 @@
 //! Apache Kafka with one node. `e2e/tools.sh` fetches its jars.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 
 use rustix::process::Signal;
 use test_kit::{free_port, program, tool};
 
 use crate::server::{Server, Site, run};
-use crate::{PASSWORD, USER};
+use crate::{PASSWORD, Proxy, USER};
 
 /// Kafka, which creates a topic with three partitions at its first use. [`Server::port`] has
 /// neither TLS nor a login.
 pub struct Kafka {
     /// The process.
     pub server: Server,
+    /// One more way to the server, without TLS and login. Kafka keeps its clients on it.
+    pub link: Proxy,
 }
 
 impl Kafka {
@@ -22,11 +26,15 @@ impl Kafka {
         let (java, _, jars, site) = (java?, kcat?, jars?, Site::new());
         let read = |name| fs::read_to_string(site.path(name)).expect("own file");
         site.write("store.pem", &(read("key.pem") + &read("cert.pem")));
+        let relayed = free_port();
+        let link = Proxy::start(&format!("127.0.0.1:{relayed}"));
         let settings = format!(
             include_str!("kafka.properties"),
             plain = site.port,
             secure = site.tls_port,
             controller = free_port(),
+            relayed = relayed,
+            link = link.address(),
             user = USER,
             password = PASSWORD,
         );
@@ -45,7 +53,7 @@ impl Kafka {
         run(&mut java(&format), "");
         let serve = java("kafka.Kafka kafka.properties");
         // Kafka has no logger among these jars. It opens its port when it is ready.
-        Some(Self { server: site.serve(serve, "", Signal::KILL) })
+        Some(Self { server: site.serve(serve, "", Signal::KILL), link })
     }
 
     /// The address with TLS, where [`USER`] logs in by PLAIN or SCRAM.
@@ -68,4 +76,50 @@ impl Kafka {
         let arguments = format!("-P -b {address} -t {topic} -K : -X partitioner=murmur2");
         run(&mut self.server.site.command("kcat", &arguments), lines);
     }
+}
+
+/// Administers a Kafka server at an address without TLS. A tool would take long to start.
+pub struct KafkaAdmin(pub String);
+
+impl KafkaAdmin {
+    const ONE: [u8; 4] = 1_i32.to_be_bytes();
+
+    /// Creates a topic with one partition.
+    pub fn create_topic(&self, name: &str) {
+        let (replicas, no_options, timeout) = ([0, 1], [0; 8], 30_000_i32.to_be_bytes());
+        let topic = [&text(name)[..], &Self::ONE, &replicas, &no_options].concat();
+        let answer = self.ask((19, 2), &[&Self::ONE, &topic, &timeout, &[0]]);
+        assert!(answer.ends_with(&[0, 0, 0xff, 0xff]), "CreateTopics failed: {answer:?}");
+    }
+
+    /// The number of records in a topic's first partition; `None` until that has a leader.
+    pub fn count(&self, topic: &str) -> Option<u64> {
+        let (no_replica, first, latest) = ([0xff; 4], [0; 4], [0xff; 8]);
+        let list_offsets = [&no_replica[..], &Self::ONE, &text(topic), &Self::ONE, &first, &latest];
+        i64::from_be_bytes(*self.ask((2, 1), &list_offsets).last_chunk()?).try_into().ok()
+    }
+
+    /// Limits the bytes that producers with this client identifier may write in a second.
+    pub fn set_quota(&self, client_id: &str, bytes: u32) {
+        let entity = [&Self::ONE[..], &text("client-id"), &text(client_id)].concat();
+        let quota = [&text("producer_byte_rate")[..], &f64::from(bytes).to_be_bytes()].concat();
+        let answer = self.ask((49, 0), &[&Self::ONE, &entity, &Self::ONE, &quota, &[0, 0]]);
+        assert_eq!(answer[12..14], [0, 0], "AlterClientQuotas failed: {answer:?}");
+    }
+
+    fn ask(&self, (key, version): (u8, u8), fields: &[&[u8]]) -> Vec<u8> {
+        let request =
+            [&[0, key, 0, version][..], &Self::ONE, &text("tests"), &fields.concat()].concat();
+        let mut stream = TcpStream::connect(&self.0).expect("a running server");
+        let frame = [&(request.len() as u32).to_be_bytes()[..], &request].concat();
+        let mut length = [0; 4];
+        stream.write_all(&frame).and_then(|()| stream.read_exact(&mut length)).expect("an answer");
+        let mut answer = vec![0; u32::from_be_bytes(length) as usize];
+        stream.read_exact(&mut answer).expect("a whole answer");
+        answer
+    }
+}
+
+fn text(text: &str) -> Vec<u8> {
+    [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat()
 }

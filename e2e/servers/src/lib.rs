@@ -16,7 +16,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use ring::{hmac, pbkdf2};
 
 pub use databases::{MariaDb, Postgres, Redis};
-pub use kafka::Kafka;
+pub use kafka::{Kafka, KafkaAdmin};
 pub use oidc::Oidc;
 pub use proxy::Proxy;
 pub use server::Server;

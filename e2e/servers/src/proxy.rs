@@ -9,6 +9,7 @@ use std::thread;
 enum Mode {
     Open,
     Stalled,
+    OneWay,
     Cut,
     Ended,
 }
@@ -67,6 +68,11 @@ impl Proxy {
         self.link.set(Mode::Stalled);
     }
 
+    /// Forwards what clients send, and holds the target's answers back.
+    pub fn stall_answers(&self) {
+        self.link.set(Mode::OneWay);
+    }
+
     /// Forwards again.
     pub fn heal(&self) {
         self.link.set(Mode::Open);
@@ -103,20 +109,23 @@ impl Link {
             return Ok(());
         }
         let (client, server) = (Arc::new(client), Arc::new(TcpStream::connect(target)?));
-        for (from, to) in [(client.clone(), server.clone()), (server, client)] {
+        for (from, to, is_answer) in
+            [(client.clone(), server.clone(), false), (server, client, true)]
+        {
             to.set_nodelay(true)?;
             state.sockets.push(Arc::downgrade(&from));
             let link = self.clone();
-            thread::spawn(move || link.copy(&from, &to));
+            thread::spawn(move || link.copy(&from, &to, is_answer));
         }
         Ok(())
     }
 
-    fn copy(&self, mut from: &TcpStream, mut to: &TcpStream) {
+    fn copy(&self, mut from: &TcpStream, mut to: &TcpStream, is_answer: bool) {
+        let is_held = |mode| mode == Mode::Stalled || is_answer && mode == Mode::OneWay;
         let mut buffer = [0; 16 * 1024];
         loop {
             let length = from.read(&mut buffer).unwrap_or(0);
-            drop(self.changed.wait_while(self.state(), |state| state.mode == Mode::Stalled));
+            drop(self.changed.wait_while(self.state(), |state| is_held(state.mode)));
             if length == 0 || to.write_all(&buffer[..length]).is_err() {
                 let _ = to.shutdown(Shutdown::Write);
                 return;

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use rskafka::client::ClientBuilder;
-use test_servers::{Kafka, PASSWORD, Postgres, Proxy};
+use test_servers::{Kafka, KafkaAdmin, PASSWORD, Postgres, Proxy};
 
 use super::consumer::{BATCH, Consumer, LINGER, WINDOW};
 use super::stores::{Place, Reading};
@@ -44,10 +43,7 @@ pub(super) fn kafka(args: &IntegrationsArgs) -> Result<()> {
     compare(args, "a record in Kafka (one partition, acks=all)", |way| {
         let (address, name) =
             (kafka.server.address(), format!("readings-{}", topics.replace(topics.get() + 1)));
-        runtime()?.block_on(async {
-            let client = ClientBuilder::new(vec![address.clone()]).build().await?;
-            client.controller_client()?.create_topic(&name, 1, 1, 30_000).await
-        })?;
+        KafkaAdmin(address.clone()).create_topic(&name);
         let figures = measure(args, way, &Place::Topic { address, name: name.clone() })?;
         let number =
             |value: &String| serde_json::from_str(value).ok().map(|reading: Reading| reading.n);

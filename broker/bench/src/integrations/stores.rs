@@ -1,16 +1,14 @@
 //! PostgreSQL and Kafka, through the drivers that the broker's sinks use.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use rskafka::chrono::DateTime;
-use rskafka::client::ClientBuilder;
-use rskafka::client::partition::{Compression, OffsetAt, PartitionClient, UnknownTopicHandling};
-use rskafka::record::Record;
+use anyhow::{Result, ensure};
+use broker_config::{KafkaSink, SinkSpec, TlsMode};
+use broker_integration::{KafkaRecord, Request};
+use broker_sinks::{Item, Outcome, Sink};
 use serde::{Deserialize, Serialize};
-use test_servers::{DATABASE, PASSWORD, USER};
+use test_servers::{DATABASE, KafkaAdmin, PASSWORD, USER};
 
 use super::WITHIN;
 
@@ -32,7 +30,7 @@ pub(super) enum Place {
 
 pub(super) enum Store {
     Table(tokio_postgres::Client, tokio_postgres::Statement),
-    Topic(Box<PartitionClient>),
+    Topic { sink: Sink, admin: KafkaAdmin, name: String },
 }
 
 impl Place {
@@ -65,12 +63,14 @@ impl Place {
                 Ok(Store::Table(client, insert))
             }
             Self::Topic { address, name } => {
-                let client = ClientBuilder::new(vec![address.clone()]).build().await?;
-                let partition =
-                    client.partition_client(name, 0, UnknownTopicHandling::Retry).await?;
+                let mut kafka =
+                    KafkaSink { addresses: vec![address.clone()], ..KafkaSink::default() };
+                kafka.tls.mode = TlsMode::Disable;
+                let sink = Sink::new(&SinkSpec { kafka: Some(kafka), ..SinkSpec::default() })?;
+                let admin = KafkaAdmin(address.clone());
+                let store = Store::Topic { sink, admin, name: name.clone() };
                 // The partition has a leader once this is answered.
-                partition.get_offset(OffsetAt::Latest).await?;
-                Ok(Store::Topic(partition.into()))
+                store.wait_for(0).await.map(|()| store)
             }
         }
     }
@@ -84,18 +84,24 @@ impl Store {
                     readings.iter().map(|one| (one.n, one.temperature, &one.topic)).collect();
                 client.execute(insert, &[&numbers, &temperatures, &topics]).await?;
             }
-            Self::Topic(partition) => {
-                let now = jiff::Timestamp::now().as_millisecond();
-                let timestamp = DateTime::from_timestamp_millis(now).context("read the clock")?;
-                let record = |reading: &Reading| Record {
-                    key: Some(reading.topic.clone().into()),
-                    value: serde_json::to_vec(reading).ok(),
-                    headers: BTreeMap::new(),
-                    timestamp,
-                };
-                partition
-                    .produce(readings.iter().map(record).collect(), Compression::NoCompression)
-                    .await?;
+            Self::Topic { sink, name, .. } => {
+                let mut requests = Vec::new();
+                for reading in readings {
+                    requests.push(Request::Kafka(KafkaRecord {
+                        topic: name.clone(),
+                        is_topic_fixed: true,
+                        key: Some(reading.topic.clone().into()),
+                        headers: Vec::new(),
+                        value: serde_json::to_vec(reading)?,
+                    }));
+                }
+                let mut items = Vec::new();
+                for (reading, request) in readings.iter().zip(&requests) {
+                    items.push(Item { id: reading.n.try_into()?, row: 0, action: "a", request });
+                }
+                for outcome in sink.write(&items, false).await {
+                    ensure!(outcome == Outcome::Delivered, "Kafka took no record: {outcome:?}");
+                }
             }
         }
         Ok(())
@@ -110,7 +116,7 @@ impl Store {
         loop {
             let count: i64 = match self {
                 Self::Table(client, _) => client.query_one(COUNT, &[&wanted]).await?.try_get(0)?,
-                Self::Topic(partition) => partition.get_offset(OffsetAt::Latest).await?,
+                Self::Topic { admin, name, .. } => admin.count(name).map_or(-1, u64::cast_signed),
             };
             if count == wanted {
                 return Ok(());

@@ -1,9 +1,11 @@
 //! The sink `kafka`. The cases share one server, because its start is slow.
 
-use broker_config::{KafkaCompression, KafkaSink, SaslMechanism, SinkSpec};
+use std::time::{Duration, Instant};
+
+use broker_config::{KafkaCompression, KafkaSink, SaslMechanism, SinkSpec, TlsMode};
 use broker_integration::{KafkaRecord, Request};
-use broker_sinks::Sink;
-use test_servers::{Kafka, PASSWORD, USER};
+use broker_sinks::{Item, Sink};
+use test_servers::{Kafka, KafkaAdmin, PASSWORD, USER};
 
 use crate::support::*;
 
@@ -19,6 +21,13 @@ fn config(kafka: &Kafka) -> KafkaSink {
         tls: kafka.server.tls(),
         ..KafkaSink::default()
     }
+}
+
+/// A sink without TLS and login.
+fn open_plain(address: String) -> Sink {
+    let mut config = KafkaSink { addresses: vec![address], ..KafkaSink::default() };
+    config.tls.mode = TlsMode::Disable;
+    open(config)
 }
 
 fn record(topic: &str, key: &str, value: &str) -> Request {
@@ -40,6 +49,9 @@ async fn records_arrive_in_order_and_wait_through_a_crash() {
     only_the_record_that_is_too_large_is_refused(&kafka).await;
     each_mechanism_logs_in_with_the_present_password(&kafka).await;
     a_missing_topic_holds_up_the_queue_unless_the_message_chose_it(&sink).await;
+    a_wrong_port_or_login_says_what_to_check(&kafka).await;
+    a_batch_without_an_answer_is_stored_once(&kafka).await;
+    a_quota_doubles_no_record(&kafka).await;
     kafka.server.kill();
     expect(&sink, &[record("crash", "k", "during")], &["Unavailable"]).await;
     assert_like(sink.probe(&[]).await, "Unavailable…refused");
@@ -105,4 +117,71 @@ async fn a_missing_topic_holds_up_the_queue_unless_the_message_chose_it(sink: &S
     deliver(sink, record("a.b", "k", "")).await;
     let batch = [record("a_b", "k", ""), record("a_b", "chooser", ""), record("a.b", "k", "")];
     expect(sink, &batch, &["Setup…a_b…create it", "Doubted…a_b", OK]).await;
+}
+
+async fn a_wrong_port_or_login_says_what_to_check(kafka: &Kafka) {
+    assert_like(open_plain(kafka.secure_address()).probe(&[]).await, "Unavailable…tls.mode");
+    let nobody = open(KafkaSink { username: None, password: None, ..config(kafka) });
+    assert_like(nobody.probe(&[]).await, "Unavailable…check the user");
+}
+
+/// The records have no key, so each group of them would choose its own partition.
+async fn a_batch_without_an_answer_is_stored_once(kafka: &Kafka) {
+    let sink = open_plain(kafka.link.address());
+    for (topic, is_abandoned) in [("lost", false), ("abandoned", true)] {
+        let keyless = |value: u64| {
+            let Request::Kafka(record) = record(topic, "", &value.to_string()) else { panic!() };
+            Request::Kafka(KafkaRecord { key: None, ..record })
+        };
+        let requests: Vec<_> = (0..9).map(keyless).collect();
+        let items =
+            requests.iter().zip(0..).map(|(request, id)| Item { id, row: 0, action: "a", request });
+        let items: Vec<_> = items.collect();
+        deliver(&sink, keyless(9)).await;
+        kafka.link.stall_answers();
+        let stored = async {
+            let deadline = Instant::now() + Duration::from_secs(120);
+            while kafka.read(topic, "%s").len() < 7 {
+                assert!(Instant::now() < deadline, "the batch does not arrive");
+                tokio::task::yield_now().await;
+            }
+            kafka.link.cut();
+        };
+        let first = sink.write(&items[..6], false);
+        if is_abandoned {
+            tokio::select! {
+                outcomes = first => panic!("{outcomes:?}"),
+                () = stored => {}
+            }
+        } else {
+            assert_outcomes(&tokio::join!(first, stored).0, &["Unavailable"]);
+        }
+        kafka.link.heal();
+        // Kafka remembers five batches of a producer id.
+        for value in 10..16 {
+            assert_outcomes(
+                &sink.write(&[Item { request: &keyless(value), ..items[0] }], false).await,
+                &[OK],
+            );
+        }
+        for group in [1..2, 0..1, 2..4, 4..9] {
+            assert_outcomes(&sink.write(&items[group], false).await, &[OK]);
+        }
+        let mut values: Vec<u64> =
+            kafka.read(topic, "%s").iter().map(|v| v.parse().unwrap()).collect();
+        values.sort_unstable();
+        assert_eq!(values, Vec::from_iter(0..16), "{topic}");
+    }
+}
+
+/// Kafka compares ten seconds' bytes with the quota, so it throttles the last of these records.
+async fn a_quota_doubles_no_record(kafka: &Kafka) {
+    let (admin, sink) = (KafkaAdmin(kafka.server.address()), open_plain(kafka.server.address()));
+    admin.set_quota("dunlin", 100_000);
+    deliver(&sink, record("quota", "k", "")).await;
+    for _ in 0..12 {
+        expect(&sink, &[record("quota", "k", &"x".repeat(100_000))], &[OK]).await;
+    }
+    assert_eq!(kafka.read("quota", "%S").len(), 13);
+    admin.set_quota("dunlin", u32::MAX);
 }

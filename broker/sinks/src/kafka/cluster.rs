@@ -1,0 +1,200 @@
+//! The servers of a Kafka cluster, and which of them leads a partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use broker_config::KafkaSink;
+use broker_sources::remote::{Failure, Pool, address_of};
+use futures::future::select_ok;
+use kafka_protocol::ResponseError::{self, LeaderNotAvailable, UnknownTopicOrPartition};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
+use kafka_protocol::messages::{MetadataRequest, TopicName};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::connection::{Call, Question, Server, failure, misfit, too_old};
+use super::{REQUESTS_MAX, lock};
+use crate::Result;
+
+/// A new question finds new partitions.
+const AGE_MAX: Duration = Duration::from_secs(60);
+/// Most topics that are remembered as present, and as missing. One more empties the list.
+const TOPICS_MAX: usize = 1024;
+/// How long Kafka may take to create a topic at its first use.
+const CREATION_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The pause between two questions for a topic that Kafka may be creating.
+const CREATION_POLL: Duration = Duration::from_millis(100);
+/// The longest pause that a quota can ask for.
+const THROTTLE_MAX: Duration = Duration::from_mins(10);
+/// Connections for questions. A quota mutes those that carry records, so they are separate.
+const QUESTIONS_MAX: u16 = 4;
+
+/// The leader of each partition of a topic; `None` during an election.
+type Leaders = Arc<[Option<Arc<Node>>]>;
+
+pub(super) struct Cluster {
+    config: Arc<KafkaSink>,
+    timeout: Duration,
+    /// The bootstrap server that answers questions, until it fails.
+    contact: Mutex<Option<Arc<Node>>>,
+    /// The servers that Kafka has named, by their address.
+    nodes: Mutex<BTreeMap<String, Arc<Node>>>,
+    topics: Mutex<BTreeMap<String, (Leaders, Instant)>>,
+    /// Kafka did not create these topics, so nobody waits for them again.
+    missing: Mutex<BTreeSet<String>>,
+}
+
+/// The connections to one server.
+pub(super) struct Node {
+    pool: Pool<Server>,
+    quiet_until: Mutex<Instant>,
+}
+
+impl Node {
+    /// `None`: the server doesn't offer this kind of request.
+    async fn offer<C: Call>(&self, timeout: Duration, call: C) -> Result<Option<C::Answer>> {
+        // The pause for a quota does not count towards the time-out.
+        while let Some(end) = self.pause_ends() {
+            sleep_until(end).await;
+        }
+        let question: Box<dyn Question> = Box::new(call);
+        let reply = self.pool.send_within(timeout, &question).await?;
+        reply.map(|reply| reply.read::<C>()).transpose()
+    }
+
+    pub(super) async fn ask<C: Call>(&self, timeout: Duration, call: C) -> Result<C::Answer> {
+        self.offer(timeout, call).await?.ok_or_else(too_old)
+    }
+
+    fn pause_ends(&self) -> Option<Instant> {
+        Some(*lock(&self.quiet_until)).filter(|end| *end > Instant::now())
+    }
+
+    /// Holds later requests back. Spec: KIP-219.
+    pub(super) fn throttle(&self, milliseconds: i32) {
+        if let Ok(milliseconds @ 1..) = u64::try_from(milliseconds) {
+            let end = Instant::now() + Duration::from_millis(milliseconds).min(THROTTLE_MAX);
+            let mut quiet_until = lock(&self.quiet_until);
+            *quiet_until = end.max(*quiet_until);
+        }
+    }
+}
+
+impl Cluster {
+    pub(super) fn new(config: &KafkaSink, timeout: Duration) -> Self {
+        let (contact, nodes, topics, missing) = Default::default();
+        Self { config: Arc::new(config.clone()), timeout, contact, nodes, topics, missing }
+    }
+
+    fn node(&self, address: String, connections_max: u16) -> Arc<Node> {
+        let server = Server { address, config: self.config.clone() };
+        let pool = Pool::new(server, Some(connections_max));
+        Arc::new(Node { pool, quiet_until: Mutex::new(Instant::now()) })
+    }
+
+    /// A bootstrap server that has answered.
+    pub(super) async fn contact(&self) -> Result<Arc<Node>> {
+        if let Some(node) = lock(&self.contact).clone() {
+            return Ok(node);
+        }
+        // All servers are asked at once, so a silent one holds nothing up.
+        let mut attempts = Vec::new();
+        for address in &self.config.addresses {
+            let node = self.node(address.clone(), QUESTIONS_MAX);
+            attempts.push(Box::pin(async move {
+                node.ask(self.timeout, MetadataRequest::default()).await.map(|_| node)
+            }));
+        }
+        if attempts.is_empty() {
+            return Err(Failure::User("give the sink the address of a Kafka server".into()));
+        }
+        let (node, _) = select_ok(attempts).await?;
+        Ok(lock(&self.contact).get_or_insert(node).clone())
+    }
+
+    /// Asks any server. `None`: it doesn't offer this kind of request.
+    pub(super) async fn offer<C: Call>(&self, call: C) -> Result<Option<C::Answer>> {
+        let answer = self.contact().await?.offer(self.timeout, call).await;
+        if answer.is_err() {
+            lock(&self.contact).take();
+        }
+        answer
+    }
+
+    pub(super) async fn probe(&self) -> Result<()> {
+        self.offer(MetadataRequest::default()).await.map(drop)
+    }
+
+    /// Makes the next write ask for the topic's leaders.
+    pub(super) fn forget(&self, topic: &str) {
+        lock(&self.topics).remove(topic);
+    }
+
+    /// Kafka gets some time to create a missing topic.
+    pub(super) async fn leaders(&self, topic: &str) -> Result<Leaders> {
+        let known = lock(&self.topics).get(topic).cloned();
+        if let Some((leaders, _)) = known.filter(|(_, asked)| asked.elapsed() < AGE_MAX) {
+            return Ok(leaders);
+        }
+        let deadline = Instant::now() + CREATION_WAIT_MAX.min(self.timeout / 2);
+        loop {
+            let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+            let question = MetadataRequest::default().with_topics(Some(vec![wanted]));
+            let answer = self.offer(question).await?.ok_or_else(too_old)?;
+            let found = answer.topics.first().ok_or_else(|| misfit("the topic is left out"))?;
+            let is_late = Instant::now() > deadline;
+            match ResponseError::try_from_code(found.error_code) {
+                None if !found.partitions.is_empty() => {
+                    return Ok(self.learn(topic, found, &answer.brokers));
+                }
+                None | Some(UnknownTopicOrPartition) => {
+                    let mut missing = lock(&self.missing);
+                    if is_late || missing.contains(topic) {
+                        if missing.len() >= TOPICS_MAX {
+                            missing.clear();
+                        }
+                        missing.insert(topic.to_owned());
+                        return Err(Failure::User("the topic does not exist; create it".into()));
+                    }
+                }
+                Some(LeaderNotAvailable) if !is_late => {}
+                Some(error) => return Err(failure(error, None)),
+            }
+            sleep(CREATION_POLL).await;
+        }
+    }
+
+    fn learn(
+        &self,
+        name: &str,
+        topic: &MetadataResponseTopic,
+        brokers: &[MetadataResponseBroker],
+    ) -> Leaders {
+        let mut nodes = lock(&self.nodes);
+        let (mut earlier, mut by_id) = (std::mem::take(&mut *nodes), BTreeMap::new());
+        for MetadataResponseBroker { node_id, host, port, .. } in brokers {
+            let address = address_of(host, *port);
+            let node = earlier.remove(&address);
+            let node = node.unwrap_or_else(|| self.node(address.clone(), REQUESTS_MAX));
+            by_id.insert(node_id.0, nodes.entry(address).or_insert(node).clone());
+        }
+        let mut leaders = vec![None; topic.partitions.len()];
+        for partition in &topic.partitions {
+            if let Some(leader) = leaders.get_mut(partition.partition_index as usize) {
+                *leader = by_id.get(&partition.leader_id.0).cloned();
+            }
+        }
+        let (leaders, mut topics) = (Leaders::from(leaders), lock(&self.topics));
+        if topics.len() >= TOPICS_MAX {
+            topics.clear();
+        }
+        topics.insert(name.to_owned(), (leaders.clone(), Instant::now()));
+        lock(&self.missing).remove(name);
+        leaders
+    }
+}
+
+pub(super) fn topic_name(topic: &str) -> TopicName {
+    TopicName(topic.to_owned().into())
+}

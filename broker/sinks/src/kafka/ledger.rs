@@ -1,0 +1,130 @@
+//! What makes a repetition harmless: numbers for new batches, and the batches that Kafka may have. Pure.
+//!
+//! Kafka drops a batch whose producer id, epoch and sequence it has seen in that partition. A rule may
+//! repeat its rows in other groups, so the ledger finds the original batch for each row.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+
+use super::Place;
+
+/// Most bytes of records that are remembered. Beyond it the oldest are forgotten, and may arrive twice.
+const BYTES_MAX: usize = 64 << 20;
+/// Most partitions that one epoch writes to.
+const PLACES_MAX: usize = 4096;
+/// No batch takes a sequence from below this to the end of its range.
+const SEQUENCE_MAX: i32 = 1 << 30;
+
+/// A message's id, its row, and a hash of its action and its record.
+pub(super) type Key = (u64, u32, u64);
+
+/// A producer id with its sequences. It writes one batch at a time, and none after one without an
+/// answer. Kafka remembers only the last five batches of an id, so it still knows that one.
+#[derive(Debug)]
+pub(super) struct Pen {
+    /// Negative if Kafka gives none.
+    pub(super) id: i64,
+    pub(super) epoch: i16,
+    sequences: BTreeMap<(String, i32), i32>,
+}
+
+impl Pen {
+    pub(super) const fn new(id: i64, epoch: i16) -> Self {
+        Self { id, epoch, sequences: BTreeMap::new() }
+    }
+
+    /// The sequence of the next record.
+    pub(super) fn sequence(&self, (topic, number): Place<'_>) -> i32 {
+        self.sequences.get(&(topic.to_owned(), number)).copied().unwrap_or(0)
+    }
+
+    /// The pen after Kafka has taken `count` records; `None` if it is used up.
+    pub(super) fn advanced(mut self, (topic, number): Place<'_>, count: usize) -> Option<Self> {
+        let sequence = self.sequences.entry((topic.to_owned(), number)).or_default();
+        *sequence += count as i32;
+        let has_room = *sequence < SEQUENCE_MAX && self.sequences.len() <= PLACES_MAX;
+        if has_room { Some(self) } else { self.restarted() }
+    }
+
+    /// The pen in its next epoch, in which all sequences start at 0. Spec: KIP-360.
+    pub(super) fn restarted(self) -> Option<Self> {
+        let epoch = if self.id < 0 { self.epoch } else { self.epoch.checked_add(1)? };
+        Some(Self::new(self.id, epoch))
+    }
+}
+
+/// A batch that has its numbers.
+pub(super) struct Sealed {
+    pub(super) partition: i32,
+    pub(super) keys: Vec<Key>,
+    /// `None` once Kafka has confirmed it.
+    pub(super) bytes: Mutex<Option<Bytes>>,
+    /// How often it has run out of time.
+    pub(super) timeouts: Mutex<u32>,
+}
+
+impl Sealed {
+    pub(super) const fn new(partition: i32, keys: Vec<Key>, bytes: Bytes) -> Self {
+        Self { partition, keys, bytes: Mutex::new(Some(bytes)), timeouts: Mutex::new(0) }
+    }
+}
+
+/// The records that were sent, and whose rule has not yet heard that they are delivered.
+#[derive(Default)]
+pub(super) struct Ledger {
+    /// Each with its size.
+    records: BTreeMap<Key, (Arc<Sealed>, usize)>,
+    bytes: usize,
+}
+
+impl Ledger {
+    pub(super) fn batch_of(&self, key: Key) -> Option<Arc<Sealed>> {
+        self.records.get(&key).map(|(batch, _)| batch.clone())
+    }
+
+    /// Notes a batch, whose records have these sizes.
+    pub(super) fn note(&mut self, batch: &Arc<Sealed>, sizes: impl Iterator<Item = usize>) {
+        for (&key, size) in batch.keys.iter().zip(sizes) {
+            self.forget(key);
+            while self.bytes + size > BYTES_MAX
+                && let Some((_, (_, freed))) = self.records.pop_first()
+            {
+                self.bytes -= freed;
+            }
+            self.records.insert(key, (batch.clone(), size));
+            self.bytes += size;
+        }
+    }
+
+    pub(super) fn forget(&mut self, key: Key) {
+        self.bytes -= self.records.remove(&key).map_or(0, |(_, size)| size);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pen_takes_the_next_epoch_before_a_sequence_overflows() {
+        let place = ("t", 0);
+        let pen = Pen::new(7, 0).advanced(place, SEQUENCE_MAX as usize - 1).unwrap();
+        assert_eq!(
+            (pen.epoch, pen.sequence(place), pen.sequence(("t", 1))),
+            (0, SEQUENCE_MAX - 1, 0)
+        );
+        let pen = pen.advanced(place, 1).unwrap();
+        assert_eq!((pen.id, pen.epoch, pen.sequence(place)), (7, 1, 0));
+        assert!(Pen::new(7, i16::MAX).restarted().is_none());
+    }
+
+    #[test]
+    fn a_full_ledger_forgets_its_oldest_records() {
+        let (mut ledger, keys) = (Ledger::default(), [1, 2, 3].map(|id| (id, 0, 0)));
+        let batch = Arc::new(Sealed::new(0, keys.into(), Bytes::new()));
+        ledger.note(&batch, std::iter::repeat(BYTES_MAX / 2));
+        assert_eq!(keys.map(|key| ledger.batch_of(key).is_some()), [false, true, true]);
+    }
+}

@@ -1,0 +1,252 @@
+//! Writes batches to partitions, so that Kafka stores a repeated one once.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use broker_config::{KafkaCompression, KafkaSink};
+use broker_sources::remote::Failure;
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
+use kafka_protocol::records::{
+    Compression, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, Record,
+    RecordBatchEncoder, RecordEncodeOptions, TimestampType,
+};
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
+
+use super::cluster::{Cluster, topic_name};
+use super::connection::{failure, misfit};
+use super::ledger::{Key, Ledger, Pen, Sealed};
+use super::{Entry, Place, REQUESTS_MAX, lock, size};
+use crate::{Outcome, Result};
+
+const ID_HEADER: &str = "mqtt-id";
+/// `acks=all`.
+const ALL_REPLICAS: i16 = -1;
+/// The pauses between tries. They outlast an election of a leader, and longer faults are reported.
+const PAUSES_MILLISECONDS: [u64; 4] = [50, 100, 200, 200];
+/// A batch that has its numbers can't be split for a slow link. Each time-out doubles its time instead.
+const DOUBLINGS_MAX: u32 = 4;
+/// How long the sink writes without a producer id, before it asks for one again.
+const REFUSAL_AGE_MAX: Duration = Duration::from_secs(60);
+
+pub(super) struct Producer {
+    pub(super) cluster: Cluster,
+    compression: Compression,
+    timeout: Duration,
+    permits: Semaphore,
+    /// The idle pens. There is at most one for each permit.
+    pens: Mutex<Vec<Pen>>,
+    /// When Kafka last gave no producer id.
+    refused_at: Mutex<Option<Instant>>,
+    ledger: Mutex<Ledger>,
+}
+
+/// Why an attempt has failed.
+enum Setback {
+    /// Another attempt may pass in a moment.
+    Brief(Failure),
+    /// Kafka has turned the batch down, and has not stored it.
+    Refused(Code, Failure),
+    Lasting(Failure),
+}
+
+impl Producer {
+    pub(super) fn new(config: &KafkaSink, timeout: Duration) -> Self {
+        let compression = match config.compression {
+            KafkaCompression::None => Compression::None,
+            KafkaCompression::Gzip => Compression::Gzip,
+            KafkaCompression::Snappy => Compression::Snappy,
+        };
+        let (cluster, permits) =
+            (Cluster::new(config, timeout), Semaphore::new(REQUESTS_MAX.into()));
+        let (pens, refused_at, ledger) = Default::default();
+        Self { cluster, compression, timeout, permits, pens, refused_at, ledger }
+    }
+
+    /// The partition that a record was sent to before.
+    pub(super) fn partition_of(&self, key: Key) -> Option<i32> {
+        lock(&self.ledger).batch_of(key).map(|batch| batch.partition)
+    }
+
+    /// The record will not be repeated.
+    pub(super) fn forget(&self, key: Key) {
+        lock(&self.ledger).forget(key);
+    }
+
+    /// Writes the records that the partition doesn't have yet, all or none.
+    pub(super) async fn write(&self, place: Place<'_>, entries: &[Entry<'_>]) -> Result<Outcome> {
+        let _permit = self.permits.acquire().await?;
+        let mut pauses = PAUSES_MILLISECONDS.into_iter();
+        loop {
+            let failure = match self.attempt(place, entries).await {
+                Ok(()) => return Ok(Outcome::Delivered),
+                Err(Setback::Refused(Code::MessageTooLarge, failure)) => {
+                    return Ok(Outcome::refused(failure.at(place.0).text()));
+                }
+                Err(Setback::Refused(Code::RecordListTooLarge | Code::InvalidRecord, failure)) => {
+                    return Ok(Outcome::doubted(failure.at(place.0).text(), true));
+                }
+                Err(Setback::Refused(code, failure)) if is_about_numbers(code) => failure,
+                Err(Setback::Brief(failure)) => failure,
+                Err(Setback::Refused(_, failure) | Setback::Lasting(failure)) => {
+                    return Err(failure);
+                }
+            };
+            sleep(Duration::from_millis(pauses.next().ok_or(failure)?)).await;
+        }
+    }
+
+    async fn attempt(&self, place: Place<'_>, entries: &[Entry<'_>]) -> Result<(), Setback> {
+        let mut fresh = Vec::new();
+        for entry in entries {
+            let earlier = lock(&self.ledger).batch_of(entry.key);
+            let Some(batch) = earlier.filter(|batch| batch.partition == place.1) else {
+                fresh.push(entry);
+                continue;
+            };
+            match self.transmit(place, &batch).await {
+                // The cause may be a record that is not among these.
+                Err(Setback::Refused(..)) => fresh.push(entry),
+                outcome => outcome?,
+            }
+        }
+        if fresh.is_empty() {
+            return Ok(());
+        }
+        let pen = self.pen().await?;
+        let bytes = self.encode(&pen, place, &fresh).map_err(Setback::Lasting)?;
+        let keys = fresh.iter().map(|entry| entry.key).collect();
+        let batch = Arc::new(Sealed::new(place.1, keys, bytes));
+        // The caller may give up at any moment, so the batch is noted before it leaves.
+        lock(&self.ledger).note(&batch, fresh.iter().map(|entry| size(entry.record)));
+        let outcome = self.transmit(place, &batch).await;
+        let pen = match outcome {
+            Ok(()) => pen.advanced(place, fresh.len()),
+            Err(Setback::Refused(..)) => pen.restarted(),
+            Err(_) => None,
+        };
+        lock(&self.pens).extend(pen.filter(|pen| pen.id != NO_PRODUCER_ID));
+        outcome
+    }
+
+    /// Sends a batch unless Kafka has confirmed it, and notes the answer in the ledger.
+    async fn transmit(&self, place: Place<'_>, batch: &Sealed) -> Result<(), Setback> {
+        let Some(bytes) = lock(&batch.bytes).clone() else { return Ok(()) };
+        let timeout = self.timeout * (1 << DOUBLINGS_MAX.min(*lock(&batch.timeouts)));
+        let started = Instant::now();
+        let outcome = self.produce(place, bytes, timeout).await;
+        *lock(&batch.timeouts) += u32::from(started.elapsed() >= timeout);
+        match outcome {
+            Ok(()) => *lock(&batch.bytes) = None,
+            Err(Setback::Refused(..)) => batch.keys.iter().for_each(|key| self.forget(*key)),
+            Err(_) => self.cluster.forget(place.0),
+        }
+        outcome
+    }
+
+    async fn produce(
+        &self,
+        (topic, number): Place<'_>,
+        bytes: Bytes,
+        timeout: Duration,
+    ) -> Result<(), Setback> {
+        let leaders = self.cluster.leaders(topic).await.map_err(Setback::Lasting)?;
+        let leader = leaders.get(number as usize).cloned().flatten();
+        let leader =
+            leader.ok_or_else(|| Setback::Brief(failure(Code::LeaderNotAvailable, None)))?;
+        let partition =
+            PartitionProduceData::default().with_index(number).with_records(Some(bytes));
+        let data = TopicProduceData::default().with_name(topic_name(topic));
+        let request = ProduceRequest::default()
+            .with_acks(ALL_REPLICAS)
+            .with_timeout_ms(timeout.as_millis() as i32)
+            .with_topic_data(vec![data.with_partition_data(vec![partition])]);
+        let answer = leader.ask(timeout, request).await.map_err(Setback::Lasting)?;
+        leader.throttle(answer.throttle_time_ms);
+        let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
+        let result = result.ok_or_else(|| Setback::Lasting(misfit("the partition is left out")))?;
+        let code = match Code::try_from_code(result.error_code) {
+            None | Some(Code::DuplicateSequenceNumber) => return Ok(()),
+            Some(code) => code,
+        };
+        let failure = failure(code, result.error_message.as_deref());
+        Err(match code {
+            // These may come after the leader has stored the batch.
+            Code::RequestTimedOut | Code::UnknownServerError | Code::Unknown(_) => {
+                Setback::Lasting(failure)
+            }
+            _ if code.is_retriable() => Setback::Brief(failure),
+            _ => Setback::Refused(code, failure),
+        })
+    }
+
+    async fn pen(&self) -> Result<Pen, Setback> {
+        let nameless = Pen::new(NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
+        if let Some(pen) = lock(&self.pens).pop() {
+            return Ok(pen);
+        }
+        if lock(&self.refused_at).is_some_and(|at| at.elapsed() < REFUSAL_AGE_MAX) {
+            return Ok(nameless);
+        }
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(None)
+            .with_transaction_timeout_ms(i32::MAX);
+        if let Some(answer) = self.cluster.offer(request).await.map_err(Setback::Lasting)? {
+            match Code::try_from_code(answer.error_code) {
+                None => return Ok(Pen::new(answer.producer_id.0, answer.producer_epoch)),
+                Some(code) if code.is_retriable() => {
+                    return Err(Setback::Brief(failure(code, None)));
+                }
+                // Before Kafka 2.8, a user who may write needs another right for an id.
+                Some(_) => {}
+            }
+        }
+        *lock(&self.refused_at) = Some(Instant::now());
+        Ok(nameless)
+    }
+
+    fn encode(&self, pen: &Pen, place: Place<'_>, entries: &[&Entry<'_>]) -> Result<Bytes> {
+        let first = if pen.id == NO_PRODUCER_ID { NO_SEQUENCE } else { pen.sequence(place) };
+        let timestamp = jiff::Timestamp::now().as_millisecond();
+        let record = |(Entry { item, record, .. }, offset): (&Entry<'_>, i32)| {
+            let mut headers = BTreeMap::from([(ID_HEADER, Bytes::from(item.key()))]);
+            headers
+                .extend(record.headers.iter().map(|(name, value)| (&**name, value.clone().into())));
+            let headers = headers.into_iter();
+            Record {
+                transactional: false,
+                control: false,
+                delete_horizon: false,
+                partition_leader_epoch: NO_PARTITION_LEADER_EPOCH,
+                producer_id: pen.id,
+                producer_epoch: pen.epoch,
+                timestamp_type: TimestampType::Creation,
+                offset: offset.into(),
+                sequence: first + offset,
+                timestamp,
+                key: record.key.clone().map(Bytes::from),
+                value: Some(record.value.clone().into()),
+                headers: headers
+                    .map(|(name, value)| (name.to_owned().into(), Some(value)))
+                    .collect(),
+            }
+        };
+        let records: Vec<_> = entries.iter().copied().zip(0..).map(record).collect();
+        let options = RecordEncodeOptions { version: 2, compression: self.compression };
+        let mut bytes = BytesMut::new();
+        RecordBatchEncoder::encode(&mut bytes, &records, &options).map_err(misfit)?;
+        Ok(bytes.freeze())
+    }
+}
+
+/// Whether Kafka has lost track of a producer. The records pass in the next epoch.
+const fn is_about_numbers(code: Code) -> bool {
+    matches!(
+        code,
+        Code::OutOfOrderSequenceNumber | Code::UnknownProducerId | Code::InvalidProducerEpoch
+    )
+}
