@@ -507,14 +507,17 @@ spec:
                   description: "Redis."
                   properties:
                     address:
-                      description: "`host` or `host:port`."
-                      maxLength: 261
+                      description: "`host` or `host:port`. With `cluster` or `sentinel`, several with commas between them."
+                      maxLength: 4096
                       minLength: 1
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be host or host:port, as in db.iot.svc:5432"
-                          rule: "self.matches('^([-A-Za-z0-9._]+|\\\\[[0-9A-Fa-f:.]+\\\\])(:[0-9]{1,5})?$')"
+                          message: "must be host:port, or several with commas, as in a:9092,b:9092"
+                          rule: "self.matches('^(([-A-Za-z0-9._]+|\\\\[[0-9A-Fa-f:.]+\\\\])(:[0-9]{1,5})?(, *|$))+$')"
+                    cluster:
+                      description: "Whether the addresses are those of nodes of a Redis Cluster."
+                      type: "boolean"
                     credentialsSecretRef:
                       description: "A Secret with `password` and optionally `username`, or with `tls.crt` and `tls.key`."
                       properties:
@@ -532,6 +535,28 @@ spec:
                       maximum: 65535.0
                       minimum: 0.0
                       type: "integer"
+                    sentinel:
+                      description: "With this, the addresses are those of Sentinels."
+                      properties:
+                        credentialsSecretRef:
+                          description: "A Secret with the Sentinels' `password`, and optionally `username`; default: no login."
+                          properties:
+                            name:
+                              description: "The name of the Secret."
+                              maxLength: 253
+                              minLength: 1
+                              type: "string"
+                          required:
+                            - "name"
+                          type: "object"
+                        primary:
+                          description: "The name under which the Sentinels monitor the primary."
+                          maxLength: 256
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "primary"
+                      type: "object"
                     "tls":
                       default:
                         mode: "VerifyFull"
@@ -583,6 +608,13 @@ spec:
                   required:
                     - "address"
                   type: "object"
+                  x-kubernetes-validations:
+                    -
+                      message: "a Redis Cluster takes no sentinel, and only database 0"
+                      rule: "!(has(self.cluster) && self.cluster) || !has(self.sentinel) && (!has(self.database) || self.database == 0)"
+                    -
+                      message: "several addresses need cluster or sentinel"
+                      rule: "has(self.cluster) && self.cluster || has(self.sentinel) || !self.address.contains(',')"
                 timeout:
                   description: "How long the system may take to connect or answer; default: 15s."
                   maxLength: 32

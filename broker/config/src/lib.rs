@@ -63,8 +63,8 @@ pub use integration::{
     ActionSpec, AwsLogin, AzureLogin, BatchSpec, BridgeAction, BridgeAddress, BridgeProfile,
     BridgeRemote, BridgeSpec, BridgeTopic, BridgeWill, Direction, HttpMethod, HttpSink,
     INTEGRATIONS_MAX, IntegrationError, Integrations, KafkaCompression, KafkaSink, Notifications,
-    QueueSpec, RedisSink, RepublishAction, RuleSpec, SaslMechanism, Setting, SinkAction, SinkKind,
-    SinkSpec, SinkTarget, SqlSink, WhenFull,
+    QueueSpec, RedisSentinel, RedisSink, RepublishAction, RuleSpec, SaslMechanism, Setting,
+    SinkAction, SinkKind, SinkSpec, SinkTarget, SqlSink, WhenFull,
 };
 pub use limits::{BUDGET_PERCENT, DURABLE_CACHE_BYTES, Limits, Retained, Sessions};
 pub use listener::{

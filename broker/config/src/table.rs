@@ -1,6 +1,9 @@
 //! The checks that sources of identity and integrations share. Pure.
 
+use crate::RedisSink;
 use crate::remote::{RemoteTls, Secret, host_and_port};
+
+pub(crate) const ADDRESSES_MAX: usize = 16;
 
 /// A table of one named entry. Its errors hold no value, because that might be a secret.
 pub(crate) struct Table<'a, E> {
@@ -57,6 +60,26 @@ impl<'a, E> Table<'a, E> {
                 && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
         };
         self.need(names.all(is_name), "headers", "use letters, digits and \"-\" in names")
+    }
+
+    pub(crate) fn redis_servers(&self, redis: &RedisSink) -> Result<(), E> {
+        let count_max = if redis.cluster || redis.sentinel.is_some() { ADDRESSES_MAX } else { 1 };
+        let holds = (1..=count_max).contains(&redis.addresses().count())
+            && redis.addresses().all(|address| host_and_port(address, 1).is_some());
+        let advice =
+            format!("give host or host:port; cluster and sentinel take up to {ADDRESSES_MAX}");
+        self.need(holds, "address", &advice)?;
+        let advice = "give the user's password";
+        self.need(redis.username.is_none() || redis.password.is_some(), "password", advice)?;
+        self.need(!redis.cluster || redis.database == 0, "database", "use 0 with a cluster")?;
+        if let Some(sentinel) = &redis.sentinel {
+            self.need(!redis.cluster, "sentinel", "give either cluster or sentinel")?;
+            let is_whole = sentinel.username.is_none() || sentinel.password.is_some();
+            self.need(is_whole, "sentinel.password", advice)?;
+            let advice = "give the name under which the Sentinels monitor the primary";
+            self.need(!sentinel.primary.is_empty(), "sentinel.primary", advice)?;
+        }
+        self.tls(&redis.tls)
     }
 
     pub(crate) fn database(

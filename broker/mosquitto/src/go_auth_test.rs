@@ -54,7 +54,7 @@ fn an_option_that_can_not_be_honoured_is_refused_once_and_shows_no_secret() {
         ("@backends postgres\n@pg_register users", "list only user"),
         ("@backends postgres\n@pg_host hunter2\u{1}x", "control characters"),
         ("@backends mysql", "auth_opt_mysql_dbname"),
-        ("@backends redis\n@redis_mode cluster", "Redis Cluster"),
+        ("@backends redis\n@redis_mode cluster", "auth_opt_redis_cluster_addresses"),
         ("@backends jwt\n@jwt_remote true", "only the local mode"),
         ("@backends jwt\n@jwt_mode js", "only the local mode"),
         ("@backends http\n@http_method GET", "use POST"),
@@ -129,6 +129,17 @@ fn postgresql_on_another_machine_is_verified_unless_an_option_says_otherwise() {
         let config = config(&format!("@backends postgres\n{POSTGRES}{lines}"));
         let sql = config.authentication[0].postgresql.as_ref().unwrap();
         assert_eq!((sql.address.as_str(), sql.tls.mode), (address, mode));
+    }
+}
+
+#[test]
+fn a_redis_cluster_has_its_own_addresses_and_no_database() {
+    for option in ["redis_cluster_addresses", "redis_addresses"] {
+        let config = config(&format!(
+            "@backends redis\n@redis_mode cluster\n@redis_db 3\n@{option} a:1, b:2"
+        ));
+        let redis = config.authentication[0].redis.as_ref().unwrap().servers();
+        assert!(redis.cluster && redis.database == 0 && redis.addresses().eq(["a:1", "b:2"]));
     }
 }
 

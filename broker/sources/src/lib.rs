@@ -36,6 +36,8 @@ mod password_file;
 mod pool;
 #[cfg(feature = "redis")]
 mod redis;
+#[cfg(feature = "redis")]
+mod redis_servers;
 pub mod remote;
 mod service;
 mod sql;

@@ -1,36 +1,41 @@
 //! The source `redis`.
 
-use broker_config::{RedisLayout, RedisSource, TlsMode};
+use broker_config::{RedisLayout, RedisSource};
 use broker_identity::{Answer, Identity, Question};
 use futures::future::BoxFuture;
-use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, Cmd, FromRedisValue, RedisConnectionInfo, Value, cmd};
+use redis::{Cmd, FromRedisValue, cmd};
 
 use crate::driver::Ask;
 use crate::entry::{self, Entry, ITEMS_MAX, READ, SUBSCRIBE, WRITE};
 use crate::failure::{Failure, Result};
-use crate::files::optional_secret;
-use crate::net::{self, Login, SocketTask};
-use crate::pool::{Pool, Protocol};
+use crate::redis_servers::RedisServers;
 
-const PORT: u16 = 6379;
 /// The sets of topic filters in mosquitto-go-auth, and their access.
 const SETS: [(&str, u8); 4] =
     [("racls", READ), ("wacls", WRITE), ("rwacls", READ | WRITE), ("sacls", SUBSCRIBE)];
 
 pub(crate) struct Redis {
     config: RedisSource,
-    pool: Pool<RedisSource>,
+    servers: RedisServers,
 }
 
 impl Redis {
     pub(crate) fn new(config: &RedisSource) -> Self {
-        Self { config: config.clone(), pool: Pool::new(config.clone(), config.connections_max) }
+        let servers = RedisServers::new(config.servers(), config.connections_max, None);
+        Self { config: config.clone(), servers }
     }
 
     async fn send<T: FromRedisValue>(&self, command: &Cmd) -> Result<T> {
+        let reply = self.servers.ask(command).await?.extract_error().map_err(|error| {
+            let failure = match error.code() {
+                // The user name chooses the key.
+                Some("WRONGTYPE" | "NOPERM") => Failure::User(error.to_string()),
+                _ => error.into(),
+            };
+            failure.at(&self.config.address)
+        })?;
         // The library's message would show the reply.
-        T::from_redis_value(self.pool.send(command).await?)
+        T::from_redis_value(reply)
             .map_err(|_| Failure::User("the reply of Redis has an unexpected type".into()))
     }
 
@@ -86,47 +91,4 @@ impl Ask for Redis {
             Ok(answer)
         })
     }
-}
-
-impl Protocol for RedisSource {
-    type Connection = (MultiplexedConnection, SocketTask);
-    type Request = Cmd;
-    type Reply = Value;
-
-    fn address(&self) -> &str {
-        &self.address
-    }
-
-    async fn connect(&self) -> Result<Self::Connection> {
-        let (username, password) = (self.username.as_ref(), self.password.as_ref());
-        let server = Login { address: &self.address, username, password, tls: &self.tls };
-        connect(server, self.database.into()).await
-    }
-
-    async fn exchange(&self, (client, _): &mut Self::Connection, command: &Cmd) -> Result<Value> {
-        command.query_async(client).await.map_err(|error| match error.code() {
-            // The user name chooses the key.
-            Some("WRONGTYPE" | "NOPERM") => Failure::User(error.to_string()),
-            _ => error.into(),
-        })
-    }
-}
-
-/// Connects to Redis, logs in and selects the database.
-pub async fn connect(
-    server: Login<'_>,
-    database: i64,
-) -> Result<(MultiplexedConnection, SocketTask)> {
-    let mut login = RedisConnectionInfo::default().set_db(database).set_skip_set_lib_name();
-    if let Some(username) = optional_secret(server.username).await? {
-        login = login.set_username(username.as_str());
-    }
-    if let Some(password) = optional_secret(server.password).await? {
-        login = login.set_password(password.as_str());
-    }
-    let tls = (server.tls.mode != TlsMode::Disable).then_some(server.tls);
-    let stream = net::connect(net::host_and_port(server.address, PORT)?, tls).await?;
-    let patient = AsyncConnectionConfig::new().set_response_timeout(None);
-    let (client, socket) = MultiplexedConnection::new_with_config(&login, stream, patient).await?;
-    Ok((client, SocketTask::spawn(socket)))
 }

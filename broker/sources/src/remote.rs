@@ -6,7 +6,7 @@ pub use crate::files::{optional_secret, secret};
 pub use crate::net::{Login, SocketTask, Stream, address_of, connect, host_and_port, within};
 pub use crate::pool::{Pool, Protocol};
 #[cfg(feature = "redis")]
-pub use crate::redis::connect as connect_redis;
+pub use crate::redis_servers::{RedisServers, redis_refusal};
 #[cfg(feature = "mysql")]
 pub use crate::sql::mysql::{options as mysql_options, set_if_known};
 #[cfg(feature = "postgresql")]

@@ -946,14 +946,17 @@ spec:
                             description: "For mosquitto-go-auth: whether the sets `KEY:racls`, `common:racls` and the like are read."
                             type: "boolean"
                           address:
-                            description: "`host` or `host:port`."
-                            maxLength: 261
+                            description: "`host` or `host:port`. With `cluster` or `sentinel`, several with commas between them."
+                            maxLength: 4096
                             minLength: 1
                             type: "string"
                             x-kubernetes-validations:
                               -
-                                message: "must be host or host:port, as in db.iot.svc:5432"
-                                rule: "self.matches('^([-A-Za-z0-9._]+|\\\\[[0-9A-Fa-f:.]+\\\\])(:[0-9]{1,5})?$')"
+                                message: "must be host:port, or several with commas, as in a:9092,b:9092"
+                                rule: "self.matches('^(([-A-Za-z0-9._]+|\\\\[[0-9A-Fa-f:.]+\\\\])(:[0-9]{1,5})?(, *|$))+$')"
+                          cluster:
+                            description: "Whether the addresses are those of nodes of a Redis Cluster."
+                            type: "boolean"
                           connectionsMax:
                             description: "How many connections each broker opens; default: 4."
                             maximum: 256.0
@@ -995,6 +998,28 @@ spec:
                               - "Base64"
                               - "Utf8"
                             type: "string"
+                          sentinel:
+                            description: "With this, the addresses are those of Sentinels."
+                            properties:
+                              credentialsSecretRef:
+                                description: "A Secret with the Sentinels' `password`, and optionally `username`; default: no login."
+                                properties:
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              primary:
+                                description: "The name under which the Sentinels monitor the primary."
+                                maxLength: 256
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "primary"
+                            type: "object"
                           superusers:
                             default: false
                             description: "For mosquitto-go-auth: whether `KEY:su` is read."
@@ -1054,6 +1079,12 @@ spec:
                           -
                             message: "key must use the user name: write {username} for it"
                             rule: "!has(self.key) || self.key.contains('{username}')"
+                          -
+                            message: "a Redis Cluster takes no sentinel, and only database 0"
+                            rule: "!(has(self.cluster) && self.cluster) || !has(self.sentinel) && (!has(self.database) || self.database == 0)"
+                          -
+                            message: "several addresses need cluster or sentinel"
+                            rule: "has(self.cluster) && self.cluster || has(self.sentinel) || !self.address.contains(',')"
                       refusalCache:
                         description: "How long a refusal is kept; default: 10s, or `cache` if that is less."
                         maxLength: 32
@@ -1242,6 +1273,9 @@ spec:
                           minimum: 1.0
                           type: "integer"
                       type: "object"
+                    lineBreaks:
+                      description: "Whether the base64 of an answer has line breaks. libest needs them, and strongSwan can't read\nthem; default: if the request has a `User-Agent`."
+                      type: "boolean"
                     names:
                       description: "The names that are issued, with `*` for any text; default: all."
                       items:

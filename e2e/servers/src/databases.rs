@@ -1,9 +1,9 @@
-//! PostgreSQL, MariaDB and Redis.
+//! PostgreSQL and MariaDB.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 
-use broker_config::{RedisSource, SqlSource};
+use broker_config::SqlSource;
 use rustix::process::{Signal, geteuid};
 use test_kit::program;
 
@@ -135,42 +135,5 @@ fn sql_source(server: &Server, query: &str) -> SqlSource {
         query: query.into(),
         tls: server.tls(),
         ..SqlSource::default()
-    }
-}
-
-/// Redis, whose default user has [`PASSWORD`]. [`Server::port`] has no TLS.
-pub struct Redis {
-    /// The process.
-    pub server: Server,
-}
-
-impl Redis {
-    /// Starts the server; `None` if it is not installed.
-    pub fn start() -> Option<Self> {
-        let (serve, site) = (program("redis-server")?, Site::new());
-        let arguments = format!(
-            "--bind 127.0.0.1 --port {} --tls-port {} --requirepass {PASSWORD}
-             --appendonly yes --appendfsync no --tls-auth-clients optional
-             --tls-cert-file cert.pem --tls-key-file key.pem --tls-ca-cert-file ca.pem",
-            site.port, site.tls_port
-        );
-        let serve = site.command(serve, &arguments);
-        Some(Self { server: site.serve(serve, "Ready to accept", Signal::KILL) })
-    }
-
-    /// Runs one command a line, and returns the replies.
-    pub fn commands(&self, lines: &str) -> String {
-        let arguments = format!("-h 127.0.0.1 -p {} -a {PASSWORD}", self.server.port());
-        run(&mut self.server.site.command("redis-cli", &arguments), lines)
-    }
-
-    /// A source that asks this server over TLS.
-    pub fn source(&self) -> RedisSource {
-        RedisSource {
-            address: format!("127.0.0.1:{}", self.server.site.tls_port),
-            password: Some(PASSWORD.into()),
-            tls: self.server.tls(),
-            ..RedisSource::default()
-        }
     }
 }

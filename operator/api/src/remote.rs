@@ -39,3 +39,15 @@ pub enum TlsMode {
     /// No TLS. A URL with `https` or `ldaps` still has TLS, fully verified.
     Disable,
 }
+
+/// How Redis Sentinel is asked for the primary.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct RedisSentinel {
+    /// The name under which the Sentinels monitor the primary.
+    #[schemars(schema_with = "crate::schema::text::<256>")]
+    pub primary: String,
+    /// A Secret with the Sentinels' `password`, and optionally `username`; default: no login.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credentials_secret_ref: Option<SecretName>,
+}

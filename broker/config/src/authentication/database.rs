@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::raw::is_default;
 use crate::remote::{RemoteTls, Secret};
+use crate::{RedisSentinel, RedisSink};
 
 /// `[authentication.postgresql]` and `[authentication.mysql]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,8 +39,14 @@ pub struct SqlSource {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedisSource {
-    /// `host` or `host:port`.
+    /// `host` or `host:port`. With `cluster` or `sentinel`, up to 16 with commas between them.
     pub address: String,
+    /// Whether the addresses are those of nodes of a Redis Cluster.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cluster: bool,
+    /// With this, the addresses are those of Sentinels.
+    #[serde(skip_serializing_if = "is_default")]
+    pub sentinel: Option<RedisSentinel>,
     /// The number of the database.
     #[serde(skip_serializing_if = "is_default")]
     pub database: u16,
@@ -67,6 +74,15 @@ pub struct RedisSource {
     /// TLS towards the server.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
+}
+
+impl RedisSource {
+    /// Its servers and its login.
+    pub fn servers(&self) -> RedisSink {
+        let Self { address, cluster, sentinel, database, username, password, tls, .. } =
+            self.clone();
+        RedisSink { address, cluster, sentinel, database, username, password, tls }
+    }
 }
 
 /// How Redis stores a user.

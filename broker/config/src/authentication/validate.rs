@@ -7,7 +7,7 @@ use super::{
 };
 use crate::listener::{Authentication, Listener};
 use crate::name::is_label;
-use crate::remote::{RemoteTls, host_and_port, scheme_and_host};
+use crate::remote::{RemoteTls, scheme_and_host};
 
 /// Most sources of one broker.
 pub const SOURCES_MAX: usize = 16;
@@ -203,13 +203,8 @@ impl Table<'_> {
     }
 
     fn redis(&self, redis: &RedisSource) -> Checked {
-        self.need(host_and_port(&redis.address, 1).is_some(), "address", "give host or host:port")?;
+        self.redis_servers(&redis.servers())?;
         self.names_user("key", redis.key.as_deref(), "{username}")?;
-        self.need(
-            redis.username.is_none() || redis.password.is_some(),
-            "password",
-            "give the user's password",
-        )?;
         self.connections(redis.connections_max, &redis.tls)
     }
 

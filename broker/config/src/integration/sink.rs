@@ -77,7 +77,10 @@ impl SinkSpec {
         let sql = self.postgresql.iter_mut().chain(&mut self.mysql);
         let logins = sql
             .map(|sql| [&mut sql.username, &mut sql.password])
-            .chain(self.redis.iter_mut().map(|redis| [&mut redis.username, &mut redis.password]))
+            .chain(self.redis.iter_mut().flat_map(|redis| {
+                let sentinel = redis.sentinel.as_mut().map(|s| [&mut s.username, &mut s.password]);
+                [[&mut redis.username, &mut redis.password]].into_iter().chain(sentinel)
+            }))
             .chain(self.kafka.iter_mut().map(|kafka| [&mut kafka.username, &mut kafka.password]));
         let mut secrets: Vec<_> = logins.flatten().flatten().collect();
         if let Some(http) = &mut self.http {
@@ -166,12 +169,18 @@ pub struct SqlSink {
     pub tls: RemoteTls,
 }
 
-/// `[sink.redis]`.
+/// `[sink.redis]`: the way to Redis, which a source of identity takes too.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedisSink {
-    /// `host` or `host:port`.
+    /// `host` or `host:port`. With `cluster` or `sentinel`, up to 16 with commas between them.
     pub address: String,
+    /// Whether the addresses are those of nodes of a Redis Cluster.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cluster: bool,
+    /// With this, the addresses are those of Sentinels.
+    #[serde(skip_serializing_if = "is_default")]
+    pub sentinel: Option<RedisSentinel>,
     /// The number of the database.
     pub database: u16,
     /// The broker's user at the server; absent: the default user.
@@ -181,6 +190,25 @@ pub struct RedisSink {
     /// TLS towards the server.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
+}
+
+impl RedisSink {
+    /// The parts of `address`.
+    pub fn addresses(&self) -> impl Iterator<Item = &str> {
+        self.address.split([',', ' ']).filter(|address| !address.is_empty())
+    }
+}
+
+/// How Redis Sentinel is asked for the primary.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RedisSentinel {
+    /// The name under which the Sentinels monitor the primary.
+    pub primary: String,
+    /// The broker's user at the Sentinels; absent: the default user.
+    pub username: Option<Secret>,
+    /// That user's password; absent: no login.
+    pub password: Option<Secret>,
 }
 
 /// `[sink.kafka]`.

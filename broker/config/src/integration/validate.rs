@@ -8,6 +8,7 @@ use super::{
 };
 use crate::raw::RawConfig;
 use crate::remote::host_and_port;
+use crate::table::ADDRESSES_MAX;
 use crate::validate::QUEUED_MESSAGES_MAX;
 use crate::validate_topics::wildcards;
 
@@ -16,7 +17,6 @@ pub const INTEGRATIONS_MAX: usize = 1_000;
 /// A namespace and a name of Kubernetes fit.
 const NAME_BYTES_MAX: usize = 400;
 const ACTIONS_MAX: usize = 16;
-const ADDRESSES_MAX: usize = 16;
 const BATCH_BYTES_MAX: u32 = 64 << 20;
 
 /// A key of an integration that must change. The message holds no secret.
@@ -137,12 +137,7 @@ impl SinkSpec {
                 table.database(&sql.address, &sql.database, sql.username.as_ref())?;
                 table.tls(&sql.tls)
             }
-            SinkTarget::Redis(redis) => {
-                table.need(is_host(&redis.address), "address", "give host or host:port")?;
-                let is_whole = redis.username.is_none() || redis.password.is_some();
-                table.need(is_whole, "password", "give the user's password")?;
-                table.tls(&redis.tls)
-            }
+            SinkTarget::Redis(redis) => table.redis_servers(redis),
             SinkTarget::Kafka(kafka) => table.kafka(kafka),
             SinkTarget::Http(http) => table.webhook(http),
         }

@@ -129,15 +129,22 @@ impl Backend {
     }
 
     fn redis(&mut self, options: &mut Options<'_>) -> RedisSource {
-        if matches!(options.word("redis_mode"), Some("cluster" | "true")) {
-            options.refuse("redis_mode", "Redis Cluster is not supported; use a single server");
+        let cluster = options.word("redis_mode") == Some("cluster");
+        let (mut address, mut database) =
+            (options.address("redis", 6379), options.number("redis_db").unwrap_or(1));
+        if cluster {
+            // The plugin reads the first name, and its manual gives the second.
+            let nodes = options.renamed("redis_cluster_addresses", "redis_addresses");
+            (address, database) =
+                (nodes.unwrap_or_else(|| options.required("redis_cluster_addresses")).into(), 0);
         }
         if self.checks.superuser || self.checks.acl {
             self.rights = Rights::Asked;
         }
         RedisSource {
-            address: options.address("redis", 6379),
-            database: options.number("redis_db").unwrap_or(1),
+            address,
+            cluster,
+            database,
             password: options.text("redis_password").map(Secret::from),
             layout: RedisLayout::GoAuth,
             superusers: self.checks.superuser,

@@ -3,7 +3,7 @@
 use broker_config::{RedisSink, SinkSpec};
 use broker_integration::Request;
 use broker_sinks::Sink;
-use test_servers::{PASSWORD, Proxy, Redis};
+use test_servers::{PASSWORD, Proxy, Redis, RedisCluster, RedisSentinels};
 
 use crate::support::*;
 
@@ -15,7 +15,11 @@ fn start() -> Option<(Redis, Sink)> {
         tls: redis.server.tls(),
         ..RedisSink::default()
     };
-    Some((redis, Sink::new(&SinkSpec { redis: Some(config), ..patient() }).unwrap()))
+    Some((redis, open(config)))
+}
+
+fn open(config: RedisSink) -> Sink {
+    Sink::new(&SinkSpec { redis: Some(config), ..patient() }).unwrap()
 }
 
 fn command(words: &str) -> Request {
@@ -74,4 +78,55 @@ async fn a_server_without_tls_gives_the_advice_to_disable_it() {
     let redis = Some(RedisSink { address: link.address(), ..config });
     let sink = Sink::new(&SinkSpec { redis, timeout_milliseconds: 100, ..patient() }).unwrap();
     assert_like(sink.probe(&[]).await, "Unavailable…tls.mode");
+}
+
+#[tokio::test]
+async fn commands_follow_the_primary_that_sentinel_names() {
+    let Some(mut redis) = RedisSentinels::start() else { return };
+    let mut config = redis.source().servers();
+    let sink = open(config.clone());
+    expect(&sink, &[command("RPUSH list a")], &[OK]).await;
+    redis.fail_over();
+    expect(&sink, &[command("RPUSH list b")], &[OK]).await;
+    redis.primary.server.kill();
+    expect(&sink, &[command("RPUSH list c")], &[OK]).await;
+    assert_eq!(redis.replica.commands("LPOP list 9"), "a\nb\nc");
+    config.address = config.addresses().last().unwrap().into();
+    config.sentinel.as_mut().unwrap().primary = "other".into();
+    assert_like(open(config.clone()).probe(&[]).await, "Unavailable…correct sentinel.primary");
+    config.sentinel.as_mut().unwrap().password = None;
+    assert_like(open(config).probe(&[]).await, "Unavailable…Sentinel…NOAUTH");
+}
+
+/// The key `a` is on the second node, and those with `{b}` on the first.
+#[tokio::test]
+async fn commands_follow_their_keys_through_a_cluster() {
+    let Some(mut redis) = RedisCluster::start() else { return };
+    let sink = open(redis.source().servers());
+    let (keys, mut lists) = (["a", "{b}1", "{b}2"], Vec::new());
+    let mut push = async |sink: &Sink| {
+        for ordered in [true, false] {
+            let numbers = [lists.len(), lists.len() + 1];
+            let batch = numbers.map(|n| keys.map(|key| command(&format!("RPUSH {key} {n}"))));
+            assert_outcomes(&write(sink, batch.as_flattened(), ordered).await, &[OK]);
+            lists.extend(numbers.map(|n| n.to_string()));
+        }
+    };
+    push(&sink).await;
+    redis.begin_move("{b}1");
+    push(&sink).await;
+    redis.finish_move("{b}2");
+    push(&sink).await;
+    redis.fail_over();
+    expect(&sink, &[command("RPUSH a lost")], &["Unavailable"]).await;
+    push(&sink).await;
+    for key in keys {
+        assert_eq!(redis.nodes[2].commands(&format!("LPOP {key} 99")), lists.join("\n"), "{key}");
+    }
+    let batch = ["RPUSH c 1", "RPUSH c", "MSET a 1 c 2", "RPUSH c 2"].map(command);
+    expect(&sink, &batch, &[OK, "Doubted…arguments", "Doubted…CROSSSLOT", OK]).await;
+    assert_eq!(redis.nodes[0].commands("LPOP c 9"), "1\n2");
+    let address = redis.nodes[0].server.address();
+    let alone = open(RedisSink { address, cluster: false, ..redis.source().servers() });
+    expect(&alone, &[command("RPUSH a 1")], &["Unavailable…set cluster to true"]).await;
 }

@@ -1,7 +1,7 @@
 //! Redis, and the TLS settings that the sources share.
 
 use broker_config::{RedisLayout, RedisSource, RemoteTls, TlsMode};
-use test_servers::{Redis, hash};
+use test_servers::{Redis, RedisCluster, RedisSentinels, hash};
 
 use crate::support::*;
 
@@ -78,4 +78,40 @@ async fn each_tls_mode_checks_what_it_promises() {
         let tls = RemoteTls { certificate_file, key_file, ..redis.server.tls() };
         expect(&at("127.0.0.1", tls), "a", expected).await;
     }
+}
+
+#[tokio::test]
+async fn users_are_read_from_the_primary_that_sentinel_names() {
+    let Some(redis) = RedisSentinels::start() else { return };
+    redis.primary.commands(&format!("HSET mqtt_user:pump password_hash {}", hash("pw")));
+    let driver = driver!(redis, redis.source());
+    expect(&driver, "pump", "pump []").await;
+    redis.fail_over();
+    redis.replica.commands("HSET mqtt_user:pump disabled true");
+    expect(&driver, "pump", "Disabled").await;
+}
+
+/// The key `a` is on the second node, and those with `{b}` on the first.
+#[tokio::test]
+async fn users_are_found_wherever_a_cluster_has_them() {
+    let Some(mut redis) = RedisCluster::start() else { return };
+    let hash = hash("pw");
+    redis.nodes[0].commands(&format!("MSET {{b}}1 {hash} {{b}}2 {hash}"));
+    redis.nodes[1].commands(&format!("SET a {hash}"));
+    let driver =
+        driver!(redis, RedisSource { layout: RedisLayout::GoAuth, acls: true, ..redis.source() });
+    let all_log_in = async || {
+        for user in ["a", "{b}1", "{b}2"] {
+            expect(&driver, user, &format!("{user} []")).await;
+        }
+        expect(&driver, "nobody", "NotMine").await;
+    };
+    all_log_in().await;
+    redis.begin_move("{b}1");
+    all_log_in().await;
+    redis.finish_move("{b}2");
+    all_log_in().await;
+    redis.fail_over();
+    expect(&driver, "a", "Unavailable…").await;
+    all_log_in().await;
 }

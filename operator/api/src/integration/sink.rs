@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::IntegrationStatus;
 use crate::cluster::authentication::HttpHeader;
 use crate::reference::{ClusterRef, SecretKeyRef, SecretName};
-use crate::remote::RemoteTls;
+use crate::remote::{RedisSentinel, RemoteTls};
 use crate::schema;
 
 /// The connection to one system.
@@ -116,13 +116,25 @@ pub struct SqlSink {
     pub tls: RemoteTls,
 }
 
-/// A Redis server.
+/// A Redis server, a primary that Sentinels name, or a Redis Cluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "!(has(self.cluster) && self.cluster) || !has(self.sentinel) && (!has(self.database) || self.database == 0)",
+     "message": "a Redis Cluster takes no sentinel, and only database 0"},
+    {"rule": "has(self.cluster) && self.cluster || has(self.sentinel) || !self.address.contains(',')",
+     "message": "several addresses need cluster or sentinel"},
+]))]
 #[serde(rename_all = "camelCase")]
 pub struct RedisSink {
-    /// `host` or `host:port`.
-    #[schemars(schema_with = "schema::address")]
+    /// `host` or `host:port`. With `cluster` or `sentinel`, several with commas between them.
+    #[schemars(schema_with = "schema::addresses")]
     pub address: String,
+    /// Whether the addresses are those of nodes of a Redis Cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cluster: bool,
+    /// With this, the addresses are those of Sentinels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sentinel: Option<RedisSentinel>,
     /// The number of the database.
     #[serde(default)]
     #[schemars(range(min = 0, max = 65_535))]

@@ -107,6 +107,8 @@
 - {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, postgresql: {address: "db:5432", database: t, credentialsSecretRef: {name: db}, tls: {mode: VerifyFull, caSecretRef: {name: ca}}}, batch: {messagesMax: 500, linger: 20ms}, connectionsMax: 4}}
 - {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, kafka: {address: "a:9092, [::1]:9092", mechanism: ScramSha512}, timeout: 1m}}
 - {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, redis: {address: r}}}
+- {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, redis: {address: "a:7000, b:7000", cluster: true}}}
+- {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, redis: {address: "a,b", sentinel: {primary: main, credentialsSecretRef: {name: s}}}}}
 - {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, http: {url: "https://a/b", headers: [{name: X, secretRef: {name: s}}]}}}
 - {kind: MqttRule, metadata: {name: a}, spec: {clusterRef: {name: fleet}, sql: x, actions: [{sink: {name: a, method: PUT}}, {republish: {topic: a, qos: 1}}, {bridge: {name: b, topic: a, qosFrom: "${qos}"}}], queue: {bytesMax: 1Gi, whenFull: DropNewest}}}
 - {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtts://b:8883", protocol: V311, clientID: p}, will: {topic: a}, topics: [{filter: "a/#"}, {direction: In, filter: "", localPrefix: a, remotePrefix: b}]}}

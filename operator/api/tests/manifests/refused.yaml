@@ -180,7 +180,11 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, timeout: 500ms}]}}
 - says: "from 0s to 86400s"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, cache: 25h}]}}
-- says: "must be host or host:port"
+- says: "several addresses need cluster or sentinel"
+  manifest: {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, redis: {address: "a,b"}}}
+- says: "only database 0"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r, cluster: true, database: 1}}]}}
+- says: "must be host:port, or several"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: "redis://r"}}]}}
 - says: "write {username} for it"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r, key: users}}]}}

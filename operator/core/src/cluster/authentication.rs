@@ -205,11 +205,24 @@ fn sql(spec: &api::SqlSource, files: &mut SecretFiles) -> config::SqlSource {
     }
 }
 
+const REDIS_LOGIN: [Content; 2] = [Content::Optional("default"), Content::Text];
+
+pub(crate) fn sentinel(
+    spec: &operator_api::remote::RedisSentinel,
+    files: &mut SecretFiles,
+) -> config::RedisSentinel {
+    let [username, password] =
+        credentials(spec.credentials_secret_ref.as_ref(), REDIS_LOGIN, files);
+    config::RedisSentinel { primary: spec.primary.clone(), username, password }
+}
+
 fn redis(spec: &api::RedisSource, files: &mut SecretFiles) -> config::RedisSource {
-    let contents = [Content::Optional("default"), Content::Text];
-    let [username, password] = credentials(spec.credentials_secret_ref.as_ref(), contents, files);
+    let [username, password] =
+        credentials(spec.credentials_secret_ref.as_ref(), REDIS_LOGIN, files);
     config::RedisSource {
         address: spec.address.clone(),
+        cluster: spec.cluster,
+        sentinel: spec.sentinel.as_ref().map(|spec| sentinel(spec, files)),
         key: spec.key.clone(),
         database: spec.database,
         superusers: spec.superusers,

@@ -8,7 +8,7 @@ use operator_api::{MqttBridge, MqttRule, MqttSink, measure};
 
 use super::credentials::{Credentials, FindSecret, Login};
 use crate::cluster::SecretFiles;
-use crate::cluster::authentication::{from_file, headers, seconds};
+use crate::cluster::authentication::{from_file, headers, seconds, sentinel};
 use crate::cluster::secret_files::Content;
 
 /// A rule as the brokers get it.
@@ -145,6 +145,8 @@ fn redis(
     let Login { username, password, tls } = credentials.login(&spec.tls, "password");
     config::RedisSink {
         address: spec.address.clone(),
+        cluster: spec.cluster,
+        sentinel: spec.sentinel.as_ref().map(|spec| sentinel(spec, files)),
         database: spec.database,
         username,
         password,

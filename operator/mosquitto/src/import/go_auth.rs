@@ -94,6 +94,7 @@ impl Converter<'_> {
     fn redis(&mut self, redis: &RedisSource) -> Result<Value, Error> {
         Ok(json!({
             "address": self.address(&redis.address),
+            "cluster": redis.cluster,
             "database": redis.database,
             "credentialsSecretRef": self.credentials(&redis.username, &redis.password),
             "layout": variant(redis.layout),

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::reference::SecretName;
-use crate::remote::RemoteTls;
+use crate::remote::{RedisSentinel, RemoteTls};
 use crate::schema;
 
 /// Password hashes in an SQL database.
@@ -49,12 +49,22 @@ pub struct SqlSource {
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.key) || self.key.contains('{username}')",
      "message": "key must use the user name: write {username} for it"},
+    {"rule": "!(has(self.cluster) && self.cluster) || !has(self.sentinel) && (!has(self.database) || self.database == 0)",
+     "message": "a Redis Cluster takes no sentinel, and only database 0"},
+    {"rule": "has(self.cluster) && self.cluster || has(self.sentinel) || !self.address.contains(',')",
+     "message": "several addresses need cluster or sentinel"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct RedisSource {
-    /// `host` or `host:port`.
-    #[schemars(schema_with = "schema::address")]
+    /// `host` or `host:port`. With `cluster` or `sentinel`, several with commas between them.
+    #[schemars(schema_with = "schema::addresses")]
     pub address: String,
+    /// Whether the addresses are those of nodes of a Redis Cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cluster: bool,
+    /// With this, the addresses are those of Sentinels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sentinel: Option<RedisSentinel>,
     /// The number of the database.
     #[serde(default)]
     #[schemars(range(min = 0, max = 65_535))]

@@ -1,0 +1,197 @@
+//! Runs commands on one Redis server, on the primary that Sentinels name, or on a Redis Cluster.
+//!
+//! A cluster's redirections tell which node has a slot. So the broker's user needs no right to `CLUSTER`.
+
+mod node;
+mod reply;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use broker_config::RedisSink;
+use futures::future::{join_all, select_ok};
+use redis::{Cmd, Value, cmd};
+
+use self::node::{Group, Node, Reply};
+pub use self::reply::redis_refusal;
+use self::reply::{Redirection, key_of, slot_of};
+use crate::failure::{Failure, Result};
+use crate::pool::Pool;
+
+/// Most rounds with a redirection, for one set of commands.
+const REDIRECTIONS_MAX: usize = 8;
+
+/// The connections to Redis.
+pub struct RedisServers {
+    config: Arc<RedisSink>,
+    /// For each node.
+    connections_max: Option<u16>,
+    timeout: Option<Duration>,
+    map: Mutex<Map>,
+}
+
+/// What is known of the nodes, by their addresses.
+#[derive(Default)]
+struct Map {
+    pools: BTreeMap<Arc<str>, Arc<Pool<Node>>>,
+    slots: BTreeMap<u16, Arc<str>>,
+    /// It gets the commands whose slot has no known node.
+    contact: Option<Arc<str>>,
+}
+
+/// A node's address, and whether it is still importing the slot.
+type Way = (Arc<str>, bool);
+
+/// Forgets a node of a cluster unless it answers. That holds when the caller gives up, too.
+struct Doubt<'a>(Option<(&'a RedisServers, &'a str)>);
+
+impl Drop for Doubt<'_> {
+    fn drop(&mut self) {
+        let Some((servers, address)) = self.0 else { return };
+        let mut map = servers.map();
+        map.pools.remove(address);
+        map.slots.retain(|_, owner| **owner != *address);
+        map.contact.take_if(|contact| **contact == *address);
+    }
+}
+
+impl RedisServers {
+    /// Opens no connection. `timeout` is for each request.
+    pub fn new(config: RedisSink, connections_max: Option<u16>, timeout: Option<Duration>) -> Self {
+        // Without a cluster, all commands go one way.
+        let contact = (!config.cluster).then(|| config.address.trim_matches([',', ' ']).into());
+        let map = Mutex::new(Map { contact, ..Map::default() });
+        Self { config: Arc::new(config), connections_max, timeout, map }
+    }
+
+    /// The reply to one command. It may be an error of that command.
+    pub async fn ask(&self, command: &Cmd) -> Result<Value> {
+        self.run(std::slice::from_ref(command), false).await.remove(0)
+    }
+
+    /// The reply to each command.
+    ///
+    /// A server that is short of memory may reject one command and run the next. With `ordered`, a
+    /// transaction prevents that. A cluster gets one for each key.
+    pub async fn run(&self, commands: &[Cmd], ordered: bool) -> Vec<Result<Value>> {
+        let key = |command| if self.config.cluster { key_of(command) } else { &[][..] };
+        let mut replies: Vec<Reply> = vec![None; commands.len()];
+        let (mut detours, mut redirections) = (BTreeMap::<&[u8], Way>::new(), 0);
+        // Each round settles or redirects at least one command.
+        while replies.iter().any(Option::is_none) {
+            let contact = match redirections {
+                0..=REDIRECTIONS_MAX => self.contact().await,
+                _ => Err(Failure::Source("the nodes of Redis disagree about a slot".into())),
+            };
+            let contact = match contact {
+                Ok(contact) => contact,
+                Err(failure) => {
+                    return replies
+                        .into_iter()
+                        .map(|r| r.unwrap_or_else(|| Err(failure.clone())))
+                        .collect();
+                }
+            };
+            let mut jobs = BTreeMap::<Way, BTreeMap<&[u8], Vec<usize>>>::new();
+            for at in (0..commands.len()).filter(|at| replies[*at].is_none()) {
+                let key = key(&commands[at]);
+                let way = detours.get(key).cloned().unwrap_or_else(|| {
+                    (self.map().slots.get(&slot_of(key)).unwrap_or(&contact).clone(), false)
+                });
+                jobs.entry(way).or_default().entry(key).or_default().push(at);
+            }
+            let mut requests = Vec::new();
+            for ((address, is_importing), by_key) in &jobs {
+                let group = |all: &Vec<usize>| {
+                    Group::new(all.iter().map(|at| &commands[*at]), ordered, *is_importing)
+                };
+                requests.push(self.send(address, by_key.values().map(group).collect()));
+            }
+            let mut is_redirected = false;
+            for (((address, _), by_key), answer) in jobs.iter().zip(join_all(requests).await) {
+                let mut answer = answer.map(Vec::into_iter);
+                for &at in by_key.values().flatten() {
+                    let reply = answer
+                        .as_mut()
+                        .map_or_else(|f| Some(Err(f.clone())), |all| all.next().flatten());
+                    match self.follow(&reply, address) {
+                        Some(way) => {
+                            detours.insert(key(&commands[at]), way);
+                            is_redirected = true;
+                        }
+                        None => replies[at] = reply,
+                    }
+                }
+            }
+            redirections += usize::from(is_redirected);
+        }
+        replies.into_iter().flatten().collect()
+    }
+
+    /// Where a reply sends its command.
+    fn follow(&self, reply: &Reply, from: &str) -> Option<Way> {
+        let reply = reply.as_ref().filter(|_| self.config.cluster)?.as_ref().ok()?;
+        let Redirection { slot, address, is_for_good } = Redirection::of(reply, from)?;
+        let address = Arc::<str>::from(address);
+        if is_for_good {
+            self.map().slots.insert(slot, address.clone());
+        }
+        Some((address, !is_for_good))
+    }
+
+    async fn contact(&self) -> Result<Arc<str>> {
+        let addresses: BTreeSet<Arc<str>> = {
+            let map = self.map();
+            if let Some(contact) = &map.contact {
+                return Ok(contact.clone());
+            }
+            self.config.addresses().map(Arc::from).chain(map.pools.keys().cloned()).collect()
+        };
+        if addresses.is_empty() {
+            return Err(Failure::User("give the address of a node of the cluster".into()));
+        }
+        // All nodes are asked at once, so a silent one holds nothing up.
+        let mut attempts = Vec::new();
+        for address in addresses {
+            attempts.push(Box::pin(async move {
+                let ping = vec![Group::new([&cmd("PING")], false, false)];
+                self.send_to(&self.new_pool(&address), ping).await.map(|_| address)
+            }));
+        }
+        let (address, _) = select_ok(attempts).await?;
+        Ok(self.map().contact.insert(address).clone())
+    }
+
+    async fn send(&self, address: &Arc<str>, groups: Vec<Group>) -> Result<Vec<Reply>> {
+        let pool = {
+            let mut map = self.map();
+            map.pools
+                .entry(address.clone())
+                .or_insert_with(|| self.new_pool(address).into())
+                .clone()
+        };
+        let mut doubt = Doubt(self.config.cluster.then_some((self, address)));
+        let replies = self.send_to(&pool, groups).await?;
+        doubt.0.take();
+        Ok(replies)
+    }
+
+    async fn send_to(&self, pool: &Pool<Node>, groups: Vec<Group>) -> Result<Vec<Reply>> {
+        match self.timeout {
+            Some(timeout) => pool.send_within(timeout, &groups).await,
+            None => pool.send(&groups).await,
+        }
+    }
+
+    fn new_pool(&self, address: &Arc<str>) -> Pool<Node> {
+        Pool::new(
+            Node { address: address.clone(), config: self.config.clone() },
+            self.connections_max,
+        )
+    }
+
+    fn map(&self) -> MutexGuard<'_, Map> {
+        self.map.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,114 @@
+//! What a reply of Redis means, and which slot a command belongs to. Pure.
+
+use crc::{CRC_16_XMODEM, Crc};
+use redis::{Arg, Cmd, Value};
+
+use crate::failure::{Failure, Result};
+use crate::net::{address_of, host_and_port};
+
+const SLOTS: u16 = 16_384;
+
+/// Errors that describe the state of the server.
+const UNAVAILABLE: [&str; 11] = [
+    "BUSY",
+    "CLUSTERDOWN",
+    "DENIED",
+    "LOADING",
+    "MASTERDOWN",
+    "MISCONF",
+    "NOAUTH",
+    "NOREPLICAS",
+    "OOM",
+    "READONLY",
+    "TRYAGAIN",
+];
+
+/// Why Redis has turned a command down; `None` if it has not. An error that is about the server is a failure.
+pub fn redis_refusal(reply: &Value) -> Result<Option<String>> {
+    let Value::ServerError(error) = reply else { return Ok(None) };
+    let (code, details) = (error.code(), error.details().unwrap_or_default());
+    // The rest would show a message's data.
+    let details = details.split(", with args").next().unwrap_or_default();
+    let text = format!("{code} {details}");
+    match code {
+        _ if UNAVAILABLE.contains(&code) => Err(Failure::Source(text)),
+        "ERR" if details.starts_with("max number of clients") => Err(Failure::Source(text)),
+        "MOVED" | "ASK" => Err(Failure::Source(
+            "the server is a node of a Redis Cluster; set cluster to true".into(),
+        )),
+        _ => Ok(Some(text)),
+    }
+}
+
+/// `MOVED` or `ASK`.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Redirection {
+    pub(super) slot: u16,
+    pub(super) address: String,
+    /// Otherwise the slot is on its way there.
+    pub(super) is_for_good: bool,
+}
+
+impl Redirection {
+    /// `from` is the address of the node that has replied.
+    pub(super) fn of(reply: &Value, from: &str) -> Option<Self> {
+        let Value::ServerError(error) = reply else { return None };
+        Self::parse(error.code(), error.details()?, from)
+    }
+
+    fn parse(code: &str, details: &str, from: &str) -> Option<Self> {
+        let (slot, address) =
+            details.split_once(' ').filter(|_| matches!(code, "MOVED" | "ASK"))?;
+        let (host, port) = address.rsplit_once(':')?;
+        // A node that knows no name of the other one means the same host.
+        let host = if matches!(host, "" | "?") { host_and_port(from, 1).ok()?.0 } else { host };
+        Some(Self {
+            slot: slot.parse().ok()?,
+            address: address_of(host, port),
+            is_for_good: code == "MOVED",
+        })
+    }
+}
+
+/// The first key of a command; empty if it has none.
+pub(super) fn key_of(command: &Cmd) -> &[u8] {
+    let word = |at| match command.args_iter().nth(at) {
+        Some(Arg::Simple(word)) => word,
+        _ => &[][..],
+    };
+    match &word(0).to_ascii_uppercase()[..] {
+        b"EVAL" | b"EVALSHA" | b"FCALL" if word(2) == b"0" => &[],
+        b"EVAL" | b"EVALSHA" | b"FCALL" => word(3),
+        b"BITOP" | b"LMPOP" | b"MSETEX" | b"XGROUP" | b"ZMPOP" => word(2),
+        _ => word(1),
+    }
+}
+
+/// Only the first text in braces counts, unless it is empty.
+pub(super) fn slot_of(key: &[u8]) -> u16 {
+    static CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
+    let rest = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
+    let end = rest.iter().position(|byte| *byte == b'}').filter(|end| *end > 0);
+    CRC.checksum(end.map_or(key, |end| &rest[..end])) % SLOTS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_has_the_slot_that_redis_gives_it() {
+        let slots = ["foo", "a{foo}{b}", "{}foo", "foo{"].map(|key| slot_of(key.as_bytes()));
+        assert_eq!(slots, [12_182, 12_182, 9500, 7673]);
+        let script = redis::cmd("eval").arg(&["return 1", "1", "foo"]).clone();
+        assert_eq!(key_of(&script), b"foo");
+    }
+
+    #[test]
+    fn a_redirection_may_leave_the_host_out_or_name_a_bare_ipv6_address() {
+        for (details, address) in [("7 :6380", "here:6380"), ("7 fd00::1:6380", "[fd00::1]:6380")] {
+            let expected = Redirection { slot: 7, address: address.into(), is_for_good: false };
+            assert_eq!(Redirection::parse("ASK", details, "here:6379"), Some(expected));
+        }
+    }
+}
