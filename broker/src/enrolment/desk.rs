@@ -62,6 +62,12 @@ impl Desk {
         });
     }
 
+    /// Whether an answer keeps its line breaks. OpenSSL and libest need them. strongSwan can't read
+    /// them, and sends no `User-Agent`.
+    pub(super) fn breaks_lines(&self, has_user_agent: bool) -> bool {
+        self.config.line_breaks.unwrap_or(has_user_agent)
+    }
+
     /// The body of the answer to `cacerts`.
     pub(super) fn ca_certificates(&self) -> Result<String, Refusal> {
         Ok(certs_only(&self.files.authority.value.as_ref().ok_or(NO_FILES)?.chain))

@@ -32,6 +32,10 @@ pub(super) async fn answer(
     let (head, body) = request.into_parts();
     let body = read(body).await;
     let path = head.uri.path().strip_prefix("/.well-known/est/").unwrap_or_default();
+    let breaks_lines = lock(desk).breaks_lines(head.headers.contains_key(header::USER_AGENT));
+    let certificates = |content_type, body: String| {
+        certificates(content_type, if breaks_lines { body } else { body.replace('\n', "") })
+    };
     let enrol = |operation| {
         let token = head.headers.get(header::AUTHORIZATION).map(token_of);
         let token = token.as_ref().map(|token| token.as_slice());

@@ -46,6 +46,9 @@ pub struct Enrolment {
     /// How long a certificate is valid, from an hour to ten years; default: 90 days.
     #[serde(default = "default_lifetime_seconds")]
     pub lifetime_seconds: u32,
+    /// Whether the base64 of an answer has line breaks; absent: if the request has a `User-Agent`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line_breaks: Option<bool>,
     /// How often devices may ask.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: EnrolmentLimits,

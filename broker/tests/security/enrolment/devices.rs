@@ -198,3 +198,32 @@ fn limits_answer_429_with_the_time_to_wait() {
     site.enrol("made", &showing("made")).is(200, "");
     assert_eq!(site.requests("limited"), 2);
 }
+
+#[test]
+fn strongswan_enrols_and_renews() {
+    let (Some(_), Some(site)) = (test_kit::program("pki"), Site::new()) else { return };
+    let (url, ask) = (
+        format!("--url https://{} --cacert server.crt", site.address),
+        "--cacert fetched.crt --outform pem",
+    );
+    site.folder.run(&format!(
+        "request first d-1; request second d-1
+         pki --estca {url} --caout fetched.crt --outform pem
+         pki --est {url} {ask} --in first.der --userpass d:{TOKEN} > first.crt
+         pki --est {url} {ask} --in second.der --cert first.crt --key first.key > second.crt"
+    ));
+    site.log_in("second").unwrap().ping();
+}
+
+#[test]
+fn the_setting_decides_on_line_breaks_for_every_client() {
+    for (line_breaks, options) in [(true, "-H User-Agent:"), (false, "")] {
+        let Some(folder) = Folder::new() else { return };
+        let site = Site::with(folder, |raw| {
+            raw.enrolment.as_mut().unwrap().line_breaks = Some(line_breaks)
+        });
+        let answer = site.curl("cacerts", options);
+        answer.is(200, "MII");
+        assert_eq!(answer.body.contains('\n'), line_breaks);
+    }
+}

@@ -81,6 +81,7 @@ impl Folder {
             factory_crl_file: None,
             names: Vec::new(),
             lifetime_seconds: 86_400,
+            line_breaks: None,
             limits: EnrolmentLimits { per_name_per_hour: 100_000, ..EnrolmentLimits::default() },
         });
         let ca = CertificateSource { ca_file: self.path("enrolment.crt"), ..Default::default() };

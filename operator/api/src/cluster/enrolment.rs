@@ -44,6 +44,10 @@ pub struct Enrolment {
     /// `previous.crt`. The brokers get its key. Default: the operator makes `<cluster>-enrolment-ca`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_secret_ref: Option<SecretName>,
+    /// Whether the base64 of an answer has line breaks. libest needs them, and strongSwan can't read
+    /// them; default: if the request has a `User-Agent`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line_breaks: Option<bool>,
     /// The HTTPS port.
     #[serde(default = "default_port")]
     pub port: i32,

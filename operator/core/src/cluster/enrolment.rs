@@ -111,6 +111,7 @@ pub(super) fn configure(
         factory_crl_file: paths.factory_lists,
         names: spec.names.clone(),
         lifetime_seconds: seconds(&spec.lifetime),
+        line_breaks: spec.line_breaks,
         limits: config::EnrolmentLimits {
             per_name_per_hour: limits.per_name_per_hour.unwrap_or(usual.per_name_per_hour),
             failures_per_address_per_minute: limits
