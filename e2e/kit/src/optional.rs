@@ -8,7 +8,7 @@ use std::path::PathBuf;
 pub const LEFT_OUT_FILE: &str = "DUNLIN_TEST_LEFT_OUT";
 
 /// Programs whose Debian package has another name.
-const PACKAGES: [(&str, &[&str]); 9] = [
+const PACKAGES: [(&str, &[&str]); 10] = [
     ("default-jre-headless", &["java"]),
     ("etcd-server", &["etcd"]),
     ("ldap-utils", &["ldapmodify"]),
@@ -18,6 +18,7 @@ const PACKAGES: [(&str, &[&str]); 9] = [
     ("nodejs", &["node"]),
     ("postgresql", &["initdb", "psql"]),
     ("prometheus", &["promtool"]),
+    ("strongswan-pki libstrongswan-standard-plugins", &["pki"]),
 ];
 
 /// Whether nothing may be left out: `DUNLIN_TEST_REQUIRE` is `all`.
@@ -60,7 +61,11 @@ pub fn program(name: &str) -> Option<PathBuf> {
     let folders = folders.chain(["/usr/sbin".into(), variable("KUBEBUILDER_ASSETS").into()]);
     let found = folders.map(|folder| folder.join(name)).find(|file| file.is_file());
     let package = PACKAGES.iter().find(|(_, programs)| programs.contains(&name));
-    or_left_out(found, &format!("apt install {}", package.map_or(name, |(package, _)| package)))
+    let need = match name {
+        "minio" => "conda-forge's minio-server".to_owned(),
+        _ => format!("apt install {}", package.map_or(name, |(package, _)| package)),
+    };
+    or_left_out(found, &need)
 }
 
 /// Whether all these programs are installed. Each missing one is reported, as by [`program`].

@@ -4,6 +4,7 @@
 
 mod databases;
 mod kafka;
+mod minio;
 mod oidc;
 mod proxy;
 mod redis;
@@ -18,6 +19,7 @@ use ring::{hmac, pbkdf2};
 
 pub use databases::{MariaDb, Postgres};
 pub use kafka::{Kafka, KafkaAdmin};
+pub use minio::Minio;
 pub use oidc::Oidc;
 pub use proxy::Proxy;
 pub use redis::{Redis, RedisCluster, RedisSentinels};

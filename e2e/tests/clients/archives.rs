@@ -11,6 +11,7 @@ use e2e::archives::{backup_manifest, cluster_manifest, manifest};
 use e2e::local::LocalUp;
 use e2e::program::{eventually, run};
 use serde_json::{Value, json};
+use test_servers::{Minio, PASSWORD, USER};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::cluster::{binaries, quickstart, wait_until_ready};
@@ -196,6 +197,41 @@ fn manifests_and_a_bucket_bring_a_lost_cluster_back() -> Result<()> {
         let continued = files(&bucket)?;
         ensure!(continued.len() == 1 && continued != good, "the series goes on: {continued:?}");
         Ok(())
+    })
+}
+
+#[test]
+fn a_bucket_with_object_lock_takes_archives_and_hides_the_expired_ones() -> Result<()> {
+    let Some(minio) = Minio::start() else { return Ok(()) };
+    minio.create_locked_bucket("locked");
+    at_a_site(async |site| {
+        let (up, people) = site.original().await?;
+        // Enough for an upload of two parts.
+        let (mut pump, large) = (people.pump(Version::V5, 0).await?, "x".repeat(200_000));
+        for n in 0..27 {
+            ensure!(pump.publish(&telemetry(&format!("large/{n}")), &large, 1, true).await?);
+        }
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "keys"},
+            "stringData": {"username": USER, "password": PASSWORD}});
+        let s3 = json!({"endpoint": format!("http://{}", minio.server.address()), "bucket": "locked",
+            "prefix": "site=a/mqtt", "credentialsSecretRef": {"name": "keys"}});
+        let backup = backup_manifest("nightly", json!({"destination": {"s3": s3}, "keep": 1}));
+        site.put("backup.yaml", format!("---\n{secret}\n---\n{backup}\n"))?;
+        let first = says(&up, "mqk", "nightly", &["BackedUp"]).await?["last"]["name"].take();
+        let first = first.as_str().context("a name")?;
+        ctl(&up, &["backup", "--run", "nightly"])?;
+        let (listed, versions) = (minio.ask("locked", ""), minio.ask("locked?versions=", ""));
+        ensure!(listed.matches("<Key>").count() == 1 && !listed.contains(first), "{listed}");
+        ensure!(
+            versions.matches("<Version>").count() == 2 && versions.contains(first),
+            "{versions}"
+        );
+        drop((pump, up));
+
+        site.found("fleet", json!({"backup": {"name": "nightly", "at": "latest"}}))?;
+        let up = site.up("restored")?;
+        wait_until_ready(&up)?;
+        is_stored(&people.at(&up)?).await
     })
 }
 
