@@ -87,3 +87,13 @@ async fn rows_wait_through_faults_of_the_set_up_and_the_server() {
         open(SqlSink { address: wrong_host(&db.server.address()), ..database(&db.server) });
     assert_like(stranger.probe(&[]).await, "Unavailable…not valid for name");
 }
+
+#[tokio::test]
+async fn the_manuals_expression_writes_utc_in_any_time_zone() {
+    let Some((db, sink)) = start() else { return };
+    db.sql("SET GLOBAL time_zone = '+05:00'; CREATE TABLE times (at datetime(3))");
+    let insert =
+        "INSERT INTO times VALUES (TIMESTAMPADD(MICROSECOND, ? * 1000, '1970-01-01 00:00:00'))";
+    expect(&sink, &rows(insert, "[1800000000123], [0]"), &[OK]).await;
+    assert_eq!(db.sql("SELECT at FROM times"), "2027-01-15 08:00:00.123\n1970-01-01 00:00:00.000");
+}
