@@ -11,7 +11,9 @@ use serde_json::Value;
 use crate::tidy::{code_of, is_test, rust_files};
 
 /// Dependencies that stand though no source names them, by package, each with its reason.
-const UNNAMED: [(&str, &str); 1] = [
+const UNNAMED: [(&str, &str); 2] = [
+    // Its library is called webpki.
+    ("broker-certificates", "rustls-webpki"),
     // Chooses the Kubernetes version where the crate is built alone.
     ("mock-api", "k8s-openapi"),
 ];

@@ -15,7 +15,8 @@ const FILE_LINES_MAX: usize = 500;
 const LONG_FILES: [(&str, usize); 0] = [];
 
 /// Crates that know no socket, clock or runtime, and a package that their dependencies must not contain.
-const PURE: [(&str, &str); 13] = [
+const PURE: [(&str, &str); 14] = [
+    ("broker-certificates", "tokio"),
     ("broker-rules", "tokio"),
     ("broker-integration", "tokio"),
     ("broker-records", "tokio"),
@@ -32,7 +33,8 @@ const PURE: [(&str, &str); 13] = [
 ];
 
 /// Folders of pure code, and words that must not stand in it.
-const LAYERS: [(&str, &[&str]); 17] = [
+const LAYERS: [(&str, &[&str]); 18] = [
+    ("broker/certificates/src", PURE_FILE),
     ("broker/revocation/src", PURE_FILE),
     ("broker/bridge/src/relay", PURE_FILE),
     ("broker/rules/src", PURE_FILE),

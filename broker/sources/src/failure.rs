@@ -5,8 +5,6 @@ use std::fmt::Display;
 
 use broker_identity::Answer;
 
-use crate::certificate_advice::certificate_advice;
-
 /// Most characters of a failure's text. Servers write parts of it.
 const TEXT_CHARS_MAX: usize = 500;
 
@@ -23,6 +21,21 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// An error with its causes. One of TLS is told in words.
+    pub fn of(error: &(dyn Error + 'static)) -> Self {
+        if let Some(words) = broker_certificates::in_words(error) {
+            return Self::Source(words);
+        }
+        let mut text = error.to_string();
+        for cause in std::iter::successors(error.source(), |&cause| cause.source()) {
+            let cause = cause.to_string();
+            if !text.contains(&cause) {
+                text = format!("{text}: {cause}");
+            }
+        }
+        Self::Source(text)
+    }
+
     /// Names the file, server or step that failed.
     pub fn at(mut self, place: impl Display) -> Self {
         let (Self::Source(text) | Self::User(text)) = &mut self;
@@ -37,18 +50,9 @@ impl Failure {
     }
 }
 
-impl<E: Error> From<E> for Failure {
+impl<E: Error + 'static> From<E> for Failure {
     fn from(error: E) -> Self {
-        let mut text = error.to_string();
-        for cause in std::iter::successors(error.source(), |&cause| cause.source()) {
-            let cause = cause.to_string();
-            if !text.contains(&cause) {
-                text = format!("{text}: {cause}");
-            }
-        }
-        Self::Source(
-            certificate_advice(&text).map_or(text, |what| format!("the certificate {what}")),
-        )
+        Self::of(&error)
     }
 }
 

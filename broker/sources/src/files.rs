@@ -12,7 +12,7 @@ pub(crate) async fn text(path: &Path) -> Result<String> {
     Ok(broker_mosquitto::decode(bytes(path).await?))
 }
 
-async fn bytes(path: &Path) -> Result<Vec<u8>> {
+pub(crate) async fn bytes(path: &Path) -> Result<Vec<u8>> {
     tokio::fs::read(path).await.map_err(|error| Failure::from(error).at(path.display()))
 }
 

@@ -23,7 +23,6 @@ macro_rules! if_built {
     }};
 }
 
-mod certificate_advice;
 mod driver;
 mod entry;
 mod failure;

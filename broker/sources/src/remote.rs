@@ -1,6 +1,5 @@
 //! What sources, sinks and bridges share: secrets, TLS, logins and pools of connections.
 
-pub use crate::certificate_advice::certificate_advice;
 pub use crate::failure::Failure;
 pub use crate::files::{optional_secret, secret};
 pub use crate::net::{Login, SocketTask, Stream, address_of, connect, host_and_port, within};

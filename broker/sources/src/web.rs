@@ -98,6 +98,6 @@ impl Protocol for Endpoint {
         *request.uri_mut() = self.target.clone();
         let (head, body) = self.send(connection, request).await?.into_parts();
         let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
-        Ok((head.status, body.map_err(|error| Failure::from(&*error).at("the body"))?.to_bytes()))
+        Ok((head.status, body.map_err(|error| Failure::of(&*error).at("the body"))?.to_bytes()))
     }
 }

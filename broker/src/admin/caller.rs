@@ -3,9 +3,11 @@
 use std::net::IpAddr;
 
 use broker_admin_api::{AdminRole, OPERATOR_COMMON_NAME, Reason, names_other_cluster};
+use broker_certificates::name;
 use broker_policy::{Policy, RecordKey};
 use broker_records::{Actor, Via};
 use rustls::pki_types::CertificateDer;
+use x509_parser::x509::AttributeTypeAndValue;
 
 use super::binding::Binding;
 use super::token::Token;
@@ -117,11 +119,13 @@ impl Certificate {
     pub(super) fn read(der: &CertificateDer<'_>, cluster_id: &str) -> Option<Self> {
         let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
         let subject = parsed.subject();
-        // The ASCII of a BMPString has a zero before each letter, and must not hide a role.
-        let text = |bytes| String::from_utf8_lossy(bytes).replace('\0', "");
-        let units: Vec<_> =
-            subject.iter_organizational_unit().map(|ou| text(ou.as_slice())).collect();
-        let mut organisations = subject.iter_organization().map(|o| text(o.as_slice()));
+        // A value that is no proper text must not hide a role.
+        let text = |part: &AttributeTypeAndValue<'_>| match name::text(part) {
+            Some(text) => text.replace('\0', ""),
+            None => String::from_utf8_lossy(part.as_slice()).replace('\0', ""),
+        };
+        let units: Vec<_> = subject.iter_organizational_unit().map(text).collect();
+        let mut organisations = subject.iter_organization().map(text);
         let role = match organisations.any(|name| names_other_cluster(&name, cluster_id)) {
             true => Err(Denial::OtherCluster),
             false => {

@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use broker_certificates::{alert_in_words, in_words};
 use bytes::BytesMut;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -142,15 +143,16 @@ fn tls_failed(address: SocketAddr, error: &std::io::Error) -> HandshakeError {
         let reason = format!("certificate refused: {found}");
         return refused(address, &found.names, None, kind, reason);
     }
-    if let Some(alert) = alert_received(error) {
+    if let Some(alert) = alert_received(error).map(alert_in_words) {
         let reason = format!(
-            "it does not accept this broker's certificate (TLS alert {alert:?}): its peer authority is \
+            "it does not accept this broker's certificate (TLS alert {alert}): its peer authority is \
              another than this cluster's, or its clock is wrong"
         );
         let unnamed = CertificateNames::default();
         return refused(address, &unnamed, None, kind, reason);
     }
-    HandshakeError::Broken(format!("TLS handshake: {error}"))
+    let cause = in_words(error).unwrap_or_else(|| error.to_string());
+    HandshakeError::Broken(format!("TLS handshake: {cause}"))
 }
 
 fn refused(

@@ -101,7 +101,7 @@ impl Authority {
                 .to_owned()
         };
         let issuer = Issuer::from_ca_cert_der(der, key).map_err(|_| odd_subject())?;
-        let anchors = Anchors::of(der).map_err(|reason| format!("can't be used: {reason}"))?;
+        let anchors = Anchors::of(der).map_err(|reason| format!("can't be used: it {reason}"))?;
         let authority = Self { issuer, chain: pair.cert.clone(), anchors, not_after };
         let trial = KeyPair::generate().and_then(|key| authority.issue("trial", &key, 3_600, now));
         let trial = trial.map_err(|error| format!("can't sign: {error}"))?;

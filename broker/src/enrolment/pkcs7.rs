@@ -4,6 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_certificates::der::element;
 use rustls::pki_types::CertificateDer;
 
 const INTEGER: u8 = 0x02;
@@ -33,19 +34,4 @@ pub(super) fn certs_only(certificates: &[CertificateDer<'_>]) -> String {
     let content = element(CONTEXT_0, &element(SEQUENCE, &signed_data.concat()));
     let message = element(SEQUENCE, &[element(OBJECT_IDENTIFIER, &SIGNED_DATA), content].concat());
     message.chunks(LINE_BYTES).map(|line| STANDARD.encode(line) + "\n").collect()
-}
-
-/// One element of DER.
-fn element(tag: u8, content: &[u8]) -> Vec<u8> {
-    let mut der = vec![tag];
-    if content.len() < 0x80 {
-        der.push(content.len() as u8);
-    } else {
-        let length = content.len().to_be_bytes();
-        let length = &length[content.len().leading_zeros() as usize / 8..];
-        der.push(0x80 | length.len() as u8);
-        der.extend_from_slice(length);
-    }
-    der.extend_from_slice(content);
-    der
 }

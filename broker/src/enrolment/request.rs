@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use broker_certificates::der::is_der;
+use broker_certificates::is_signed_by;
+use broker_certificates::name::text;
 use rcgen::SubjectPublicKeyInfo;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer as _;
 
 use super::refusal::Refusal;
-use crate::tls::enrolment::proves_possession;
 
 /// Source: RFC 5280 appendix A.1, ub-common-name.
 const NAME_CHARACTERS_MAX: usize = 64;
@@ -26,8 +28,8 @@ const PRIVATE_KEY: Refusal = Refusal::BadRequest(
      the certificate request",
 );
 const NOT_PROVED: Refusal = Refusal::BadRequest(
-    "the request's signature can't be verified: sign it with its own key, by SHA-256 or SHA-384. \
-     The key must be RSA of 2048 to 8192 bits, ECDSA on P-256 or P-384, or Ed25519",
+    "the request's signature can't be verified: sign it with its own key, by SHA-256, SHA-384 or \
+     SHA-512. The key must be RSA of 2048 to 8192 bits, ECDSA on P-256 or P-384, or Ed25519",
 );
 const NO_NAME: Refusal = Refusal::BadRequest(
     "the request's subject needs exactly one common name, as by `-subj /CN=pump-17`",
@@ -51,13 +53,13 @@ impl Request {
             return Err(NO_REQUEST);
         };
         let info = &request.certification_request_info;
-        if !proves_possession(&der, info.subject_pki.raw) {
+        if !is_signed_by(&der, info.subject_pki.raw) {
             return Err(NOT_PROVED);
         }
         let key = SubjectPublicKeyInfo::from_der(info.subject_pki.raw).map_err(|_| NOT_PROVED)?;
         let mut names = info.subject.iter_common_name();
         let (Some(name), None) = (names.next(), names.next()) else { return Err(NO_NAME) };
-        let name = name.as_str().ok().filter(|name| is_usable(name)).ok_or(BAD_NAME)?;
+        let name = text(name).filter(|name| is_usable(name)).ok_or(BAD_NAME)?;
         Ok(Self { name: name.into(), key })
     }
 }
@@ -73,8 +75,7 @@ fn is_usable(name: &str) -> bool {
 
 /// EST sends base64 (RFC 8951 section 3). People also send PEM and DER, and `curl -d` drops newlines.
 fn der_of(body: &[u8]) -> Result<Vec<u8>, Refusal> {
-    // A SEQUENCE of more than 127 bytes, which no text begins like.
-    if let [0x30, 0x81 | 0x82, ..] = body {
+    if is_der(body) {
         return Ok(body.to_vec());
     }
     let text = std::str::from_utf8(body).map_err(|_| NOT_BASE64)?.trim_start_matches('\u{feff}');

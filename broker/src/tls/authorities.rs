@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
-use rustls::RootCertStore;
+use broker_certificates::pem::authorities;
+use broker_certificates::{Fault, is_anchor};
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
@@ -11,7 +12,6 @@ use super::error::TlsError;
 use super::expiry::Expiry;
 use super::files::read;
 use super::intake::Intake;
-use super::pem::authorities;
 
 /// Certificates, each once.
 #[derive(Default)]
@@ -112,8 +112,11 @@ fn files_of(folder: &Path) -> Result<Vec<PathBuf>, TlsError> {
 }
 
 fn is_readable(file: &Path, certificate: &CertificateDer<'static>) -> bool {
-    let tried = RootCertStore::empty().add(certificate.clone());
-    tried.inspect_err(|error| left_out(file, error)).is_ok()
+    let is_readable = is_anchor(certificate);
+    if !is_readable {
+        left_out(file, &TlsError::Anchor { path: file.to_owned(), reason: Fault::Unreadable });
+    }
+    is_readable
 }
 
 fn left_out(file: &Path, error: &dyn std::error::Error) {

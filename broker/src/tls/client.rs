@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use broker_certificates::pem::{authorities, certificates, private_key};
+use broker_certificates::{ServerCheck, Trust};
 use rustls::ClientConfig;
 
-use super::config::provider;
 use super::error::TlsError;
 use super::files::read;
-use super::pem::{anchors, certificates, private_key};
 
 /// A configuration that trusts the authorities of a file and shows a certificate, if there is one.
 ///
@@ -18,23 +18,16 @@ pub(crate) fn client_config(
     ca_file: &Path,
     identity: Option<&(PathBuf, PathBuf)>,
 ) -> Result<Arc<ClientConfig>, TlsError> {
-    let unusable = |path: &Path, reason: String| TlsError::Pem {
-        path: path.to_owned(),
-        what: "client's TLS",
-        reason,
-    };
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| unusable(ca_file, error.to_string()))?
-        .with_root_certificates(anchors(ca_file, &read(ca_file)?)?);
-    let config = match identity {
-        None => builder.with_no_client_auth(),
-        Some((certificate, key)) => {
-            let chain = certificates(certificate, &read(certificate)?)?;
-            let key_der = private_key(key, &read(key)?)?;
-            let built = builder.with_client_auth_cert(chain, key_der);
-            built.map_err(|error| unusable(certificate, error.to_string()))?
+    let trust = Trust::of_servers(&authorities(ca_file, &read(ca_file)?)?);
+    let shown = match identity {
+        None => None,
+        Some((chain, key)) => {
+            Some((certificates(chain, &read(chain)?)?, private_key(key, &read(key)?)?))
         }
     };
-    Ok(Arc::new(config))
+    let config = broker_certificates::client_config(ServerCheck::ChainAndHost(trust.into()), shown);
+    config.map(Arc::new).map_err(|fault| {
+        let (certificate, key) = identity.cloned().unwrap_or_default();
+        TlsError::Pair { certificate, key, reason: fault.to_string() }
+    })
 }

@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use broker_certificates::pem::{certificates, private_key};
+use broker_certificates::{Facts, Fault, certified_key, date, provider};
 use broker_config::ClientCertificates;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
@@ -12,14 +14,10 @@ use rustls::sign::CertifiedKey;
 use super::authorities::Authorities;
 use super::checks::Checker;
 use super::clients::{Trusted, key_verifier};
-use super::config::{certified_key, provider};
 use super::crl::read_lists;
 use super::error::TlsError;
-use super::facts::{Facts, date};
 use super::files::{FilesMark, read};
 use super::intake::Intake;
-use super::pem::{certificates, private_key};
-use super::signature::is_signed_by;
 use super::store::TlsStore;
 
 /// The configuration of the endpoint, with the certificate that the listeners show now.
@@ -73,8 +71,8 @@ impl Anchors {
         Ok(Self(trusted.checked_by(&store.factory), intake))
     }
 
-    /// One CA. The error is rustls' own text.
-    pub(crate) fn of(certificate: &CertificateDer<'static>) -> Result<Self, String> {
+    /// One CA.
+    pub(crate) fn of(certificate: &CertificateDer<'static>) -> Result<Self, Fault> {
         Trusted::strict(std::slice::from_ref(certificate))
             .map(|trusted| Self(trusted, Intake::default()))
     }
@@ -88,10 +86,10 @@ impl Anchors {
 /// A chain and the key of its first certificate.
 pub(crate) fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
     let chain = certificates(certificate, &read(certificate)?)?;
-    certified_key(chain, private_key(key, &read(key)?)?).map_err(|reason| TlsError::Pair {
+    certified_key(chain, private_key(key, &read(key)?)?).map_err(|fault| TlsError::Pair {
         certificate: certificate.to_owned(),
         key: key.to_owned(),
-        reason,
+        reason: fault.to_string(),
     })
 }
 
@@ -112,11 +110,6 @@ pub(crate) fn out_of_date(certificate: &CertificateDer<'_>, now: i64) -> Option<
 /// Whether a certificate may sign others.
 pub(crate) fn is_authority(certificate: &CertificateDer<'_>) -> bool {
     Facts::of(certificate).is_some_and(|facts| facts.is_authority())
-}
-
-/// Whether a certificate request is signed by `key`, with a key and an algorithm that are safe.
-pub(crate) fn proves_possession(request: &[u8], key: &[u8]) -> bool {
-    is_signed_by(request, key)
 }
 
 /// The state of some files.

@@ -2,6 +2,9 @@
 
 use std::path::PathBuf;
 
+use broker_certificates::Fault;
+use broker_certificates::pem::Unusable;
+
 /// A set of TLS files can't be used.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -59,12 +62,12 @@ pub enum TlsError {
         reason: String,
     },
     /// The trust anchors make no verifier.
-    #[error("{} can't be used to verify certificates: {reason}", path.display())]
+    #[error("{} can't be used to verify certificates: a certificate in it {reason}", path.display())]
     Anchor {
         /// The file.
         path: PathBuf,
-        /// What rustls said.
-        reason: String,
+        /// What is wrong with one of them.
+        reason: Fault,
     },
     /// The random source or the ticket cipher failed.
     #[error("make the key of session tickets: {reason}")]
@@ -72,4 +75,10 @@ pub enum TlsError {
         /// What rustls said.
         reason: String,
     },
+}
+
+impl From<Unusable> for TlsError {
+    fn from(Unusable { path, what, reason }: Unusable) -> Self {
+        Self::Pem { path, what, reason }
+    }
 }

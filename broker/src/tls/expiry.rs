@@ -8,20 +8,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use broker_certificates::expiry::{BUNDLE_MAX, threshold};
+use broker_certificates::name::subject_name;
+use broker_certificates::{Facts, date};
 use rustls::pki_types::CertificateDer;
 
-use super::facts::{Facts, date};
-use super::identity::subject_name;
 use crate::sync::lock;
 
-const HOUR: i64 = 3_600;
-const DAY: i64 = 24 * HOUR;
-/// The shortest life of a certificate that is renewed 30 days before its end.
-const FULL_LIFE: i64 = 90 * DAY;
 /// Days left, the most urgent first.
 const THRESHOLDS: [i64; 4] = [0, 7, 14, 30];
-/// A file or folder with more certificates than this is a general trust store, such as a system's.
-const BUNDLE_MAX: usize = 16;
 
 /// The dates of the certificates in use, by the configured file or folder.
 #[derive(Debug, Default)]
@@ -36,14 +31,10 @@ struct Dated {
 }
 
 impl Dated {
-    /// The last threshold that it has passed. Renewal is due with a third of the life left, so the
-    /// thresholds shrink with a life below 90 days, and leave a punctual renewal the time to arrive.
+    /// The last threshold that it has passed.
     fn threshold(&self, now: i64) -> Option<i64> {
-        let life = (self.facts.not_after - self.facts.not_before).max(0);
-        let scaled = |seconds: i64| seconds * life.min(FULL_LIFE) / FULL_LIFE;
-        let overdue = (life / 3 - scaled(HOUR).max(300)).max(0);
-        let left = self.facts.not_after - now;
-        THRESHOLDS.into_iter().find(|days| left <= scaled(days * DAY).min(overdue))
+        let Facts { not_before, not_after, .. } = self.facts;
+        THRESHOLDS.into_iter().find(|days| now >= threshold(not_before, not_after, *days))
     }
 
     fn tell(&self, path: &Path, days: i64) {
@@ -115,6 +106,8 @@ fn that_count(certificates: &[CertificateDer<'_>]) -> Vec<Dated> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const HOUR: i64 = 3_600;
 
     /// The files of a listener whose certificate lives for so many days from 2030 on, and that start.
     fn living(days: u64) -> (Expiry, i64) {

@@ -4,12 +4,12 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use broker_certificates::pem::{damage, plain};
 use broker_config::{ClusterTlsPaths, Config, TlsPaths};
 use zeroize::Zeroizing;
 
 use super::error::TlsError;
 use super::outside::OutsideFiles;
-use super::pem::{damage, plain};
 use super::read::Serves;
 
 /// Longest file read: thousands of certificates, far above any chain.

@@ -5,11 +5,11 @@
 
 use std::path::{Path, PathBuf};
 
+use broker_certificates::Facts;
+use broker_certificates::pem::damage;
 use rustls::pki_types::CertificateDer;
 
 use super::error::TlsError;
-use super::facts::Facts;
-use super::pem::damage;
 
 /// The faults of one reading.
 #[derive(Debug, Clone, Default)]

@@ -5,7 +5,6 @@
 //! reported, and what was in use stays in use. IO: files only.
 
 mod authorities;
-mod chain;
 mod checks;
 mod client;
 mod clients;
@@ -15,23 +14,18 @@ mod crl;
 pub(crate) mod enrolment;
 mod error;
 mod expiry;
-mod facts;
 mod files;
 mod identity;
 mod intake;
-mod key;
-mod names;
 mod ocsp;
 mod outside;
 mod own;
 mod peer;
-mod pem;
 mod read;
 mod refusal;
 mod resolver;
 pub mod revoked;
 mod shown;
-mod signature;
 mod standing;
 mod store;
 mod surroundings;
@@ -48,13 +42,14 @@ mod own_test;
 #[cfg(test)]
 mod store_test;
 
+pub use broker_certificates::name::{common_name, subject_name};
 pub use checks::start as start_revocation_checks;
 pub(crate) use client::client_config;
 pub use clock::TlsClock;
 pub use error::TlsError;
 pub use files::TlsFiles;
 pub(crate) use identity::username;
-pub use identity::{common_name, subject_name, valid_from};
+pub use identity::valid_from;
 pub use ocsp::OcspCounts;
 pub(crate) use outside::OutsideCertificate;
 pub(crate) use peer::{CertificateNames, alert_received, certificate_names, refused_certificate};

@@ -4,6 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_admin_api::ServedCertificate;
+use broker_certificates::Facts;
+use broker_certificates::name::name_of;
+use broker_certificates::pem::{authorities, certificates, damage, private_key};
 use broker_config::{ClientCertificates, PeerTlsPaths, TlsPaths};
 use broker_policy::Digest;
 use rustls::ServerConfig;
@@ -17,11 +20,8 @@ use super::error::TlsError;
 use super::expiry::Expiry;
 use super::files::read;
 use super::identity::not_after;
-use super::key::unusable_key;
 use super::outside::OutsideCa;
 use super::peer::{PeerTls, PeerTlsError};
-use super::pem::{anchors, authorities, certificates, damage, private_key};
-use super::refusal::name_of;
 use super::shown::Shown;
 use super::standing::Standing;
 use super::surroundings::Surroundings;
@@ -217,7 +217,7 @@ fn trusted(
     authorities: &[CertificateDer<'static>],
 ) -> Result<Trusted, TlsError> {
     for authority in authorities {
-        if let Some(key) = unusable_key(authority) {
+        if let Some(key) = Facts::of(authority).and_then(|facts| facts.unverifiable_key()) {
             let name = name_of(authority);
             tracing::warn!(name, "the key of an authority is {key}: what it has issued is refused");
         }
@@ -239,22 +239,19 @@ pub(super) fn read_peer(
     let trust_pem = read(&paths.ca)?;
     let chain = certificates(&paths.certificate, &chain_pem)?;
     let key = private_key(&paths.key, &key_pem)?;
-    let trusted = anchors(&paths.ca, &trust_pem)?;
     let served = served(&paths.certificate, &chain[0])?;
     let authorities = authorities(&paths.ca, &trust_pem)?;
     let standing = Standing::of_peer(&chain, &authorities, &paths.ca);
     let of_ca = damage(&trust_pem)
         .map(|damage| format!("comes with {}, which {damage}", paths.ca.display()));
     let standing = standing.or_flawed(damage(&chain_pem).or(of_ca));
-    let mut tls = PeerTls::new(chain.clone(), key, trusted).map_err(|error| match error {
-        PeerTlsError::Pair { reason } => TlsError::Pair {
+    let mut tls = PeerTls::new(chain.clone(), key, &authorities).map_err(|error| match error {
+        PeerTlsError::Pair(fault) => TlsError::Pair {
             certificate: paths.certificate.clone(),
             key: paths.key.clone(),
-            reason: format!(
-                "{reason}: write the certificate together with the key that it was issued for"
-            ),
+            reason: fault.to_string(),
         },
-        PeerTlsError::Anchors { reason } => TlsError::Anchor { path: paths.ca.clone(), reason },
+        PeerTlsError::Anchors(reason) => TlsError::Anchor { path: paths.ca.clone(), reason },
     })?;
     Arc::make_mut(&mut tls.client).time_provider = surroundings.clock.clone();
     Arc::make_mut(&mut tls.server).time_provider = surroundings.clock.clone();

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use broker_certificates::hosts::wildcard_of;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
@@ -44,11 +45,6 @@ impl Chains {
         });
         named.unwrap_or(&self.main)
     }
-}
-
-/// The wildcard that covers a name. It stands for one label. Source: RFC 6125 section 6.4.3.
-pub(super) fn wildcard_of(name: &str) -> Option<String> {
-    name.split_once('.').map(|(_, parent)| format!("*.{parent}"))
 }
 
 /// Gives each handshake one of the chains that are in use at that moment.

@@ -7,21 +7,21 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use broker_admin_api::ServedCertificate;
+use broker_certificates::certified_key;
+use broker_certificates::chain::{complete, drops_intermediate};
+use broker_certificates::hosts::{covers, dns_names, lost_names};
+use broker_certificates::pem::{certificates, damage, private_key};
 use broker_config::{NamedCertificate, TlsPaths};
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
 
 use super::authorities::Authorities;
-use super::chain::complete;
 use super::checks::Checker;
-use super::config::certified_key;
 use super::error::TlsError;
 use super::files::read;
-use super::names::{covers, dns_names, lost_names};
-use super::pem::{certificates, damage, private_key};
 use super::read::served;
 use super::resolver::{Chains, Resolver};
-use super::standing::{Standing, drops_intermediate};
+use super::standing::Standing;
 use super::surroundings::Surroundings;
 use super::tickets::{KeyShare, TicketKeys};
 use crate::telemetry::Chain;
@@ -197,10 +197,10 @@ impl Reading {
         let is_damaged = damage.is_some();
         let standing =
             standing.or_flawed(damage.filter(|_| old.is_some_and(|old| !old.is_damaged)));
-        let certified = certified_key(chain, key_der).map_err(|reason| TlsError::Pair {
+        let certified = certified_key(chain, key_der).map_err(|fault| TlsError::Pair {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
-            reason,
+            reason: fault.to_string(),
         })?;
         let served = served(certificate, &certified.cert[0])?;
         Ok(Pair {

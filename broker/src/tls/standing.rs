@@ -5,20 +5,15 @@
 
 use std::path::Path;
 
+use broker_certificates::chain::{intermediate, lacks_intermediate, leads_to};
+use broker_certificates::name::name_of;
+use broker_certificates::{Facts, Purpose, date};
 use rustls::pki_types::CertificateDer;
-use x509_parser::certificate::X509Certificate;
-use x509_parser::prelude::FromDer as _;
 
 use super::error::TlsError;
-use super::facts::{Facts, date};
-use super::key::unusable_key;
-use super::refusal::name_of;
-use super::signature::{has_known_algorithm, is_signed_by};
 
 /// How far the broker's clock may be behind the clients', in seconds.
 const CLOCK_BEHIND_MAX: i64 = 3_600;
-/// Most certificates of a chain among which a way to an authority is looked for.
-const CHAIN_MAX: usize = 16;
 
 /// What decides whether the other side accepts a chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,15 +62,12 @@ impl Standing {
         }
     }
 
-    /// Certificates above the first intermediate don't count: clients often have another path from there.
     fn of(chain: &[CertificateDer<'_>], flaw: Option<String>) -> Self {
         let mut this =
             Self { from: i64::MIN, until: i64::MAX, ends_with: None, flaw, suits_some: false };
         let Some(leaf) = chain.first().and_then(Facts::of) else { return this };
         (this.from, this.until) = (leaf.not_before, leaf.not_after);
-        let above =
-            signers(&chain[0], &leaf, &chain[1..]).filter(|(_, issuer)| !issuer.is_self_issued());
-        if let Some((der, issuer)) = above.max_by_key(|(_, issuer)| issuer.not_after) {
+        if let Some((der, issuer)) = intermediate(chain) {
             this.from = this.from.max(issuer.not_before);
             if issuer.not_after < this.until {
                 (this.until, this.ends_with) = (issuer.not_after, Some(name_of(der)));
@@ -138,114 +130,19 @@ impl Standing {
     }
 }
 
-/// Those of `among` that have the name of a certificate's issuer.
-fn issuers<'a, 'b>(
-    of: &'a Facts,
-    among: &'a [CertificateDer<'b>],
-) -> impl Iterator<Item = (&'a CertificateDer<'b>, Facts)> {
-    let all = among.iter().filter_map(|der| Some((der, Facts::of(der)?)));
-    all.filter(move |(_, issuer)| issuer.subject == of.issuer)
-}
-
-/// Those of them whose key has signed it. Clients know more algorithms than the broker, so the name
-/// decides where the signature can't be verified.
-fn signers<'a, 'b>(
-    certificate: &'a [u8],
-    facts: &'a Facts,
-    among: &'a [CertificateDer<'b>],
-) -> impl Iterator<Item = (&'a CertificateDer<'b>, Facts)> {
-    issuers(facts, among).filter(move |(der, issuer)| {
-        is_signed_by(certificate, &issuer.key)
-            || !has_known_algorithm(certificate)
-            || unusable_key(der).is_some()
-    })
-}
-
-/// Whether signatures lead from the first certificate of a chain to one of the `anchors`.
-fn leads_to(chain: &[CertificateDer<'_>], anchors: &[CertificateDer<'_>]) -> bool {
-    let chain = &chain[..chain.len().min(CHAIN_MAX)];
-    let mut reached: Vec<_> = chain.iter().take(1).collect();
-    let mut at = 0;
-    while let Some(&certificate) = reached.get(at) {
-        let Some(facts) = Facts::of(certificate) else { return true };
-        let has_signed = |issuer: &Facts| {
-            issuer.subject == facts.issuer && is_signed_by(certificate, &issuer.key)
-        };
-        if anchors.iter().filter_map(Facts::of).any(|anchor| has_signed(&anchor)) {
-            return true;
-        }
-        for der in chain {
-            if !reached.contains(&der) && Facts::of(der).is_some_and(|one| has_signed(&one)) {
-                reached.push(der);
-            }
-        }
-        at += 1;
-    }
-    false
-}
-
 /// A peer's certificate is a client's too.
 fn wrong_purpose(chain: &[CertificateDer<'_>], is_client_too: bool) -> Option<String> {
-    let (_, leaf) = X509Certificate::from_der(chain.first()?).ok()?;
-    let usage = leaf.key_usage().ok().flatten().map(|usage| usage.value);
-    let extended = leaf.extended_key_usage().ok().flatten().map(|usage| usage.value);
-    let may_prove = usage.is_none_or(|u| u.digital_signature() || u.key_encipherment());
-    let may_serve = extended.is_none_or(|u| u.server_auth && (u.client_auth || !is_client_too));
+    let leaf = Facts::of(chain.first()?)?;
+    let is_fit = leaf.is_for(Purpose::Server) && (!is_client_too || leaf.allows(Purpose::Client));
     let (whom, purposes) = match is_client_too {
         true => ("links between brokers", "serverAuth and clientAuth"),
         false => ("servers", "serverAuth"),
     };
-    (!may_prove || !may_serve).then(|| {
+    (!is_fit).then(|| {
         format!(
             "is not for {whom}: issue one whose key usage has digitalSignature and whose extended \
              key usage has {purposes}"
         )
-    })
-}
-
-/// A certificate that stands alone in its file may be a root's. It lacks an intermediate where other
-/// certificates follow it, or where the chain in use has one for it.
-fn lacks_intermediate(
-    chain: &[CertificateDer<'_>],
-    in_use: &[CertificateDer<'_>],
-) -> Option<String> {
-    let (leaf, behind) = chain.split_first()?;
-    let facts = Facts::of(leaf).filter(|facts| !facts.is_self_issued())?;
-    if signers(leaf, &facts, behind).next().is_some() {
-        return None;
-    }
-    if let Some((namesake, _)) = issuers(&facts, behind).next() {
-        return Some(format!(
-            "is followed by a certificate of {} that has another key than its issuer: put the right \
-             intermediate behind it",
-            name_of(namesake)
-        ));
-    }
-    let is_known = issuers(&facts, in_use).any(|(_, issuer)| !issuer.is_self_issued());
-    (is_known || !behind.is_empty()).then(|| {
-        "is not followed by the intermediate that issued it, so clients can't reach their root: put \
-         that intermediate behind it"
-            .to_owned()
-    })
-}
-
-/// A certificate that stands alone, in place of one with an intermediate, is most often the wrong one
-/// of a CA's two files. Not so if its issuer is a root among `known`, or the one that `in_use` leads to.
-pub(super) fn drops_intermediate(
-    chain: &[CertificateDer<'_>],
-    in_use: &[CertificateDer<'_>],
-    known: &[CertificateDer<'_>],
-) -> Option<String> {
-    let [leaf] = chain else { return None };
-    let facts = Facts::of(leaf).filter(|facts| !facts.is_self_issued())?;
-    let behind = in_use.iter().skip(1).filter_map(Facts::of);
-    let intermediates: Vec<_> = behind.filter(|one| !one.is_self_issued()).collect();
-    let is_of_root = intermediates.last()?.issuer == facts.issuer
-        || signers(leaf, &facts, known).any(|(_, issuer)| issuer.is_self_issued());
-    (!is_of_root).then(|| {
-        "stands alone, while the one in use has an intermediate: put its intermediate behind it, as in \
-         fullchain.pem. If a root has issued it, put that root behind it"
-            .to_owned()
     })
 }
 

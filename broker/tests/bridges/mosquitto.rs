@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::Publish;
 use mqtt_client::QoS;
-use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use test_kit::free_port;
 use test_servers::Proxy;
 
 use super::rig::*;
 use crate::support::alone::Alone;
 use crate::support::mosquitto::Mosquitto;
+use crate::support::openssl::{AUTHORITY, Openssl};
 use crate::support::pki::Pki;
 
 const BOTH: &str =
@@ -231,22 +231,35 @@ fn tls_checks_the_name_of_the_host() {
 }
 
 #[test]
-fn a_certificate_that_only_openssl_takes_gets_advice() {
-    let authority = IsCa::Ca(BasicConstraints::Unconstrained);
-    for (is_ca, advice) in [(authority, "CA:FALSE"), (IsCa::ExplicitNoCa, "names no host")] {
-        let (mut near, port) = (Alone::new(""), free_port());
-        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
-        params.is_ca = is_ca;
-        let file = format!("{}/own.pem", near.folder.path().display());
-        std::fs::write(
-            &file,
-            [params.self_signed(&key).unwrap().pem(), key.serialize_pem()].concat(),
+fn an_appliance_is_trusted_by_its_own_certificate_and_takes_one_of_version_1() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(openssl) = Openssl::new(folder.path()) else { return };
+    openssl.run(&format!(
+        "{AUTHORITY}issue bridge
+        openssl req -new -x509 -nodes -newkey rsa:2048 -keyout own.key -out own.crt -subj /CN=appliance"
+    ));
+    let (port, files) = (free_port(), folder.path().display());
+    let Some(far) = RealMosquitto::start(&format!(
+        "listener {port} 127.0.0.1\ncertfile {files}/own.crt\nkeyfile {files}/own.key\n\
+         cafile {files}/ca.crt\nrequire_certificate true"
+    )) else {
+        return;
+    };
+    let remote = |mode: &str, trusted: &str| {
+        format!(
+            "address = 'mqtts://127.0.0.1:{port}'\ntls = {{ mode = '{mode}', ca_file = '{files}/{trusted}.crt', \
+             certificate_file = '{files}/bridge.crt', key_file = '{files}/bridge.key' }}"
         )
-        .unwrap();
-        let listener = format!("listener {port} 127.0.0.1\ncertfile {file}\nkeyfile {file}");
-        let Some(_far) = RealMosquitto::start(&listener) else { return };
-        let remote = format!("address = 'mqtts://127.0.0.1:{port}'\ntls.ca_file = '{file}'");
-        start_with_bridge(&mut near, BOTH, &remote);
-        until_logged(&near, advice);
+    };
+    for (remote, advice) in [
+        (remote("verify_full", "own"), "but for appliance"),
+        (remote("verify_ca", "ca"), "the certificate itself if it is self-signed"),
+    ] {
+        let mut misled = Alone::new("");
+        start_with_bridge(&mut misled, BOTH, &remote);
+        until_logged(&misled, advice);
     }
+    // `bridge_insecure true` becomes this mode.
+    let near = bridged(BOTH, &remote("verify_ca", "own"));
+    crosses_once_each_way(near.address, far.address);
 }

@@ -145,3 +145,30 @@ fn clients_of_the_authorities_of_a_file_and_of_a_folder_are_let_in_but_those_tha
     broker.log_with(&["CN=gone", "revoked"]);
     broker.log_with(&["CN=three", "does not trust", "CN=Third"]);
 }
+
+#[test]
+fn certificates_of_appliances_get_in_under_their_names() {
+    let Some((mut broker, _)) = with_certificates(
+        "issue server; cp ca.crt trusted.crt
+        issue pss -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max
+        issue policy -extfile $(with certificatePolicies=critical,1.2.3.4)
+        openssl ecparam -name secp521r1 -genkey -out p521.key; issue p521
+        openssl ecparam -name prime256v1 -genkey -out ca.key
+        openssl req -new -x509 -key ca.key -sha512 -out ca.crt -subj /CN=Plant; cat ca.crt >> trusted.crt
+        issue sha512 -sha512 -extfile $(with extendedKeyUsage=clientAuth)
+        printf '[req]\\ndistinguished_name=d\\nstring_mask=MASK:0x800\\n[d]\\n' > bmp.conf
+        OPENSSL_CONF=bmp.conf issue bmp",
+    ) else {
+        return;
+    };
+    let names = ["pss", "policy", "p521", "sha512", "bmp"];
+    broker.write("acl", &names.map(|name| format!("user {name}\ntopic t\n")).concat());
+    let more = "require_certificate true\nuse_identity_as_username true\nacl_file acl\n";
+    broker.write("m.conf", &format!("{LISTENER}certfile server.crt\ncafile trusted.crt\n{more}"));
+    broker.start(&["-c", "m.conf"]);
+    for name in names {
+        let options = format!("--cafile trusted.crt --insecure --cert {name}.crt --key {name}.key");
+        let output = client(&broker, &format!("-V 5 {options}"));
+        assert!(output.status.success() && output.stderr.is_empty(), "{name}: {output:?}");
+    }
+}

@@ -5,7 +5,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
-use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
 /// A certificate authority for peers.
@@ -51,8 +50,6 @@ impl PeerCa {
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let chain = vec![params.signed_by(&key, &self.issuer).unwrap().der().clone()];
         let key = PrivatePkcs8KeyDer::from(key.serialize_der()).into();
-        let mut anchors = RootCertStore::empty();
-        anchors.add(self.anchor.clone()).unwrap();
-        PeerTls::new(chain, key, anchors).unwrap()
+        PeerTls::new(chain, key, std::slice::from_ref(&self.anchor)).unwrap()
     }
 }

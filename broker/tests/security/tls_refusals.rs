@@ -28,7 +28,8 @@ fn every_refused_client_has_a_line_that_says_why_and_what_to_do() {
         "issue server3 -extfile $(with extendedKeyUsage=serverAuth)
         openssl x509 -req -in server.csr -CA ca.crt -CAkey ca.key -days -1 -out old.crt
         openssl genrsa -out short.key 1024; issue short
-        openssl ecparam -name secp521r1 -genkey -noout -out p521.key; issue p521
+        openssl ecparam -name secp256k1 -genkey -noout -out k1.key; issue k1
+        issue sha1 -sha1; issue odd -extfile $(with 1.2.3.5=critical,ASN1:NULL)
         openssl req -new -x509 -days 30 -nodes -newkey rsa:2048 -keyout x.key -out self.crt -subj /CN=self
         cp ca.crt mine.crt
         openssl req -new -x509 -days 30 -nodes -newkey rsa:2048 -keyout ca.key -out ca.crt -subj '/CN=Other CA'
@@ -44,7 +45,9 @@ fn every_refused_client_has_a_line_that_says_why_and_what_to_do() {
         ("-cert self.crt -key x.key", &["CN=self", "self-signed and not listed"]),
         ("-cert old.crt -key server.key", &["CN=server", "out of date", "renew it"]),
         ("-cert server3.crt -key server3.key", &["CN=server3", "clientAuth"]),
-        ("-cert p521.crt -key p521.key", &["no certificate that can be used", "P-256 or P-384"]),
+        ("-cert k1.crt -key k1.key", &["no certificate that can be used", "P-256 or P-384"]),
+        ("-cert sha1.crt -key sha1.key -cipher DEFAULT@SECLEVEL=0", &["CN=sha1", "with SHA-1"]),
+        ("-cert odd.crt -key odd.key", &["CN=odd", "the critical extension 1.2.3.5"]),
         (
             "-cert short.crt -key short.key -cipher DEFAULT@SECLEVEL=0",
             &["CN=short", "RSA of 1024 bits"],

@@ -1,9 +1,12 @@
 //! One CA that the user brings as cert-manager writes it: `tls.crt`, `tls.key` and `ca.crt`. Pure.
 
+use broker_certificates::name::printable;
+use broker_certificates::pem::without_marks;
 use jiff::Timestamp;
 use rcgen::PublicKeyData as _;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
+use zeroize::Zeroizing;
 
 use crate::certificate::{first_certificate, is_signed_by, parse};
 use crate::der::{any_key, certificate_pem};
@@ -46,7 +49,7 @@ impl Brought {
         if known.is_empty() {
             return Err(missing(CERTIFICATE));
         }
-        let key = any_key(content(data, KEY).ok_or_else(|| missing(KEY))?).ok_or_else(|| {
+        let key = any_key(&content(data, KEY).ok_or_else(|| missing(KEY))?).ok_or_else(|| {
             let kinds = "ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits";
             unfit(KEY, format!("it holds no key that can be read: use {kinds}, not encrypted"))
         })?;
@@ -122,7 +125,7 @@ fn best<'a>(matches: impl Iterator<Item = &'a Found>, now: Timestamp) -> Option<
 
 fn no_issuer(pem: &str) -> PkiError {
     let der = first_certificate(pem.as_bytes()).ok();
-    let issuer = der.as_ref().and_then(|der| Some(parse(der).ok()?.issuer().to_string()));
+    let issuer = der.as_ref().and_then(|der| Some(printable(parse(der).ok()?.issuer())));
     let problem = format!(
         "the certificate of the issuer \"{}\" is missing: put the root into ca.crt, and the CAs \
          below it into tls.crt",
@@ -131,18 +134,16 @@ fn no_issuer(pem: &str) -> PkiError {
     unfit(ROOTS, problem)
 }
 
-/// An entry without a byte-order mark; `None` if it is missing or blank.
-fn content<'a>(data: &'a SecretData, entry: &str) -> Option<&'a [u8]> {
-    let content = data.get(entry)?;
-    let content = content.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(content);
-    (!content.trim_ascii().is_empty()).then_some(content)
+/// An entry without byte-order marks; `None` if it is missing or blank.
+fn content(data: &SecretData, entry: &str) -> Option<Zeroizing<Vec<u8>>> {
+    Some(without_marks(data.get(entry)?)).filter(|content| !content.trim_ascii().is_empty())
 }
 
 /// The certificates of an entry, which is PEM or DER.
 fn certificates(data: &SecretData, entry: &'static str) -> Result<Vec<Found>, PkiError> {
     let Some(content) = content(data, entry) else { return Ok(Vec::new()) };
     let damaged = || unfit(entry, "it is damaged or cut short: write the whole certificate again");
-    let all = CertificateDer::pem_slice_iter(content).take(CERTIFICATES_MAX);
+    let all = CertificateDer::pem_slice_iter(&content).take(CERTIFICATES_MAX);
     let mut all = all.collect::<Result<Vec<_>, _>>().map_err(|_| damaged())?;
     if all.is_empty() {
         all.push(CertificateDer::from(content.to_vec()));

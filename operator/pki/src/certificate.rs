@@ -1,11 +1,12 @@
 //! PEM in, facts out: reading stored certificates and keys. Pure.
 
+use broker_certificates::hosts::all_names;
+use broker_certificates::name::first_common_name;
 use jiff::Timestamp;
 use rcgen::{CertificateParams, KeyPair, PublicKeyData, SerialNumber};
 use ring::rand::SecureRandom as _;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
-use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::X509Certificate;
 use zeroize::Zeroizing;
 
@@ -56,9 +57,12 @@ impl CertificateFacts {
     pub fn from_pem(pem: &[u8]) -> Result<Self, String> {
         let der = first_certificate(pem)?;
         let parsed = parse(&der)?;
+        let mut names = all_names(&der);
+        names.sort();
+        names.dedup();
         Ok(Self {
-            common_name: common_name(&parsed),
-            names: alternative_names(&parsed),
+            common_name: first_common_name(parsed.subject()).unwrap_or_default(),
+            names,
             not_before: timestamp(parsed.validity().not_before.timestamp())?,
             not_after: timestamp(parsed.validity().not_after.timestamp())?,
             serial_number: hex(parsed.raw_serial()),
@@ -92,12 +96,15 @@ pub(crate) fn read_pair(certificate: &[u8], key: &[u8]) -> Result<(KeyPairPem, K
     Ok((KeyPairPem { certificate: chain.to_owned(), key }, pair))
 }
 
-/// Whether the first certificate of `pem` was signed by the first certificate of `issuer`.
+/// Whether the first certificate of `pem` was signed by the first certificate of `issuer`. SHA-1
+/// counts here, because old roots sign themselves with it, and nobody relies on that signature.
 pub(crate) fn is_signed_by(pem: &[u8], issuer: &[u8]) -> Result<bool, String> {
     let (leaf_der, issuer_der) = (first_certificate(pem)?, first_certificate(issuer)?);
     let (leaf, issuer) = (parse(&leaf_der)?, parse(&issuer_der)?);
+    let key = issuer.public_key();
     Ok(leaf.issuer() == issuer.subject()
-        && leaf.verify_signature(Some(issuer.public_key())).is_ok())
+        && (broker_certificates::is_signed_by(&leaf_der, key.raw)
+            || leaf.verify_signature(Some(key)).is_ok()))
 }
 
 /// Whether the first certificate of `pem` may sign others.
@@ -117,40 +124,6 @@ pub(crate) fn parse<'a>(der: &'a CertificateDer<'static>) -> Result<X509Certific
     x509_parser::parse_x509_certificate(der)
         .map(|(_, certificate)| certificate)
         .map_err(|_| "the certificate is damaged".to_owned())
-}
-
-fn common_name(certificate: &X509Certificate<'_>) -> String {
-    certificate
-        .subject()
-        .iter_common_name()
-        .next()
-        .and_then(|name| name.as_str().ok())
-        .unwrap_or_default()
-        .to_owned()
-}
-
-fn alternative_names(certificate: &X509Certificate<'_>) -> Vec<String> {
-    let Ok(Some(extension)) = certificate.subject_alternative_name() else { return Vec::new() };
-    let mut names: Vec<String> = extension
-        .value
-        .general_names
-        .iter()
-        .filter_map(|name| match name {
-            GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
-            GeneralName::IPAddress(bytes) => ip_address(bytes),
-            _ => None,
-        })
-        .collect();
-    names.sort();
-    names.dedup();
-    names
-}
-
-fn ip_address(bytes: &[u8]) -> Option<String> {
-    if let Ok(v4) = <[u8; 4]>::try_from(bytes) {
-        return Some(std::net::Ipv4Addr::from(v4).to_string());
-    }
-    <[u8; 16]>::try_from(bytes).ok().map(|v6| std::net::Ipv6Addr::from(v6).to_string())
 }
 
 fn timestamp(seconds: i64) -> Result<Timestamp, String> {

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_certificates::name::{first_common_name, printable};
+use broker_certificates::pem::without_marks;
 use jiff::Timestamp;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
@@ -36,8 +38,8 @@ pub struct CertificateDates {
 /// The certificates in PEM text, or the one in DER. Keys and damaged blocks are passed over.
 #[must_use]
 pub fn certificate_dates(content: &[u8]) -> Vec<CertificateDates> {
-    let text = content.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(content);
-    let blocks = CertificateDer::pem_slice_iter(text).filter_map(Result::ok);
+    let text = without_marks(content);
+    let blocks = CertificateDer::pem_slice_iter(&text).filter_map(Result::ok);
     let found: Vec<_> = blocks.filter_map(|der| dates(&der)).collect();
     if found.is_empty() { dates(&content.to_vec().into()).into_iter().collect() } else { found }
 }
@@ -45,8 +47,7 @@ pub fn certificate_dates(content: &[u8]) -> Vec<CertificateDates> {
 fn dates(der: &CertificateDer<'static>) -> Option<CertificateDates> {
     let parsed = parse(der).ok()?;
     let subject = parsed.subject();
-    let common_name = subject.iter_common_name().next().and_then(|name| name.as_str().ok());
-    let name = common_name.map_or_else(|| subject.to_string(), str::to_owned);
+    let name = first_common_name(subject).unwrap_or_else(|| printable(subject));
     let identity = [subject.as_raw(), parsed.public_key().raw].concat();
     // "No end" is 9999-12-31 (RFC 5280 section 4.1.2.5), a day beyond what a timestamp holds.
     let not_after = Timestamp::from_second(parsed.validity().not_after.timestamp());

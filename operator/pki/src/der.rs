@@ -1,6 +1,6 @@
 //! The little DER that the libraries leave out: other forms of keys, and an issuer's exact name. Pure.
 
-use base64::Engine as _;
+use broker_certificates::der::element;
 use rcgen::{KeyPair, SigningKey as _};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -17,12 +17,7 @@ const P384: &[u8] = b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x
 
 /// A certificate as PEM.
 pub(crate) fn certificate_pem(der: &[u8]) -> String {
-    let mut pem = "-----BEGIN CERTIFICATE-----\n".to_owned();
-    for line in der.chunks(48) {
-        base64::engine::general_purpose::STANDARD.encode_string(line, &mut pem);
-        pem.push('\n');
-    }
-    pem + "-----END CERTIFICATE-----\n"
+    broker_certificates::pem::encode("CERTIFICATE", der)
 }
 
 /// Reads a key as PKCS#8, or as PKCS#1 or SEC 1, which cert-manager writes by default; PEM or DER.
@@ -32,9 +27,10 @@ pub(crate) fn any_key(content: &[u8]) -> Option<KeyPair> {
     let read = |der: &[u8]| KeyPair::try_from(&PrivatePkcs8KeyDer::from(der)).ok();
     let wrapped = |algorithm: &[u8]| {
         let version = vec![0x02, 0x01, 0x00];
-        let parts = [version, encode(SEQUENCE, algorithm), encode(OCTET_STRING, key.secret_der())];
+        let parts =
+            [version, element(SEQUENCE, algorithm), element(OCTET_STRING, key.secret_der())];
         let parts = Zeroizing::new(parts);
-        read(&Zeroizing::new(encode(SEQUENCE, &Zeroizing::new(parts.concat()))))
+        read(&Zeroizing::new(element(SEQUENCE, &Zeroizing::new(parts.concat()))))
     };
     match &*key {
         PrivateKeyDer::Pkcs1(_) => wrapped(RSA),
@@ -50,9 +46,9 @@ pub(crate) fn with_issuer(certificate: &[u8], issuer: &[u8], key: &KeyPair) -> O
     let mut fields = elements(signed)?;
     // Version, serial number and algorithm come first. Spec: RFC 5280 section 4.1.
     *fields.get_mut(3)? = issuer;
-    let signed = encode(SEQUENCE, &fields.concat());
+    let signed = element(SEQUENCE, &fields.concat());
     let signature = [vec![0], key.sign(&signed).ok()?].concat();
-    Some(encode(SEQUENCE, &[signed, algorithm.to_vec(), encode(BIT_STRING, &signature)].concat()))
+    Some(element(SEQUENCE, &[signed, algorithm.to_vec(), element(BIT_STRING, &signature)].concat()))
 }
 
 /// The elements of a sequence, each with its header.
@@ -65,19 +61,4 @@ fn elements(sequence: &[u8]) -> Option<Vec<&[u8]>> {
         rest = after;
     }
     Some(found)
-}
-
-fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
-    let length = content.len().to_be_bytes();
-    let digits: Vec<u8> = length.into_iter().skip_while(|digit| *digit == 0).collect();
-    let mut der = vec![tag];
-    match u8::try_from(content.len()) {
-        Ok(short) if short < 0x80 => der.push(short),
-        _ => {
-            der.push(0x80 | u8::try_from(digits.len()).unwrap_or(0));
-            der.extend(digits);
-        }
-    }
-    der.extend_from_slice(content);
-    der
 }

@@ -1,5 +1,9 @@
 //! Signing requests of devices that keep their own keys.
 
+use broker_certificates::der::is_der;
+use broker_certificates::is_signed_by;
+use broker_certificates::name::first_common_name;
+use broker_certificates::pem::without_marks;
 use jiff::Timestamp;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SubjectPublicKeyInfo};
 use rustls_pki_types::CertificateSigningRequestDer;
@@ -10,7 +14,7 @@ use x509_parser::prelude::FromDer as _;
 use x509_parser::public_key::PublicKey;
 use zeroize::Zeroizing;
 
-use crate::chain::{public_key_of, without_bom};
+use crate::chain::public_key_of;
 use crate::{Authority, CertificateFacts, LeafRequest, PkiError, SecretData};
 use crate::{authority, certificate, leaf};
 
@@ -43,7 +47,10 @@ impl DeviceRequest {
         if is_weak || SubjectPublicKeyInfo::from_der(info.subject_pki.raw).is_err() {
             return Err(format!("brokers don't accept its key: {KEYS}"));
         }
-        request.verify_signature().map_err(|error| match error {
+        // The second verifier adds SHA-1, which is enough to show that the maker has the key.
+        let is_proved = is_signed_by(&der, info.subject_pki.raw);
+        let verdict = if is_proved { Ok(()) } else { request.verify_signature() };
+        verdict.map_err(|error| match error {
             X509Error::SignatureUnsupportedAlgorithm => {
                 format!("its signature is of an unknown kind: {KEYS}")
             }
@@ -52,8 +59,7 @@ impl DeviceRequest {
         let has_extensions =
             request.requested_extensions().is_some_and(|mut all| all.next().is_some());
         let is_plain = !has_extensions && info.subject.iter_attributes().count() == 1;
-        let name = info.subject.iter_common_name().next().and_then(|name| name.as_str().ok());
-        let only_name = name.filter(|_| is_plain).map(str::to_owned);
+        let only_name = first_common_name(&info.subject).filter(|_| is_plain);
         let public_key = info.subject_pki.raw.to_vec();
         Ok(Self { der: der.clone(), public_key, only_name })
     }
@@ -99,12 +105,11 @@ fn decode(content: &[u8]) -> Result<Vec<u8>, String> {
     if content.len() > REQUEST_BYTES_MAX {
         return Err(format!("it has {} bytes: store the signing request alone", content.len()));
     }
-    // A SEQUENCE of more than 127 bytes, as every request is. No text starts like this.
-    if let [0x30, 0x81..=0x83, ..] = content {
+    if is_der(content) {
         return Ok(content.to_vec());
     }
     // Windows and Java write another label.
-    let text = String::from_utf8_lossy(without_bom(content))
+    let text = String::from_utf8_lossy(&without_marks(content))
         .replace("NEW CERTIFICATE REQUEST-----", "CERTIFICATE REQUEST-----");
     if text.contains("PRIVATE KEY-----") {
         return Err("it holds a private key, which must stay on the device: make a new key, and \

@@ -1,5 +1,7 @@
 //! Whether a CA from outside is fit for its place, by its dates, usages and constraints. Pure.
 
+use broker_certificates::Facts;
+use broker_certificates::name::printable;
 use jiff::Timestamp;
 use rcgen::ExtendedKeyUsagePurpose;
 use x509_parser::extensions::{GeneralName, GeneralSubtree};
@@ -8,11 +10,6 @@ use x509_parser::prelude::X509Certificate;
 use crate::certificate::{first_certificate, parse};
 use crate::error::PkiError;
 use crate::purpose::Purpose;
-
-/// The extensions that rustls lets be critical: key usage, alternative names, basic constraints, name
-/// constraints, CRL distribution points and extended key usage.
-const KNOWN_EXTENSIONS: [&str; 6] =
-    ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.30", "2.5.29.31", "2.5.29.37"];
 
 /// A certificate from outside, and its place.
 pub(crate) struct Place {
@@ -47,7 +44,9 @@ impl Place {
             .or_else(|| start_problem(&ca, now));
         match problem {
             None => Ok(()),
-            Some(problem) => Err(unfit(&self.entry, format!("\"{}\" {problem}", ca.subject()))),
+            Some(problem) => {
+                Err(unfit(&self.entry, format!("\"{}\" {problem}", printable(ca.subject()))))
+            }
         }
     }
 
@@ -55,23 +54,14 @@ impl Place {
     pub(crate) fn obstacle(&self) -> Option<PkiError> {
         let der = first_certificate(self.pem.as_bytes()).ok()?;
         let ca = parse(&der).ok()?;
-        let problem = self.purpose.and_then(|_| extension_problem(&ca));
+        let problem = self.purpose.and_then(|_| extension_problem(&Facts::of(&der)?));
         let problem = problem.or_else(|| constraint_problem(&ca, self.purpose))?;
-        Some(unfit(&self.entry, format!("\"{}\" {problem}", ca.subject())))
+        Some(unfit(&self.entry, format!("\"{}\" {problem}", printable(ca.subject()))))
     }
 }
 
-fn extension_problem(ca: &X509Certificate<'_>) -> Option<String> {
-    let critical = ca.extensions().iter().filter(|extension| extension.critical);
-    let mut ids = critical.map(|extension| extension.oid.to_id_string());
-    let id = ids.find(|id| !KNOWN_EXTENSIONS.contains(&id.as_str()))?;
-    let name = match id.as_str() {
-        "2.5.29.32" => "certificatePolicies",
-        "2.5.29.33" => "policyMappings",
-        "2.5.29.36" => "policyConstraints",
-        "2.5.29.54" => "inhibitAnyPolicy",
-        other => other,
-    };
+fn extension_problem(ca: &Facts) -> Option<String> {
+    let name = ca.unknown_extension()?;
     Some(format!(
         "has the critical extension {name}, which brokers and the operator can't verify: have it \
          issued without that, or with it not critical"

@@ -118,14 +118,15 @@ impl Given {
             let path = trial::path(wanted, purpose);
             let suspects: Vec<&Place> = new.iter().filter(|new| path.contains(&new.pem)).collect();
             let Some(lowest) = suspects.first() else { continue };
-            if let Some(error) = trial::refusal(wanted, purpose, wish, now) {
-                return Err(suspects.iter().find_map(|place| place.obstacle()).unwrap_or_else(|| {
-                    let problem = format!(
-                        "a {purpose} certificate below it would be refused ({error}): have it issued \
-                         without constraints, and signed with ECDSA, Ed25519 or RSA and SHA-2"
-                    );
-                    unfit(&lowest.entry, problem)
-                }));
+            if let Some(fault) = trial::refusal(wanted, purpose, wish, now) {
+                return Err(suspects.iter().find_map(|place| place.obstacle()).unwrap_or_else(
+                    || {
+                        let problem = format!(
+                            "a {purpose} certificate below it would be refused: it {fault}"
+                        );
+                        unfit(&lowest.entry, problem)
+                    },
+                ));
             }
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! Tells the certificates of a cluster's brokers and administrators from those of MQTT clients. Pure.
 
+use broker_certificates::name;
 use rustls_pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
@@ -52,9 +53,9 @@ impl<'a> OwnLeaves<'a> {
 }
 
 fn text(attribute: &AttributeTypeAndValue<'_>) -> String {
-    attribute.as_str().unwrap_or_default().to_owned()
+    name::text(attribute).unwrap_or_default().into_owned()
 }
 
 fn common_name(name: &X509Name<'_>) -> String {
-    name.iter_common_name().next().map(text).unwrap_or_default()
+    name::first_common_name(name).unwrap_or_default()
 }

@@ -2,12 +2,8 @@
 
 use std::time::Duration;
 
+use broker_certificates::{Fault, Purpose as Side, Trust};
 use jiff::Timestamp;
-use rustls::RootCertStore;
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::ring::default_provider;
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls_pki_types::UnixTime;
 
 use crate::authority::Authority;
 use crate::certificate::CertificateFacts;
@@ -36,7 +32,7 @@ pub(crate) fn refusal(
     purpose: Purpose,
     wish: &Wish<'_>,
     now: Timestamp,
-) -> Option<rustls::Error> {
+) -> Option<Fault> {
     let path = path(hierarchy, purpose);
     // A clock that was set back says nothing about the CAs.
     let facts = path.iter().filter_map(|pem| CertificateFacts::from_pem(pem.as_bytes()).ok());
@@ -52,18 +48,8 @@ pub(crate) fn refusal(
     let chain = certificates(leaf.value().pair.certificate.as_bytes()).ok()?;
     let (own, issuers) = chain.split_first()?;
     let anchor = certificates(path.last()?.as_bytes()).ok()?.into_iter().next()?;
-    let mut roots = RootCertStore::empty();
-    if let Err(error) = roots.add(anchor) {
-        return Some(error);
-    }
-    let at = UnixTime::since_unix_epoch(now.as_duration().unsigned_abs());
-    let provider = default_provider();
-    if purpose == Purpose::Server {
-        let own = ParsedCertificate::try_from(own).ok()?;
-        let algorithms = provider.signature_verification_algorithms.all;
-        return verify_server_cert_signed_by_trust_anchor(&own, &roots, issuers, at, algorithms)
-            .err();
-    }
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.into());
-    verifier.build().ok()?.verify_client_cert(own, issuers, at).err()
+    let side = if purpose == Purpose::Server { Side::Server } else { Side::Client };
+    Trust::strict(&[anchor])
+        .and_then(|trust| trust.verify(own, issuers, side, now.as_second()))
+        .err()
 }

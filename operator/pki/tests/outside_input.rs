@@ -61,6 +61,8 @@ fn requests_of_all_usual_keys_and_forms_are_certified() {
         request("ed25519", ""),
         // The hash of the signature says nothing of the curve.
         request("ec -pkeyopt ec_paramgen_curve:P-384", "-sha256"),
+        request(P256, "-sha512"),
+        request("rsa:2048", "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max"),
         request(P256, "-outform DER"),
         request(P256, "-newhdr"),
         request(P256, "-text"),
@@ -221,6 +223,26 @@ fn an_issuers_answer_is_refused_where_brokers_would_refuse_it() {
         let message = outcome.unwrap_err();
         assert!(message.contains(says), "{says}: {message}");
     }
+}
+
+#[test]
+fn an_issuers_answer_is_taken_where_brokers_would_take_it() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
+    let both = openssl(&format!(
+        "cd $(mktemp -d); trap 'rm -r $PWD' EXIT; set -e
+        printf '[req]\\ndistinguished_name=d\\nstring_mask=MASK:0x800\\n[d]\\n' > bmp
+        openssl req -x509 -nodes -newkey {P256} -keyout key -subj /CN=Root -out root
+        openssl req -new -nodes -keyout /dev/null -newkey {P256} -subj /CN=pump -config bmp |
+            openssl x509 -req -CA root -CAkey key -sha512 -extfile <(echo certificatePolicies=critical,1.2.3)
+        cat root"
+    ));
+    let both = String::from_utf8(both).unwrap();
+    let (own, root) = both.as_bytes().split_at(both.rfind("-----BEGIN").unwrap());
+    let now = CertificateFacts::from_pem(own).unwrap().not_before;
+    let checked = check_client_chain(own, "pump", &public_key_of(own).unwrap(), root, now);
+    assert_eq!(checked.map(drop), Ok(()));
 }
 
 #[test]

@@ -3,10 +3,10 @@
 //! Credentials come from the named Secret alone. Redirects are not followed. A signed URL is a
 //! credential, so no message holds one.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use broker_certificates::{ServerCheck, Trust, client_config, in_words, pem, provider};
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::{Request, Response, StatusCode, header};
@@ -20,9 +20,7 @@ use md5::{Digest as _, Md5};
 use operator_api::backup::S3;
 use operator_core::backup::{Failure, Reason};
 use operator_core::user::SecretData;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject as _;
+use rustls::ClientConfig;
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Credentials, S3Action, UrlStyle};
 use tokio::time::timeout;
@@ -202,7 +200,8 @@ impl Bucket {
 
     async fn send_once(&self, call: &Call, body: Bytes) -> Result<Response<Incoming>, String> {
         let answer = self.client.request(call.request(body).map_err(|error| chain(&error))?);
-        timeout(ANSWER_WITHIN, answer).await.map_err(|e| chain(&e))?.map_err(|error| chain(&error))
+        let answer = timeout(ANSWER_WITHIN, answer).await.map_err(|error| chain(&error))?;
+        answer.map_err(|error| in_words(&error).unwrap_or_else(|| chain(&error)))
     }
 
     async fn text(&self, response: Response<Incoming>) -> Result<String, Failure> {
@@ -266,21 +265,19 @@ fn credentials(spec: &S3, secret: &SecretData) -> Result<Credentials, Failure> {
 
 /// Trusts the Secret's `ca.crt` if there is one, and the system's authorities otherwise.
 fn tls(spec: &S3, secret: &SecretData) -> Result<ClientConfig, Failure> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| broken(spec, error))?;
-    let mut roots = RootCertStore::empty();
-    if let Some(pem) = secret.get("ca.crt") {
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem).map_while(Result::ok));
-        if roots.is_empty() {
-            return Err(broken(spec, "ca.crt holds no PEM certificate"));
-        }
-    } else if spec.endpoint.starts_with("https:") {
+    let given = secret.get("ca.crt");
+    if given.is_none() && spec.endpoint.starts_with("https:") {
+        let builder = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(|error| broken(spec, error))?;
         let builder = builder.with_native_roots().map_err(|error| broken(spec, error))?;
         return Ok(builder.with_no_client_auth());
     }
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+    let read = |text: &Vec<u8>| pem::authorities("ca.crt".as_ref(), &pem::without_marks(text));
+    let anchors = given.map(read).transpose().map_err(|error| broken(spec, error))?;
+    let trust = Trust::of_servers(&anchors.unwrap_or_default());
+    client_config(ServerCheck::ChainAndHost(trust.into()), None)
+        .map_err(|error| broken(spec, error))
 }
 
 /// The region in an endpoint such as `https://s3.eu-central-1.amazonaws.com`.

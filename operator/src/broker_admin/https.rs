@@ -155,7 +155,7 @@ impl HttpsAdmin {
         let stream = tokio::time::timeout(within, handshake)
             .await
             .map_err(timed_out)
-            .and_then(std::convert::identity)
+            .and_then(|outcome| outcome.map_err(broker_certificates::explained))
             .map_err(failed)?;
         let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await

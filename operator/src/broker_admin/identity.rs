@@ -1,11 +1,11 @@
 //! The operator's own certificate for the admin API, and whom it trusts there.
 
+use std::path::Path;
 use std::sync::Arc;
 
+use broker_certificates::{PairFault, ServerCheck, Trust, client_config, pem};
 use operator_pki::SecretData;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::ClientConfig;
 
 /// The TLS configuration of the operator towards the brokers of one cluster. `Debug` shows nothing of it.
 #[derive(Clone)]
@@ -28,7 +28,7 @@ pub enum IdentityError {
     #[error("the operator's certificate can't be used")]
     Tls {
         /// Why.
-        source: rustls::Error,
+        source: PairFault,
     },
 }
 
@@ -65,27 +65,19 @@ pub(crate) fn tls_config(
             .ok_or(IdentityError::Entry { entry: name, problem: "it is missing".to_owned() })
     };
     let damaged = |entry: &'static str| {
-        move |error: rustls_pki_types::pem::Error| IdentityError::Entry {
-            entry,
-            problem: error.to_string(),
-        }
+        move |error: pem::Unusable| IdentityError::Entry { entry, problem: error.reason }
     };
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(entry("ca.crt")?) {
-        let certificate = certificate.map_err(damaged("ca.crt"))?;
-        roots.add(certificate).map_err(|source| IdentityError::Tls { source })?;
+    let read = |name| pem::certificates(Path::new(name), entry(name)?).map_err(damaged(name));
+    let trust = Trust::strict(&read("ca.crt")?).map_err(|fault| IdentityError::Entry {
+        entry: "ca.crt",
+        problem: format!("a certificate in it {fault}"),
+    })?;
+    let mut identity = None;
+    if has_certificate {
+        let chain = read("tls.crt")?;
+        let key = pem::private_key(Path::new("tls.key"), entry("tls.key")?);
+        identity = Some((chain, key.map_err(damaged("tls.key"))?));
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|source| IdentityError::Tls { source })?
-        .with_root_certificates(roots);
-    if !has_certificate {
-        return Ok(builder.with_no_client_auth());
-    }
-    let chain = CertificateDer::pem_slice_iter(entry("tls.crt")?)
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(damaged("tls.crt"))?;
-    let key = PrivateKeyDer::from_pem_slice(entry("tls.key")?).map_err(damaged("tls.key"))?;
-    builder.with_client_auth_cert(chain, key).map_err(|source| IdentityError::Tls { source })
+    client_config(ServerCheck::ChainAndHost(trust.into()), identity)
+        .map_err(|source| IdentityError::Tls { source })
 }

@@ -100,7 +100,8 @@ async fn attempt(
 ) -> Result<Link> {
     let mut wire = dial.dial(broker).await?;
     if let Some(tls) = tls {
-        wire = Box::new(tls.connect(broker.server_name.clone().try_into()?, wire).await?);
+        let stream = tls.connect(broker.server_name.clone().try_into()?, wire).await;
+        wire = Box::new(stream.map_err(broker_certificates::explained)?);
     }
     let mut link = Connection::new(wire, VERSION);
     link.connect(options).await?;

@@ -110,6 +110,11 @@ impl<'a> Dialler<'a> {
                 Ok(other) => return Err(Error::unexpected(&other).into()),
                 Err(error) => {
                     let advice = "check the address's scheme, the MQTT version and the login";
+                    // TLS 1.3 tells only now that it refuses the bridge's certificate.
+                    let error = match error {
+                        Error::Io(error) => Failure::from(error).text(),
+                        other => other.to_string(),
+                    };
                     return Err(Failure::Source(format!("no CONNACK ({error}): {advice}")));
                 }
             }

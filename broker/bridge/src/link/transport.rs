@@ -42,11 +42,11 @@ pub(super) async fn open(
     socket.set_nodelay(true)?;
     let stream: Box<dyn Stream> = if address.is_tls {
         let config = client_config_with(&remote.tls, remote.ca_dir.as_deref()).await;
-        let mut config = config.map_err(|failure| explained(failure, "the bridge's"))?;
+        let mut config = config.map_err(|failure| failure.at("TLS"))?;
         config.alpn_protocols.extend(alpn(remote, address).map(Vec::from));
         let name = address.host.to_owned().try_into()?;
         let stream = TlsConnector::from(Arc::new(config)).connect(name, socket).await;
-        Box::new(stream.map_err(|error| explained(error.into(), "the far side's"))?)
+        Box::new(stream.map_err(|error| Failure::from(error).at("TLS"))?)
     } else {
         Box::new(socket)
     };
@@ -60,14 +60,6 @@ pub(super) async fn open(
         (None, path) => path.into(),
     };
     Ok(Box::new(WebSocket::open(stream, host, &path).await?))
-}
-
-/// Says whose certificate is at fault.
-fn explained(failure: Failure, whose: &str) -> Failure {
-    match failure.text().strip_prefix("the certificate ") {
-        Some(advice) => Failure::Source(format!("{whose} certificate {advice}")),
-        None => failure.at("TLS"),
-    }
 }
 
 /// AWS IoT Core tells MQTT from HTTP by ALPN, except on MQTT's own port.

@@ -182,7 +182,7 @@ fn objection(error: &Error) -> Result<&DbError> {
     match error.as_db_error() {
         Some(error) if is_among(error, &UNAVAILABLE) => Err(Failure::Source(reason(error))),
         Some(error) => Ok(error),
-        None => Err(error.into()),
+        None => Err(Failure::of(error)),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Connections to MySQL and MariaDB.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_config::{RemoteTls, SqlSource, TlsMode};
@@ -95,6 +96,8 @@ pub async fn set_if_known(connection: &mut Conn, setting: &str) -> Result<()> {
 }
 
 async fn tls_options(tls: &RemoteTls) -> Result<Option<SslOpts>> {
+    // The library takes no verifier. It verifies with webpki, and the algorithms of the process.
+    let _ = Arc::unwrap_or_clone(broker_certificates::provider()).install_default();
     let files = tls.certificate_file.clone().zip(tls.key_file.clone());
     let identity = files.map(|(chain, key)| ClientIdentity::new(chain.into(), key.into()));
     let options = SslOpts::default().with_client_identity(identity);

@@ -72,7 +72,8 @@ async fn each_tls_mode_checks_what_it_promises() {
     }
     redis.commands("CONFIG SET tls-auth-clients yes");
     expect(&at("127.0.0.1", redis.server.tls()), "a", "Unavailable…").await;
-    for (key, expected) in [("key.pem", "NotMine"), ("log", "Unavailable…a key in PEM")] {
+    for (key, expected) in [("key.pem", "NotMine"), ("log", "Unavailable…no usable private key")]
+    {
         let [certificate_file, key_file] =
             ["cert.pem", key].map(|n| Some(redis.server.folder().join(n)));
         let tls = RemoteTls { certificate_file, key_file, ..redis.server.tls() };

@@ -168,6 +168,60 @@ async fn postgresql_answers_with_its_rows() {
     connections_are_verified_and_come_back(&dialect, &mut postgres.server, &socket).await;
 }
 
+/// Gives a server a certificate that `openssl` makes as `cert.pem`, for `key.pem`.
+fn certify(server: &mut Server, lines: &str) {
+    let mut shell = std::process::Command::new("sh");
+    let output = shell.args(["-ec", lines]).current_dir(server.folder()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    server.restart();
+}
+
+const SELF_SIGNED: &str =
+    "openssl req -new -x509 -key key.pem -subj /CN=localhost -out cert.pem; cp cert.pem ca.pem";
+/// Before OpenSSL 3.2, the second certificate is of version 1.
+const BY_ROOT: &str = "
+    openssl req -new -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=root \\
+      -keyout root.key -out ca.pem
+    openssl req -new -key key.pem -subj /CN=localhost |
+      openssl x509 -req -CA ca.pem -CAkey root.key -sha512 -out cert.pem";
+
+#[tokio::test]
+async fn postgresql_may_have_the_certificates_of_its_manual() {
+    let Some(mut postgres) = test_kit::program("openssl").and_then(|_| Postgres::start()) else {
+        return;
+    };
+    postgres.sql(&tables());
+    let dialect = Dialect { base: postgres.source(QUERY), is_mysql: false };
+    for lines in [SELF_SIGNED, BY_ROOT] {
+        certify(&mut postgres.server, lines);
+        for (mode, host, expected) in [
+            (TlsMode::VerifyFull, "localhost", "pump…"),
+            (TlsMode::VerifyFull, "127.0.0.1", "Unavailable…but for localhost"),
+            (TlsMode::VerifyCa, "127.0.0.1", "pump…"),
+            (TlsMode::Require, "127.0.0.1", "pump…"),
+        ] {
+            let address = dialect.base.address.replace("127.0.0.1", host);
+            let driver = dialect.with(|sql| (sql.address, sql.tls.mode) = (address, mode));
+            expect(&driver, "pump", expected).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn mariadb_may_be_signed_with_sha_512_and_what_its_driver_refuses_is_named() {
+    let Some(mut mariadb) = test_kit::program("openssl").and_then(|_| MariaDb::start()) else {
+        return;
+    };
+    mariadb.sql(&tables());
+    let dialect = Dialect { base: mariadb.source(QUERY), is_mysql: true };
+    let named = format!("echo subjectAltName=IP:127.0.0.1 > names{BY_ROOT} -extfile names");
+    for (lines, expected) in [(&named[..], "pump…"), (SELF_SIGNED, "Unavailable…CA:FALSE")] {
+        certify(&mut mariadb.server, lines);
+        expect(&dialect.with(|_| {}), "pump", expected).await;
+    }
+    expect(&dialect.with(|sql| sql.tls.mode = TlsMode::Require), "pump", "pump…").await;
+}
+
 #[tokio::test]
 async fn postgresql_sees_few_connections_and_no_abandoned_query() {
     let Some(postgres) = Postgres::start() else { return };

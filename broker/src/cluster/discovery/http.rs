@@ -4,6 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_certificates::{in_words, tls_error};
 use broker_config::Server;
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt as _, Full};
@@ -145,7 +146,7 @@ fn broken(server: &Server, reason: &str) -> HttpError {
 /// What a connection ended with: TLS 1.3 tells of a certificate that is not taken after the handshake.
 fn ended(server: &Server, error: &(dyn Error + 'static)) -> HttpError {
     let Server { host, port, .. } = server.clone();
-    let reason = crate::telemetry::Chain(error).to_string();
+    let reason = in_words(error).unwrap_or_else(|| crate::telemetry::Chain(error).to_string());
     match tls_error(error) {
         Some(rustls::Error::InvalidCertificate(_)) => HttpError::Untrusted { host, port, reason },
         Some(rustls::Error::AlertReceived(alert)) if is_of_certificate(*alert) => {
@@ -167,21 +168,6 @@ const fn is_of_certificate(alert: AlertDescription) -> bool {
             | AlertDescription::UnknownCA
             | AlertDescription::AccessDenied
     )
-}
-
-/// The error of TLS among the causes of another.
-fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        // The cause of one of these is that of what it holds.
-        let held = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
-        let held = held.and_then(|held| held.downcast_ref::<rustls::Error>());
-        if let Some(found) = held.or_else(|| error.downcast_ref::<rustls::Error>()) {
-            return Some(found);
-        }
-        next = error.source();
-    }
-    None
 }
 
 impl Answer {

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use broker_certificates::Facts;
 use broker_config::{RevocationChecks, WhenStale};
 use rustls::CertificateError::{self, ExpiredRevocationList, Revoked, UnknownRevocationStatus};
 use rustls::pki_types::CertificateDer;
@@ -11,7 +12,6 @@ use rustls::pki_types::pem::PemObject as _;
 use super::{Checker, after_success};
 use crate::tls::clock::{SystemClock, TlsClock as _};
 use crate::tls::crl::{List, merge};
-use crate::tls::facts::Facts;
 use crate::tls::ocsp::{Responder, Status};
 
 #[path = "../../../tests/support/ca.rs"]
@@ -84,6 +84,44 @@ fn a_stale_list_refuses_all_or_stays_in_force_as_the_setting_says() {
         let report = checker.report(now + 3 * DAY).remove(0);
         assert!(report.stale.unwrap().contains("\"CN=Works\" is out of date"));
         assert!(!report.origin.contains("secret"));
+    }
+}
+
+#[test]
+fn a_list_counts_with_sha_512_and_one_with_sha_1_is_refused_by_that_name() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
+    let ca = Ca::new("issue good; issue lost; revoke lost; list a -md sha512; list old -md sha1");
+    let (checker, now) = (by_file(&ca, &ca.read("a.pem"), None), unix_now());
+    assert_eq!(check(&checker, &ca, "good", now), None);
+    assert_eq!(check(&checker, &ca, "lost", now), Some(Revoked));
+    let failure = download(&by_url(&ca, None), &ca.read("old.pem"), now).unwrap();
+    assert!(failure.contains("is signed with SHA-1"), "{failure}");
+}
+
+#[test]
+fn a_distribution_point_may_have_any_form_of_name() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
+    let ca = Ca::new(
+        "point() { # NAME LINE: a certificate and a list with this distribution point
+          sections=$(printf '[%s_at]\\n%s\\n[one]\\n1.CN=Works\\n2.CN=1\\n[two]\\n1.CN=Works\\n2.CN=2' $1 $2)
+          issue $1 crlDistributionPoints=$1_at \"$sections\"
+          printf '[%s]\\nissuingDistributionPoint=critical,@%s_at\\n%s\\n' $1 $1 \"$sections\" >> ca.conf
+          list $1 -crlexts $1
+        }
+        point first fullname=dirName:one; point second fullname=dirName:two
+        point host fullname=DNS:ca.example",
+    );
+    let names = ["first", "second", "host"];
+    for list in names {
+        let checker = by_file(&ca, &ca.read(&format!("{list}.pem")), None);
+        for name in names {
+            let expected = (name != list).then_some(UnknownRevocationStatus);
+            assert_eq!(check(&checker, &ca, name, unix_now()), expected, "{name} by {list}");
+        }
     }
 }
 

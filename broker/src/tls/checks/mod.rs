@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use broker_admin_api::RevocationCheck;
+use broker_certificates::{Facts, is_signed_by};
 use broker_config::{OcspStapling, RevocationChecks, TlsPaths};
 use rustls::CertificateError;
 use rustls::pki_types::CertificateDer;
@@ -24,10 +25,8 @@ pub(super) use self::schedule::{after_failure, after_success};
 pub(super) use self::web::{fetch, shown};
 use super::crl::{Held, List};
 use super::error::TlsError;
-use super::facts::Facts;
 use super::intake::Intake;
 use super::ocsp::{Asker, OcspCounts, Stapler};
-use super::signature::is_signed_by;
 use crate::sync::lock;
 
 /// Most certificates that a client may send with its issuer's name.

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use broker_certificates::Fault;
 use broker_config::ClientCertificates;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -99,10 +100,11 @@ fn a_certificate_of_version_1_is_taken_from_an_authority_that_is_listed_for_as_l
     assert_eq!(stranger, Err(CertificateError::BadSignature), "of another authority of this name");
     let unknown = files.shown(&files.trusted(&["root1"], &[]), &["old"]);
     assert_eq!(unknown, Err(CertificateError::UnknownIssuer));
-    // Members of a cluster leave it to webpki.
-    let strict = Trusted::strict(&files.certificates(&["mine"])).unwrap();
-    assert!(matches!(files.shown(&strict, &["old"]), Err(CertificateError::Other(_))));
-    assert_eq!(files.shown(&strict, &["new"]), Ok(()));
+    let of_cluster = Trusted::strict(&files.certificates(&["mine"])).unwrap();
+    assert_eq!(files.shown(&of_cluster, &["old"]), Ok(()));
+    assert_eq!(files.shown(&of_cluster, &["new"]), Ok(()));
+    let own = files.shown(&of_cluster, &["mine"]).unwrap_err();
+    assert_eq!(Fault::from(&own), Fault::Authority);
 }
 
 #[test]
@@ -124,13 +126,17 @@ fn a_certificate_of_version_1_vouches_for_others_only_as_a_root_that_is_listed()
     assert_eq!(files.shown(&trusted, &["between"]), Ok(()), "marked as an authority's");
     assert_eq!(files.shown(&trusted, &["by-between", "between"]), Ok(()));
     assert_eq!(files.shown(&trusted, &["by-between", "root", "between"]), Ok(()));
-    for name in ["device", "limited", "leaf"] {
-        let shown = files.shown(&trusted, &[&format!("by-{name}"), name]);
-        assert_eq!(shown, Err(CertificateError::UnknownIssuer), "{name} is no authority");
+    for (name, fault) in [
+        ("device", Fault::IssuerNoAuthority),
+        ("leaf", Fault::IssuerNoAuthority),
+        ("limited", Fault::UncheckedConstraints),
+    ] {
+        let shown = files.shown(&trusted, &[&format!("by-{name}"), name]).unwrap_err();
+        assert_eq!(Fault::from(&shown), fault, "{name}");
     }
     // What webpki can't read can't be held against the names that an authority is limited to.
-    let limited = files.shown(&files.trusted(&["limited"], &[]), &["by-limited"]);
-    assert_eq!(limited, Err(CertificateError::UnknownIssuer));
+    let limited = files.shown(&files.trusted(&["limited"], &[]), &["by-limited"]).unwrap_err();
+    assert_eq!(Fault::from(&limited), Fault::UncheckedConstraints);
     // Also where a device's own certificate is listed.
     let trusted = files.trusted(&["root", "device", "leaf"], &[]);
     for name in ["device", "leaf"] {

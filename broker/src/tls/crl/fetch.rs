@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_certificates::pem::plain;
 use broker_policy::Digest;
 use zeroize::Zeroizing;
 
@@ -14,7 +15,6 @@ use crate::telemetry::Chain;
 use crate::tls::checks::{Checker, after_failure, after_success, fetch, shown};
 use crate::tls::clock::TlsClock;
 use crate::tls::intake::Intake;
-use crate::tls::pem::plain;
 
 /// Longest download.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_admin_api::RevocationCheck;
+use broker_certificates::pem::damage;
+use broker_certificates::{Facts, date, unknown_algorithm};
 use broker_config::{RevocationChecks, WhenStale};
 use rustls::CertificateError;
 
 use super::list::List;
 use crate::tls::checks::shown;
-use crate::tls::facts::{Facts, date};
-use crate::tls::pem::damage;
 
 /// How far a fetched list may be dated ahead, in seconds. It would keep all lists out until its day.
 const AHEAD_MAX: i64 = 86_400;
@@ -260,6 +260,13 @@ fn unfit(list: &List, authorities: &[Facts]) -> Option<String> {
 }
 
 fn not_signed(list: &List) -> String {
+    if let Some(algorithm) = unknown_algorithm(&list.der) {
+        return format!(
+            "the list of \"{}\" is signed with {algorithm}, which is not accepted: publish it with \
+             SHA-256, SHA-384 or SHA-512",
+            list.issuer_name
+        );
+    }
     format!(
         "the list of \"{}\" is not signed by a trusted CA of that name that may sign lists: name the \
          right list, or add the certificate of its signer to the CA file",

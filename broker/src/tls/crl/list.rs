@@ -3,19 +3,17 @@
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use rustls::pki_types::CertificateRevocationListDer;
-use rustls::pki_types::pem::PemObject as _;
-use x509_parser::asn1_rs::Any;
+use broker_certificates::name::{printable, text};
+use broker_certificates::{Facts, is_signed_by, pem};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{DistributionPointName, GeneralName, ParsedExtension};
 use x509_parser::num_bigint::BigUint;
 use x509_parser::oid_registry::OID_X509_EXT_DELTA_CRL_INDICATOR;
 use x509_parser::prelude::FromDer as _;
 use x509_parser::revocation_list::CertificateRevocationList;
+use x509_parser::x509::RelativeDistinguishedName;
 
 use crate::sync::lock;
-use crate::tls::facts::Facts;
-use crate::tls::signature::is_signed_by;
 
 const BROKEN: &str = "a list in it is cut short or damaged: publish the whole list";
 /// Most keys that a list remembers as not its signer's. Only CAs with its issuer's name are tried.
@@ -24,9 +22,18 @@ const REFUTED_MAX: usize = 1_024;
 /// Which of its issuer's certificates a list is about. Source: RFC 5280 section 5.2.5.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Scope {
-    /// The URIs of its distribution point; `None`: it is about all.
-    points: Option<Vec<String>>,
+    /// The names of its distribution point; `None`: it is about all.
+    points: Option<Vec<Point>>,
     only_authorities: bool,
+}
+
+/// One name of a distribution point.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Point {
+    /// The parts of a directory name, each with the types and the values of its attributes.
+    Directory(Vec<Vec<(String, Vec<u8>)>>),
+    /// The tag of any other form, and its content. Source: RFC 5280 section 4.2.1.6.
+    Other(u8, Vec<u8>),
 }
 
 /// A revocation list. It counts for an issuer once its signature is verified.
@@ -78,11 +85,10 @@ impl List {
     }
 
     fn of(der: &[u8], parsed: &CertificateRevocationList<'_>, scope: Scope) -> Self {
-        let name = parsed.issuer().to_string();
         Self {
             der: der.to_vec(),
             issuer: parsed.issuer().as_raw().to_vec(),
-            issuer_name: format!("{:.200}", name.replace(char::is_control, "?")),
+            issuer_name: printable(parsed.issuer()),
             this_update: parsed.last_update().timestamp(),
             next_update: parsed.next_update().map(|time| time.timestamp()),
             serials: parsed
@@ -146,25 +152,13 @@ impl List {
     /// Whether it would name this certificate of its issuer, if that were revoked.
     pub(super) fn covers(&self, certificate: &[u8]) -> bool {
         let Some(own) = &self.scope.points else { return !self.scope.only_authorities };
-        let is_named = |named: Vec<String>| named.iter().any(|point| own.contains(point));
+        let is_named = |named: Vec<Point>| named.iter().any(|point| own.contains(point));
         !self.scope.only_authorities && points_of(certificate).is_none_or(is_named)
     }
 }
 
 fn split(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
-    // The tag of a SEQUENCE, and the long form of its length.
-    if matches!(bytes, [0x30, 0x81..=0x84, ..]) {
-        let (mut rest, mut lists) = (bytes, Vec::new());
-        while !rest.trim_ascii().is_empty() {
-            let (after, _) = Any::from_der(rest).map_err(|_| BROKEN)?;
-            lists.push(rest[..rest.len() - after.len()].to_vec());
-            rest = after;
-        }
-        return Ok(lists);
-    }
-    let lists = CertificateRevocationListDer::pem_slice_iter(bytes);
-    let lists: Result<Vec<_>, _> = lists.map(|list| list.map(|der| der.to_vec())).collect();
-    let lists = lists.map_err(|_| BROKEN)?;
+    let lists = pem::lists(bytes).ok_or(BROKEN)?;
     let instead = match bytes.trim_ascii() {
         _ if !lists.is_empty() => return Ok(lists),
         [] => "it is empty",
@@ -188,7 +182,7 @@ fn scope_of(list: &CertificateRevocationList<'_>) -> Result<Scope, &'static str>
                 if point.only_some_reasons.is_some() || point.only_contains_attribute_certs {
                     return Err("a list of some reasons, or of attribute certificates");
                 }
-                scope.points = point.distribution_point.as_ref().map(uris);
+                scope.points = point.distribution_point.as_ref().map(names);
                 scope.only_authorities = point.only_contains_ca_certs;
             }
             ParsedExtension::CRLNumber(_) | ParsedExtension::AuthorityKeyIdentifier(_) => {}
@@ -199,24 +193,47 @@ fn scope_of(list: &CertificateRevocationList<'_>) -> Result<Scope, &'static str>
     Ok(scope)
 }
 
-/// The URIs of a certificate's distribution points; `None`: it has none.
-fn points_of(certificate: &[u8]) -> Option<Vec<String>> {
+/// The names of a certificate's distribution points; `None`: it has none.
+fn points_of(certificate: &[u8]) -> Option<Vec<Point>> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     parsed.extensions().iter().find_map(|extension| match extension.parsed_extension() {
         ParsedExtension::CRLDistributionPoints(points) => {
             let whole =
                 points.iter().filter(|one| one.crl_issuer.is_none() && one.reasons.is_none());
-            Some(whole.filter_map(|one| one.distribution_point.as_ref()).flat_map(uris).collect())
+            Some(whole.filter_map(|one| one.distribution_point.as_ref()).flat_map(names).collect())
         }
         _ => None,
     })
 }
 
-fn uris(point: &DistributionPointName<'_>) -> Vec<String> {
+/// Source: RFC 5280 sections 4.2.1.13 and 6.3.3.
+fn names(point: &DistributionPointName<'_>) -> Vec<Point> {
     let DistributionPointName::FullName(names) = point else { return Vec::new() };
-    let uris = names.iter().filter_map(|name| match name {
-        GeneralName::URI(uri) => Some((*uri).to_owned()),
-        _ => None,
+    let points = names.iter().filter_map(|name| {
+        Some(match name {
+            GeneralName::OtherName(id, value) => Point::Other(0, [id.as_bytes(), value].concat()),
+            GeneralName::RFC822Name(name) => Point::Other(1, name.as_bytes().to_vec()),
+            GeneralName::DNSName(name) => Point::Other(2, name.as_bytes().to_vec()),
+            GeneralName::X400Address(any) => Point::Other(3, any.data.to_vec()),
+            GeneralName::DirectoryName(name) => {
+                Point::Directory(name.iter().map(attributes).collect())
+            }
+            GeneralName::EDIPartyName(any) => Point::Other(5, any.data.to_vec()),
+            GeneralName::URI(uri) => Point::Other(6, uri.as_bytes().to_vec()),
+            GeneralName::IPAddress(address) => Point::Other(7, address.to_vec()),
+            GeneralName::RegisteredID(id) => Point::Other(8, id.as_bytes().to_vec()),
+            GeneralName::Invalid(..) => return None,
+        })
     });
-    uris.collect()
+    points.collect()
+}
+
+/// A text is the same in every string type.
+fn attributes(part: &RelativeDistinguishedName<'_>) -> Vec<(String, Vec<u8>)> {
+    let all = part.iter().map(|one| {
+        let value =
+            text(one).map_or_else(|| one.as_slice().to_vec(), |text| text.as_bytes().into());
+        (one.attr_type().to_id_string(), value)
+    });
+    all.collect()
 }

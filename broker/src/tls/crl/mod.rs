@@ -8,6 +8,7 @@ use std::io::Read as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use broker_certificates::pem::plain;
 use zeroize::Zeroizing;
 
 pub(super) use self::fetch::{follow, restore};
@@ -18,7 +19,6 @@ pub(super) use self::list::List;
 use super::error::TlsError;
 use super::files::warn_of_damage;
 use super::intake::Intake;
-use super::pem::plain;
 
 /// Longest file or download: some 500,000 entries in PEM.
 const BYTES_MAX: usize = 32 * 1024 * 1024;

@@ -4,6 +4,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use broker_admin_api::RevocationCheck;
+use broker_certificates::Facts;
 use broker_config::ClientOcsp;
 use futures::StreamExt as _;
 
@@ -12,7 +13,6 @@ use super::message::Responder;
 use crate::sync::lock;
 use crate::tls::checks::shown;
 use crate::tls::clock::TlsClock;
-use crate::tls::facts::Facts;
 
 const REFRESH_SECONDS: u32 = 86_400;
 const REQUESTS_PER_SECOND: u32 = 20;

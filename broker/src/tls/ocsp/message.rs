@@ -1,5 +1,6 @@
 //! OCSP requests, and the verification of responses. Source: RFC 6960, RFC 5019. Pure.
 
+use broker_certificates::{Facts, date, is_signature, is_signed_by};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rustls::pki_types::CertificateDer;
 use x509_cert::der::asn1::{AnyRef, Null, ObjectIdentifier, OctetString};
@@ -13,9 +14,6 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::oid_registry::OID_PKIX_ACCESS_DESCRIPTOR_OCSP;
 use x509_parser::prelude::FromDer as _;
-
-use crate::tls::facts::{Facts, date};
-use crate::tls::signature::{is_signature, is_signed_by};
 
 /// It only names the issuer, and is the one hash that all responders know. Source: RFC 5019 section 2.1.1.
 const SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.14.3.2.26");

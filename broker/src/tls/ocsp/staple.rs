@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use broker_admin_api::RevocationCheck;
+use broker_certificates::name::name_of;
+use broker_certificates::{Facts, is_signed_by};
 use broker_config::OcspStapling;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
@@ -13,9 +15,6 @@ use super::message::{Answer, Responder, Status};
 use crate::sync::lock;
 use crate::tls::checks::{after_failure, after_success};
 use crate::tls::clock::TlsClock;
-use crate::tls::facts::Facts;
-use crate::tls::refusal::name_of;
-use crate::tls::signature::is_signed_by;
 
 /// Longest time between two questions, in seconds.
 const REFRESH_SECONDS: u32 = 86_400;

@@ -5,16 +5,15 @@ mod verifier;
 use std::fmt;
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
+use broker_certificates::{Fault, PairFault, Trust, certified_key, provider};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, ServerConfig};
 
-use super::config::provider;
+use verifier::PeerVerifier;
 pub(crate) use verifier::{
     CertificateNames, alert_received, certificate_names, refused_certificate,
 };
-use verifier::{NamingClientVerifier, NamingServerVerifier};
 
 /// What follows the cluster's identity in the name that every peer certificate carries.
 const PEER_SUFFIX: &str = ".peer.dunlin";
@@ -44,17 +43,11 @@ impl fmt::Debug for PeerTls {
 #[derive(Debug, thiserror::Error)]
 pub enum PeerTlsError {
     /// Certificate and key don't belong together, or the provider can't use them.
-    #[error("the peer certificate and its key can't be used together: {reason}")]
-    Pair {
-        /// What rustls said.
-        reason: String,
-    },
+    #[error("the peer certificate and its key can't be used together: {0}")]
+    Pair(#[from] PairFault),
     /// The trust anchors make no verifier.
-    #[error("the trust anchors of peers can't be used to verify certificates: {reason}")]
-    Anchors {
-        /// What rustls said.
-        reason: String,
-    },
+    #[error("a trust anchor of peers {0}")]
+    Anchors(#[from] Fault),
 }
 
 impl PeerTls {
@@ -64,39 +57,28 @@ impl PeerTls {
     /// what peers' certificates must lead to (the peer intermediate alone).
     ///
     /// # Errors
-    /// `Pair` when key and certificate don't belong together, `Anchors` when there is nothing to
-    /// trust.
+    /// `Pair` when key and certificate don't belong together, `Anchors` when one can't be read.
     pub fn new(
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
-        anchors: RootCertStore,
+        anchors: &[CertificateDer<'_>],
     ) -> Result<Self, PeerTlsError> {
-        let anchors = Arc::new(anchors);
-        let peers =
-            WebPkiServerVerifier::builder_with_provider(Arc::clone(&anchors), provider()).build();
-        let peers = peers.map_err(|e| PeerTlsError::Anchors { reason: e.to_string() })?;
+        const TLS13: &str = "ring has ciphers for TLS 1.3";
+        let peers = Arc::new(PeerVerifier(Trust::strict(anchors)?));
+        let shown = Arc::new(SingleCertAndKey::from(certified_key(chain, key)?));
         let client = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(pair_error)?
+            .expect(TLS13)
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(NamingServerVerifier { inner: peers }))
-            .with_client_auth_cert(chain.clone(), key.clone_key())
-            .map_err(pair_error)?;
-
-        let peers = WebPkiClientVerifier::builder_with_provider(anchors, provider()).build();
-        let peers = peers.map_err(|e| PeerTlsError::Anchors { reason: e.to_string() })?;
+            .with_custom_certificate_verifier(peers.clone())
+            .with_client_cert_resolver(shown.clone());
         let mut server = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(pair_error)?
-            .with_client_cert_verifier(Arc::new(NamingClientVerifier { inner: peers }))
-            .with_single_cert(chain, key)
-            .map_err(pair_error)?;
+            .expect(TLS13)
+            .with_client_cert_verifier(peers)
+            .with_cert_resolver(shown);
         // Links are few and long: tickets would only be bytes.
         server.send_tls13_tickets = 0;
         Ok(Self { client: Arc::new(client), server: Arc::new(server) })
     }
-}
-
-fn pair_error(error: rustls::Error) -> PeerTlsError {
-    PeerTlsError::Pair { reason: error.to_string() }
 }

@@ -3,7 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
+use broker_certificates::hosts::dns_names;
+use broker_certificates::name::common_name;
+use broker_certificates::{Fault, Purpose, Trust, provider, verify_handshake};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -24,23 +26,12 @@ pub(crate) struct CertificateNames {
 
 /// Reads the names out of a certificate, trusted or not.
 pub(crate) fn certificate_names(certificate: &CertificateDer<'_>) -> CertificateNames {
-    use x509_parser::extensions::GeneralName;
-
-    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else {
-        return CertificateNames::default();
-    };
-    let common_name = parsed.subject().iter_common_name().next().and_then(|n| n.as_str().ok());
-    let mut cluster_ids = Vec::new();
-    if let Ok(Some(names)) = parsed.subject_alternative_name() {
-        for name in &names.value.general_names {
-            if let GeneralName::DNSName(name) = name
-                && let Some(id) = name.strip_suffix(PEER_SUFFIX)
-            {
-                cluster_ids.push(id.to_owned());
-            }
-        }
+    let names = dns_names(certificate);
+    let cluster_ids = names.iter().filter_map(|name| name.strip_suffix(PEER_SUFFIX));
+    CertificateNames {
+        common_name: common_name(certificate).map(|name| name.to_string()),
+        cluster_ids: cluster_ids.map(str::to_owned).collect(),
     }
-    CertificateNames { common_name: common_name.map(str::to_owned), cluster_ids }
 }
 
 /// A certificate that was turned away, by name; travels inside the rustls error.
@@ -58,27 +49,18 @@ impl fmt::Display for RefusedCertificate {
 
 impl std::error::Error for RefusedCertificate {}
 
-fn name_refusal(certificate: &CertificateDer<'_>, error: rustls::Error) -> rustls::Error {
-    let reason = match &error {
-        rustls::Error::InvalidCertificate(reason) => format!("{reason}{}", remedy(reason)),
-        other => other.to_string(),
+/// An authority of the same name with another key makes a bad signature, one of another name an unknown
+/// issuer.
+fn name_refusal(certificate: &CertificateDer<'_>, fault: &Fault) -> rustls::Error {
+    let reason = match fault {
+        Fault::BadSignature | Fault::UnknownIssuer => {
+            "it is not signed by this cluster's peer authority: give the broker a certificate that is"
+                .to_owned()
+        }
+        other => format!("it {other}"),
     };
     let refused = RefusedCertificate { names: certificate_names(certificate), reason };
     rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(refused))))
-}
-
-/// What to change, where that follows from the error. An authority of the same name with another key
-/// makes a bad signature, one of another name an unknown issuer.
-fn remedy(error: &CertificateError) -> &'static str {
-    match error {
-        CertificateError::BadSignature | CertificateError::UnknownIssuer => {
-            "; it is not signed by this cluster's peer authority: give the broker a certificate that is"
-        }
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "; give the broker a renewed certificate"
-        }
-        _ => "",
-    }
 }
 
 /// The alert by which the other side ended a TLS handshake, where one came: its reason lies with what
@@ -100,8 +82,8 @@ pub(crate) fn refused_certificate(error: &std::io::Error) -> Option<&RefusedCert
     }
 }
 
-/// Leaves the check of signatures and its schemes to the verifier inside.
-macro_rules! signatures_by_inner {
+/// What both directions have in common.
+macro_rules! signatures {
     () => {
         fn verify_tls12_signature(
             &self,
@@ -109,7 +91,7 @@ macro_rules! signatures_by_inner {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            self.inner.verify_tls12_signature(message, certificate, signature)
+            verify_handshake(message, certificate, signature, false)
         }
 
         fn verify_tls13_signature(
@@ -118,45 +100,43 @@ macro_rules! signatures_by_inner {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            self.inner.verify_tls13_signature(message, certificate, signature)
+            verify_handshake(message, certificate, signature, true)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.inner.supported_verify_schemes()
+            provider().signature_verification_algorithms.supported_schemes()
         }
     };
 }
 
+/// Verifies the peers that this broker dials, and those that dial it.
 #[derive(Debug)]
-pub(super) struct NamingServerVerifier {
-    pub(super) inner: Arc<WebPkiServerVerifier>,
+pub(super) struct PeerVerifier(pub(super) Trust);
+
+fn seconds(time: UnixTime) -> i64 {
+    time.as_secs().try_into().unwrap_or(i64::MAX)
 }
 
-impl ServerCertVerifier for NamingServerVerifier {
+impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        self.inner
-            .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
-            .map_err(|error| name_refusal(end_entity, error))
+        let verdict = self.0.verify_host(end_entity, intermediates, server_name, seconds(now));
+        verdict.map_err(|fault| name_refusal(end_entity, &fault))?;
+        Ok(ServerCertVerified::assertion())
     }
 
-    signatures_by_inner!();
+    signatures!();
 }
 
-#[derive(Debug)]
-pub(super) struct NamingClientVerifier {
-    pub(super) inner: Arc<dyn ClientCertVerifier>,
-}
-
-impl ClientCertVerifier for NamingClientVerifier {
+impl ClientCertVerifier for PeerVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.inner.root_hint_subjects()
+        self.0.hints()
     }
 
     fn verify_client_cert(
@@ -165,10 +145,10 @@ impl ClientCertVerifier for NamingClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        self.inner
-            .verify_client_cert(end_entity, intermediates, now)
-            .map_err(|error| name_refusal(end_entity, error))
+        let verdict = self.0.verify(end_entity, intermediates, Purpose::Client, seconds(now));
+        verdict.map_err(|fault| name_refusal(end_entity, &fault))?;
+        Ok(ClientCertVerified::assertion())
     }
 
-    signatures_by_inner!();
+    signatures!();
 }

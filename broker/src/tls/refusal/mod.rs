@@ -6,9 +6,9 @@ use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
 
+use broker_certificates::name::name_of;
 use rustls::pki_types::CertificateDer;
 
-pub(super) use self::reason::name_of;
 use self::reason::reason;
 use crate::telemetry::LineLimit;
 

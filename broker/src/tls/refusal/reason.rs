@@ -2,51 +2,22 @@
 
 use std::io;
 
-use broker_sources::remote::certificate_advice;
+use broker_certificates::name::printable_der;
+use broker_certificates::{Facts, Fault, USABLE, alert_in_words, date, in_words, tls_error};
 use rustls::pki_types::CertificateDer;
 use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
 use tokio_tungstenite::tungstenite;
-use x509_parser::certificate::X509Certificate;
-use x509_parser::prelude::FromDer as _;
-use x509_parser::x509::X509Name;
-
-use crate::tls::facts::{Facts, date};
-use crate::tls::key::{USABLE, unusable_key};
-
-/// Longest name in a line, in characters.
-const NAME_MAX: usize = 200;
 
 /// Whether a client's certificate was refused, or what it signed to prove that it has the key.
 pub(super) fn is_about_certificate(error: &io::Error) -> bool {
-    matches!(tls(error), Some(Error::InvalidCertificate(_) | Error::InvalidCertRevocationList(_)))
-}
-
-fn tls(error: &io::Error) -> Option<&Error> {
-    error.get_ref()?.downcast_ref()
-}
-
-/// The subject of a certificate, whoever wrote it.
-pub(in crate::tls) fn name_of(certificate: &CertificateDer<'_>) -> String {
-    match X509Certificate::from_der(certificate) {
-        Ok((_, parsed)) => printable(parsed.subject()),
-        Err(_) => "(it can't be read)".to_owned(),
-    }
-}
-
-fn printable(name: &X509Name<'_>) -> String {
-    match name.iter().next() {
-        None => "(no name)".to_owned(),
-        Some(_) => {
-            let shown = |char: char| if char.is_control() { '?' } else { char };
-            name.to_string().chars().take(NAME_MAX).map(shown).collect()
-        }
-    }
+    matches!(tls_error(error), Some(Error::InvalidCertificate(_)))
 }
 
 /// Why a handshake failed; `certificate`: whose was refused.
 pub(super) fn reason(error: &io::Error, certificate: Option<&CertificateDer<'static>>) -> String {
-    if let Some(error) = tls(error) {
-        return of_tls(error, certificate);
+    let for_listeners = tls_error(error).and_then(|error| of_tls(error, certificate));
+    if let Some(words) = for_listeners.or_else(|| in_words(error)) {
+        return words;
     }
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<tungstenite::Error>());
     if let Some(error) = inner {
@@ -76,48 +47,40 @@ fn of_websocket(error: &tungstenite::Error) -> String {
     }
 }
 
-fn of_tls(error: &Error, certificate: Option<&CertificateDer<'static>>) -> String {
-    match error {
-        Error::InvalidCertificate(error) => match certificate {
-            Some(certificate) => of_certificate(error, certificate),
-            None => error.to_string(),
-        },
-        Error::InvalidCertRevocationList(error) => format!(
-            "the revocation list for the client's certificate can't be used ({error:?}): renew crlfile \
-             (client_crl)"
-        ),
+/// `None`: a listener has no better words than any other user of TLS.
+fn of_tls(error: &Error, certificate: Option<&CertificateDer<'static>>) -> Option<String> {
+    Some(match error {
+        Error::InvalidCertificate(error) => of_certificate(error, &Facts::of(certificate?)?),
         Error::NoCertificatesPresented => format!(
             "the client shows no certificate that can be used, and this listener requires one: give it a \
              certificate and its key ({USABLE})"
         ),
         Error::AlertReceived(alert) => of_alert(*alert),
-        Error::PeerIncompatible(reason) => of_incompatible(reason),
+        Error::PeerIncompatible(reason) => of_incompatible(reason)?,
         Error::InvalidMessage(_) => {
             "what came is no TLS: turn TLS on in the client, or send it to a listener without"
                 .to_owned()
         }
-        other => other.to_string(),
-    }
+        _ => return None,
+    })
 }
 
-fn of_certificate(error: &CertificateError, certificate: &CertificateDer<'static>) -> String {
+fn of_certificate(error: &CertificateError, facts: &Facts) -> String {
     use CertificateError as E;
-    let Some(facts) = Facts::of(certificate) else {
-        return format!("the client's certificate can't be read: {error}");
-    };
-    if let Some(key) = unusable_key(certificate) {
+    let issuer = format!("\"{}\"", printable_der(&facts.issuer));
+    if let Some(key) = facts.unverifiable_key() {
         return format!(
             "the key of the client's certificate is {key}, which is not taken: {USABLE}"
         );
     }
     match error {
-        E::Expired | E::ExpiredContext { .. } => {
+        E::Expired => {
             format!(
                 "the client's certificate, or one above it, is out of date (its own ends {}): renew it",
                 date(facts.not_after)
             )
         }
-        E::NotValidYet | E::NotValidYetContext { .. } => format!(
+        E::NotValidYet => format!(
             "the client's certificate is valid from {} on: look at the clocks of the broker and of who \
              issued it",
             date(facts.not_before)
@@ -128,55 +91,31 @@ fn of_certificate(error: &CertificateError, certificate: &CertificateDer<'static
                 .to_owned()
         }
         E::UnknownRevocationStatus => format!(
-            "there is no revocation list of {}, which issued the client's certificate: add it to crlfile \
-             (client_crl)",
-            issuer_of(certificate)
+            "there is no revocation list of {issuer}, which issued the client's certificate: add it to crlfile \
+             (client_crl)"
         ),
-        E::ExpiredRevocationList | E::ExpiredRevocationListContext { .. } => format!(
-            "the revocation list of {} is out of date: renew crlfile (client_crl)",
-            issuer_of(certificate)
+        E::ExpiredRevocationList => format!(
+            "the revocation list of {issuer} is out of date: renew crlfile (client_crl)"
         ),
-        E::InvalidPurpose | E::InvalidPurposeContext { .. } => {
+        E::InvalidPurpose => {
             "the client's certificate is not for clients: issue one whose key usage has \
              digitalSignature and whose extended key usage has clientAuth, or that has neither"
                 .to_owned()
         }
-        E::UnknownIssuer | E::Other(_) if facts.is_self_issued() => {
+        E::UnknownIssuer if facts.is_self_issued() => {
             "the client's certificate is self-signed and not listed here: issue it by an authority \
              that the listener trusts, or add it to cafile (client_ca)"
                 .to_owned()
         }
         E::UnknownIssuer => format!(
-            "this listener does not trust {}, which issued the client's certificate: add that to cafile \
-             (client_ca), or have the client send the certificates between",
-            issuer_of(certificate)
+            "this listener does not trust {issuer}, which issued the client's certificate: add that to cafile \
+             (client_ca), or have the client send the certificates between"
         ),
         E::BadSignature => format!(
-            "the client's certificate is not signed by the {} that this listener trusts, but by another \
-             of this name, or the client has another key: issue it anew",
-            issuer_of(certificate)
+            "the client's certificate is not signed by the {issuer} that this listener trusts, but by another \
+             of this name, or the client has another key: issue it anew"
         ),
-        E::Other(_) if facts.is_version_1 => {
-            "the client's certificate is of X.509 version 1, which only a broker that stands alone \
-             takes: issue it with extensions (openssl x509 -extfile)"
-                .to_owned()
-        }
-        E::Other(_) if facts.is_authority() => {
-            "the client shows an authority's certificate (CA:TRUE), which only a broker that stands \
-             alone takes: issue one of its own for it"
-                .to_owned()
-        }
-        other => match certificate_advice(&other.to_string()) {
-            Some(advice) => format!("the client's certificate {advice}"),
-            None => format!("the client's certificate is refused: {other}"),
-        },
-    }
-}
-
-fn issuer_of(certificate: &CertificateDer<'_>) -> String {
-    match X509Certificate::from_der(certificate) {
-        Ok((_, parsed)) => format!("\"{}\"", printable(parsed.issuer())),
-        Err(_) => "(it can't be read)".to_owned(),
+        other => format!("the client's certificate {}", Fault::from(other)),
     }
 }
 
@@ -198,13 +137,13 @@ fn of_alert(alert: AlertDescription) -> String {
              it, and does the client trust who issued it?"
                 .to_owned()
         }
-        other => format!("the client ended it with the alert {other:?}"),
+        other => format!("the client ended it with the alert {}", alert_in_words(other)),
     }
 }
 
-fn of_incompatible(reason: &PeerIncompatible) -> String {
+fn of_incompatible(reason: &PeerIncompatible) -> Option<String> {
     use PeerIncompatible as P;
-    match reason {
+    Some(match reason {
         // Clients of TLS 1.1 don't name the signatures that they take.
         P::SignatureAlgorithmsExtensionRequired
         | P::Tls12NotOffered
@@ -227,6 +166,6 @@ fn of_incompatible(reason: &PeerIncompatible) -> String {
              with a key of another kind, RSA or ECDSA"
                 .to_owned()
         }
-        other => format!("the client and the broker have no TLS in common: {other:?}"),
-    }
+        _ => return None,
+    })
 }

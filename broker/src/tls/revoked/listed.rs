@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use broker_certificates::Facts;
 use broker_revocation::{CertificateId, SHARD_COUNT};
 use rustls::pki_types::CertificateDer;
-
-use crate::tls::facts::Facts;
 
 /// Certificates, at 24 bytes each. Collect it from [`CertificateId`]s. A clone shares them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! Reads the session that rustls puts into a ticket. Pure.
 //!
 //! rustls has no function for this, and does not promise the layout. So every byte must be accounted
-//! for. With another layout no ticket is issued, and the tests of resumption fail.
+//! for. With another layout no ticket is issued, and the tests of resumption fail. Cargo.toml pins the
+//! version of rustls for this.
 
 use rustls::ProtocolVersion;
 use rustls::pki_types::CertificateDer;

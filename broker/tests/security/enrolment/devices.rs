@@ -60,6 +60,17 @@ fn a_factory_certificate_gets_its_own_name_and_nothing_else() {
 }
 
 #[test]
+fn a_request_may_be_signed_with_sha_512_and_have_its_name_in_any_string_type() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run(
+        "printf '[req]\\ndistinguished_name=d\\nstring_mask=MASK:0x800\\n[d]\\n' > bmp.conf
+        request first d-1 $EC -sha512 -config bmp.conf",
+    );
+    site.enrol("first", WITH_TOKEN).is(200, "");
+    assert!(site.log_in("first").unwrap().publish_acknowledged("pumps/d-1", b"x") < 0x80);
+}
+
+#[test]
 fn a_factory_list_refuses_what_it_names_and_outlasts_one_of_a_wrong_signer() {
     let Some(folder) = Folder::new() else { return };
     let works = Ca::new("issue d-1; issue d-2; revoke d-2; list a");

@@ -6,7 +6,7 @@ use broker::tls::{TlsClock as _, TlsStore, start_revocation_checks};
 use broker_admin_api::RevocationCheck;
 use broker_config::ClientCertificates;
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, date_time_ymd};
-use rustls::CertificateError::{self, ExpiredRevocationList, NotValidYetContext, Revoked};
+use rustls::CertificateError::{self, ExpiredRevocationList, NotValidYet, Revoked};
 use rustls::version::TLS13;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
@@ -137,7 +137,7 @@ fn a_device_that_is_not_valid_yet_on_a_clock_an_hour_behind_comes_in_at_its_time
     let device = broker.files.root.localhost((0, DAY));
     for now in [-HOUR, -1] {
         broker.files.clock.set(now);
-        assert!(matches!(broker.refusal(&device), Some(NotValidYetContext { .. })));
+        assert!(matches!(broker.refusal(&device), Some(NotValidYet)));
     }
     broker.files.clock.set(0);
     assert_eq!(broker.refusal(&device), None);

@@ -41,11 +41,7 @@ pub fn offer<'a>(
 /// The spec that asks an issuer to sign a PKCS#10 request in DER.
 #[must_use]
 pub fn spec(issuer: &IssuerRef, request: &[u8], lifetime: Duration) -> Value {
-    let lines: Vec<String> = request.chunks(48).map(|line| STANDARD.encode(line)).collect();
-    let pem = format!(
-        "-----BEGIN CERTIFICATE REQUEST-----\n{}\n-----END CERTIFICATE REQUEST-----\n",
-        lines.join("\n")
-    );
+    let pem = broker_certificates::pem::encode("CERTIFICATE REQUEST", request);
     json!({
         "issuerRef": issuer_ref(issuer),
         "request": STANDARD.encode(pem),

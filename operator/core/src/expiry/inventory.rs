@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use broker_certificates::expiry::BUNDLE_MAX;
 use jiff::Timestamp;
 use operator_api::{MqttUser, MqttUserStatus};
 
 use super::stage::Validity;
 use super::user::validity_of_user;
 use crate::cluster::NeededList;
-
-/// An entry with more certificates than this is a general trust store, such as a system's.
-const BUNDLE_MAX: usize = 16;
 
 /// What a certificate is for. Of two that end together, the earlier role is named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,12 +1,11 @@
 //! The thresholds of 30, 14 and 7 days. Pure.
 
+use broker_certificates::expiry::threshold;
 use jiff::Timestamp;
 
 const MINUTE: i64 = 60;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
-/// The shortest life of a certificate that is renewed 30 days before its end.
-const FULL_LIFE: i64 = 90 * DAY;
 
 /// How near the end of a certificate is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,11 +92,8 @@ impl Validity {
         (self.not_after.as_second() - self.not_before.as_second()).max(0)
     }
 
-    /// Unix seconds. Renewal is due with a third of the life left, so the thresholds shrink with a
-    /// life below 90 days. The first one also leaves a punctual renewal the time to happen.
+    /// Unix seconds.
     fn start_of(self, stage: Stage) -> i64 {
-        let scaled = |seconds: i64| seconds * self.life().min(FULL_LIFE) / FULL_LIFE;
-        let overdue = (self.life() / 3 - scaled(HOUR).max(5 * MINUTE)).max(0);
-        self.not_after.as_second() - scaled(stage.days() * DAY).min(overdue)
+        threshold(self.not_before.as_second(), self.not_after.as_second(), stage.days())
     }
 }

@@ -65,9 +65,6 @@ pub(super) fn add(
     report.carried.push("the certificate authority".to_owned());
     report.add(Note, format!("TLS: the intermediates in the Secret {name} end in five years. The operator does not renew them"));
     if signs_clients {
-        let text = "TLS: a cluster refuses client certificates of X.509 version 1, which `openssl x509 -req` \
-                    makes without -extfile. Check yours with `openssl x509 -text`. Each user's Secret has a new one";
-        report.add(Gap, text);
         report.add(Note, format!("TLS: the Secret {name} holds your authority's key, because it signs the clients' certificates"));
     }
     manifests.cluster.spec.tls.authority.secret_name = Some(name.clone());

@@ -1,14 +1,27 @@
-//! What PEM files hold, as people save them, and what is wrong with one that can't be used. Pure.
+//! What PEM files hold, as people save them, and what is wrong with one that can't be used.
 
 use std::path::{Path, PathBuf};
 
-use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rustls::pki_types::pem::{Error, PemObject as _};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use x509_parser::asn1_rs::{Any, FromDer as _, Tag};
 use zeroize::Zeroizing;
 
-use super::error::TlsError;
+use crate::der::is_der;
+
+/// A file does not hold what it should.
+#[derive(Debug, thiserror::Error)]
+#[error("{} holds no usable {what}: {reason}", path.display())]
+pub struct Unusable {
+    /// The file.
+    pub path: PathBuf,
+    /// `certificate`, `private key` or `trust anchor`.
+    pub what: &'static str,
+    /// What it holds instead, and what to do.
+    pub reason: String,
+}
 
 const CERTIFICATE: &str = "certificate";
 const ANCHOR: &str = "trust anchor";
@@ -19,7 +32,7 @@ const MARK: &[u8] = b"\xEF\xBB\xBF";
 
 /// A file's bytes as ASCII: without byte-order marks, and not in UTF-16, as editors and shells of Windows
 /// write them. Files that were joined have a mark each.
-pub(super) fn plain(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
+pub fn plain(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     let decode = |read: fn([u8; 2]) -> u16| {
         let units = bytes[2..].chunks_exact(2).map(|unit| read([unit[0], unit[1]]));
         let units = units.filter(|unit| *unit != 0xFEFF);
@@ -28,25 +41,53 @@ pub(super) fn plain(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     match bytes[..] {
         [0xFF, 0xFE, ..] => decode(u16::from_le_bytes),
         [0xFE, 0xFF, ..] => decode(u16::from_be_bytes),
-        _ if is_der(&bytes) => bytes,
-        _ => {
-            let mut text = Zeroizing::new(Vec::with_capacity(bytes.len()));
-            for line in bytes.split_inclusive(|byte| *byte == b'\n') {
-                text.extend_from_slice(line.strip_prefix(MARK).unwrap_or(line));
-            }
-            text
-        }
+        _ => without_marks(&bytes),
     }
 }
 
-/// The tag of a SEQUENCE, and the long form of its length.
-const fn is_der(bytes: &[u8]) -> bool {
-    matches!(bytes, [0x30, 0x81..=0x84, ..])
+/// A file in UTF-8 without its byte-order marks. DER stays as it is.
+pub fn without_marks(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
+    if is_der(bytes) {
+        return Zeroizing::new(bytes.to_vec());
+    }
+    let mut text = Zeroizing::new(Vec::with_capacity(bytes.len()));
+    for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+        text.extend_from_slice(line.strip_prefix(MARK).unwrap_or(line));
+    }
+    text
+}
+
+/// DER as a block of PEM with this label.
+pub fn encode(label: &str, der: &[u8]) -> String {
+    let lines: String = der.chunks(48).map(|line| STANDARD.encode(line) + "\n").collect();
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+}
+
+/// Whether every block of a text is whole, whatever it holds.
+pub fn is_whole(pem: &[u8]) -> bool {
+    let lines = || pem.split(|byte| matches!(byte, b'\n' | b'\r')).map(<[u8]>::trim_ascii_end);
+    let ends = lines().filter(|line| line.starts_with(b"-----END ") && line.ends_with(b"-----"));
+    damage(pem).is_none() && ends.count() == lines().filter(|line| line.starts_with(BEGIN)).count()
+}
+
+/// The revocation lists of a file: PEM, or DER one after the other. `None`: one is cut short.
+pub fn lists(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
+    if !is_der(bytes) {
+        let lists = CertificateRevocationListDer::pem_slice_iter(bytes);
+        return lists.map(|list| list.ok().map(|der| der.to_vec())).collect();
+    }
+    let (mut rest, mut lists) = (bytes, Vec::new());
+    while !rest.trim_ascii().is_empty() {
+        let (after, _) = Any::from_der(rest).ok()?;
+        lists.push(rest[..rest.len() - after.len()].to_vec());
+        rest = after;
+    }
+    Some(lists)
 }
 
 /// Finds a section that the parser would pass over in silence. Says where it is and what to do, in words
 /// that follow the name of the file.
-pub(super) fn damage(pem: &[u8]) -> Option<String> {
+pub fn damage(pem: &[u8]) -> Option<String> {
     if is_der(pem) {
         return None;
     }
@@ -74,18 +115,12 @@ pub(super) fn damage(pem: &[u8]) -> Option<String> {
 }
 
 /// The certificates of a PEM text, at least one.
-pub(super) fn certificates(
-    path: &Path,
-    pem: &[u8],
-) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
     Ok(with_settings(path, CERTIFICATE, pem)?.into_iter().map(|(der, _)| der).collect())
 }
 
 /// The certificates of authorities in a PEM text, at least one.
-pub(super) fn authorities(
-    path: &Path,
-    pem: &[u8],
-) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub fn authorities(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
     let found = with_settings(path, ANCHOR, pem)?;
     if found.iter().any(|(_, is_limited)| *is_limited) {
         let command = format!("openssl x509 -in {} -out {}", path.display(), beside(path, "plain"));
@@ -98,20 +133,25 @@ pub(super) fn authorities(
     Ok(found.into_iter().map(|(der, _)| der).collect())
 }
 
-/// The certificates of a PEM text, and whether a user of OpenSSL has limited what each is trusted for.
-/// OpenSSL's other labels are known too. Source: openssl-format-options(1), openssl-x509(1).
 fn with_settings(
     path: &Path,
     what: &'static str,
     pem: &[u8],
-) -> Result<Vec<(CertificateDer<'static>, bool)>, TlsError> {
-    let text = with_usual_labels(pem);
-    let ders: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    let ders = ders.map_err(|error| unusable(path, what, broken(&error)))?;
-    match ders.is_empty() {
-        true => Err(unusable(path, what, instead(path, what, pem))),
-        false => Ok(ders.into_iter().map(without_settings).collect()),
+) -> Result<Vec<(CertificateDer<'static>, bool)>, Unusable> {
+    match blocks(pem).map_err(|error| unusable(path, what, broken(&error)))? {
+        found if found.is_empty() => Err(unusable(path, what, instead(path, what, pem))),
+        found => Ok(found),
     }
+}
+
+/// The certificates of a PEM text, and whether a user of OpenSSL has limited what each is trusted for.
+/// OpenSSL's other labels are known too. Source: openssl-format-options(1), openssl-x509(1).
+///
+/// # Errors
+/// A block is damaged.
+pub fn blocks(pem: &[u8]) -> Result<Vec<(CertificateDer<'static>, bool)>, Error> {
+    let text = with_usual_labels(pem);
+    CertificateDer::pem_slice_iter(&text).map(|der| der.map(without_settings)).collect()
 }
 
 fn with_usual_labels(pem: &[u8]) -> Zeroizing<Vec<u8>> {
@@ -146,7 +186,7 @@ fn without_settings(der: CertificateDer<'static>) -> (CertificateDer<'static>, b
 }
 
 /// The private key of a PEM text.
-pub(super) fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
+pub fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, Unusable> {
     let is_encrypted = contains(pem, "ENCRYPTED PRIVATE KEY-----") || contains(pem, "4,ENCRYPTED");
     if is_encrypted {
         let command = format!("openssl pkey -in {} -out {}", path.display(), beside(path, "plain"));
@@ -157,34 +197,24 @@ pub(super) fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'stat
         return Err(unusable(path, KEY, reason));
     }
     PrivateKeyDer::from_pem_slice(pem).map_err(|error| match error {
-        rustls::pki_types::pem::Error::NoItemsFound => unusable(path, KEY, instead(path, KEY, pem)),
+        Error::NoItemsFound => unusable(path, KEY, instead(path, KEY, pem)),
         other => unusable(path, KEY, broken(&other)),
     })
 }
 
-/// The trust anchors of a PEM text, at least one.
-pub(super) fn anchors(path: &Path, pem: &[u8]) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in authorities(path, pem)? {
-        roots.add(certificate).map_err(|error| unusable(path, ANCHOR, error.to_string()))?;
-    }
-    Ok(roots)
-}
-
-fn unusable(path: &Path, what: &'static str, reason: String) -> TlsError {
-    TlsError::Pem { path: path.to_owned(), what, reason }
+fn unusable(path: &Path, what: &'static str, reason: String) -> Unusable {
+    Unusable { path: path.to_owned(), what, reason }
 }
 
 /// What is wrong with a PEM text that the parser gives up on, and what to do.
-fn broken(error: &rustls::pki_types::pem::Error) -> String {
-    use rustls::pki_types::pem::Error::{IllegalSectionStart, MissingSectionEnd};
+fn broken(error: &Error) -> String {
     match error {
-        MissingSectionEnd { .. } | IllegalSectionStart { .. } => {
+        Error::MissingSectionEnd { .. } | Error::IllegalSectionStart { .. } => {
             "it is half written, as a -----BEGIN or -----END line is cut off or missing: write the \
              whole file again"
                 .to_owned()
         }
-        other => format!("it is damaged ({other}): write the whole file again"),
+        _ => "it is damaged, as a block is no base64: write the whole file again".to_owned(),
     }
 }
 
@@ -210,7 +240,7 @@ fn instead(path: &Path, what: &'static str, pem: &[u8]) -> String {
         return without_labels(path, what, pem);
     }
     if what == KEY && has("DSA PRIVATE KEY") {
-        return format!("DSA keys can't be used: {}", super::key::USABLE);
+        return format!("DSA keys can't be used: {}", crate::key::USABLE);
     }
     if (what == KEY && has("CERTIFICATE")) || (what == CERTIFICATE && has("PRIVATE KEY")) {
         return format!(

@@ -1,0 +1,86 @@
+//! TLS towards a server.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+
+use crate::facts::Purpose;
+use crate::key::{PairFault, certified_key};
+use crate::signature::{PROVIDER, provider, verify_handshake};
+use crate::trust::Trust;
+
+/// A chain, and the key of its first certificate.
+pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+
+/// What is verified of a server, beside that it has the key of its certificate.
+#[derive(Debug, Clone)]
+pub enum ServerCheck {
+    /// Nothing.
+    Nothing,
+    /// Its chain.
+    Chain(Arc<Trust>),
+    /// Its chain and its name.
+    ChainAndHost(Arc<Trust>),
+}
+
+/// The settings of a client that speaks TLS 1.2 and 1.3.
+///
+/// # Errors
+/// The `identity` can't be shown.
+pub fn client_config(
+    check: ServerCheck,
+    identity: Option<Identity>,
+) -> Result<ClientConfig, PairFault> {
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .expect("ring has ciphers for both versions")
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(check));
+    let Some((chain, key)) = identity else { return Ok(builder.with_no_client_auth()) };
+    let shown = SingleCertAndKey::from(certified_key(chain, key)?);
+    Ok(builder.with_client_cert_resolver(Arc::new(shown)))
+}
+
+impl ServerCertVerifier for ServerCheck {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        sent: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let now = now.as_secs().try_into().unwrap_or(i64::MAX);
+        match self {
+            Self::Nothing => {}
+            Self::Chain(trust) => trust.verify(certificate, sent, Purpose::Server, now)?,
+            Self::ChainAndHost(trust) => trust.verify_host(certificate, sent, host, now)?,
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_handshake(message, certificate, signed, false)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_handshake(message, certificate, signed, true)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        PROVIDER.signature_verification_algorithms.supported_schemes()
+    }
+}

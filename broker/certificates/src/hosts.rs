@@ -1,0 +1,91 @@
+//! The hosts that a server's certificate is for.
+
+use std::net::IpAddr;
+
+use rustls::pki_types::{CertificateDer, ServerName};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
+use x509_parser::prelude::FromDer as _;
+
+use crate::fault::Fault;
+use crate::name::common_name;
+
+/// The DNS names of its subjectAltName, in lower case.
+#[must_use]
+pub fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
+    names(certificate, |name| match name {
+        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+        _ => None,
+    })
+}
+
+/// The DNS names, and then the IP addresses.
+#[must_use]
+pub fn all_names(certificate: &CertificateDer<'_>) -> Vec<String> {
+    [dns_names(certificate), names(certificate, address)].concat()
+}
+
+/// The wildcard that covers a name. It stands for one label. Source: RFC 6125 section 6.4.3.
+#[must_use]
+pub fn wildcard_of(name: &str) -> Option<String> {
+    name.split_once('.').map(|(_, parent)| format!("*.{parent}"))
+}
+
+/// Whether a certificate with the DNS names `own` is for `name`. All are in lower case.
+#[must_use]
+pub fn covers(own: &[String], name: &str) -> bool {
+    let wildcard = wildcard_of(name);
+    own.iter().any(|one| one == name || Some(one) == wildcard.as_ref())
+}
+
+/// The DNS names and IP addresses that `old` is for, and `new` is not.
+#[must_use]
+pub fn lost_names(old: &CertificateDer<'_>, new: &CertificateDer<'_>) -> Vec<String> {
+    let (mut lost, kept) = (all_names(old), all_names(new));
+    lost.retain(|name| !covers(&kept, name));
+    lost
+}
+
+/// Checks that a certificate is for `host`. The common name counts only where the certificate has no
+/// other name of a host. Source: RFC 6125 section 6.4.4.
+pub(crate) fn check_host(
+    certificate: &CertificateDer<'_>,
+    host: &ServerName<'_>,
+    takes_common_name: bool,
+) -> Result<(), Fault> {
+    let (mut dns, mut addresses) = (dns_names(certificate), names(certificate, address));
+    if takes_common_name
+        && dns.is_empty()
+        && addresses.is_empty()
+        && let Some(name) = common_name(certificate)
+    {
+        match name.parse::<IpAddr>() {
+            Ok(address) => addresses.push(address.to_string()),
+            Err(_) => dns.push(name.to_ascii_lowercase()),
+        }
+    }
+    let wanted = host.to_str().trim_end_matches('.').to_ascii_lowercase();
+    let is_named = match host {
+        // No wildcard covers a whole top-level domain.
+        ServerName::DnsName(_) if wanted.matches('.').count() < 2 => dns.contains(&wanted),
+        ServerName::DnsName(_) => covers(&dns, &wanted),
+        _ => addresses.contains(&wanted),
+    };
+    if is_named { Ok(()) } else { Err(Fault::other_host(&wanted, &[dns, addresses].concat())) }
+}
+
+fn address(name: &GeneralName<'_>) -> Option<String> {
+    let GeneralName::IPAddress(bytes) = name else { return None };
+    let four = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+    let address = four.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+    address.ok().map(|address| address.to_string())
+}
+
+fn names(
+    certificate: &CertificateDer<'_>,
+    text: fn(&GeneralName<'_>) -> Option<String>,
+) -> Vec<String> {
+    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return Vec::new() };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return Vec::new() };
+    names.value.general_names.iter().filter_map(text).collect()
+}

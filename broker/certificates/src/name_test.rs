@@ -1,0 +1,46 @@
+//! Names in every string type, made by the `openssl` program.
+
+use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _};
+
+use crate::der::element;
+use crate::name::{common_name, name_of, subject_name, text};
+use crate::trust_test::Files;
+
+#[test]
+fn a_name_is_read_in_every_string_type_as_openssl_reads_it() {
+    let Some(files) = Files::new(
+        "for mask in 0x4 0x800 0x2000; do
+          printf '[req]\\ndistinguished_name=d\\nstring_mask=MASK:%s\\n[d]\\n' $mask > $mask.conf
+          root $mask -config $mask.conf -utf8 -subj /O=Süd/postalCode=1/unstructuredName=r/CN=pümpe_1
+        done",
+    ) else {
+        return;
+    };
+    for (name, kind) in [("0x4", "T61STRING"), ("0x800", "BMPSTRING"), ("0x2000", "UTF8STRING")] {
+        assert!(files.openssl.run(&format!("openssl asn1parse -in {name}.crt")).contains(kind));
+        let certificate = &files.read(name)[0];
+        assert_eq!(common_name(certificate).as_deref(), Some("pümpe_1"), "{kind}");
+        assert_eq!(name_of(certificate), "O=Süd, postalCode=1, unstructuredName=r, CN=pümpe_1");
+        let line = format!("openssl x509 -in {name}.crt -noout -subject -nameopt RFC2253");
+        let subject = format!("subject={}\n", subject_name(certificate).unwrap());
+        assert_eq!(subject, files.openssl.run(&line), "{kind}");
+    }
+}
+
+/// `openssl req` writes neither UniversalString nor broken values.
+#[test]
+fn a_value_is_text_only_if_all_of_it_is() {
+    let (bmp, universal, visible, octets) = (0x1E, 0x1C, 0x1A, 0x04);
+    for (tag, value, expected) in [
+        (universal, &[0, 0, 0, b'a', 0, 1, 0xF6, 0][..], Some("a\u{1f600}")),
+        (visible, b"pump", Some("pump")),
+        (universal, &[0, 0x11, 0, 0], None),
+        (bmp, &[0, b'a', b'b'], None),
+        (bmp, &[0xD8, 0], None),
+        (octets, b"pump", None),
+    ] {
+        let der = element(0x30, &[element(6, &[85, 4, 3]), element(tag, value)].concat());
+        let (_, attribute) = AttributeTypeAndValue::from_der(&der).unwrap();
+        assert_eq!(text(&attribute).as_deref(), expected, "{tag}: {value:?}");
+    }
+}

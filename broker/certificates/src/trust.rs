@@ -1,0 +1,207 @@
+//! Whether a chain is accepted.
+//!
+//! webpki judges first. It reads less than OpenSSL does: no X.509 version 1, no critical
+//! certificatePolicies, and RSA-PSS with one salt only. Such chains get a second look in [`crate::path`].
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{DistinguishedName, RootCertStore};
+
+use crate::facts::{Facts, Purpose};
+use crate::fault::Fault;
+use crate::hosts::check_host;
+use crate::name::printable_der;
+use crate::path::Paths;
+use crate::signature::{PROVIDER, provider};
+
+/// Whom a file of certificates trusts. The default trusts nobody.
+#[derive(Debug, Default)]
+pub struct Trust {
+    /// `None`: there is no anchor.
+    webpki: Option<(Arc<RootCertStore>, Arc<dyn ClientCertVerifier>)>,
+    authorities: Vec<Facts>,
+    /// Their names as text in lower case, to explain a refusal.
+    spellings: HashSet<String>,
+    /// Certificates that are their own issuers: each is trusted as it stands.
+    themselves: HashSet<CertificateDer<'static>>,
+    /// Some of the listed certificates vouch for nobody else.
+    has_devices: bool,
+    /// A client may show a certificate with CA:TRUE, as `openssl req -x509` makes it.
+    takes_authorities: bool,
+    /// The common name is the host of a server whose certificate names no other.
+    takes_common_name: bool,
+}
+
+/// Whether a certificate can be read as a trust anchor.
+#[must_use]
+pub fn is_anchor(certificate: &CertificateDer<'_>) -> bool {
+    webpki::anchor_from_trusted_cert(certificate).is_ok()
+}
+
+impl Trust {
+    /// Trusts what these CAs have issued, and no CA's own certificate: within a cluster, and for public CAs.
+    ///
+    /// # Errors
+    /// One is no [anchor](is_anchor).
+    pub fn strict(certificates: &[CertificateDer<'_>]) -> Result<Self, Fault> {
+        let mut roots = RootCertStore::empty();
+        for certificate in certificates {
+            roots.add(certificate.clone())?;
+        }
+        let authorities = certificates.iter().filter_map(Facts::of).filter(Facts::is_authority);
+        let authorities: Vec<_> = authorities.collect();
+        let spellings = authorities.iter().map(|one| spelling(&one.subject)).collect();
+        Ok(Self { authorities, spellings, ..Self::of_anchors(roots.roots) })
+    }
+
+    /// Trusts anchors without certificates, such as Mozilla's. webpki alone decides.
+    #[must_use]
+    pub fn of_anchors(roots: Vec<TrustAnchor<'static>>) -> Self {
+        let roots = Arc::new(RootCertStore { roots });
+        let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
+        Self { webpki: clients.build().ok().map(|clients| (roots, clients)), ..Self::default() }
+    }
+
+    /// Takes the clients that Mosquitto takes, as far as that is safe. A device's certificate vouches
+    /// for the device, and for nobody else.
+    ///
+    /// # Errors
+    /// As [`Trust::strict`].
+    pub fn of_clients(certificates: &[CertificateDer<'static>]) -> Result<Self, Fault> {
+        let mut authorities = certificates.to_vec();
+        authorities.retain(|der| Facts::of(der).is_none_or(|facts| facts.is_authority()));
+        Ok(Self {
+            themselves: self_issued(certificates),
+            has_devices: authorities.len() < certificates.len(),
+            takes_authorities: true,
+            ..Self::strict(&authorities)?
+        })
+    }
+
+    /// Takes the servers that OpenSSL takes with a user's own CA file, as far as that is safe. A
+    /// certificate that is no [anchor](is_anchor) is left out.
+    #[must_use]
+    pub fn of_servers(certificates: &[CertificateDer<'static>]) -> Self {
+        let anchors: Vec<_> = certificates.iter().filter(|der| is_anchor(der)).cloned().collect();
+        let strict = Self::strict(&anchors).unwrap_or_default();
+        Self { themselves: self_issued(certificates), takes_common_name: true, ..strict }
+    }
+
+    /// The names by which a client can choose its certificate. A device that is its own issuer would
+    /// find itself among none, so there are none if such a one is listed.
+    #[must_use]
+    pub fn hints(&self) -> &[DistinguishedName] {
+        match &self.webpki {
+            Some((_, clients)) if !self.has_devices => clients.root_hint_subjects(),
+            _ => &[],
+        }
+    }
+
+    /// Verifies a certificate with the intermediates that were `sent`. Revocation is the caller's.
+    ///
+    /// # Errors
+    /// Why it is refused.
+    pub fn verify(
+        &self,
+        certificate: &CertificateDer<'_>,
+        sent: &[CertificateDer<'_>],
+        purpose: Purpose,
+        now: i64,
+    ) -> Result<(), Fault> {
+        let Err(fault) = self.by_webpki(certificate, sent, purpose, now) else { return Ok(()) };
+        let is_final = matches!(
+            fault,
+            Fault::Expired
+                | Fault::NotValidYet
+                | Fault::Purpose
+                | Fault::PathLength
+                | Fault::NameConstraints
+                | Fault::TooComplex
+        );
+        if is_final { Err(fault) } else { self.by_path(certificate, sent, purpose, now) }
+    }
+
+    /// As [`Trust::verify`], for a server with this name.
+    ///
+    /// # Errors
+    /// Why it is refused.
+    pub fn verify_host(
+        &self,
+        certificate: &CertificateDer<'_>,
+        sent: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        now: i64,
+    ) -> Result<(), Fault> {
+        self.verify(certificate, sent, Purpose::Server, now)?;
+        let parsed = ParsedCertificate::try_from(certificate);
+        if parsed.and_then(|parsed| verify_server_name(&parsed, host)).is_ok() {
+            return Ok(());
+        }
+        check_host(certificate, host, self.takes_common_name)?;
+        // webpki has not seen this name, so it has not held it against name constraints.
+        self.by_path(certificate, sent, Purpose::Server, now)
+    }
+
+    fn by_webpki(
+        &self,
+        certificate: &CertificateDer<'_>,
+        sent: &[CertificateDer<'_>],
+        purpose: Purpose,
+        now: i64,
+    ) -> Result<(), Fault> {
+        let (roots, clients) = self.webpki.as_ref().ok_or(Fault::UnknownIssuer)?;
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(now.try_into().unwrap_or(0)));
+        Ok(match purpose {
+            Purpose::Client => clients.verify_client_cert(certificate, sent, now).map(drop),
+            Purpose::Server => ParsedCertificate::try_from(certificate).and_then(|parsed| {
+                let known = PROVIDER.signature_verification_algorithms.all;
+                verify_server_cert_signed_by_trust_anchor(&parsed, roots, sent, now, known)
+            }),
+        }?)
+    }
+
+    fn by_path(
+        &self,
+        certificate: &CertificateDer<'_>,
+        sent: &[CertificateDer<'_>],
+        purpose: Purpose,
+        now: i64,
+    ) -> Result<(), Fault> {
+        let facts = Facts::of(certificate).ok_or(Fault::Unreadable)?;
+        facts.check_dates(now)?;
+        if !self.themselves.contains(certificate) {
+            let sent: Vec<_> = sent.iter().filter_map(|der| Some((der, Facts::of(der)?))).collect();
+            let paths = Paths { trusted: &self.authorities, sent: &sent, purpose, now };
+            let is_misspelled = |one: &Facts| {
+                self.spellings.contains(&spelling(&one.issuer))
+                    && self.authorities.iter().all(|known| known.subject != one.issuer)
+            };
+            paths.verify(certificate, &facts).map_err(|fault| {
+                let mut all = sent.iter().map(|(_, one)| one).chain([&facts]);
+                match fault {
+                    Fault::UnknownIssuer if all.any(is_misspelled) => Fault::IssuerSpelling,
+                    fault => fault,
+                }
+            })?;
+            if facts.claims_authority() && !self.takes_authorities {
+                return Err(Fault::Authority);
+            }
+        }
+        facts.check_as_holder(purpose)
+    }
+}
+
+fn self_issued(certificates: &[CertificateDer<'static>]) -> HashSet<CertificateDer<'static>> {
+    let is_own = |der: &&CertificateDer<'_>| Facts::of(der).is_some_and(|one| one.is_self_issued());
+    certificates.iter().filter(is_own).cloned().collect()
+}
+
+fn spelling(name: &[u8]) -> String {
+    printable_der(name).to_lowercase()
+}
