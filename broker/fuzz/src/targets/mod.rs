@@ -1,5 +1,6 @@
 //! The targets: what is tried, and what must hold of it.
 
+mod chain;
 mod decode;
 mod mosquitto_conf;
 mod rule;
@@ -22,8 +23,14 @@ pub struct Target {
 }
 
 /// Every target.
-pub const TARGETS: &[Target] =
-    &[decode::TARGET, topic_filter::TARGET, session::TARGET, mosquitto_conf::TARGET, rule::TARGET];
+pub const TARGETS: &[Target] = &[
+    decode::TARGET,
+    topic_filter::TARGET,
+    session::TARGET,
+    mosquitto_conf::TARGET,
+    rule::TARGET,
+    chain::TARGET,
+];
 
 /// What a client must not send.
 const MALFORMED: &str = include_str!("../../../core/tests/vectors/malformed.txt");
