@@ -62,10 +62,10 @@ impl Engine {
                 let request = Box::new(request);
                 self.effects.push(Effect::Authenticate { connection: id, request });
             }
-            Err(reason_code) => {
+            Err(fault) => {
                 let username = connect.user_name.map(Arc::from).or(certificate_name);
-                self.emit_connack(now, id, Attempt::Packet(connect), reason_code);
-                self.refuse_user(now, id, username, reason_code);
+                self.emit_connack(now, id, Attempt::Packet(connect), fault.reason_code());
+                self.refuse_user(now, id, username, fault);
             }
         }
     }
@@ -75,12 +75,12 @@ impl Engine {
         id: ConnectionId,
         connect: &Connect<'_>,
         refusal: Option<ReasonCode>,
-    ) -> Result<PendingConnect, ReasonCode> {
+    ) -> Result<PendingConnect, Fault> {
         if let Some(reason_code) = refusal {
-            return Err(reason_code);
+            return Err(reason_code.into());
         }
         if self.config.refuses_connects {
-            return Err(self.departure(ReasonCode::ServerUnavailable));
+            return Err(self.departure(ReasonCode::ServerUnavailable).into());
         }
         self.listeners().options_of(slot_of(id)).check_connect(connect, self.config.profile)?;
         check_method(connect)?;
@@ -89,7 +89,7 @@ impl Engine {
         let is_client_id_assigned = connect.client_id.is_empty();
         let may_assign = is_v5 || connect.clean_start && !connect.version.is_v31();
         if is_client_id_assigned && !may_assign {
-            return Err(ReasonCode::ClientIdentifierNotValid);
+            return Err(ReasonCode::ClientIdentifierNotValid.into());
         }
         let client_id = match is_client_id_assigned {
             true => self.assign_client_id(slot_of(id)),
@@ -97,7 +97,7 @@ impl Engine {
         };
         let prefix = self.listeners().options_of(slot_of(id)).required_id_prefix.as_deref();
         if prefix.is_some_and(|prefix| !client_id.as_str().starts_with(prefix)) {
-            return Err(ReasonCode::NotAuthorized);
+            return Err(Fault::IdPrefix);
         }
         Ok(PendingConnect {
             client_id,

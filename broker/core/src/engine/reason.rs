@@ -22,6 +22,8 @@ pub(super) enum Fault {
     State(&'static str),
     /// Its code says it.
     Code(ReasonCode),
+    /// The Client Identifier lacks the listener's prefix.
+    IdPrefix,
     /// An administrator ends the connection.
     Administrator,
     /// The login of an outside user ends.
@@ -39,6 +41,8 @@ pub(super) const AUTH_OUT_OF_TURN: &str =
     "auth is out of turn: continue (0x18) after the broker's, begin again (0x19) when that is over";
 pub(super) const NOT_IN_YET: &str = "send nothing but auth or disconnect before connack has come";
 pub(super) const AUTH_WITHOUT_METHOD: &str = "auth needs an authentication method in connect";
+const LACKS_ID_PREFIX: &str = "the client identifier does not begin as clientid_prefixes or \
+                               required_client_id_prefix demands";
 
 impl From<ReasonCode> for Fault {
     fn from(reason_code: ReasonCode) -> Self {
@@ -58,6 +62,7 @@ impl Fault {
             Self::Packet(error) => error.reason_code(),
             Self::State(_) => ReasonCode::ProtocolError,
             Self::Code(reason_code) => *reason_code,
+            Self::IdPrefix => ReasonCode::NotAuthorized,
             Self::Login(LoginEnd::Expired) => ReasonCode::MaximumConnectTime,
             Self::Administrator | Self::Login(_) => ReasonCode::AdministrativeAction,
         }
@@ -72,6 +77,7 @@ impl Fault {
             Self::Packet(error) => Some(error.to_string().into()),
             Self::State(text) => Some((*text).into()),
             Self::Code(reason_code) => text(packet, *reason_code, config),
+            Self::IdPrefix => Some(LACKS_ID_PREFIX.into()),
             Self::Login(end) => Some(end.text().into()),
             Self::Administrator => Some("an administrator disconnected this client".into()),
         }
