@@ -31,6 +31,10 @@ impl Proofs {
             anonymous: listener.anonymous,
         }
     }
+
+    fn is_certificate_all(self) -> bool {
+        self.certificate && !self.password && !self.word
+    }
 }
 
 /// The answer, or the password check that is left to do.
@@ -42,6 +46,14 @@ pub(super) enum Decision {
     Refused(RefusalReason),
     /// Accepted as this user, if the password in the request is the one of the hash.
     Password { username: Arc<str>, hash: PasswordHash },
+}
+
+/// As Mosquitto does, a listener that takes only certificates ignores the user name in CONNECT.
+pub(super) fn ignore_given_name(proofs: Proofs, profile: Profile, request: &mut AuthRequest) {
+    let is_named = request.certificate_name.is_some();
+    if profile == Profile::Mosquitto && proofs.is_certificate_all() && is_named {
+        request.username = None;
+    }
 }
 
 /// Decides over a CONNECT.
@@ -71,8 +83,7 @@ pub(super) fn decide(proofs: Proofs, realm: Option<&str>, request: &AuthRequest)
     }
     // An empty name is none, as to Mosquitto.
     let named = named.filter(|name| !proofs.none && !name.is_empty());
-    let is_certificate_all = proofs.certificate && !proofs.password && !proofs.word;
-    if certified.is_none() && is_certificate_all && !proofs.anonymous {
+    if certified.is_none() && proofs.is_certificate_all() && !proofs.anonymous {
         return Decision::Refused(RefusalReason::CertificateMissing);
     }
     if named.is_none() && !proofs.anonymous {

@@ -3,11 +3,11 @@
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest};
+use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest, Profile};
 use broker_core::types::ProtocolVersion;
 use broker_policy::{Client, PasswordHash, Policy, Record, RefusalReason, Settings};
 
-use super::authentication::{Decision, Proofs, decide};
+use super::authentication::{Decision, Proofs, decide, ignore_given_name};
 
 const PASSWORD: Proofs =
     Proofs { password: true, certificate: false, word: false, none: false, anonymous: true };
@@ -177,4 +177,17 @@ fn an_empty_user_name_is_none() {
 fn a_certificate_of_another_who_had_the_name_is_refused() {
     let refused = decide(BOTH, None, &request(None, None, Some("anew")));
     assert_eq!(refused, Decision::Refused(RefusalReason::CertificateTooOld));
+}
+
+#[test]
+fn only_in_mosquittos_place_a_certificate_overrules_another_name() {
+    for (proofs, profile, is_in) in [
+        (CERTIFICATE, Profile::Mosquitto, true),
+        (CERTIFICATE, Profile::Dunlin, false),
+        (BOTH, Profile::Mosquitto, false),
+    ] {
+        let mut named = request(Some("pump"), Some(b"x"), Some("camera"));
+        ignore_given_name(proofs, profile, &mut named);
+        assert_eq!(is_certified_as(&decide(proofs, None, &named), "camera"), is_in);
+    }
 }

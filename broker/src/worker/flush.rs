@@ -12,8 +12,8 @@ use broker_policy::{PasswordHash, RefusalReason, VerificationCost};
 use zeroize::Zeroizing;
 
 use super::authentication::{
-    Decision, decide, is_for_certificate_source, is_for_password_sources, reason_code,
-    without_token,
+    Decision, decide, ignore_given_name, is_for_certificate_source, is_for_password_sources,
+    reason_code, without_token,
 };
 use super::connection::{close_in_time, linger, write_when_there_is_room};
 use super::connection_log;
@@ -197,6 +197,7 @@ impl Worker {
             let login = logins.by_certificate(certificate);
             return self.admit(&socket, &request, login, AuthProof::Certificate);
         }
+        ignore_given_name(proofs, self.shared.engine.profile, &mut request);
         let decision = decide(proofs, realm, &request);
         if logins.serves(socket.listener)
             && is_for_password_sources(proofs, realm, &request, &decision)
