@@ -99,10 +99,20 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         self.relay.connected((self.bridge.now)(), link.far);
         let obsolete = dialler.obsolete(link.lifetime);
         let is_done = |runner: &Self| runner.stop.is_none() || runner.relay.wants_repeats();
+        let (member, mut owes_retained) = (self.member, self.relay.renewal.owes_retained);
+        let resend = async {
+            if owes_retained {
+                member.queue_retained().await?;
+                owes_retained = false;
+            }
+            std::future::pending::<Result<(), FeedError>>().await
+        };
         let mut outcome = tokio::select! {
             outcome = self.exchange(&mut link, is_done) => outcome?,
             () = obsolete => Ok(()),
+            Err(error) = resend => return Err(error),
         };
+        self.relay.renewal.owes_retained = owes_retained;
         if outcome.is_ok() {
             self.relay.is_draining = true;
             let drained = self.exchange(&mut link, |runner| runner.relay.is_drained());

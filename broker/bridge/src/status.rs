@@ -7,12 +7,14 @@ use std::sync::{Mutex, PoisonError};
 pub struct Report {
     /// Whether the far side has accepted the connection and answered the subscriptions.
     pub connected: bool,
+    /// Connections that the far side accepted.
+    pub connections: u64,
     /// Messages that the far side took.
     pub sent: u64,
     /// Messages from the far side that were published here.
     pub received: u64,
-    /// Messages that came back in a loop, expired, or belong to a removed subscription. Incoming
-    /// messages of QoS 0 also count if they find no room while this cluster takes none.
+    /// Messages that came back in a loop, expired, belong to a removed subscription, or are dropped with
+    /// an outage. Incoming messages of QoS 0 also count if they find no room while this cluster takes none.
     pub skipped: u64,
     /// Messages that either side refused for good.
     pub dead_letters: u64,

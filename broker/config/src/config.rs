@@ -155,7 +155,7 @@ pub struct PolicyPaths {
     pub password_file: Option<PathBuf>,
     /// Who may do what.
     pub acl_file: Option<PathBuf>,
-    /// A dynamic-security document; then neither of the other two is set.
+    /// A dynamic-security document. It is asked before the other two.
     pub document: Option<PathBuf>,
     /// Anonymous clients may do everything.
     pub trust_anonymous: bool,

@@ -135,10 +135,7 @@ pub enum ConfigError {
     )]
     NoPolicy,
     /// Two sources of the policy.
-    #[error(
-        "{key}.document and {key}.password_file or {key}.acl_file exclude each other: keep one of \
-         the two"
-    )]
+    #[error("{key}.document and {key}.go_auth exclude each other: keep one of the two")]
     TwoPolicies {
         /// The table.
         key: String,

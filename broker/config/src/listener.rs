@@ -21,6 +21,8 @@ pub struct Listener {
     pub more_addresses: Vec<IpAddr>,
     /// Whether a PROXY protocol header comes before each connection.
     pub proxy_protocol: bool,
+    /// Whether the proxy ends TLS, and its header stands in for the client's certificate.
+    pub proxy_tls: bool,
     /// Ways by which a client may prove who it is; at least one, each once.
     pub authentication: Vec<Authentication>,
     /// Whether clients without a user name may come in, where the policy has a group for them.

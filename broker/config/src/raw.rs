@@ -219,7 +219,7 @@ pub struct RawPolicy {
     /// Who may do what, as Mosquitto's `acl_file`; without it everybody may do everything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acl_file: Option<PathBuf>,
-    /// A document of Mosquitto's dynamic security, in place of the other two.
+    /// A document of Mosquitto's dynamic security. It is asked before the other two.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub document: Option<PathBuf>,
     /// The password file and the ACL file are those of mosquitto-go-auth.

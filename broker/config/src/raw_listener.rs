@@ -35,6 +35,10 @@ pub struct RawListener {
     /// each connection; one without it is closed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub proxy_protocol: bool,
+    /// Whether that proxy ends TLS. Its header of version 2 must say that the client used TLS, and what it
+    /// says of the client's certificate is believed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub proxy_tls: bool,
     /// Ways by which a client may prove who it is.
     #[serde(default = "default_authentication")]
     pub authentication: Vec<Authentication>,

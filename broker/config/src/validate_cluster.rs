@@ -156,8 +156,7 @@ pub(crate) fn policy_paths(key: &str, policy: RawPolicy) -> Result<PolicyPaths, 
             return Err(ConfigError::Empty { key: format!("{key}.{name}"), expected: "a file" });
         }
     }
-    let has_files = policy.password_file.is_some() || policy.acl_file.is_some();
-    if policy.document.is_some() && (has_files || policy.go_auth.is_some()) {
+    if policy.document.is_some() && policy.go_auth.is_some() {
         return Err(ConfigError::TwoPolicies { key: key.to_owned() });
     }
     Ok(PolicyPaths {

@@ -59,6 +59,15 @@ pub enum ListenerError {
         /// The listener.
         name: String,
     },
+    /// A proxy's word about TLS where there is no proxy, or where the listener has the certificate itself.
+    #[error(
+        "listener {name:?} has proxy_tls: set proxy_protocol, use protocol \"mqtt\" or \"ws\", and remove \
+         certificate_username, as a proxy tells only the common name"
+    )]
+    ProxyTls {
+        /// The listener.
+        name: String,
+    },
     /// Nobody could connect.
     #[error(
         "listener {name:?} has mqtt.protocol_versions = []: allow \"3.1\", \"3.1.1\" or \"5.0\""
@@ -151,11 +160,15 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
     if names_subject && !authentication.contains(&Authentication::X509) {
         return Err(ListenerError::SubjectWithoutX509 { name }.into());
     }
+    if raw.proxy_tls && (!raw.proxy_protocol || raw.protocol.is_tls() || names_subject) {
+        return Err(ListenerError::ProxyTls { name }.into());
+    }
     Ok(Listener {
         protocol: raw.protocol,
         bind: bind(raw)?,
         more_addresses: raw.more_addresses.clone(),
         proxy_protocol: raw.proxy_protocol,
+        proxy_tls: raw.proxy_tls,
         authentication,
         anonymous: raw.anonymous.unwrap_or(!is_alone),
         client_certificates,
@@ -333,6 +346,7 @@ fn client_certificates(
             return Err(ConfigError::X509WithoutCertificates { name });
         }
         ClientCertificates::None => return Ok(asked),
+        _ if raw.proxy_tls => return Ok(asked),
         ClientCertificates::Optional => "optional",
         ClientCertificates::Required => "required",
     };

@@ -68,7 +68,7 @@ fn listeners_whose_policy_comes_from_the_same_files_share_a_realm() {
     assert_eq!(refused(&format!("{a}{d}")), ConfigError::NoPolicy);
     let config = parse(&format!("[policy]\n{a}{d}")).unwrap();
     assert_eq!(config.listeners[1].policy, None);
-    let both = listener("a", 1, "[listeners.policy]\ndocument = 'd'\nacl_file = 'a'\n");
+    let both = listener("a", 1, "[listeners.policy]\ndocument = 'd'\ngo_auth = {}\n");
     let error = refused(&both).to_string();
     assert!(error.contains("listeners[a].policy.document"), "{error}");
 }

@@ -159,6 +159,9 @@ pub trait FeedMember {
     /// Waits until this is the feed's first member. It stays the first until it is lost or leaves.
     fn turn(&self) -> impl Future<Output = Result<(), FeedError>>;
 
+    /// Queues the retained messages of all the feed's filters. Their stamps name no client.
+    fn queue_retained(&self) -> impl Future<Output = Result<(), FeedError>>;
+
     /// Waits until the membership has ended, or this broker is cut off from its cluster.
     fn lost(&self) -> impl Future<Output = ()>;
 

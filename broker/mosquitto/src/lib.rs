@@ -5,11 +5,12 @@
 //! line, and [`translate`] gives the broker's own configuration with a [`Warning`] for each thing that
 //! will not be as it was. Whatever would make the broker less safe when it is ignored is a
 //! [`Fault`], with file and line. [`policy_records`] reads the password, ACL and dynamic-security
-//! files, and [`read_database`] reads `mosquitto.db`.
+//! files, and [`read_database`] reads `mosquitto.db` or the SQLite plugin's file.
 //!
 //! Behaviour is that of Mosquitto 2.0.11, as observed; directives are those up to 2.1.
 
 mod acl_file;
+mod beside;
 pub mod conf;
 mod database;
 mod directive;
@@ -25,6 +26,8 @@ mod translate;
 #[cfg(test)]
 mod acl_file_test;
 #[cfg(test)]
+mod beside_test;
+#[cfg(test)]
 mod conf_test;
 #[cfg(test)]
 mod document_test;
@@ -37,7 +40,10 @@ mod password_file_test;
 
 pub use acl_file::{Access, AclFile, AclRule};
 pub use conf::{Line, Position, Source};
-pub use database::{Database, DatabaseError, is_database, read_database, write_database};
+pub use database::{
+    BridgeSession, Database, DatabaseError, DatabaseFile, SessionName, is_database, log_path,
+    read_database, write_database,
+};
 pub use directive::{DIRECTIVES, Directive, Fate, Scope, Shape, find};
 pub use document::adapt_document;
 pub use fault::{Fault, Faults};

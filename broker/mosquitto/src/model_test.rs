@@ -140,8 +140,8 @@ fn every_fault_is_told_with_its_line_and_what_to_write() {
         ("address 1.2.3.4", "m.conf:1: address belongs after a line \"connection\"; move it there"),
         ("plugin_opt_x y", "m.conf:1: plugin_opt_* belongs after a line \"plugin\"; move it there"),
         (
-            "listener 1\nbind_interface a",
-            "m.conf:2: bind_interface can't be honoured, and the broker does not start without it: give the interface's address after the port of `listener`",
+            "listener 1\ntls_engine a",
+            "m.conf:2: tls_engine can't be honoured, and the broker does not start without it: keys in an engine are not supported; give the key in a PEM file",
         ),
     ] {
         assert_eq!(build(text).faults.to_string(), expected, "{text}");

@@ -12,10 +12,10 @@ use broker_policy::{
 
 use crate::acl_file::{Access, AclFile, AclRule};
 use crate::conf::Position;
-use crate::document;
 use crate::fault::{Fault, Faults};
 use crate::password_file::{PasswordEntry, StoredPassword, read_password_file};
 use crate::translate::Warning;
+use crate::{beside, document};
 
 /// Role with a user's own `topic` lines; what follows is the user's name.
 pub(crate) const OWN_ROLE: &str = "mosquitto:user:";
@@ -50,7 +50,7 @@ pub struct PolicyTexts<'a> {
     pub password_file: Option<Named<'a>>,
     /// Who may do what; without one everybody may do everything.
     pub acl_file: Option<Named<'a>>,
-    /// A dynamic-security document, in place of both.
+    /// A dynamic-security document. It is asked before both files.
     pub document: Option<Named<'a>>,
     /// Clients without a user name may come in, where the listener lets them.
     pub admits_anonymous: bool,
@@ -93,20 +93,37 @@ pub fn policy_records(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
         .document
         .map(|file| document::read(file, texts).map_err(&mut keep).unwrap_or_default());
     Faults(faults).into_result()?;
-    if let Some(document) = document {
-        return Ok(document);
-    }
     let mut warnings = passwords.warnings;
     warnings.extend(acl.iter().flat_map(|acl| acl.warnings.iter().cloned()));
+    let records = match document {
+        None => of_files(texts, passwords.entries, acl.as_ref()),
+        Some(document) if texts.password_file.is_none() && acl.is_none() => return Ok(document),
+        Some(document) => {
+            warnings.extend(document.warnings);
+            let has_acl_file = acl.is_some();
+            let files = of_files(texts, passwords.entries, Some(&acl.unwrap_or_default()));
+            beside::join(document.records, files, has_acl_file)
+        }
+    };
+    check(texts, &records)?;
+    Ok(ReadPolicy { records, warnings })
+}
+
+/// The records of a password file and an ACL file.
+fn of_files(
+    texts: &PolicyTexts<'_>,
+    passwords: Vec<PasswordEntry>,
+    acl: Option<&AclFile>,
+) -> Vec<Record> {
     let mut builder = Builder { texts, records: Vec::new() };
-    builder.roles(acl.as_ref());
-    builder.groups(acl.as_ref());
-    let passwords = by_user(passwords.entries);
-    let listed = acl.as_ref().into_iter().flat_map(|acl| acl.users.keys().cloned());
+    builder.roles(acl);
+    builder.groups(acl);
+    let passwords = by_user(passwords);
+    let listed = acl.into_iter().flat_map(|acl| acl.users.keys().cloned());
     let names: BTreeSet<String> = passwords.keys().cloned().chain(listed).collect();
     for username in names {
         let (password, scram) = passwords.get(&username).cloned().unwrap_or_default();
-        let has_own = acl.as_ref().is_some_and(|acl| acl.users.contains_key(&username));
+        let has_own = acl.is_some_and(|acl| acl.users.contains_key(&username));
         let own = has_own.then(|| format!("{OWN_ROLE}{username}"));
         let roles = builder.assigned(own, acl.is_some());
         if texts.has_sources && !passwords.contains_key(&username) {
@@ -120,9 +137,7 @@ pub fn policy_records(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
         let client = Client { username, password, scram, certificate, roles, ..Client::default() };
         builder.records.push(Record::Client(client));
     }
-    let records = builder.records;
-    check(texts, &records)?;
-    Ok(ReadPolicy { records, warnings })
+    builder.records
 }
 
 /// What is kept of each user's password.

@@ -1,10 +1,11 @@
-//! `mosquitto.db` in each version, whole, cut and damaged, and through a snapshot and back.
+//! `mosquitto.db` in each version, whole, cut and damaged, and through a snapshot and back. The SQLite
+//! plugin's file.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 use broker_core::cluster_state::{PlainState, StateSnapshot};
 use broker_core::session::InFlightState;
 use broker_core::types::{Millis, PacketId, QoS};
-use broker_mosquitto::{DatabaseError, read_database, write_database};
+use broker_mosquitto::{BridgeSession, Database, DatabaseError, SessionName, write_database};
 use broker_policy::Policy;
 
 /// Mosquitto 2.0.11 wrote it. User `u` has the sessions `c3` (MQTT 3.1.1, `a/#`) and `c5` (MQTT 5.0,
@@ -13,6 +14,25 @@ const FILE: &[u8] = include_bytes!("databases/2.0.11.db");
 const WRITTEN_AT: Millis = Millis(1_798_162_668_000);
 /// The last byte of the version.
 const VERSION_AT: usize = 22;
+
+/// SQLite wrote it, with the tables of Mosquitto 2.1's plugin and pages of 512 bytes. The session `c3` has
+/// 40 messages, and the bridge `up` the first two. The log replaces the retained message of the topic `17`.
+const SQLITE: &[u8] = include_bytes!("databases/plugin.sqlite3");
+const SQLITE_LOG: &[u8] = include_bytes!("databases/plugin.sqlite3-wal");
+
+fn read_database(file: &[u8], now: Millis) -> Result<Database, DatabaseError> {
+    broker_mosquitto::read_database(file, &[], &[], now)
+}
+
+/// Reads a file whose broker has bridges with these names.
+fn read_with(file: &[u8], log: &[u8], bridges: &[&str]) -> Result<Database, DatabaseError> {
+    let session = |name: &&str| BridgeSession {
+        bridge: (*name).to_owned(),
+        client_id: SessionName::AfterHost((*name).to_owned()),
+    };
+    let bridges: Vec<_> = bridges.iter().map(session).collect();
+    broker_mosquitto::read_database(file, log, &bridges, WRITTEN_AT.plus_seconds(1))
+}
 
 fn state(file: &[u8]) -> PlainState {
     read_database(file, WRITTEN_AT).unwrap().state
@@ -87,13 +107,68 @@ fn a_message_that_waits_for_pubrel_reaches_its_subscribers() {
 }
 
 #[test]
-fn the_queue_of_a_bridge_is_named_as_such() {
+fn the_queue_of_a_bridge_goes_to_the_bridge_of_that_name_or_is_counted() {
     let mut with_bridge = state(FILE);
     let session = &mut with_bridge.sessions[1];
     session.state.client_id = broker_core::types::ClientId::new("local.edge.cloud");
     session.expires_at = WRITTEN_AT;
-    let read = read_database(&write_database(&with_bridge), WRITTEN_AT.plus_seconds(1)).unwrap();
-    assert_eq!(read.left_out, ["messages for a bridge are left out: 1"]);
+    let delivery = Some(session.state.queue[0].clone());
+    session.state.in_flight.push(InFlightState { packet_id: PacketId::MIN, delivery });
+    let file = write_database(&with_bridge);
+    let read = read_with(&file, &[], &["loud"]).unwrap();
+    assert_eq!(read.left_out, ["messages for a bridge that is not configured are left out: 2"]);
+    let read = read_with(&file, &[], &["cloud", "edge"]).unwrap();
+    assert_eq!((read.left_out.len(), read.state.sessions.len()), (0, 1));
+    assert_eq!((read.bridge_queues.len(), read.bridge_queues["cloud"].len()), (1, 2));
+}
+
+#[test]
+fn the_file_of_the_sqlite_plugin_gives_its_sessions_messages_and_properties() {
+    let read = read_with(SQLITE, &[], &["up"]).unwrap();
+    assert!(read.is_final && read.names_users);
+    assert_eq!(read.left_out, ["wills are left out: 1"]);
+    let long = read.state.retained["long"].publish().unwrap();
+    assert_eq!(long.payload, b"0123456789".repeat(200));
+    let own = long.properties;
+    assert_eq!((own.content_type, own.response_topic), (Some("tx"), Some("r")));
+    assert_eq!((own.payload_is_utf8, own.correlation_data), (Some(true), Some(&[0, 255][..])));
+    assert_eq!(own.user_properties.iter().collect::<Vec<_>>(), [("k", "v")]);
+    let [session] = &read.state.sessions[..] else { panic!("{read:?}") };
+    assert_eq!((session.expires_at, session.state.username.as_deref()), (Millis::NEVER, Some("u")));
+    assert_eq!(&*session.state.subscriptions[0].filter, "a/#");
+    assert_eq!(session.state.queue.len(), 40);
+    for (number, queued) in (1..).zip(&session.state.queue) {
+        assert_eq!(queued.message.publish().unwrap().payload, format!("{number}").as_bytes());
+        assert_eq!(queued.subscription_ids[0].get(), 7);
+    }
+    assert_eq!(read.bridge_queues["up"].len(), 2);
+}
+
+#[test]
+fn the_log_of_sqlite_counts_up_to_its_last_whole_commit() {
+    let value = |log: &[u8]| {
+        let read = read_with(SQLITE, log, &[]).unwrap();
+        assert!(!read.is_final);
+        read.state.retained["17"].publish().unwrap().payload.to_vec()
+    };
+    assert_eq!(value(SQLITE_LOG), b"new");
+    assert_eq!(value(&SQLITE_LOG[..SQLITE_LOG.len() - 1]), b"old");
+    let mut torn = SQLITE_LOG.to_vec();
+    *torn.last_mut().unwrap() ^= 1;
+    assert_eq!(value(&torn), b"old");
+}
+
+#[test]
+fn a_cut_sqlite_file_is_refused_and_a_damaged_one_causes_no_panic() {
+    for length in [16, 100, 512, SQLITE.len() / 2] {
+        let error = read_with(&SQLITE[..length], &[], &[]).unwrap_err();
+        assert!(matches!(error, DatabaseError::DamagedTable { .. }), "{length}: {error}");
+    }
+    for at in (0..SQLITE.len()).filter(|at| at % 512 < 24 || at % 13 == 0) {
+        let mut file = SQLITE.to_vec();
+        file[at] ^= 0x81;
+        let _ = read_with(&file, &[], &[]);
+    }
 }
 
 #[test]
@@ -146,7 +221,7 @@ fn unknown_versions_other_files_and_cut_files_are_told_apart() {
         file[VERSION_AT] = found;
         assert_eq!(error(&file), Some(DatabaseError::UnknownVersion { found: found.into() }));
     }
-    assert_eq!(error(b"SQLite format 3\0"), Some(DatabaseError::Foreign));
+    assert_eq!(error(b"listener 1883"), Some(DatabaseError::Foreign));
     let is_damaged = |file: &[u8]| matches!(error(file), Some(DatabaseError::Damaged { .. }));
     let unnoticed = (1..FILE.len()).filter(|length| !is_damaged(&FILE[..*length]));
     assert_eq!(unnoticed.count(), 8, "only cuts between two of its nine chunks");

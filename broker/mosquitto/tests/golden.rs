@@ -95,6 +95,10 @@ impl Source for One<'_> {
     fn resolve(&mut self, _: &str) -> Result<IpAddr, String> {
         Err("no such host".to_owned())
     }
+
+    fn interface(&mut self, _: &str) -> Result<Vec<IpAddr>, String> {
+        Ok(["192.0.2.1", "fe80::1", "2001:db8::1"].map(|text| text.parse().unwrap()).to_vec())
+    }
 }
 
 /// A configuration, and what is said of it; `{}` stands for the refusal.
@@ -120,11 +124,19 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "listener 1\nplugin /lib/ldap.so",
-        "m:2: plugin{}\"/lib/ldap.so\" is none of the plugins that are known here: mosquitto_dynamic_security, mosquitto_password_file, mosquitto_acl_file, go-auth",
+        "m:2: plugin{}\"/lib/ldap.so\" is none of the plugins that are known here: mosquitto_dynamic_security, mosquitto_password_file, mosquitto_acl_file, mosquitto_persist_sqlite, go-auth",
     ),
     (
-        "password_file p\nplugin mosquitto_dynamic_security.so\nplugin_opt_config_file d",
-        "m:3: plugin_opt_config_file{}dynamic security and password or ACL files exclude each other here: keep one of the two",
+        "listener 1\nproxy_protocol_v2_require_tls true\nenable_proxy_protocol 1",
+        "m:2: proxy_protocol_v2_require_tls{}it needs enable_proxy_protocol 2 and no certfile for this listener",
+    ),
+    (
+        "listener 1\nenable_proxy_protocol 2\nrequire_certificate true\ncrlfile c",
+        "m:4: crlfile{}the proxy checks the certificate, and tells only its common name; remove the line",
+    ),
+    (
+        "listener 1 192.0.2.9\nbind_interface eth0",
+        "m:2: bind_interface{}this machine has no such interface, or it has no address for this listener; compare the output of `ip address`",
     ),
     ("crlfile c", "m:1: crlfile{}it needs certfile and keyfile for this listener"),
     (
@@ -367,5 +379,53 @@ fn only_what_differs_from_the_default_in_front_of_the_listeners_makes_one_more()
     }
     for text in ["protocol websockets", "max_connections 9", "max_qos 1", "socket_domain ipv4"] {
         assert_eq!(ports(text), [1883, 1999], "{text}");
+    }
+}
+
+#[test]
+fn a_listener_binds_the_addresses_of_its_interface() {
+    for (lines, expected) in [
+        ("listener 1", "192.0.2.1 [2001:db8::1]"),
+        ("listener 1\nsocket_domain ipv4", "192.0.2.1 []"),
+        ("listener 1 2001:db8::1", "2001:db8::1 []"),
+    ] {
+        let text = format!("{lines}\nbind_interface eth0");
+        let own =
+            translate(Some("m"), &mut One(&text), options()).unwrap().config.listeners.remove(0);
+        assert_eq!(format!("{} {:?}", own.address, own.more_addresses), expected);
+    }
+}
+
+#[test]
+fn the_sqlite_plugin_turns_persistence_on_where_it_has_a_file() {
+    for (lines, expected) in [
+        ("", None),
+        ("persistence_location /d", Some(("/d/mosquitto.sqlite3", "/d/dunlin"))),
+        ("plugin_opt_db_file /e/a.db", Some(("/e/a.db", "/e/dunlin-a.db"))),
+    ] {
+        let text = format!("plugin /lib/mosquitto_persist_sqlite.so\n{lines}");
+        let read = translate(Some("m"), &mut One(&text), options()).unwrap();
+        let found = read.database.map(|file| (file.path, read.config.data_dir));
+        assert_eq!(found, expected.map(|(file, folder)| (file.into(), folder.into())));
+        assert_eq!(read.warnings.len(), 1, "{:?}", read.warnings);
+    }
+}
+
+#[test]
+fn a_line_that_mosquitto_refuses_and_that_does_no_harm_is_a_warning() {
+    let bridge = "address h\ntopic a\nclientid c";
+    for (text, line) in [
+        ("accept_protocol_versions 5\nlistener 1", 1),
+        ("mount_point a/", 1),
+        ("connection a\naddress h", 1),
+        (&format!("listener 1\nlistener_auto_id_prefix {}", "a".repeat(51)), 2),
+        ("listener 1\nenable_proxy_protocol 2\ncertfile c\nkeyfile k", 3),
+        (&format!("connection a\n{bridge}\nconnection b\n{bridge}"), 5),
+    ] {
+        let text = format!("{text}\nallow_anonymous true");
+        let warnings = translate(Some("m"), &mut One(&text), options()).unwrap().warnings;
+        let [warning] = &warnings[..] else { panic!("{text}: {warnings:?}") };
+        assert!(warning.message.contains("Mosquitto"), "{warning}");
+        assert_eq!(warning.at.as_ref().unwrap().line, line, "{warning}");
     }
 }

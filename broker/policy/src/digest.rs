@@ -131,6 +131,9 @@ fn hash_role(hasher: &mut FieldHasher, role: &Role) {
     hasher.flag(71, role.substitution == Substitution::Anywhere);
     hasher.flag(72, role.extends_to_shared);
     hasher.flag(73, role.plus_covers_hash);
+    for (tag, kind) in (80..).zip(crate::record::AccessKind::ALL) {
+        hasher.flag(tag, role.allows_rest.is_some_and(|rest| rest.allows(kind)));
+    }
 }
 
 fn hash_settings(hasher: &mut FieldHasher, settings: &Settings) {

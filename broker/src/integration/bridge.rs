@@ -28,12 +28,13 @@ impl BridgeWork {
     async fn serve(&self, context: &Context, member: &Member) -> Result<(), FeedError> {
         let Context { site, health, .. } = context;
         let letters = Letters { key: health.key.clone(), topic: self.0.dead_letter_topic() };
+        let status = health.new_bridge_status();
         let bridge = Bridge {
             spec: &self.0,
             host: &site.cluster_name.clone().unwrap_or_else(host_name),
             feed: &health.key.feed(),
             site: site.feeds.site(),
-            status: &Status::default(),
+            status: &status,
             now: &|| site.meta.now(),
             dead_letter: &|queued: &Queued, action: &str, reason: &str| {
                 let cause = Cause::new(reason, None, Some(action.to_owned()));

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 
 use broker_admin_api::{IntegrationCounts, IntegrationError, IntegrationState, IntegrationStatus};
+use broker_bridge::Status;
 
 use super::plan::Key;
 use crate::sync::lock;
@@ -33,6 +34,8 @@ struct Present {
     failure: Option<String>,
     /// Whether the targets have been asked since the state began.
     is_probed: bool,
+    /// Where a bridge reports.
+    bridge: Arc<Status>,
     /// One for each [`Problem`] that is set, oldest first.
     problems: BTreeMap<u64, String>,
 }
@@ -57,6 +60,19 @@ impl Health {
 
     pub(super) fn probed(&self) {
         lock(&self.present).is_probed = true;
+    }
+
+    /// The place for the reports of a bridge's next run.
+    pub(super) fn new_bridge_status(&self) -> Arc<Status> {
+        let status = Arc::default();
+        lock(&self.present).bridge = Arc::clone(&status);
+        status
+    }
+
+    /// The number of a bridge's connection, while it has one.
+    pub(super) fn connection(&self) -> Option<u64> {
+        let report = lock(&self.present).bridge.report();
+        report.connected.then_some(report.connections)
     }
 
     pub(super) fn count(&self, change: impl FnOnce(&mut IntegrationCounts)) {

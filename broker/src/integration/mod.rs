@@ -6,6 +6,8 @@
 mod bridge;
 mod dead_letters;
 mod health;
+mod inherited;
+mod lazy;
 mod letter;
 mod plan;
 mod rule;

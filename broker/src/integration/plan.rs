@@ -175,7 +175,7 @@ fn hide(secret: &mut Secret) {
     }
 }
 
-fn feed_of(key: &Key, definition: &Definition) -> Option<FeedSpec> {
+pub(super) fn feed_of(key: &Key, definition: &Definition) -> Option<FeedSpec> {
     let feed = |queue: QueueSpec, filters| FeedSpec {
         name: key.feed(),
         filters,

@@ -13,6 +13,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::bridge::BridgeWork;
 use super::health::Health;
+use super::lazy::{Connected, Deferred};
 use super::plan::{Definition, Key, Plan, Planned, records_in};
 use super::rule::RuleWork;
 use super::sink::{SinkHandle, SinkWork};
@@ -42,6 +43,7 @@ pub(crate) struct Supervisor {
     records: Vec<Opaque>,
     serial: u64,
     plan: Plan,
+    deferred: Deferred,
     is_declared: bool,
     units: BTreeMap<Key, Unit>,
     /// Threads that were told to stop. A feed has one member here, so their successors wait.
@@ -57,6 +59,7 @@ impl Supervisor {
             records: Vec::new(),
             serial: 0,
             plan: Plan::default(),
+            deferred: Deferred::default(),
             is_declared: true,
             units: BTreeMap::new(),
             ending: BTreeMap::new(),
@@ -79,6 +82,10 @@ impl Supervisor {
                 change = self.changes.recv() => change,
                 Ok(()) = policies.changed(), if gate.is_some() => None,
                 _ = tick.tick(), if !self.units.is_empty() || !self.is_declared => {
+                    if let Some(file) = self.deferred.due(|name| connected(&self.units, name)) {
+                        let policy = Arc::clone(&policies.borrow().policy);
+                        self.replan(policy, file).await;
+                    }
                     self.settle().await;
                     continue;
                 }
@@ -103,6 +110,7 @@ impl Supervisor {
             self.serial = serial;
             return;
         }
+        let file = self.deferred.hold_back(file, |name| connected(&self.units, name));
         // Parsing many rules would hold up the acceptors, which share this thread.
         let plan = tokio::task::spawn_blocking(move || Plan::of(&policy, &file));
         self.plan = match plan.await {
@@ -192,6 +200,12 @@ impl Supervisor {
         };
         started.map_err(|error| format!("its thread can't start: {error}"))
     }
+}
+
+fn connected<'a>(units: &'a BTreeMap<Key, Unit>, bridge: &str) -> Option<Connected<'a>> {
+    let unit = units.get(&Key::new(IntegrationKind::Bridge, bridge))?;
+    let Definition::Bridge(spec) = &unit.planned.definition else { return None };
+    Some((spec, unit.health.connection()?))
 }
 
 impl Unit {

@@ -1,10 +1,11 @@
 //! A broker that stands alone: it founds its cluster of one, and puts the policy into force. IO.
 
-use std::path::Path;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_core::cluster_state::{Command, FEATURE_LEVEL_MAX};
-use broker_mosquitto::Faults;
+use broker_core::feed::FeedError;
+use broker_mosquitto::{DatabaseFile, Faults};
 use broker_policy::RecordSet;
 
 use super::file_store::FileStore;
@@ -44,6 +45,12 @@ pub enum AloneError {
         /// Why.
         source: ProposeError,
     },
+    /// The messages of Mosquitto's bridges were not stored.
+    #[error("take over the queues of Mosquitto's bridges; remove the data folder and start again")]
+    Queues {
+        /// Why.
+        source: FeedError,
+    },
     /// The workers don't enforce it.
     #[error("the workers did not take the policy over in time")]
     NotEnforced,
@@ -55,11 +62,15 @@ pub(super) async fn start(
     meta: &MetaGroup,
     files: &FileStore,
     policy: &RecordSet,
-    database: Option<&Path>,
+    database: Option<&DatabaseFile>,
 ) -> Result<(), AloneError> {
+    let mut queues = BTreeMap::new();
     if meta.status().phase == MetaPhase::Uninitialised {
-        let founded = match database.and_then(|path| first_state(path, policy)) {
-            Some(state) => meta.restore(state).await,
+        let founded = match database.and_then(|file| first_state(file, policy)) {
+            Some(first) => {
+                queues = first.bridge_queues;
+                meta.restore(first.state).await
+            }
             None => meta.bootstrap().await,
         };
         match founded {
@@ -76,5 +87,5 @@ pub(super) async fn start(
         let newest = Command::RaiseFeatureLevel { level: FEATURE_LEVEL_MAX };
         meta.propose(&newest).await.map_err(|source| AloneError::Propose { source })?;
     }
-    files.start(policy).await
+    files.start(policy, queues).await
 }

@@ -41,7 +41,7 @@ pub struct LoadedConfig {
     /// The folder in which an earlier version has left this broker's data.
     pub(super) earlier_data_dir: Option<PathBuf>,
     /// The `mosquitto.db` that an empty data folder begins with.
-    pub(super) database: Option<PathBuf>,
+    pub(super) database: Option<broker_mosquitto::DatabaseFile>,
 }
 
 /// The configuration can't be used.

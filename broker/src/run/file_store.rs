@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_control::{Batch, Context, Failure, Outcome, Sender};
+use broker_core::router::Message;
 use broker_policy::{Edit, RecordSet, realm};
 use broker_records::{Actor, Owner};
 use tokio::sync::Mutex;
@@ -39,9 +40,16 @@ impl FileStore {
         Self { records: Records::new(meta.clone()), integrations, state }
     }
 
-    /// Puts the records into force that the files had at the start.
-    pub(super) async fn start(&self, records: &RecordSet) -> Result<(), AloneError> {
-        self.enforce(&self.state.lock().await.files, records).await
+    /// Puts the records into force that the files had at the start. The bridges begin with `queues`.
+    pub(super) async fn start(
+        &self,
+        records: &RecordSet,
+        queues: BTreeMap<String, Vec<Message>>,
+    ) -> Result<(), AloneError> {
+        let files = &self.state.lock().await.files;
+        let inherited = self.integrations.inherit(&files.integrations.bridges, queues).await;
+        inherited.map_err(|source| AloneError::Queues { source })?;
+        self.enforce(files, &files.actor(), records).await
     }
 
     /// Reads the files again, or other files in their place, and says whether they are in force.
@@ -67,7 +75,7 @@ impl FileStore {
                 return false;
             }
         };
-        if let Err(error) = self.enforce(files, &records).await {
+        if let Err(error) = self.enforce(files, &files.actor(), &records).await {
             let error = Chain(&error).to_string();
             tracing::error!(error, "policy files are not in force, the old policy stays");
             return false;
@@ -76,8 +84,13 @@ impl FileStore {
         true
     }
 
-    async fn enforce(&self, files: &PolicyFiles, wanted: &RecordSet) -> Result<(), AloneError> {
-        let replaced = self.records.replace(&files.actor(), wanted).await;
+    async fn enforce(
+        &self,
+        files: &PolicyFiles,
+        actor: &Actor,
+        wanted: &RecordSet,
+    ) -> Result<(), AloneError> {
+        let replaced = self.records.replace(actor, wanted).await;
         let reason = |error| AloneError::Refused { reason: Chain(&error).to_string() };
         let serial = replaced.map_err(reason)?.serial;
         self.integrations.follow_file(files.integrations.clone()).await;
@@ -125,6 +138,13 @@ impl Store for FileStore {
         let (before, reserved) = (document.policy.clone(), &state.files.reserved_prefixes());
         let (after, outcome) = batch.run(&before, Context { sender, owner: Owner::File, reserved });
         if !after.records().keys_changed_since(before.records()).is_empty() {
+            let (files, is_joined) = (&state.files, state.files.has_files_beside(&path));
+            let read = || {
+                let read = files.read_with(&mut Vec::new());
+                read.map_err(|faults| Failure::Store(format!("A policy file is refused: {faults}")))
+            };
+            // A change that could not be enforced is not written.
+            is_joined.then(read).transpose()?;
             document.write(after).map_err(|error| {
                 Failure::Store(format!("Can't write {}: {error}", path.display()))
             })?;
@@ -136,10 +156,15 @@ impl Store for FileStore {
                 (&removal.removals, [&before, &between]),
                 (&changed, [&between, &document.policy]),
             ];
-            for (keys, versions) in steps.into_iter().filter(|(keys, _)| !keys.is_empty()) {
-                let plan = |enforced: &_| (state.files.edit(&path, keys, versions, enforced), ());
+            let steps = steps.into_iter().take(if is_joined { 1 } else { 2 });
+            for (keys, versions) in steps.filter(|(keys, _)| !keys.is_empty()) {
+                let plan = |enforced: &_| (files.edit(&path, keys, versions, enforced), ());
                 let edited = self.records.edit(actor, plan).await.map_err(unconfirmed)?;
                 self.enforced(edited.serial).await.map_err(|e| Failure::Store(e.to_string()))?;
+            }
+            if is_joined {
+                let enforced = self.enforce(files, actor, &read()?).await;
+                enforced.map_err(|error| Failure::Store(error.to_string()))?;
             }
         }
         // After a failure above, the next command starts from the file again.

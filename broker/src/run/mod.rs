@@ -270,7 +270,7 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     watch.counters.set_damaged_set_aside(count_set_aside(&config.data_dir));
     let admin = admin::start(&mut broker, &config, parts).await?;
     if let (Some(files), Some(records)) = (&broker.policy, records) {
-        let database = prepared.database.as_deref();
+        let database = prepared.database.as_ref();
         if let Err(source) = alone::start(&broker.cluster.meta, files, &records, database).await {
             stop::stop(broker).await;
             return Err(StartError::Alone { source });

@@ -123,4 +123,15 @@ impl Source for Disk {
         let address = found.next().ok_or_else(|| "the name has no address".to_owned())?;
         Ok(address.ip())
     }
+
+    fn interface(&mut self, name: &str) -> Result<Vec<IpAddr>, String> {
+        let all = nix::ifaddrs::getifaddrs().map_err(|error| error.to_string())?;
+        let own = all.filter(|entry| entry.interface_name.eq_ignore_ascii_case(name));
+        let addresses = own.filter_map(|entry| {
+            let address = entry.address?;
+            let v4 = address.as_sockaddr_in().map(|v4| IpAddr::from(v4.ip()));
+            v4.or_else(|| address.as_sockaddr_in6().map(|v6| v6.ip().into()))
+        });
+        Ok(addresses.collect())
+    }
 }

@@ -1,21 +1,30 @@
-//! A broker in Mosquitto's place begins with the content of its `mosquitto.db`. IO.
+//! A broker in Mosquitto's place begins with the content of its database. IO.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
 use broker_core::cluster_state::StateSnapshot;
-use broker_mosquitto::read_database;
+use broker_core::router::Message;
+use broker_mosquitto::{DatabaseFile, log_path, read_database};
 use broker_policy::RecordSet;
 
 use crate::cluster::meta::CheckedState;
 use crate::threads::Clock;
 
+/// What a broker begins with.
+pub(super) struct FirstState {
+    pub(super) state: CheckedState,
+    /// The waiting messages, by the bridge's name.
+    pub(super) bridge_queues: BTreeMap<String, Vec<Message>>,
+}
+
 /// The state to found the cluster of one from. `None` without a usable file: the broker then starts
 /// empty. The file is never changed.
-pub(super) fn first_state(path: &Path, policy: &RecordSet) -> Option<CheckedState> {
-    read(path, policy).unwrap_or_else(|error| {
+pub(super) fn first_state(file: &DatabaseFile, policy: &RecordSet) -> Option<FirstState> {
+    read(file, policy).unwrap_or_else(|error| {
         tracing::error!(
-            path = %path.display(),
+            path = %file.path.display(),
             %error,
             "the broker starts without Mosquitto's retained messages and sessions; to try again, stop it \
              and remove its data folder"
@@ -24,12 +33,18 @@ pub(super) fn first_state(path: &Path, policy: &RecordSet) -> Option<CheckedStat
     })
 }
 
-fn read(path: &Path, policy: &RecordSet) -> anyhow::Result<Option<CheckedState>> {
-    let database = match std::fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        bytes => read_database(&bytes?, Clock::start().now())?,
-    };
-    let path = path.display();
+fn bytes_of(path: &Path) -> std::io::Result<Option<Vec<u8>>> {
+    match std::fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        bytes => bytes.map(Some),
+    }
+}
+
+fn read(file: &DatabaseFile, policy: &RecordSet) -> anyhow::Result<Option<FirstState>> {
+    let Some(bytes) = bytes_of(&file.path)? else { return Ok(None) };
+    let log = bytes_of(&log_path(&file.path))?.unwrap_or_default();
+    let database = read_database(&bytes, &log, &file.bridges, Clock::start().now())?;
+    let path = file.path.display();
     for sentence in &database.left_out {
         tracing::warn!(%path, "{sentence}");
     }
@@ -39,7 +54,7 @@ fn read(path: &Path, policy: &RecordSet) -> anyhow::Result<Option<CheckedState>>
     }
     let mut content = Vec::new();
     StateSnapshot::from_plain(policy.clone().into(), &database.state).write(&mut content)?;
-    let checked = CheckedState::check(1, 1, content.into())?;
+    let state = CheckedState::check(1, 1, content.into())?;
     tracing::info!(%path, retained, sessions, "Mosquitto's data is taken over");
-    Ok(Some(checked))
+    Ok(Some(FirstState { state, bridge_queues: database.bridge_queues }))
 }

@@ -45,8 +45,10 @@ impl PolicyFiles {
             let names_guests = |listener: &Listener| {
                 // A certificate of a source's authority names an outside user, not a guest.
                 let tls = listener.tls.as_ref().or(config.tls.as_ref());
-                let has_own_ca = tls
-                    .is_some_and(|tls| tls.client_ca.is_some() || tls.client_ca_folder.is_some());
+                let has_own_ca = listener.proxy_tls
+                    || tls.is_some_and(|tls| {
+                        tls.client_ca.is_some() || tls.client_ca_folder.is_some()
+                    });
                 listener.allows(Authentication::Believed)
                     || listener.allows(Authentication::X509) && has_own_ca
             };
@@ -98,7 +100,7 @@ impl PolicyFiles {
     }
 
     /// Reads the files, and adds a warning for each line that is left out.
-    fn read_with(&self, warnings: &mut Vec<Warning>) -> Result<RecordSet, Faults> {
+    pub(super) fn read_with(&self, warnings: &mut Vec<Warning>) -> Result<RecordSet, Faults> {
         let (mut records, mut realms, mut faults) = (Vec::new(), BTreeMap::new(), Vec::new());
         for part in &self.parts {
             let read = part.read().map(|ReadPolicy { records, warnings: more }| {
@@ -164,6 +166,13 @@ impl PolicyFiles {
     /// The document that holds the users of a realm.
     pub(super) fn document_of(&self, realm: Option<&str>) -> Option<&PathBuf> {
         self.parts.iter().find(|part| part.realm.as_deref() == realm)?.paths.document.as_ref()
+    }
+
+    /// Whether a password or ACL file stands beside the document. Its records then depend on each other, and
+    /// [`Self::edit`] gives only removals correctly.
+    pub(super) fn has_files_beside(&self, document: &Path) -> bool {
+        let is_own = |part: &&Part| part.paths.document.as_deref() == Some(document);
+        self.parts.iter().filter(is_own).any(|part| part.files().count() > 1)
     }
 
     /// The beginnings of the names that the broker makes up for groups and roles.

@@ -38,7 +38,7 @@ pub(super) struct Prepared {
     pub(super) policy: Option<(PolicyFiles, RecordSet)>,
     pub(super) directory: DataDirectory,
     /// The `mosquitto.db` that an empty data folder begins with.
-    pub(super) database: Option<std::path::PathBuf>,
+    pub(super) database: Option<broker_mosquitto::DatabaseFile>,
     pub(super) tls: Arc<TlsStore>,
     /// Each with the addresses beside its own.
     pub(super) listeners: Vec<(BoundListener, Vec<BoundListener>)>,

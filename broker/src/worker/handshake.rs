@@ -39,10 +39,18 @@ pub(super) async fn shake_hands(
 ) -> std::io::Result<Greeted> {
     // Nothing is set up for a client that says nothing.
     first_byte(&stream).await?;
+    let mut origin = ConnectionOrigin::default();
     if listener.proxy_protocol {
         let needs_client = worker.shared.engine.profile == Profile::Mosquitto;
-        if let Some(client) = read_header(&mut stream, needs_client).await? {
-            place.is_of_proxy(client);
+        let proxied = read_header(&mut stream, needs_client).await?;
+        match proxied.address {
+            Some(client) => place.is_of_proxy(client),
+            // A health check ends here, and is no client without TLS.
+            None if listener.proxy_tls => first_byte(&stream).await?,
+            None => {}
+        }
+        if listener.proxy_tls {
+            origin.certificate_name = proxied.certificate_name(listener.client_certificates)?;
         }
         if listener.protocol != Protocol::Mqtt {
             first_byte(&stream).await?;
@@ -51,7 +59,7 @@ pub(super) async fn shake_hands(
     // The state of TLS and WebSocket takes kilobytes. It is boxed, so that those who wait hold none.
     if !listener.protocol.is_tls() {
         let (stream, websocket) = Box::pin(upgrade(worker, stream, listener)).await?;
-        return Ok((Transport::new(stream, None, websocket), ConnectionOrigin::default(), None));
+        return Ok((Transport::new(stream, None, websocket), origin, None));
     }
     let address = place.proxied().or_else(|| stream.address());
     let who = Newcomer { address: address.map(|address| address.ip()), time };

@@ -5,7 +5,9 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
+use broker_config::ClientCertificates;
 use ppp::{v1, v2};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
@@ -19,7 +21,50 @@ const VARIABLE_BYTES_MAX: usize = 4096;
 /// Both versions are longer, and their first bytes tell them apart.
 const FIRST_BYTES: usize = 12;
 
-/// Reads the header; `None` where the proxy speaks for itself (a health check) or does not know.
+/// Flags of the addition about TLS: the client used TLS; it showed a certificate in this TLS session.
+const CLIENT_TLS: u8 = 0x01;
+const CLIENT_CERTIFICATE: u8 = 0x04;
+
+/// What a proxy says of its client.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Proxied {
+    /// `None` where the proxy speaks for itself (a health check) or does not know.
+    pub(super) address: Option<SocketAddr>,
+    tls: ProxiedTls,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+enum ProxiedTls {
+    #[default]
+    None,
+    /// Without a certificate that the proxy has verified.
+    Anonymous,
+    /// With one, and its common name if that can be a user's.
+    Verified(Option<Arc<str>>),
+}
+
+impl Proxied {
+    /// The name in the client's verified certificate, for a listener whose proxy ends TLS.
+    ///
+    /// # Errors
+    /// The client used no TLS, or lacks a required certificate. The words are Mosquitto's.
+    pub(super) fn certificate_name(
+        self,
+        asked: ClientCertificates,
+    ) -> io::Result<Option<Arc<str>>> {
+        let rejected = |why| Err(io::Error::other(format!("Connection rejected, client {why}.")));
+        match (self.tls, asked) {
+            (ProxiedTls::None, _) => rejected("did not connect using TLS"),
+            (ProxiedTls::Anonymous, ClientCertificates::Required) => {
+                rejected("did not provide a certificate")
+            }
+            (ProxiedTls::Anonymous, _) | (_, ClientCertificates::None) => Ok(None),
+            (ProxiedTls::Verified(name), _) => Ok(name),
+        }
+    }
+}
+
+/// Reads the header.
 ///
 /// `needs_client`: a header of version 2 that is for a client must name it, as Mosquitto has it.
 ///
@@ -28,13 +73,14 @@ const FIRST_BYTES: usize = 12;
 pub(super) async fn read_header(
     stream: &mut (impl AsyncRead + Unpin),
     needs_client: bool,
-) -> io::Result<Option<SocketAddr>> {
+) -> io::Result<Proxied> {
     let mut header = vec![0; FIRST_BYTES];
     stream.read_exact(&mut header).await?;
     if header == *v2::PROTOCOL_PREFIX {
         read_version_2(stream, header, needs_client).await
     } else if header.starts_with(v1::PROTOCOL_PREFIX.as_bytes()) {
-        read_version_1(stream, header).await
+        let address = read_version_1(stream, header).await?;
+        Ok(Proxied { address, ..Proxied::default() })
     } else {
         Err(io::Error::other(
             "no PROXY protocol header: the listener expects one from the proxy in front of it",
@@ -78,7 +124,7 @@ async fn read_version_2(
     stream: &mut (impl AsyncRead + Unpin),
     mut header: Vec<u8>,
     needs_client: bool,
-) -> io::Result<Option<SocketAddr>> {
+) -> io::Result<Proxied> {
     header.resize(FIXED_BYTES, 0);
     stream.read_exact(&mut header[FIRST_BYTES..]).await?;
     let length = usize::from(u16::from_be_bytes([header[14], header[15]]));
@@ -94,14 +140,34 @@ async fn read_version_2(
         return Err(invalid(error));
     }
     if header.command == v2::Command::Local {
-        return Ok(None);
+        return Ok(Proxied::default());
     }
-    Ok(match header.addresses {
+    let address = match header.addresses {
         v2::Addresses::IPv4(ip) => Some((ip.source_address, ip.source_port).into()),
         v2::Addresses::IPv6(ip) => Some((ip.source_address, ip.source_port).into()),
         v2::Addresses::Unspecified if needs_client => return Err(invalid("no address")),
         v2::Addresses::Unix(_) | v2::Addresses::Unspecified => None,
-    })
+    };
+    let about_tls = header.tlvs().flatten().find(|tlv| tlv.kind == u8::from(v2::Type::SSL));
+    let tls = about_tls.and_then(|tlv| tls_of(&tlv.value)).unwrap_or_default();
+    Ok(Proxied { address, tls })
+}
+
+/// Reads the addition about TLS: flags, the result of the verification, and further additions. A corrupt one
+/// proves nothing. Source: the PROXY protocol, section 2.2.6.
+fn tls_of(addition: &[u8]) -> Option<ProxiedTls> {
+    let ([flags, verdict @ ..], details) = addition.split_first_chunk::<5>()?;
+    if flags & CLIENT_TLS == 0 {
+        return None;
+    }
+    if flags & CLIENT_CERTIFICATE == 0 || *verdict != [0; 4] {
+        return Some(ProxiedTls::Anonymous);
+    }
+    let details: Vec<_> = v2::TypeLengthValues::from(details).collect::<Result<_, _>>().ok()?;
+    let name = details.iter().find(|tlv| tlv.kind == u8::from(v2::Type::SSLCommonName));
+    let name = name.and_then(|tlv| std::str::from_utf8(&tlv.value).ok());
+    let name = name.filter(|name| !name.is_empty() && !name.contains(char::is_control));
+    Some(ProxiedTls::Verified(name.map(Arc::from)))
 }
 
 /// As [`corrupt`], for version 2.
@@ -124,7 +190,7 @@ mod tests {
         runtime.block_on(async {
             let mut rest = bytes;
             let found = read_header(&mut rest, needs_client).await;
-            (found, rest.to_vec())
+            (found.map(|proxied| proxied.address), rest.to_vec())
         })
     }
 

@@ -6,4 +6,5 @@ mod faults;
 mod mosquitto;
 mod rig;
 mod rings;
+mod sections;
 mod settings;

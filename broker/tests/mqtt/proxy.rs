@@ -2,7 +2,7 @@
 
 use crate::support::client::{CONNACK, Client, connect};
 use crate::support::metrics::number;
-use crate::support::mosquitto::Mosquitto;
+use crate::support::mosquitto::{Mosquitto, publish};
 
 /// Version 2 of the header, with the command PROXY. Source: HAProxy's PROXY protocol, section 2.2.
 fn version_2(family: u8, addresses: &[u8]) -> Vec<u8> {
@@ -72,4 +72,46 @@ fn a_handshake_that_fails_is_logged_with_the_client_that_the_proxy_names() {
         stranger.until_closed();
         broker.log_with(&["handshake failed", client]);
     }
+}
+
+/// A header with the addition about TLS: its flags, the result of the verification, and a common name.
+fn with_tls(flags: u8, verdict: u8, name: &str) -> Vec<u8> {
+    let length = u8::try_from(name.len()).unwrap();
+    let addresses = [192, 0, 2, 9, 198, 51, 100, 1, 0x12, 0x67, 0x07, 0x5B];
+    let tls = [0x20, 0, length + 8, flags, 0, 0, 0, verdict, 0x22, 0, length];
+    version_2(0x11, &[&addresses[..], &tls, name.as_bytes()].concat())
+}
+
+#[test]
+fn a_proxy_that_ends_tls_names_the_user_only_by_a_verified_certificate() {
+    let mut broker = Mosquitto::new();
+    broker.write("acl", "user pump\ntopic t\n");
+    broker.write(
+        "m.conf",
+        "user root\nlistener PORT\nbind_interface lo\nenable_proxy_protocol 2\nacl_file acl\n\
+         require_certificate true\nuse_identity_as_username true\nclientid_prefixes p-\n",
+    );
+    broker.start(&["-c", "m.conf"]);
+    let answer = |header: &[u8], client_id| {
+        let mut client = Client::plain(broker.address);
+        client.send(&[header, &connect(client_id, Some("other"), b"", true)].concat());
+        (client.receive().map(|connack| connack.body[1]), client)
+    };
+    let (accepted, mut pump) = answer(&with_tls(5, 0, "pump"), "p-1");
+    assert_eq!(accepted, Some(0));
+    assert_ne!(publish(&mut pump, "t", false), 0x87);
+    for (header, cause) in [
+        (headers()[0].0.clone(), "did not connect using TLS"),
+        (headers()[2].0.clone(), "did not connect using TLS"),
+        (with_tls(4, 0, "pump"), "did not connect using TLS"),
+        (with_tls(1, 0, "pump"), "did not provide a certificate"),
+        (with_tls(5, 1, "pump"), "did not provide a certificate"),
+    ] {
+        assert_eq!(answer(&header, "p-2").0, None, "{cause}");
+        broker.log(cause);
+    }
+    assert_eq!(answer(&with_tls(5, 0, "\0realm\0pump"), "p-2").0, Some(0x86));
+    assert_eq!(answer(&with_tls(5, 0, "pump"), "q").0, Some(0x87));
+    broker.log("does not begin as clientid_prefixes");
+    assert!(std::net::TcpStream::connect(("127.0.0.2", broker.address.port())).is_err());
 }

@@ -296,6 +296,7 @@ pub(crate) fn listener(options: &Options, name: &str, protocol: Protocol) -> Lis
         bind: Bind::Tcp("127.0.0.1:0".parse().unwrap()),
         more_addresses: Vec::new(),
         proxy_protocol: false,
+        proxy_tls: false,
         authentication: if is_tls {
             vec![Authentication::Password, Authentication::X509]
         } else {

@@ -80,6 +80,7 @@ fn listener(name: &str, protocol: Protocol) -> RawListener {
         port: Some(0),
         unix_socket: None,
         proxy_protocol: false,
+        proxy_tls: false,
         authentication: [Authentication::Password].into_iter().chain(x509).collect(),
         anonymous: None,
         client_certificates: None,

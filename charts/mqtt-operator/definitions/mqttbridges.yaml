@@ -86,6 +86,12 @@ spec:
                     -
                       message: "a topic to publish to must not contain + or #"
                       rule: "!self.matches('[+#]')"
+                dropWhileDisconnected:
+                  description: "Whether outgoing messages are dropped while there is no connection. Those of rules still wait."
+                  type: "boolean"
+                forwardState:
+                  description: "Whether an outgoing topic that matches the state's topic carries the `1` of each connection."
+                  type: "boolean"
                 notificationTopic:
                   description: "The topic of that state; default: `$SYS/broker/connection/CLIENT_ID/state`."
                   maxLength: 512
@@ -316,6 +322,9 @@ spec:
                     -
                       message: "the address asks for TLS: remove tls.mode Disable, or use mqtt:// or ws://"
                       rule: "self.tls.mode != 'Disable' || !self.address.matches('^(mqtts|wss)://')"
+                resendRetained:
+                  description: "Whether the retained messages go out again when the far side has lost the session."
+                  type: "boolean"
                 topics:
                   description: "What crosses the bridge. A bridge that only rules use needs none."
                   items:

@@ -124,4 +124,8 @@ impl Source for Disk {
     fn resolve(&mut self, host: &str) -> Result<IpAddr, String> {
         Ok(if host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::BROADCAST }.into())
     }
+
+    fn interface(&mut self, name: &str) -> Result<Vec<IpAddr>, String> {
+        self.resolve(if name == "lo" { "localhost" } else { name }).map(|address| vec![address])
+    }
 }

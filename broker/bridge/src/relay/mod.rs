@@ -5,6 +5,7 @@ pub(crate) mod loops;
 mod outbox;
 #[cfg(test)]
 mod relay_test;
+mod renewal;
 mod subscriptions;
 pub(crate) mod topics;
 pub(crate) mod translate;
@@ -18,6 +19,7 @@ use mqtt_client::{Ack, AckKind, Error, Frame, Inbox, Packet, PacketId, QoS, Reas
 use self::arrivals::{Arrivals, Receipt};
 use self::loops::{Echoes, Rings};
 use self::outbox::{Outbox, Outgoing};
+use self::renewal::Renewal;
 use self::subscriptions::{Backlog, Subscriptions};
 use self::topics::Mappings;
 use self::translate::plain;
@@ -33,6 +35,7 @@ const HELD_BYTES_MAX: usize = 8 << 20;
 const RETRY_MILLISECONDS: u64 = 500;
 /// How long a far side that answers pings may leave all requests unanswered.
 const ANSWER_MILLISECONDS_MAX: u64 = 120_000;
+const PINGRESP: [u8; 2] = [0xD0, 0];
 
 /// Why a message does not cross.
 enum Halt {
@@ -104,6 +107,8 @@ pub(crate) struct Relay<'a> {
     bridge: Bridge<'a>,
     client_id: String,
     remote_notification_topic: Option<String>,
+    /// The remote topic and the QoS with which an outgoing topic carries the state.
+    forwarded_state: Option<(String, u8)>,
     outgoing: Mappings<'a>,
     incoming: Mappings<'a>,
     /// The far side of the current or the last connection.
@@ -115,6 +120,7 @@ pub(crate) struct Relay<'a> {
     inbox: Inbox,
     echoes: Echoes,
     rings: Rings,
+    pub(crate) renewal: Renewal,
     /// Encoded acknowledgements for the far side.
     receipts: Vec<u8>,
     /// The numbers of messages that may leave the feed.
@@ -127,11 +133,14 @@ pub(crate) struct Relay<'a> {
 impl<'a> Relay<'a> {
     pub(crate) fn new(now: Millis, bridge: Bridge<'a>) -> Self {
         let limits = Limits::assumed(&bridge.spec.remote);
+        let outgoing = Mappings::outgoing(bridge.spec);
+        let forwarded_state = outgoing.map(&bridge.notification_topic());
         let mut relay = Self {
             bridge,
             client_id: bridge.client_id(),
             remote_notification_topic: profile::remote_notification_topic(&bridge),
-            outgoing: Mappings::outgoing(bridge.spec),
+            forwarded_state: forwarded_state.filter(|_| bridge.spec.forward_state),
+            outgoing,
             incoming: Mappings::incoming(bridge.spec),
             far: Far { limits, site: 0, is_dunlin: false, session_present: false, echoes: false },
             pulse: None,
@@ -141,6 +150,7 @@ impl<'a> Relay<'a> {
             inbox: Inbox::default(),
             echoes: Echoes::default(),
             rings: Rings::default(),
+            renewal: Renewal::default(),
             receipts: Vec::new(),
             settled: Vec::new(),
             is_draining: false,
@@ -177,7 +187,8 @@ impl<'a> Relay<'a> {
         }
         let ping_at = now.plus_seconds(far.limits.keep_alive_seconds.into());
         self.pulse = Some(Pulse { ping_at, is_heard: true, answered_at: now });
-        self.is_draining = false;
+        self.counts.connections += 1;
+        self.renew(now);
     }
 
     pub(crate) fn disconnected(&mut self, now: Millis, cause: Option<&Broken>) {
@@ -186,7 +197,10 @@ impl<'a> Relay<'a> {
         self.recall_subscriptions();
         self.arrivals.forget_connection();
         self.receipts.clear();
-        self.pulse = None;
+        (self.pulse, self.is_draining) = (None, false);
+        if self.is_dropping() {
+            self.drop_outdated();
+        }
         if self.counts.connected {
             self.set_connected(now, false);
         }
@@ -203,6 +217,10 @@ impl<'a> Relay<'a> {
             if is_connected && self.remote_notification_topic.is_some() {
                 self.outbox.announce(Outgoing::new(queued.clone(), topic, qos));
             }
+            if is_connected && let Some((topic, qos)) = self.forwarded_state.clone() {
+                let qos = self.far.limits.qos(qos.min(1));
+                self.outbox.announce(Outgoing::new(queued.clone(), topic, qos));
+            }
             self.arrivals.notify(queued);
         }
     }
@@ -213,6 +231,7 @@ impl<'a> Relay<'a> {
             Some(backlog) => backlog != Backlog::Read && self.pulse.is_some(),
             None => self.counts.connected,
         };
+        let is_wanted = is_wanted || self.is_dropping();
         self.outbox.room().filter(|_| is_wanted && !self.is_draining && self.listens())
     }
 
@@ -255,6 +274,11 @@ impl<'a> Relay<'a> {
     ) -> Result<(), Broken> {
         if let Some(pulse) = &mut self.pulse {
             pulse.is_heard = true;
+        }
+        // Mosquitto's bridges answer it, although only a client may send it.
+        if frame.bytes() == request::PINGREQ {
+            out.extend_from_slice(&PINGRESP);
+            return Ok(());
         }
         let ack = match frame.packet() {
             Ok(Packet::Publish(publish)) => return Ok(self.receive(now, &publish)?),

@@ -8,6 +8,7 @@ use broker_core::types::Millis;
 use mqtt_client::{Ack, AckKind, PacketId, QoS, ReasonCode};
 
 use super::arrivals::Receipt;
+use super::renewal::is_copy;
 use super::{HELD_BYTES_MAX, Halt, OUT, RETRY_MILLISECONDS, Relay};
 use crate::DIRECT;
 use crate::profile::{self, WINDOW_MAX};
@@ -107,7 +108,10 @@ impl Outbox {
 
     /// Queues a notification before all messages that were never sent.
     pub(super) fn announce(&mut self, item: Outgoing) {
-        if !self.waiting.iter().any(|item| item.is_notification && item.packet_id.is_none()) {
+        let is_same = |other: &Outgoing| {
+            other.is_notification && other.packet_id.is_none() && other.topic == item.topic
+        };
+        if !self.waiting.iter().any(is_same) {
             self.bytes += item.queued.message.bytes();
             let at = self.waiting.iter().take_while(|item| item.packet_id.is_some()).count();
             self.waiting.insert(at, Outgoing { is_notification: true, ..item });
@@ -200,6 +204,10 @@ impl Relay<'_> {
             && self.outbox.paused_until <= now
             && let Some(mut item) = self.outbox.next(&self.far.limits, out)
         {
+            if self.renewal.is_refused(&item.queued) {
+                self.finish(item, Err(Halt::Skip));
+                continue;
+            }
             if let Some(id) = item.packet_id.filter(|_| item.is_released) {
                 Ack::new(AckKind::PubRel, id).encode(out);
                 self.outbox.in_flight.push_back(item);
@@ -229,6 +237,8 @@ impl Relay<'_> {
             if ack.kind == AckKind::PubComp {
                 outbox.releasing = outbox.releasing.saturating_sub(1);
             }
+            // The far side holds a message of an earlier run until it is released.
+            ack.reply().into_iter().for_each(|release| release.encode(out));
             return;
         };
         // PUBREC is not enough: Mosquitto passes a message on only at PUBREL.
@@ -304,6 +314,19 @@ impl Relay<'_> {
         }
     }
 
+    /// Drops the messages that the last connection left. A retained one that may have ended it stays
+    /// until its fault is proved, since each connection would meet it again.
+    pub(super) fn drop_outdated(&mut self) {
+        for item in std::mem::take(&mut self.outbox.waiting) {
+            let is_on_trial = item.closings > 0 && is_copy(&item.queued);
+            if item.is_notification || is_on_trial || !self.is_outdated(&item.queued) {
+                self.outbox.waiting.push_back(item);
+            } else {
+                self.finish(item, Err(Halt::Skip));
+            }
+        }
+    }
+
     fn finish(&mut self, item: Outgoing, outcome: Result<(), Halt>) {
         self.outbox.bytes -= item.queued.message.bytes();
         self.outbox.free_ids.extend(item.packet_id);
@@ -312,12 +335,14 @@ impl Relay<'_> {
             self.settle(item.queued, outcome);
         } else if outcome.is_err() && item.packet_id.is_some() {
             // The far side closes the connection at each notification.
-            self.remote_notification_topic = None;
+            self.remote_notification_topic.take_if(|topic| *topic == item.topic);
+            self.forwarded_state.take_if(|(topic, _)| *topic == item.topic);
         }
     }
 
     /// Lets a message leave the feed. A refused one leaves when its dead letter is stored.
     pub(super) fn settle(&mut self, queued: Queued, outcome: Result<(), Halt>) {
+        self.renewal.note(&queued, matches!(outcome, Err(Halt::Refuse(_))));
         match outcome {
             Ok(()) => self.counts.sent += 1,
             Err(Halt::Skip) => self.counts.skipped += 1,

@@ -86,8 +86,12 @@ impl Rig<'_> {
 
     /// Queues a message that expires after ten seconds.
     fn queue(&mut self, number: u64, topic: &str, qos: QoS, note: Option<&str>) {
-        let message = Message::new(&plain(topic, b"", qos, false), self.now.plus(10_000)).unwrap();
-        let stamp = Stamp { note: note.map(Into::into), ..Stamp::default() };
+        let stamp = Stamp { note: note.map(Into::into), ..Stamp::of(self.now, "", None) };
+        self.take(number, plain(topic, b"", qos, false), stamp);
+    }
+
+    fn take(&mut self, number: u64, publish: Publish<'_>, stamp: Stamp) {
+        let message = Message::new(&publish, self.now.plus(10_000)).unwrap();
         self.relay.take(self.now, vec![Queued { number, stamp, message }]);
     }
 
@@ -397,4 +401,59 @@ fn a_message_on_the_hubs_own_topic_keeps_its_properties() {
             profile::azure_topic("plant", &plain(&topic, b"", QoS::AtLeastOnce, false), Some(7));
         assert_eq!(sent, format!("{events}{expected}"));
     }
+}
+
+#[test]
+fn a_ping_and_an_unknown_pubrec_get_the_answers_that_mosquitto_gives() {
+    connected(|rig| {
+        rig.hear(&[0xC0, 0, 0x50, 2, 0, 99]);
+        assert_eq!(rig.written(), ["d0", "PubRel 99"]);
+    });
+}
+
+#[test]
+fn messages_of_an_outage_may_be_dropped_but_not_those_of_rules() {
+    let spec = BridgeSpec { drop_while_disconnected: true, ..spec("#", "here/", "there/") };
+    connected_by(&spec, |rig| {
+        rig.queue(1, "here/unanswered", QoS::AtLeastOnce, None);
+        assert_eq!(rig.written(), ["there/unanswered"]);
+        rig.relay.disconnected(rig.now, None);
+        assert!(rig.relay.room().is_some(), "the queue does not fill");
+        rig.queue(2, "here/outage", QoS::AtLeastOnce, None);
+        rig.queue(3, "rule", QoS::AtLeastOnce, Some(DIRECT));
+        let before = rig.now;
+        rig.now = before.plus(1);
+        rig.reconnect(true);
+        rig.take(
+            4,
+            plain("here/unread", b"", QoS::AtLeastOnce, false),
+            Stamp::of(before, "c", None),
+        );
+        rig.queue(5, "here/new", QoS::AtLeastOnce, None);
+        assert_eq!(rig.written(), ["rule", "there/new"]);
+        assert_eq!(rig.relay.settled, [1, 2, 4]);
+    });
+}
+
+#[test]
+fn a_refused_retained_message_is_not_sent_again_until_it_has_a_new_value() {
+    let spec = BridgeSpec { resend_retained: true, ..spec("#", "here/", "there/") };
+    connected_by(&spec, |rig| {
+        assert!(!rig.relay.renewal.owes_retained);
+        let mut offer = |number, publisher, answer: &[u8]| {
+            let message = plain("here/a", b"1", QoS::AtLeastOnce, true);
+            rig.take(number, message, Stamp::of(rig.now, publisher, None));
+            let count = rig.written().len();
+            rig.hear(answer);
+            count
+        };
+        assert_eq!(offer(1, "", &[0x40, 3, 0, 2, 0x99]), 1);
+        assert_eq!(offer(2, "", &[]), 0);
+        assert_eq!(offer(3, "device", &[0x40, 2, 0, 3]), 1);
+        assert_eq!(offer(4, "", &[]), 1);
+        for is_owed in [true, false] {
+            rig.reconnect(false);
+            assert_eq!(std::mem::take(&mut rig.relay.renewal.owes_retained), is_owed);
+        }
+    });
 }

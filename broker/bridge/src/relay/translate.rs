@@ -40,6 +40,9 @@ impl Relay<'_> {
     /// The remote topic and the QoS of a message from the feed.
     pub(super) fn route(&mut self, now: Millis, queued: &Queued) -> Result<(String, QoS), Halt> {
         let (publish, stamp) = (unpack(now, &queued.message)?, &queued.stamp);
+        if self.is_outdated(queued) {
+            return Err(Halt::Skip);
+        }
         if stamp.note.as_deref() == Some(DIRECT) {
             return Ok((publish.topic.to_owned(), publish.qos));
         }

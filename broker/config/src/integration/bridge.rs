@@ -13,6 +13,7 @@ use crate::remote::{RemoteTls, Secret, host_and_port};
 /// A bridge.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a key of the file")]
 pub struct BridgeSpec {
     /// Unique among bridges: 1 to 400 bytes without `+`, `#` and control characters.
     pub name: String,
@@ -22,6 +23,18 @@ pub struct BridgeSpec {
     pub notifications: Notifications,
     /// The topic of that state; absent: `$SYS/broker/connection/CLIENT_ID/state`.
     pub notification_topic: Option<String>,
+    /// Whether an outgoing topic that matches the state's topic carries the `1` of each connection.
+    #[serde(skip_serializing_if = "is_default")]
+    pub forward_state: bool,
+    /// Whether the retained messages go out again when either side has not kept its part of the session.
+    #[serde(skip_serializing_if = "is_default")]
+    pub resend_retained: bool,
+    /// Whether outgoing messages are dropped while there is no connection. Those of rules still wait.
+    #[serde(skip_serializing_if = "is_default")]
+    pub drop_while_disconnected: bool,
+    /// Whether a changed table of `broker.toml` waits for the end of the current connection.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reload_lazily: bool,
     /// The far side.
     pub remote: BridgeRemote,
     /// The will on the far side. [`Notifications::Both`] needs the will for itself.

@@ -39,6 +39,14 @@ pub trait Source {
     /// # Errors
     /// Why there is none.
     fn resolve(&mut self, host: &str) -> Result<std::net::IpAddr, String>;
+
+    /// The addresses of a network interface. A source without a machine has no interfaces.
+    ///
+    /// # Errors
+    /// Why they are not known.
+    fn interface(&mut self, _name: &str) -> Result<Vec<std::net::IpAddr>, String> {
+        Ok(Vec::new())
+    }
 }
 
 /// A line of a file.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use broker_core::codec::packet::SubscriptionOptions;
+use broker_core::codec::packet::{Publish, SubscriptionOptions};
 use broker_core::durable_sessions::PlainSession;
 use broker_core::router::Message;
 use broker_core::session::{DeliveryState, InFlightState, SessionState, SubscriptionState};
@@ -12,13 +12,26 @@ use broker_core::types::{ClientId, Millis, PacketId, QoS, SubscriptionId};
 
 use super::chunk::{Chunk, ClientChunk, DeliveryChunk, Fields};
 use super::message::{message, subscription_ids};
-use super::{Database, DatabaseError, MAGIC, VERSION, VERSION_MIN, state};
+use super::{
+    BridgeSession, Database, DatabaseError, MAGIC, VERSION, VERSION_MIN, plugin, sqlite, state,
+};
 
-/// Reads a `mosquitto.db` as of `now`. An empty file holds nothing, as it does for Mosquitto.
+/// Reads a `mosquitto.db` or the SQLite plugin's file as of `now`. An empty file holds nothing, as it does
+/// for Mosquitto. `log` is the content of [`log_path`](super::log_path), or empty.
 ///
 /// # Errors
 /// The file is of another kind or version, cut short or damaged.
-pub fn read_database(bytes: &[u8], now: Millis) -> Result<Database, DatabaseError> {
+pub fn read_database(
+    bytes: &[u8],
+    log: &[u8],
+    bridges: &[BridgeSession],
+    now: Millis,
+) -> Result<Database, DatabaseError> {
+    let mut reader = Reader { now, bridges, ..Reader::default() };
+    if bytes.starts_with(sqlite::MAGIC) {
+        plugin::read(bytes, log, &mut reader)?;
+        return Ok(Database { names_users: true, is_final: log.is_empty(), ..reader.finish() });
+    }
     if bytes.is_empty() {
         return Ok(Database::default());
     }
@@ -32,13 +45,10 @@ pub fn read_database(bytes: &[u8], now: Millis) -> Result<Database, DatabaseErro
     if !(VERSION_MIN..=VERSION).contains(&version) {
         return Err(DatabaseError::UnknownVersion { found: version });
     }
-    let mut reader = Reader { now, ..Reader::default() };
     loop {
         let offset = bytes.len() - fields.0.len();
         let chunk = fields.chunk(version).ok_or(DatabaseError::Damaged { offset })?;
-        if reader.add(chunk).is_none() {
-            reader.leave_out("entries that are unknown, invalid or refer to nothing", 1);
-        }
+        reader.take(chunk);
         if fields.0.is_empty() {
             return Ok(Database { names_users: version == VERSION, ..reader.finish() });
         }
@@ -46,32 +56,45 @@ pub fn read_database(bytes: &[u8], now: Millis) -> Result<Database, DatabaseErro
 }
 
 #[derive(Default)]
-struct Reader<'a> {
+pub(super) struct Reader<'a> {
     now: Millis,
+    bridges: &'a [BridgeSession],
     database: Database,
     messages: HashMap<u64, Arc<Message>>,
-    sessions: BTreeMap<&'a str, PlainSession>,
+    sessions: BTreeMap<String, PlainSession>,
     /// QoS 2 messages that wait for PUBREL, with their publishers.
-    unreleased: Vec<(&'a str, Arc<Message>)>,
+    unreleased: Vec<(String, Arc<Message>)>,
     left_out: BTreeMap<&'static str, usize>,
 }
 
 impl<'a> Reader<'a> {
-    fn leave_out(&mut self, kind: &'static str, count: usize) {
+    pub(super) fn leave_out(&mut self, kind: &'static str, count: usize) {
         if count > 0 {
             *self.left_out.entry(kind).or_default() += count;
         }
     }
 
+    pub(super) fn take(&mut self, chunk: Chunk<'_>) {
+        if self.add(chunk).is_none() {
+            self.leave_out("entries that are unknown, invalid or refer to nothing", 1);
+        }
+    }
+
+    /// The bridge whose queue this session is.
+    fn bridge_of(&self, client_id: &str) -> Option<&'a str> {
+        let fits = self.bridges.iter().filter_map(|it| Some((it.client_id.fit(client_id)?, it)));
+        fits.max_by_key(|(bytes, _)| *bytes).map(|(_, session)| session.bridge.as_str())
+    }
+
     /// `None` if the chunk can't be used.
-    fn add(&mut self, chunk: Chunk<'a>) -> Option<()> {
+    fn add(&mut self, chunk: Chunk<'_>) -> Option<()> {
         match chunk {
             Chunk::Configuration { is_final } => self.database.is_final = is_final,
             Chunk::Message(chunk) => {
                 self.messages.insert(chunk.id, Arc::new(message(&chunk)?));
             }
             Chunk::Client(chunk) => {
-                self.sessions.insert(chunk.client_id, session(&chunk, self.now));
+                self.sessions.insert(chunk.client_id.to_owned(), session(&chunk, self.now));
             }
             Chunk::Delivery(chunk) => self.delivery(&chunk)?,
             Chunk::Subscription { client_id, filter, options, id } => {
@@ -98,19 +121,21 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn delivery(&mut self, chunk: &DeliveryChunk<'a>) -> Option<()> {
+    fn delivery(&mut self, chunk: &DeliveryChunk<'_>) -> Option<()> {
+        // A bridge can't go on with Mosquitto's exchanges, so it sends those messages anew.
+        let state = self.bridge_of(chunk.client_id).map_or(chunk.state, |_| state::QUEUED);
         let session = &mut self.sessions.get_mut(chunk.client_id)?.state;
         let message = Arc::clone(self.messages.get(&chunk.message)?);
         let (qos, packet_id) = (QoS::from_u8(chunk.qos)?, PacketId::new(chunk.packet_id));
         if !chunk.is_outbound {
             session.inbound_qos2.push(packet_id?);
-            self.unreleased.push((chunk.client_id, message));
+            self.unreleased.push((chunk.client_id.to_owned(), message));
             return Some(());
         }
         let is_expired = message.expires_at() <= self.now;
         let (retain, subscription_ids) = (chunk.retain, subscription_ids(chunk.properties));
         let delivery = DeliveryState { message, qos, retain, subscription_ids, share: None };
-        match chunk.state {
+        match state {
             _ if qos == QoS::AtMostOnce => self.leave_out("queued messages of QoS 0", 1),
             state::QUEUED if is_expired => self.leave_out("expired messages", 1),
             state::QUEUED => session.queue.push(delivery),
@@ -150,14 +175,22 @@ impl<'a> Reader<'a> {
 
     fn finish(mut self) -> Database {
         for (publisher, message) in std::mem::take(&mut self.unreleased) {
-            self.release(publisher, message);
+            self.release(&publisher, message);
         }
         for mut session in std::mem::take(&mut self.sessions).into_values() {
+            if let Some(bridge) = self.bridge_of(session.state.client_id.as_str()) {
+                let messages = session.state.queue.iter().filter_map(as_delivered);
+                self.database.bridge_queues.entry(bridge.to_owned()).or_default().extend(messages);
+                continue;
+            }
             if session.expires_at <= self.now {
                 let SessionState { client_id, in_flight, queue, .. } = &session.state;
-                // Mosquitto stores the queue of its own bridge as a session without an expiry interval.
+                // Mosquitto 2.0 stores the queue of its own bridge without an expiry interval.
                 match client_id.as_str().starts_with("local.") {
-                    true => self.leave_out("messages for a bridge", in_flight.len() + queue.len()),
+                    true => self.leave_out(
+                        "messages for a bridge that is not configured",
+                        in_flight.len() + queue.len(),
+                    ),
                     false => self.leave_out("expired sessions", 1),
                 }
                 continue;
@@ -171,10 +204,18 @@ impl<'a> Reader<'a> {
             queue.truncate(PlainSession::MESSAGES_MAX - in_flight.len());
             self.database.state.sessions.push(session);
         }
+        self.database.bridge_queues.retain(|_, messages| !messages.is_empty());
         let left_out =
             self.left_out.iter().map(|(kind, count)| format!("{kind} are left out: {count}"));
         Database { left_out: left_out.collect(), ..self.database }
     }
+}
+
+/// The message with the QoS and RETAIN of its delivery.
+fn as_delivered(delivery: &DeliveryState) -> Option<Message> {
+    let DeliveryState { message, qos, retain, .. } = delivery;
+    let publish = Publish { qos: *qos, retain: *retain, ..message.publish()? };
+    Message::new(&publish, message.expires_at()).ok()
 }
 
 fn session(chunk: &ClientChunk<'_>, now: Millis) -> PlainSession {

@@ -45,7 +45,6 @@ const fn bridge(name: &'static str, shape: Shape) -> Directive {
 const PSK: &str = "there is no TLS with pre-shared keys here: give the listener `certfile` and `keyfile`, and its \
                    clients passwords (`password_file`) or certificates (`require_certificate true`)";
 const ENGINE: &str = "keys in an engine are not supported; give the key in a PEM file";
-const PROXY: &str = "a proxy's word about TLS is not taken; terminate TLS here";
 
 /// Sorted by name.
 #[rustfmt::skip]
@@ -63,7 +62,7 @@ pub const DIRECTIVES: &[Directive] = &[
     harmless("autosave_interval", Integer(-INT, INT), Global),
     harmless("autosave_on_changes", Bool, Global),
     applied("bind_address", Text, Listener),
-    refused("bind_interface", Text, Listener, "", "give the interface's address after the port of `listener`"),
+    applied("bind_interface", Text, Listener),
     bridge("bridge_alpn", Text),
     bridge("bridge_attempt_unsubscribe", Bool),
     bridge("bridge_bind_address", Text),
@@ -81,7 +80,7 @@ pub const DIRECTIVES: &[Directive] = &[
     bridge("bridge_protocol_version", Word(&["mqttv31", "mqttv311", "mqttv50"])),
     bridge("bridge_psk", Text),
     bridge("bridge_receive_maximum", Integer(1, U16)),
-    harmless("bridge_reload_type", Word(&["immediate", "lazy"]), Bridge),
+    bridge("bridge_reload_type", Word(&["immediate", "lazy"])),
     bridge("bridge_require_ocsp", Bool),
     bridge("bridge_session_expiry_interval", Integer(0, u32::MAX as i64)),
     harmless("bridge_tcp_keepalive", Text, Bridge),
@@ -116,7 +115,7 @@ pub const DIRECTIVES: &[Directive] = &[
     applied("listener_allow_anonymous", Bool, Listener),
     applied("listener_auto_id_prefix", Text, Listener),
     bridge("local_cleansession", Bool),
-    harmless("local_clientid", Text, Bridge),
+    bridge("local_clientid", Text),
     harmless("local_password", Text, Bridge),
     warned("local_username", Text, Bridge, "", "a bridge is no user here: its topic lines alone decide what crosses it"),
     applied("log_dest", Repeated, Global),
@@ -156,7 +155,7 @@ pub const DIRECTIVES: &[Directive] = &[
     applied("plugin_use", Text, Plugin),
     applied("port", Integer(1, U16), Listener),
     applied("protocol", Word(&["http_api", "mqtt", "websockets"]), Listener),
-    refused("proxy_protocol_v2_require_tls", Bool, Listener, "false", PROXY),
+    applied("proxy_protocol_v2_require_tls", Bool, Listener),
     refused("psk_file", Text, Security, "", PSK),
     refused("psk_hint", Text, Listener, "", PSK),
     warned("queue_qos0_messages", Bool, Global, "false", "messages of QoS 0 do not wait for clients that are away: publish with QoS 1 what must"),

@@ -13,6 +13,19 @@ use crate::translate::Warning;
 /// Where the only listener of a configuration without one is.
 const LOOPBACK: &str = "127.0.0.1";
 
+/// Directives that Mosquitto 2.1 refuses before the first listener.
+const AFTER_LISTENER: [&str; 9] = [
+    "accept_protocol_versions",
+    "enable_proxy_protocol",
+    "http_dir",
+    "listener_allow_anonymous",
+    "listener_auto_id_prefix",
+    "max_topic_alias",
+    "max_topic_alias_broker",
+    "mount_point",
+    "websockets_origin",
+];
+
 /// A configuration, and what is to be told of it.
 #[derive(Debug, Default)]
 pub(crate) struct Built {
@@ -175,6 +188,13 @@ impl Builder {
         let setting = Setting { at: line.at.clone(), text };
         let current = *self.current(line.file);
         let config = &mut self.built.config;
+        let has_listener = current.listener > 0 || config.listeners[0].port > 0;
+        if !has_listener && AFTER_LISTENER.contains(&directive.name) {
+            let advice = "it applies to no `listener` line here, and Mosquitto 2.1 refuses that; move \
+                          it after one";
+            let (at, message) = (Some(line.at.clone()), format!("{}: {advice}", line.name));
+            self.built.warnings.push(Warning { at, message });
+        }
         let misplaced =
             |needs| Fault::Misplaced { at: line.at.clone(), name: directive.name, needs };
         let settings = match directive.scope {

@@ -76,6 +76,7 @@ pub(crate) enum PluginKind {
     PasswordFile,
     AclFile,
     GoAuth,
+    Sqlite,
 }
 
 impl Plugin {
@@ -89,6 +90,7 @@ impl Plugin {
             "mosquitto_dynamic_security" => Some(PluginKind::DynamicSecurity),
             "mosquitto_password_file" => Some(PluginKind::PasswordFile),
             "mosquitto_acl_file" => Some(PluginKind::AclFile),
+            "mosquitto_persist_sqlite" => Some(PluginKind::Sqlite),
             stem if stem.replace('_', "-").contains("go-auth") => Some(PluginKind::GoAuth),
             _ => None,
         }

@@ -13,6 +13,7 @@ use broker_config::{
 use super::Translator;
 use super::limits::{PACKET_BYTES_PROTOCOL, QUEUED_MESSAGES_UNLIMITED};
 use crate::conf::Position;
+use crate::database::{BridgeSession, SessionName};
 use crate::fault::Fault;
 use crate::model::{Bridge, MosquittoConfig, Setting, Settings};
 use crate::text::{UNREADABLE, UNREADABLE_ADVICE};
@@ -55,8 +56,7 @@ impl Translator<'_> {
         let mut specs = Vec::new();
         for bridge in &config.bridges {
             let suspended = BridgeSpec {
-                // The name is a part of the dead-letter topic.
-                name: bridge.name.replace('+', "%2B").replace('#', "%23"),
+                name: name(bridge),
                 notifications: Notifications::Off,
                 remote: BridgeRemote { suspended: true, ..BridgeRemote::default() },
                 queue: queue(&config.global, is_persistent),
@@ -79,6 +79,23 @@ impl Translator<'_> {
         }
         specs
     }
+}
+
+/// The name is a part of the dead-letter topic.
+fn name(bridge: &Bridge) -> String {
+    bridge.name.replace('+', "%2B").replace('#', "%23")
+}
+
+/// The session in which Mosquitto keeps the bridge's queue.
+pub(super) fn session(bridge: &Bridge) -> BridgeSession {
+    let own = &bridge.settings;
+    let of_remote = first(own, &["remote_clientid", "clientid"]);
+    let client_id = match (own.text("local_clientid"), of_remote) {
+        (Some(local), _) => SessionName::Whole(local.to_owned()),
+        (None, Some(remote)) => SessionName::Whole(format!("local.{}", remote.text)),
+        (None, None) => SessionName::AfterHost(bridge.name.clone()),
+    };
+    BridgeSession { bridge: name(bridge), client_id }
 }
 
 /// The value of the first of these directives that the section has.
@@ -144,13 +161,10 @@ fn differences(bridge: &Bridge) -> Vec<(&Position, String)> {
     let own = &bridge.settings;
     let mut notes = Vec::new();
     if own.all("topic").is_empty() {
-        notes.push((&bridge.at, "nothing crosses this bridge; add a topic line".to_owned()));
-    }
-    if let Some(clean) =
-        first(own, &["local_cleansession", "cleansession"]).filter(|clean| clean.text == "true")
-    {
-        let note = "outgoing messages wait while the far side is away, also with a clean session";
-        notes.push((&clean.at, note.to_owned()));
+        notes.push((
+            &bridge.at,
+            "nothing crosses this bridge, and Mosquitto refuses it; add a topic line".to_owned(),
+        ));
     }
     if let Some(line) =
         first(own, &["bridge_certfile", "bridge_keyfile", "bridge_alpn"]).filter(|_| !has_tls(own))
@@ -177,6 +191,11 @@ fn spec(bridge: &Bridge, global: &Settings, base: BridgeSpec) -> Result<BridgeSp
             _ => Notifications::Both,
         },
         notification_topic: own.text("notification_topic").map(str::to_owned),
+        forward_state: true,
+        resend_retained: true,
+        drop_while_disconnected: first(own, &["local_cleansession", "cleansession"])
+            .is_some_and(|clean| clean.text == "true"),
+        reload_lazily: own.text("bridge_reload_type") == Some("lazy"),
         remote: within_cloud_limits(remote(bridge, global)?),
         ..base
     };

@@ -55,13 +55,16 @@ impl Translator<'_> {
         at: Option<&Position>,
     ) -> RawListener {
         let listener = &config.listeners[index];
-        let is_tls = self.is_tls(listener);
+        let proxy_tls = self.is_tls_at_proxy(listener);
+        let is_tls = !proxy_tls && self.is_tls(listener);
         let protocol = self.protocol(listener, is_tls);
         let (authentication, anonymous) = self.authentication(config, index, at);
         let client_certificates = match listener.settings.bool("require_certificate") {
-            Some(true) if is_tls => ClientCertificates::Required,
+            Some(true) if is_tls || proxy_tls => ClientCertificates::Required,
             // A client without one is told in its CONNACK.
-            _ if is_tls && authentication == [Authentication::X509] => ClientCertificates::Optional,
+            _ if (is_tls || proxy_tls) && authentication == [Authentication::X509] => {
+                ClientCertificates::Optional
+            }
             _ => ClientCertificates::None,
         };
         let unix_socket = listener.host.as_ref().filter(|_| listener.port == 0).map(PathBuf::from);
@@ -70,15 +73,18 @@ impl Translator<'_> {
             None => format!("port-{}", listener.port),
         };
         let address = self.address(listener, at);
+        let (address, more_addresses) = (self.on_interface(listener, address))
+            .unwrap_or_else(|| (address, other_loopback(config, listener, address)));
         RawListener {
             name,
             protocol,
-            more_addresses: other_loopback(config, listener, address),
+            more_addresses,
             address,
             port: unix_socket.is_none().then_some(listener.port),
             acknowledge_plaintext: !protocol.is_tls() && unix_socket.is_none(),
             unix_socket,
             proxy_protocol: listener.settings.get("enable_proxy_protocol").is_some(),
+            proxy_tls,
             authentication,
             anonymous: Some(anonymous),
             client_certificates: Some(client_certificates),
@@ -175,6 +181,25 @@ impl Translator<'_> {
                 everywhere
             }
         }
+    }
+
+    /// The addresses of `bind_interface` that the listener binds: the first, and the others.
+    fn on_interface(&mut self, listener: &Listener, own: IpAddr) -> Option<(IpAddr, Vec<IpAddr>)> {
+        let line = listener.settings.get("bind_interface").filter(|_| listener.port > 0)?;
+        let domain = listener.settings.text("socket_domain");
+        let is_wanted = |address: &IpAddr| match address {
+            _ if !own.is_unspecified() => *address == own,
+            IpAddr::V4(_) => domain != Some("ipv6"),
+            // A link-local address can't be bound without its zone.
+            IpAddr::V6(v6) => domain != Some("ipv4") && !v6.is_unicast_link_local(),
+        };
+        let found = self.source.interface(&line.text).and_then(|all| {
+            let mut wanted = all.into_iter().filter(is_wanted);
+            let none = "this machine has no such interface, or it has no address for this listener; \
+                        compare the output of `ip address`";
+            Ok((wanted.next().ok_or(none)?, wanted.collect()))
+        });
+        found.map_err(|why| self.refuse(&line.at, "bind_interface", why)).ok()
     }
 
     fn connections(listener: &Listener) -> RawListenerLimits {

@@ -6,9 +6,11 @@ mod go_auth;
 mod limits;
 mod listeners;
 mod log;
+mod persistence;
 mod policy;
 mod protocol;
 mod tls;
+mod tolerated;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -18,13 +20,12 @@ use broker_config::{
 };
 
 use crate::conf::{self, Line, Position, Source};
+use crate::database::DatabaseFile;
 use crate::fault::{Fault, Faults};
-use crate::model::{Built, Listener, MosquittoConfig, Setting};
+use crate::model::{Built, Listener, MosquittoConfig};
+use persistence::Persistence;
 
-/// Folder for the broker's files, in Mosquitto's own.
-pub const DATA_FOLDER: &str = "dunlin";
-/// Mosquitto's name for the file that takes the place of the folder.
-const PERSISTENCE_FILE: &str = "mosquitto.db";
+pub use persistence::DATA_FOLDER;
 
 /// What the command line adds to the file.
 #[derive(Debug, Clone, Copy)]
@@ -68,8 +69,8 @@ pub struct Translation {
     pub names_user: bool,
     /// The data folder of versions that ignored `persistence_file`, if it differs from today's.
     pub earlier_data_dir: Option<PathBuf>,
-    /// Mosquitto's `mosquitto.db`, if it has `persistence`.
-    pub database: Option<PathBuf>,
+    /// Mosquitto's database, if it has `persistence` or the SQLite plugin.
+    pub database: Option<DatabaseFile>,
     /// What will not be as it was, in the order of the lines.
     pub warnings: Vec<Warning>,
 }
@@ -133,10 +134,12 @@ pub fn survey(path: Option<&str>, source: &mut dyn Source, options: Options<'_>)
     };
     warnings.sort_by_key(|warning| place(&warning.at));
     let names_user = config.global.get("user").is_some();
-    let earlier_data_dir = Some(persistence_place(&config).0.join(DATA_FOLDER))
-        .filter(|earlier| is_persistent(&config) && *earlier != raw.data_dir);
-    let (folder, file) = persistence_place(&config);
-    let database = is_persistent(&config).then(|| folder.join(file));
+    let persistence = Persistence::of(&config);
+    let earlier_data_dir = persistence.and_then(Persistence::earlier_data_dir);
+    let database = persistence.map(|persistence| DatabaseFile {
+        path: persistence.database(),
+        bridges: config.bridges.iter().map(bridges::session).collect(),
+    });
     let translation = Translation { config: raw, names_user, earlier_data_dir, database, warnings };
     Survey { lines, model: config, translation, faults: Faults(faults) }
 }
@@ -189,11 +192,13 @@ impl Translator<'_> {
 
     fn raw(&mut self, config: &MosquittoConfig, options: Options<'_>) -> RawConfig {
         self.plugins(config);
-        let is_persistent = self.is_persistent(config);
+        self.tolerated(config);
+        let data_dir = self.persistence(config);
+        let is_persistent = data_dir.is_some();
         let mqtt = RawMqtt { profile: Profile::Mosquitto, ..self.mqtt(config) };
         let (listeners, tls, policy) = self.listeners(config, &mqtt);
         RawConfig {
-            data_dir: data_dir(config, is_persistent, options.transient_dir),
+            data_dir: data_dir.unwrap_or_else(|| options.transient_dir.to_owned()),
             workers: 0,
             pid_file: config.global.text("pid_file").map(PathBuf::from),
             user: config.global.text("user").filter(|name| *name != "root").map(str::to_owned),
@@ -227,24 +232,11 @@ impl Translator<'_> {
         }
     }
 
-    fn is_persistent(&mut self, config: &MosquittoConfig) -> bool {
-        let is_persistent = is_persistent(config);
-        if is_persistent {
-            let at = persistence(config).map(|setting| &setting.at);
-            let what = "retained messages and sessions are kept in a form of this broker's own; \
-                        mosquitto.db is never written, and read only at a start without the folder";
-            let folder = data_dir(config, true, Path::new(""));
-            let name = folder.file_name().unwrap_or_default().display();
-            self.warn(at, format!("persistence: {what} `{name}` beside it"));
-        }
-        is_persistent
-    }
-
     fn plugins(&mut self, config: &MosquittoConfig) {
         for plugin in config.plugins.iter().filter(|plugin| !plugin.is_known()) {
             let why = format!(
                 "{:?} is none of the plugins that are known here: mosquitto_dynamic_security, \
-                 mosquitto_password_file, mosquitto_acl_file, go-auth",
+                 mosquitto_password_file, mosquitto_acl_file, mosquitto_persist_sqlite, go-auth",
                 plugin.path
             );
             self.refuse(&plugin.at, "plugin", why);
@@ -255,39 +247,4 @@ impl Translator<'_> {
 fn sys(config: &MosquittoConfig) -> RawSys {
     let asked = config.global.integer("sys_interval").and_then(|n| u16::try_from(n).ok());
     asked.map_or_else(RawSys::default, |interval_seconds| RawSys { interval_seconds })
-}
-
-fn persistence(config: &MosquittoConfig) -> Option<&Setting> {
-    ["persistence", "retained_persistence"].into_iter().find_map(|name| config.global.get(name))
-}
-
-fn is_persistent(config: &MosquittoConfig) -> bool {
-    persistence(config).is_some_and(|setting| setting.text == "true")
-}
-
-/// The folder and the file's name in it. Mosquitto puts the two one behind the other, so that a path as
-/// the name is one below the folder.
-fn persistence_place(config: &MosquittoConfig) -> (&Path, &Path) {
-    let folder = Path::new(config.global.text("persistence_location").unwrap_or_default());
-    let file = config.global.text("persistence_file").unwrap_or(PERSISTENCE_FILE);
-    match folder.as_os_str().is_empty() {
-        true => (folder, Path::new(file)),
-        false => (folder, Path::new(file.trim_start_matches('/'))),
-    }
-}
-
-fn data_dir(config: &MosquittoConfig, is_persistent: bool, transient_dir: &Path) -> PathBuf {
-    if !is_persistent {
-        return transient_dir.to_owned();
-    }
-    let (folder, file) = persistence_place(config);
-    match file.file_name() {
-        None => folder.join(DATA_FOLDER),
-        Some(_) if file == Path::new(PERSISTENCE_FILE) => folder.join(DATA_FOLDER),
-        // Two brokers that share the folder differ by this name.
-        Some(name) => {
-            let own = format!("{DATA_FOLDER}-{}", name.to_string_lossy());
-            folder.join(file.parent().unwrap_or(Path::new(""))).join(own)
-        }
-    }
 }

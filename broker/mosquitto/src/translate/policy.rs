@@ -24,12 +24,6 @@ impl Translator<'_> {
         let mut all: Vec<RawPolicy> = Vec::new();
         for (index, listener) in listeners.iter().enumerate() {
             let security = config.security(index);
-            let files = security.password_file.as_ref().or(security.acl_file.as_ref());
-            if let (Some(plugin), Some(_)) = (&security.dynamic_security, files) {
-                let why = "dynamic security and password or ACL files exclude each other here: keep \
-                           one of the two";
-                self.refuse(&plugin.at, "plugin_opt_config_file", why);
-            }
             all.push(
                 self.go_auth(config, index, &listener.name).unwrap_or_else(|| policy(&security)),
             );

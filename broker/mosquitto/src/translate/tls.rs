@@ -15,6 +15,31 @@ pub(super) const NAMED_BY_CERTIFICATE: [&str; 2] =
     ["use_identity_as_username", "use_subject_as_username"];
 
 impl Translator<'_> {
+    /// Whether a proxy ends TLS, and the listener relies on what its header says of it.
+    pub(super) fn is_tls_at_proxy(&mut self, listener: &Listener) -> bool {
+        let (settings, name) = (&listener.settings, "proxy_protocol_v2_require_tls");
+        let has_proxy = settings.integer("enable_proxy_protocol") == Some(2)
+            && settings.get("certfile").is_none();
+        let required = settings.get(name).filter(|line| line.text == "true");
+        if !has_proxy {
+            if let Some(line) = required {
+                let why = "it needs enable_proxy_protocol 2 and no certfile for this listener";
+                self.refuse(&line.at, name, why);
+            }
+            return false;
+        }
+        if required.is_none() && asking(listener).is_none() {
+            return false;
+        }
+        for name in ["use_subject_as_username", "keyfile", "cafile", "capath", "crlfile"] {
+            if let Some(line) = settings.get(name).filter(|line| line.text != "false") {
+                let why = "the proxy checks the certificate, and tells only its common name; remove the line";
+                self.refuse(&line.at, name, why);
+            }
+        }
+        true
+    }
+
     /// Whether it has a certificate.
     pub(super) fn is_tls(&mut self, listener: &Listener) -> bool {
         let settings = &listener.settings;

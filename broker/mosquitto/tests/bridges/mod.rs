@@ -77,7 +77,6 @@ fn a_difference_is_a_warning_and_an_unsafe_bridge_is_suspended() {
         ("bridge_bind_address eth0", 0, "needs an IP address"),
         ("topic a/#/b", 0, "not started: filter"),
         ("start_type lazy", 1, "always connects"),
-        ("cleansession true", 1, "outgoing messages wait"),
         ("bridge_certfile c", 1, "has no TLS"),
     ] {
         let Translation { config, warnings, .. } =
@@ -139,4 +138,12 @@ fn the_host_of_a_cloud_service_brings_its_limits() {
         let remote = bridge(&format!("address {host}:8883")).remote;
         assert_eq!((remote.profile, remote.inflight_max), expected);
     }
+}
+
+#[test]
+fn the_local_session_decides_whether_messages_wait_for_the_far_side() {
+    let drops = |lines| bridge(&format!("address h\n{lines}")).drop_while_disconnected;
+    let kept = "cleansession true\nlocal_cleansession false";
+    let all = ["", "cleansession true", kept, "local_cleansession true"];
+    assert_eq!(all.map(drops), [false, true, false, true]);
 }

@@ -35,6 +35,8 @@ pub(crate) struct RuleSet {
     wildcard_denial: u32,
     /// Whether a role has [`Role::extends_to_shared`].
     extends_to_shared: bool,
+    /// By action: the first rank behind a role whose [`Role::allows_rest`] allows it.
+    allowed_from: [u32; Action::ALL.len()],
     /// By action: whether a rule stands for a name.
     names_matter: [bool; Action::ALL.len()],
 }
@@ -100,6 +102,7 @@ impl RuleSet {
             unsubscribe_literals: HashMap::new(),
             wildcard_denial: UNRANKED,
             extends_to_shared: false,
+            allowed_from: [UNRANKED; Action::ALL.len()],
             names_matter: [false; Action::ALL.len()],
         };
         for index in 0..compiled.roles.len() {
@@ -160,6 +163,12 @@ impl RuleSet {
                 }
             }
         }
+        let next = u32::try_from(self.rules.len()).unwrap_or(UNRANKED);
+        for (from, action) in self.allowed_from.iter_mut().zip(Action::ALL) {
+            if role.allows_rest.is_some_and(|rest| rest.allows(action.access_kind())) {
+                *from = next.min(*from);
+            }
+        }
     }
 
     fn push(&mut self, rule: Rule) -> u32 {
@@ -188,6 +197,10 @@ impl RuleSet {
             && let Some(filter) = shared_filter(topic)
         {
             rank = self.lowest_rank(action, filter, identity);
+        }
+        let allowed_from = self.allowed_from[action as usize];
+        if allowed_from != UNRANKED && rank >= allowed_from && !topic.starts_with(CONTROL) {
+            return Verdict::Default { allow: true };
         }
         if let Some(rule) = self.rules.get(rank as usize) {
             return Verdict::Rule { rank, allow: rule.allow };

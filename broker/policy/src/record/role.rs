@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::clamp_priority;
+use super::{DefaultAccess, clamp_priority};
 
 /// A named list of ACLs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +36,10 @@ pub struct Role {
     /// mosquitto-go-auth set it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub plus_covers_hash: bool,
+    /// What is allowed if neither this role nor an earlier one has a matching ACL, except on `$CONTROL`
+    /// topics. Later roles decide the rest. Only dynamic security beside Mosquitto's files sets it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub allows_rest: Option<DefaultAccess>,
 }
 
 /// Where `%u` and `%c` stand for a client's names. Elsewhere they are plain text, as in `caf%c3%a9`.
@@ -71,6 +75,7 @@ impl Role {
             substitution: Substitution::default(),
             extends_to_shared: false,
             plus_covers_hash: false,
+            allows_rest: None,
         }
     }
 

@@ -158,6 +158,10 @@ impl<E: Environment> Member<E> {
 impl<E: Environment> FeedMember for Member<E> {
     async fn turn(&self) -> Result<(), FeedError> {
         self.wait(|standing| (standing == Standing::First).then_some(())).await?;
+        self.feeds.queue_newly_retained(&self.feed).await
+    }
+
+    async fn queue_retained(&self) -> Result<(), FeedError> {
         self.feeds.queue_retained(&self.feed).await
     }
 

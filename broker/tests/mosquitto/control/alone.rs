@@ -235,3 +235,26 @@ fn a_client_that_is_deleted_and_created_in_one_message_loses_its_session() {
         replace_a_client(&mut admin, broker.address);
     }
 }
+
+#[test]
+fn commands_work_beside_a_password_file_and_an_acl_file() {
+    let mut broker = folder("password_file passwords\nacl_file acl\n");
+    broker.write("rights.json", &document(DocumentForm::V2_1));
+    let hash = format!("$7$101${}${}==", "A".repeat(16), "A".repeat(86));
+    broker.write("passwords", &format!("bob:{hash}\n"));
+    broker.write("acl", "user bob\ntopic file\n");
+    broker.start(&["-c", "m.conf"]);
+    let mut admin = administrator(broker.address);
+    admin.ok(r#"createClient "username":"bob","password":"secret""#);
+    let mut bob = log_in(broker.address, "bob", "secret");
+    let answers =
+        ["file", "other"].map(|it| crate::support::mosquitto::publish(&mut bob, it, false));
+    assert!(answers[0] != NOT_AUTHORIZED && answers[1] == NOT_AUTHORIZED, "{answers:?}");
+    admin.ok(r#"deleteClient "username":"bob""#);
+    assert_eq!(broker.refusal(Some("bob"), b"secret"), NOT_AUTHORIZED);
+    replace_a_client(&mut admin, broker.address);
+    assert!(!text(&broker, "rights.json").contains("mosquitto:"));
+    broker.write("acl", "nonsense\n");
+    admin.fails(r#"createClient "username":"eve""#, "acl:1");
+    assert!(!text(&broker, "rights.json").contains("eve\""));
+}

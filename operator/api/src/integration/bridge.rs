@@ -66,6 +66,15 @@ pub struct MqttBridgeSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::topic_name")]
     pub notification_topic: Option<String>,
+    /// Whether an outgoing topic that matches the state's topic carries the `1` of each connection.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forward_state: bool,
+    /// Whether the retained messages go out again when the far side has lost the session.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub resend_retained: bool,
+    /// Whether outgoing messages are dropped while there is no connection. Those of rules still wait.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drop_while_disconnected: bool,
     /// The will on the far side.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub will: Option<Will>,

@@ -228,6 +228,7 @@ fn raw_listener(listener: &api::Listener, placement: &Placement) -> RawListener 
         port: Some(port.unwrap_or_else(|| u16::try_from(listener.port).unwrap_or(0))),
         unix_socket: None,
         proxy_protocol: false,
+        proxy_tls: false,
         authentication: listener
             .authentication_methods()
             .iter()

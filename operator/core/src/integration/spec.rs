@@ -211,6 +211,10 @@ pub(super) fn bridge(
             bridge::Notifications::Both => config::Notifications::Both,
             bridge::Notifications::None => config::Notifications::Off,
         },
+        forward_state: spec.forward_state,
+        resend_retained: spec.resend_retained,
+        drop_while_disconnected: spec.drop_while_disconnected,
+        reload_lazily: false,
         remote: remote(&spec.remote, files, find),
         will: spec.will.clone().map(|bridge::Will { topic, payload, qos, retain }| {
             config::BridgeWill { topic, payload, qos, retain }

@@ -108,6 +108,9 @@ fn spec(bridge: &BridgeSpec, cluster: &str, secret: Option<&String>) -> Value {
             other => variant(other),
         },
         "notificationTopic": bridge.notification_topic,
+        "forwardState": bridge.forward_state,
+        "resendRetained": bridge.resend_retained,
+        "dropWhileDisconnected": bridge.drop_while_disconnected,
         "queue": {
             "bytesMax": bridge.queue.bytes_max.to_string(),
             "messagesMax": bridge.queue.messages_max,

@@ -46,6 +46,8 @@ pub(super) fn choose(survey: &Survey, report: &mut Report) -> Vec<usize> {
             || all[index].mqtt.mount_point.is_some()
             || is_refused(survey, index)
     });
+    let why = "a cluster takes no TLS details from a proxy";
+    leave_out(&mut kept, why, &|index| all[index].proxy_tls);
     let is_local = |index: usize| all[index].address.is_loopback();
     if !kept.iter().copied().all(is_local) {
         leave_out(&mut kept, "only Mosquitto's own machine could reach them", &is_local);

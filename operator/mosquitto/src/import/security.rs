@@ -15,7 +15,7 @@ use crate::Difference::{Gap, Note, Wider};
 use crate::{Error, Report};
 
 /// Plugins of Mosquitto 2.1 that decide over no client.
-const WITHOUT_RIGHTS: [&str; 2] = ["mosquitto_persist_sqlite", "mosquitto_sparkplug_aware"];
+const WITHOUT_RIGHTS: [&str; 1] = ["mosquitto_sparkplug_aware"];
 
 /// A file with its text.
 #[derive(Default)]
@@ -57,6 +57,13 @@ pub(super) fn read(
     let mut security = survey.model.security(kept.first().copied().unwrap_or_default());
     let (go_auth, sources) = take_go_auth(survey, &mut security, report).unzip();
     let sources = sources.unwrap_or_default();
+    if security.dynamic_security.is_some() {
+        for file in [security.password_file.take(), security.acl_file.take()].into_iter().flatten()
+        {
+            let text = "Beside dynamic security, the users and rights of these files are left out. Write MqttUsers and MqttAcls for them";
+            report.about(Gap, text, file.text);
+        }
+    }
     let passwords = Text::read(security.password_file.as_ref(), files)?;
     let mut acl = Text::read(security.acl_file.as_ref(), files)?;
     let document = Text::read(security.dynamic_security.as_ref(), files)?;

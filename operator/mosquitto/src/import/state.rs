@@ -1,10 +1,12 @@
 //! `mosquitto.db` -> a backup.
 
+use std::path::Path;
+
 use broker_admin_api::BackupHeader;
 use broker_backup::{BackupWriter, IMPORTED_CLUSTER_ID};
 use broker_core::cluster_state::{PlainState, StateSnapshot};
 use broker_core::types::Millis;
-use broker_mosquitto::{Database, Survey, read_database};
+use broker_mosquitto::{Database, Survey, log_path, read_database};
 use broker_policy::Policy;
 
 use super::{Files, ImportOptions};
@@ -20,7 +22,8 @@ pub(super) fn read(
     options: &ImportOptions<'_>,
     report: &mut Report,
 ) -> Result<Database, Error> {
-    let configured = survey.translation.database.as_ref().and_then(|path| path.to_str());
+    let file = survey.translation.database.as_ref();
+    let configured = file.and_then(|file| file.path.to_str());
     let Some(path) = options.database.or(configured) else { return Ok(Database::default()) };
     let bytes = if options.without_database {
         None
@@ -33,13 +36,20 @@ pub(super) fn read(
         return Ok(Database::default());
     };
     let now = Millis(options.now.as_millisecond().unsigned_abs());
-    let database = read_database(&bytes, now)
+    let log = files.bytes(&log_path(Path::new(path)).to_string_lossy());
+    let log = log.map_err(Error::file(path))?.unwrap_or_default();
+    let bridges = file.map_or(&[][..], |file| &file.bridges);
+    let database = read_database(&bytes, &log, bridges, now)
         .map_err(|problem| Error::Database { path: path.to_owned(), problem })?;
     if !database.is_final {
         report.add(Gap, "Mosquitto did not write mosquitto.db as it stopped, so later messages are missing. Stop it before the last import");
     }
     for sentence in &database.left_out {
         report.add(Gap, format!("mosquitto.db: {sentence}"));
+    }
+    for (bridge, messages) in &database.bridge_queues {
+        let text = "The messages that wait for these bridges are left out. Let Mosquitto send them before the last import";
+        report.about(Gap, text, format!("{bridge}: {}", messages.len()));
     }
     Ok(database)
 }

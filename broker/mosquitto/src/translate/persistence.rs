@@ -1,0 +1,102 @@
+//! Where Mosquitto keeps its data, and where the broker keeps its own. Pure.
+
+use std::path::{Path, PathBuf};
+
+use super::Translator;
+use crate::conf::Position;
+use crate::model::{MosquittoConfig, Plugin, PluginKind, Setting};
+
+/// Folder for the broker's files, in Mosquitto's own.
+pub const DATA_FOLDER: &str = "dunlin";
+/// Mosquitto's names for the file that takes the place of the folder.
+const PERSISTENCE_FILE: &str = "mosquitto.db";
+const SQLITE_FILE: &str = "mosquitto.sqlite3";
+
+/// Mosquitto's database.
+#[derive(Clone, Copy)]
+pub(super) struct Persistence<'a> {
+    /// The line that asks for it.
+    at: &'a Position,
+    folder: &'a Path,
+    /// Its path below the folder.
+    file: &'a Path,
+    is_sqlite: bool,
+}
+
+fn sqlite_plugin(config: &MosquittoConfig) -> Option<&Plugin> {
+    config.plugins.iter().find(|plugin| plugin.kind() == Some(PluginKind::Sqlite))
+}
+
+/// `persistence true`.
+fn built_in(config: &MosquittoConfig) -> Option<&Setting> {
+    let names = ["persistence", "retained_persistence"];
+    names.into_iter().find_map(|name| config.global.get(name)).filter(|line| line.text == "true")
+}
+
+impl<'a> Persistence<'a> {
+    /// `None` if Mosquitto keeps nothing.
+    pub(super) fn of(config: &'a MosquittoConfig) -> Option<Self> {
+        let location = config.global.text("persistence_location");
+        let folder = Path::new(location.unwrap_or_default());
+        let of_plugin = sqlite_plugin(config).and_then(|plugin| {
+            let named = plugin.option("db_file").map(|file| file.text.as_str());
+            let file = Path::new(location.map(|_| SQLITE_FILE).or(named)?);
+            Some(Self { at: &plugin.at, folder, file, is_sqlite: true })
+        });
+        of_plugin.or_else(|| {
+            let file = config.global.text("persistence_file").unwrap_or(PERSISTENCE_FILE);
+            // Mosquitto puts the two one behind the other, so an absolute path is below the folder too.
+            let file = Path::new(location.map_or(file, |_| file.trim_start_matches('/')));
+            Some(Self { at: &built_in(config)?.at, folder, file, is_sqlite: false })
+        })
+    }
+
+    pub(super) fn database(self) -> PathBuf {
+        self.folder.join(self.file)
+    }
+
+    fn data_dir(self) -> PathBuf {
+        let usual = if self.is_sqlite { SQLITE_FILE } else { PERSISTENCE_FILE };
+        match self.file.file_name().filter(|_| self.file != Path::new(usual)) {
+            None => self.folder.join(DATA_FOLDER),
+            // Two brokers that share the folder differ by this name.
+            Some(name) => {
+                self.database().with_file_name(format!("{DATA_FOLDER}-{}", name.to_string_lossy()))
+            }
+        }
+    }
+
+    /// The data folder of versions that ignored `persistence_file`, if it differs from today's.
+    pub(super) fn earlier_data_dir(self) -> Option<PathBuf> {
+        Some(self.folder.join(DATA_FOLDER)).filter(|it| !self.is_sqlite && *it != self.data_dir())
+    }
+}
+
+impl Translator<'_> {
+    /// The data folder, if the broker is to keep its data.
+    pub(super) fn persistence(&mut self, config: &MosquittoConfig) -> Option<PathBuf> {
+        let persistence = Persistence::of(config);
+        let is_sqlite = persistence.is_some_and(|it| it.is_sqlite);
+        if let Some(plugin) = sqlite_plugin(config).filter(|_| !is_sqlite) {
+            let message = "plugin: SQLite persistence is off; add persistence_location";
+            self.warn(Some(&plugin.at), message);
+        }
+        let persistence = persistence?;
+        let (database, data_dir) = (persistence.database(), persistence.data_dir());
+        let [file, folder] = [&database, &data_dir].map(|it| it.file_name().unwrap_or_default());
+        let message = format!(
+            "persistence: retained messages and sessions are kept in a form of this broker's own; {} is \
+             never written, and read only at a start without the folder `{}` beside it",
+            file.display(),
+            folder.display()
+        );
+        self.warn(Some(persistence.at), message);
+        let named = sqlite_plugin(config).and_then(|plugin| plugin.option("db_file"));
+        let named = named.filter(|file| Path::new(&file.text) != database);
+        for other in [named, built_in(config)].into_iter().flatten().filter(|_| is_sqlite) {
+            let message = format!("this line has no effect: only {} is read", database.display());
+            self.warn(Some(&other.at), message);
+        }
+        Some(data_dir)
+    }
+}

@@ -1,0 +1,75 @@
+//! Changed bridges of a file that wait for the end of their connection. Pure.
+
+use std::collections::BTreeMap;
+
+use broker_config::{BridgeSpec, Integrations};
+
+/// A bridge as it runs, and the number of its connection.
+pub(super) type Connected<'a> = (&'a BridgeSpec, u64);
+
+/// The latest file, as far as it is not in force.
+#[derive(Default)]
+pub(super) struct Deferred {
+    file: Integrations,
+    /// The connection that each waiting bridge has.
+    connections: BTreeMap<String, u64>,
+}
+
+impl Deferred {
+    /// Gives the tables to put into force now: those of `file`, but the running ones of bridges that wait.
+    pub(super) fn hold_back<'a>(
+        &mut self,
+        file: Integrations,
+        connected: impl Fn(&str) -> Option<Connected<'a>>,
+    ) -> Integrations {
+        let earlier = std::mem::take(&mut self.connections);
+        let mut now = file.clone();
+        for table in now.bridges.iter_mut().filter(|table| table.reload_lazily) {
+            if let Some((running, number)) = connected(&table.name)
+                && running != table
+                && earlier.get(&table.name).is_none_or(|awaited| *awaited == number)
+            {
+                self.connections.insert(table.name.clone(), number);
+                table.clone_from(running);
+            }
+        }
+        self.file = file;
+        now
+    }
+
+    /// The file, if one of the awaited connections has ended.
+    pub(super) fn due<'a>(
+        &self,
+        connected: impl Fn(&str) -> Option<Connected<'a>>,
+    ) -> Option<Integrations> {
+        let has_ended = |(name, awaited): (&String, &u64)| {
+            connected(name).is_none_or(|(_, number)| number != *awaited)
+        };
+        self.connections.iter().any(has_ended).then(|| self.file.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lazy_change_waits_for_the_end_of_the_connection_that_it_met() {
+        let old = BridgeSpec { name: "up".into(), ..BridgeSpec::default() };
+        let file = |table: &BridgeSpec| Integrations {
+            bridges: vec![table.clone()],
+            ..Integrations::default()
+        };
+        let eager = BridgeSpec { forward_state: true, ..old.clone() };
+        let lazy = BridgeSpec { reload_lazily: true, ..eager.clone() };
+        for later in [None, Some((&old, 2))] {
+            let mut deferred = Deferred::default();
+            assert_eq!(deferred.hold_back(file(&eager), |_| Some((&old, 1))), file(&eager));
+            assert_eq!(deferred.hold_back(file(&lazy), |_| Some((&old, 1))), file(&old));
+            assert_eq!(deferred.due(|_| Some((&old, 1))), None);
+            assert_eq!(deferred.due(|_| later), Some(file(&lazy)));
+            assert_eq!(deferred.hold_back(file(&lazy), |_| later), file(&lazy));
+            assert_eq!(deferred.due(|_| None), None);
+        }
+    }
+}
