@@ -1,4 +1,4 @@
-//! The MqttAcls of one policy.
+//! The MqttAcls of a policy, or of the listed devices.
 //!
 //! A device may have several policies. A Deny of any wins, then an Allow of any, and the rest is
 //! denied. Between MqttAcls the priority decides, so each of these three steps is an object.
@@ -15,27 +15,47 @@ use crate::rights::{Right, Rights};
 /// The most that the schema takes.
 const RULES_MAX: usize = 64;
 const TOPICS_MAX: usize = 32;
+const SUBJECTS_MAX: usize = 64;
 /// The priority of explicit denials. The rest has its negative, so that MqttAcls that people add
 /// with the default priority can allow more.
 const DENY_PRIORITY: i32 = 100;
 
-/// The objects for the group `name`.
-pub(crate) fn build(rights: &Rights, name: &str, cluster: &str) -> Result<Vec<MqttAcl>, Problem> {
-    let parts = [
-        (format!("{name}.deny"), DENY_PRIORITY, rules(&rights.denied, Effect::Deny, 0)),
-        (name.to_owned(), 0, allowing(&rights.allowed)),
-        (format!("{name}.rest"), -DENY_PRIORITY, rules(&rest(rights), Effect::Deny, 0)),
-    ];
-    let filled = parts.into_iter().filter(|(.., rules)| !rules.is_empty());
-    let acls = filled.map(|(object, priority, rules)| {
-        if rules.len() > RULES_MAX {
-            return Err(Problem::TooLarge);
+/// The end of the name and the priority of each step.
+const STEPS: [(&str, i32); 3] = [(".deny", DENY_PRIORITY), ("", 0), (".rest", -DENY_PRIORITY)];
+
+/// A group, the name for its objects, and its rights.
+pub(crate) struct Holder {
+    pub(crate) group: String,
+    pub(crate) name: String,
+    pub(crate) rights: Rights,
+}
+
+/// The objects for these groups. Groups with equal rules share an object, which has the name of the first.
+pub(crate) fn build(holders: &[Holder], cluster: &str) -> Result<Vec<MqttAcl>, Problem> {
+    let mut acls: Vec<MqttAcl> = Vec::new();
+    let mut open: BTreeMap<(usize, BTreeSet<Right>), usize> = BTreeMap::new();
+    for Holder { group, name, rights } in holders {
+        let steps = [rights.denied.clone(), rights.allowed.clone(), rest(rights)];
+        for key in steps.into_iter().enumerate().filter(|(_, rights)| !rights.is_empty()) {
+            let subject = Subject { group: Some(group.clone()), ..Subject::default() };
+            let shared = open.get(&key).map(|at| &mut acls[*at].spec.subjects);
+            if let Some(subjects) = shared.filter(|subjects| subjects.len() < SUBJECTS_MAX) {
+                subjects.push(subject);
+                continue;
+            }
+            let (end, priority) = STEPS[key.0];
+            let rules =
+                if priority == 0 { allowing(&key.1) } else { rules(&key.1, Effect::Deny, 0) };
+            if rules.len() > RULES_MAX {
+                return Err(Problem::TooLarge);
+            }
+            open.insert(key, acls.len());
+            let cluster_ref = ClusterRef { name: cluster.to_owned() };
+            let spec = MqttAclSpec { cluster_ref, subjects: vec![subject], priority, rules };
+            acls.push(MqttAcl::new(&format!("{name}{end}"), spec));
         }
-        let cluster_ref = ClusterRef { name: cluster.to_owned() };
-        let subjects = vec![Subject { group: Some(name.to_owned()), ..Subject::default() }];
-        Ok(MqttAcl::new(&object, MqttAclSpec { cluster_ref, subjects, priority, rules }))
-    });
-    acls.collect()
+    }
+    Ok(acls)
 }
 
 /// A filter of [`Form::Below`] is allowed after all others, behind a Deny for its parent.

@@ -1,14 +1,21 @@
 //! `iot:Connect`. No MqttAcl limits client identifiers, but the limit decides what
 //! `${iot:ClientId}` may stand for.
 
+use std::collections::BTreeSet;
+
 use operator_mosquitto::{Difference, Report};
 
-use crate::arn::{Arn, Names};
+use crate::arn::{Arn, Names, is_glob_of};
 use crate::document::{Condition, Effect, Policy, Statement};
-use crate::pattern::{CLIENT_VARIABLE, USER_VARIABLES};
+use crate::pattern::{CLIENT_VARIABLE, USER_VARIABLES, filled};
 
 /// The action.
 pub(crate) const CONNECT: &str = "iot:Connect";
+
+/// Stands for identifiers that a statement does not name plainly.
+const UNCLEAR: &str = "…";
+/// The start of the variables of a thing.
+const THING_VARIABLES: &str = "${iot:Connection.Thing.";
 
 /// The client identifiers that a policy admits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +53,77 @@ pub(crate) fn client_ids(policy: &Policy, report: &mut Report) -> ClientIds {
     if has(ClientIds::OwnName) { ClientIds::OwnName } else { ClientIds::Limited }
 }
 
+/// The names of the identifiers that may connect in any case.
+pub(crate) fn allowed(statements: &[Statement]) -> impl Iterator<Item = &str> {
+    let is_sure =
+        |one: &&Statement| one.effect == Effect::Allow && one.condition() == Condition::Nothing;
+    let connecting = statements.iter().filter(is_sure).filter(|one| one.covers(CONNECT));
+    connecting.flat_map(names).filter(|name| *name != UNCLEAR)
+}
+
+/// Whether a statement might keep this identifier from connecting.
+pub(crate) fn may_deny(statements: &[Statement], id: &str) -> bool {
+    let denying = statements.iter().filter(|one| one.effect == Effect::Deny && one.covers(CONNECT));
+    let widest = |name| filled(name, |_| Some("*".to_owned()));
+    denying.flat_map(names).any(|name| name == UNCLEAR || is_glob_of(&widest(name), id))
+}
+
+/// Whether a name is one identifier.
+pub(crate) fn is_listed(name: &str) -> bool {
+    !name.contains(['*', '?', '$'])
+}
+
+/// Where a policy lists its identifiers, `${iot:ClientId}` stands for each of them. A device could
+/// connect with each, so it reaches no new topic. A device may have several policies, so the
+/// denials of all of them hold for these identifiers.
+pub(crate) fn spell_out_listed(policies: &mut [Policy], report: &mut Report) {
+    let all: Vec<Statement> =
+        policies.iter().flat_map(|policy| policy.statements.clone()).collect();
+    let mut used = BTreeSet::new();
+    for policy in &mut *policies {
+        let is_whole = match client_ids(policy, &mut Report::default()) {
+            ClientIds::Any => continue,
+            ClientIds::OwnName => false,
+            ClientIds::Limited => allowed(&policy.statements).all(is_listed),
+        };
+        let ids = allowed(&policy.statements).filter(|id| is_listed(id) && !may_deny(&all, id));
+        let ids: BTreeSet<String> = ids.map(str::to_owned).collect();
+        for statement in policy.statements.iter_mut().filter(|one| one.effect == Effect::Allow) {
+            let item = format!("{}, {}", policy.name, statement.label);
+            statement.replace_resources(|resource| {
+                // A thing's variables have values only under that thing's own identifier.
+                if ids.is_empty() || !has_client(&resource) || resource.contains(THING_VARIABLES) {
+                    return vec![resource];
+                }
+                if ids.len() > 1 {
+                    let text = "A device has the topics of all listed client identifiers at once, and \
+                        needn't connect with each";
+                    report.about(Difference::Wider, text, &item);
+                }
+                used.extend(ids.iter().cloned());
+                for_each(resource, &ids, !is_whole)
+            });
+        }
+    }
+    let statements = policies.iter_mut().flat_map(|policy| &mut policy.statements);
+    for statement in statements.filter(|one| one.effect == Effect::Deny) {
+        statement.replace_resources(|resource| match has_client(&resource) {
+            true => for_each(resource, &used, true),
+            false => vec![resource],
+        });
+    }
+}
+
+fn has_client(resource: &str) -> bool {
+    resource.contains(CLIENT_VARIABLE) && !resource.contains(":client/")
+}
+
+fn for_each(resource: String, ids: &BTreeSet<String>, stays: bool) -> Vec<String> {
+    let mut all: Vec<String> = ids.iter().map(|id| resource.replace(CLIENT_VARIABLE, id)).collect();
+    all.extend(stays.then_some(resource));
+    all
+}
+
 fn admitted(statement: &Statement) -> ClientIds {
     let names = names(statement);
     let is_any = names.iter().any(|name| ["*", CLIENT_VARIABLE].contains(name));
@@ -60,13 +138,13 @@ fn admitted(statement: &Statement) -> ClientIds {
     }
 }
 
-/// The identifiers that a statement names; `…` where that is not plain.
+/// The identifiers that a statement names.
 fn names(statement: &Statement) -> Vec<&str> {
-    let Some(resources) = statement.resources() else { return vec!["…"] };
+    let Some(resources) = statement.resources() else { return vec![UNCLEAR] };
     let names = resources.iter().filter_map(|resource| {
         match Arn::parse(resource).map_or(Names::Unclear, |arn| arn.names("client")) {
             Names::Matching(name) => Some(name),
-            Names::Unclear => Some("…"),
+            Names::Unclear => Some(UNCLEAR),
             Names::Nothing => None,
         }
     });

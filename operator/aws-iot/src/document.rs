@@ -45,7 +45,7 @@ pub(crate) enum Effect {
 }
 
 /// One statement. It has one of each pair of fields.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub(crate) struct Statement {
     sid: Option<String>,
@@ -58,7 +58,7 @@ pub(crate) struct Statement {
     resource: Option<List<String>>,
     not_resource: Option<List<String>>,
     #[serde(default)]
-    condition: Map<String, Value>,
+    pub(crate) condition: Map<String, Value>,
 }
 
 /// What a statement's Condition asks for.
@@ -89,6 +89,13 @@ impl Statement {
     /// The resources that it lists; `None` if it lists exceptions.
     pub(crate) fn resources(&self) -> Option<&[String]> {
         self.resource.as_ref().map(|list| &*list.0)
+    }
+
+    /// Puts any number of resources in the place of each one that it lists.
+    pub(crate) fn replace_resources(&mut self, with: impl FnMut(String) -> Vec<String>) {
+        if let Some(List(resources)) = &mut self.resource {
+            *resources = std::mem::take(resources).into_iter().flat_map(with).collect();
+        }
     }
 
     pub(crate) fn condition(&self) -> Condition {
@@ -149,6 +156,7 @@ pub(crate) fn read(file: &PolicyFile<'_>) -> Result<Policy, Problem> {
 }
 
 /// One value, or a list of them. An untagged enum would lose the place and the cause of an error.
+#[derive(Clone)]
 struct List<T>(Vec<T>);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for List<T> {

@@ -76,7 +76,9 @@ fn level(text: &str, target: Target) -> Level {
     let escapes = [("${*}", "*"), ("${?}", "?"), ("${$}", "$")];
     let bare = escapes.iter().fold(text.to_owned(), |bare, (from, _)| bare.replace(from, "_"));
     if bare.contains("${") {
-        return Level::Other("a variable must be a whole level, and a name or client identifier");
+        return Level::Other(
+            "for a group, a variable must be a whole level, and a name or client identifier. A device in the list of `--devices` gets its own values",
+        );
     }
     if bare.contains(['*', '?']) {
         return Level::Other("MQTT has no wildcard for a part of a level");
@@ -85,6 +87,25 @@ fn level(text: &str, target: Target) -> Level {
         return Level::Other("%u and %c stand for names in a rule");
     }
     Level::Plain(escapes.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to)))
+}
+
+/// The text with which a resource names just this value.
+pub(crate) fn escaped(value: &str) -> String {
+    let each = |c| if matches!(c, '*' | '?' | '$') { format!("${{{c}}}") } else { c.to_string() };
+    value.chars().map(each).collect()
+}
+
+/// Puts values in the place of variables. A variable without a value stays.
+pub(crate) fn filled(text: &str, value: impl Fn(&str) -> Option<String>) -> String {
+    let (mut done, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once("${")
+        && let Some((name, after)) = after.split_once('}')
+    {
+        done += before;
+        done += &value(name).unwrap_or_else(|| format!("${{{name}}}"));
+        rest = after;
+    }
+    done + rest
 }
 
 fn has_wildcard(text: &str) -> bool {

@@ -1,8 +1,11 @@
 //! Imported policies decide requests, through the records that brokers get.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
+use std::sync::Arc;
+
 use broker_policy::Action::{self, Publish, Receive, Subscribe};
 use broker_policy::Policy;
+use broker_policy::outside::OutsideUser;
 use operator_api::admit::Admission;
 use operator_api::cluster::PolicySettings;
 use operator_api::{MqttAcl, MqttUser};
@@ -34,21 +37,31 @@ fn document(statements: &[Value]) -> String {
 }
 
 fn of_file(content: &[u8]) -> Result<Imported, String> {
-    import(&[PolicyFile { name: "in/Pumps.json", content }], "fleet").map_err(|e| e.to_string())
+    import(&[PolicyFile { name: "in/Pumps.json", content }], None, "fleet")
+        .map_err(|e| e.to_string())
 }
 
 /// The user `pump`, which has all imported policies.
 struct Device {
     imported: Imported,
     policy: Policy,
+    username: Arc<str>,
 }
 
 impl Device {
     fn with(policies: &[&[Value]]) -> Self {
+        Self::listed(policies, &Value::Null)
+    }
+
+    /// With a list of devices, `pump` comes from a source and has no groups.
+    fn listed(policies: &[&[Value]], devices: &Value) -> Self {
         let named = ["one", "two"].into_iter().zip(policies);
         let texts: Vec<_> = named.map(|(name, statements)| (name, document(statements))).collect();
         let files = texts.iter().map(|(name, text)| PolicyFile { name, content: text.as_bytes() });
-        let mut imported = import(&files.collect::<Vec<_>>(), "fleet").unwrap();
+        let text = devices.to_string();
+        let list =
+            devices.is_array().then_some(PolicyFile { name: "list", content: text.as_bytes() });
+        let mut imported = import(&files.collect::<Vec<_>>(), list.as_ref(), "fleet").unwrap();
         let spec = json!({"clusterRef": {"name": "fleet"}, "authentication": {"x509": {}},
             "groups": imported.groups});
         let mut user = MqttUser::new("pump", serde_json::from_value(spec).unwrap());
@@ -58,15 +71,20 @@ impl Device {
             namespace: "iot",
             cluster: "fleet",
             settings: &PolicySettings::default(),
-            users: vec![UserInput { user: &user, credential: UserCredential::Certificate }],
+            users: Vec::from_iter(
+                list.is_none()
+                    .then_some(UserInput { user: &user, credential: UserCredential::Certificate }),
+            ),
             acls: imported.acls.iter().collect(),
         });
         assert!(compiled.acls.values().all(|facts| facts.problems.is_empty()));
-        Self { policy: compiled.records.into(), imported }
+        let outside = OutsideUser { source: "factory".into(), ..OutsideUser::default() };
+        let username = if list.is_some() { outside.stored_name("pump") } else { "pump".into() };
+        Self { policy: compiled.records.into(), imported, username }
     }
 
     fn may(&self, action: Action, topic: &str) -> bool {
-        self.policy.authorizer(Some("pump"), "id").allows(action, topic)
+        self.policy.authorizer(Some(&self.username), "id").allows(action, topic)
     }
 
     #[track_caller]
@@ -167,6 +185,110 @@ fn the_client_identifier_opens_no_topic_that_connect_kept_closed() {
 }
 
 #[test]
+fn the_client_identifier_stands_for_each_listed_one_that_may_connect() {
+    let device = Device::with(&[
+        &[
+            statement("Allow", "Connect", "client/north client/south client/lost"),
+            statement("Allow", "Publish", "topic/a/${iot:ClientId}/*"),
+            statement("Allow", "Subscribe", "topicfilter/b-${iot:ClientId}/#"),
+        ],
+        &[
+            statement("Deny", "Connect", "client/lo*"),
+            statement("Deny", "Publish", "topic/a/${iot:ClientId}/secret"),
+        ],
+    ]);
+    device.decides(Publish, "a/north/x a/south/x", "a/id/x a/pump/x a/lost/x a/south/secret");
+    device.decides(Subscribe, "b-north/#", "b-id/# b-north/x");
+    device.says(Wider, &["all listed client identifiers"]);
+}
+
+fn pump(more: Value) -> Value {
+    let mut pump = json!({"name": "pump", "policies": ["one"], "certificateId": "0af3",
+        "thing": {"thingName": "p7", "thingTypeName": "Pump", "thingId": "1",
+            "attributes": {"hall": "north", "odd": "*"}}});
+    pump.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    pump
+}
+
+#[test]
+fn a_listed_device_gets_the_topics_of_its_certificate_and_thing() {
+    let hall = |name: &str| {
+        let mut statement = statement("Allow", "Publish", &format!("topic/only-{name}"));
+        statement["Condition"] = json!({"StringEquals": {"iot:Connection.Thing.Attributes[hall]": name},
+            "Bool": {"iot:Connection.Thing.IsAttached": "true"}});
+        statement
+    };
+    let of_thing = "topic/${iot:Connection.Thing.ThingTypeName}/THING topic/id/${iot:ClientId} \
+        topic/hall/${iot:Connection.Thing.Attributes[hall]} topic/odd/${iot:Connection.Thing.Attributes[odd]} \
+        topic/none/${iot:Connection.Thing.Attributes[none]}";
+    let policies: [&[Value]; 2] = [
+        &[
+            statement("Allow", "Connect", "client/p?"),
+            statement("Allow", "Publish", "topic/${iot:CertificateId}/*"),
+            statement("Deny", "Publish", "topic/${iot:CertificateId}/secret"),
+            statement("Allow", "Publish", of_thing),
+            hall("north"),
+            hall("south"),
+        ],
+        &[statement("Allow", "Publish", "topic/other-policy")],
+    ];
+    let other = json!({"name": "Pump", "policies": ["one", "two"], "certificateId": "bb", "clientId": "p8"});
+    let with = |more| Device::listed(&policies, &json!([other, pump(more)]));
+    let device = with(json!({}));
+    let denied = "0af3/secret bb/x Pump/pump id/id hall/south odd/x none/ only-south other-policy";
+    device.decides(Publish, "0af3/x Pump/p7 id/p7 hall/north odd/* only-north", denied);
+    device.decides(Receive, "", "0af3/x");
+    device.says(Gap, &["no value for a variable", "Attributes[none]"]);
+    let admission = Admission::of::<MqttAcl>();
+    let mut names = std::collections::BTreeSet::new();
+    for acl in &device.imported.acls {
+        admission.admit::<MqttAcl>(&json!(acl), None).unwrap();
+        assert!(names.insert(&acl.metadata.name));
+    }
+    // AWS finds a thing by the client identifier, unless the certificate has only that thing.
+    with(json!({"clientId": "p9"})).decides(
+        Publish,
+        "0af3/x id/p9",
+        "hall/north only-north Pump/p7",
+    );
+    with(json!({"clientId": "p9", "exclusive": true})).decides(
+        Publish,
+        "id/p9 hall/north",
+        "id/p7",
+    );
+    let locked_out = with(json!({"clientId": "stranger"}));
+    locked_out.decides(Publish, "", "0af3/x id/stranger");
+    locked_out.says(Gap, &["none of its client identifiers"]);
+}
+
+#[test]
+fn a_listed_device_connects_with_the_identifier_of_its_certificate() {
+    let policy = [
+        statement("Allow", "Connect", "client/${iot:CertificateId}"),
+        statement("Allow", "Subscribe", "topicfilter/${iot:ClientId}/#"),
+    ];
+    Device::listed(&[&policy], &json!([pump(json!({}))])).decides(Subscribe, "0af3/#", "p7/# id/#");
+}
+
+#[test]
+fn a_wrong_list_of_devices_is_refused_by_name() {
+    let policy = document(&[statement("Allow", "Connect", "*")]);
+    let files = [PolicyFile { name: "one", content: policy.as_bytes() }];
+    for (list, part) in [
+        (json!({}), "give a JSON array"),
+        (json!([pump(json!({"policy": []}))]), "unknown field `policy`"),
+        (json!([pump(json!({"policies": ["one", "strict"]}))]), "\"strict\": import that too"),
+        (json!([pump(json!({"name": ""}))]), "give a name"),
+        (json!([pump(json!({})), pump(json!({}))]), "twice"),
+    ] {
+        let text = list.to_string();
+        let list = PolicyFile { name: "list", content: text.as_bytes() };
+        let error = import(&files, Some(&list), "fleet").unwrap_err().to_string();
+        assert!(error.starts_with("list: ") && error.contains(part), "{error}");
+    }
+}
+
+#[test]
 fn conditions_and_exceptions_never_allow_more() {
     let when = |mut statement: Value, condition: Value| {
         statement["Condition"] = condition;
@@ -240,7 +362,7 @@ fn a_file_that_is_no_sound_policy_is_refused_by_name() {
     }
     let content = one("[]");
     let files = ["a_b", "A-b"].map(|name| PolicyFile { name, content: content.as_bytes() });
-    assert!(import(&files, "fleet").unwrap_err().to_string().contains("rename one"));
+    assert!(import(&files, None, "fleet").unwrap_err().to_string().contains("rename one"));
 }
 
 /// How AWS IoT Core compares a resource with a name.

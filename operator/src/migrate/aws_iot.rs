@@ -19,6 +19,7 @@ const NAMED_ITEMS_MAX: usize = 5;
 /// What the command line says.
 pub(super) struct Request<'a> {
     pub(super) source: &'a Path,
+    pub(super) devices: Option<&'a Path>,
     pub(super) output: &'a Path,
     pub(super) cluster: Option<&'a str>,
     pub(super) namespace: Option<&'a str>,
@@ -34,12 +35,20 @@ pub(super) fn is_source(source: &Path) -> bool {
 /// Imports, and returns the text to print.
 pub(super) fn run(request: &Request<'_>) -> Result<String> {
     let cluster = request.cluster.context("name the MqttCluster that gets the rights: --name")?;
-    let paths = paths(request.source)?;
+    let mut paths = paths(request.source)?;
+    let list = request.devices.and_then(|path| path.canonicalize().ok());
+    paths.retain(|path| list.is_none() || path.canonicalize().ok() != list);
     ensure!(!paths.is_empty(), "{} has no .json file", request.source.display());
     let found = paths.iter().map(|path| Ok((path.display().to_string(), read(path)?)));
     let found: Vec<(String, Vec<u8>)> = found.collect::<Result<_>>()?;
     let files: Vec<_> = found.iter().map(|(name, content)| PolicyFile { name, content }).collect();
-    let Imported { mut acls, groups, report } = import(&files, cluster)?;
+    let devices = request.devices.map(|path| {
+        let name = path.display().to_string();
+        fs::read(path).with_context(|| format!("read {name}")).map(|content| (name, content))
+    });
+    let devices = devices.transpose()?;
+    let devices = devices.as_ref().map(|(name, content)| PolicyFile { name, content });
+    let Imported { mut acls, groups, report } = import(&files, devices.as_ref(), cluster)?;
     let wider = report.list(Difference::Wider, NAMED_ITEMS_MAX);
     ensure!(
         wider.is_empty() || request.accepts_wider,
@@ -51,9 +60,10 @@ pub(super) fn run(request: &Request<'_>) -> Result<String> {
     }
     let steps = format!(
         "1. `kubectl apply -f {}`\n\
-         2. Give the devices the groups of their policies, by `groups` of a source of identity or \
+         2. Give the {} the groups of their policies, by `groups` of a source of identity or \
          of an MqttUser: {}\n",
         quoted(&request.output.to_string_lossy()),
+        if devices.is_some() { "devices that are not in the list" } else { "devices" },
         groups.join(", "),
     );
     output::write(request.output, vec![("acls.yaml", manifests::yaml(&acls)?)], &report, &steps)

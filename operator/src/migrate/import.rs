@@ -52,6 +52,9 @@ pub struct ImportArgs {
     /// Import policies of AWS IoT Core although some of their limits are lost.
     #[arg(long)]
     accept_wider: bool,
+    /// For policies of AWS IoT Core: a JSON list of devices, with their policies, certificates and things.
+    #[arg(long, value_name = "FILE")]
+    devices: Option<PathBuf>,
 }
 
 fn namespace(text: &str) -> Result<String, &'static str> {
@@ -66,7 +69,7 @@ impl ImportArgs {
     /// # Errors
     /// A file can't be used, or the output exists. Nothing is written then.
     pub fn run(&self) -> Result<String> {
-        if self.aws_iot || aws_iot::is_source(&self.source) {
+        if self.aws_iot || self.devices.is_some() || aws_iot::is_source(&self.source) {
             return self.run_aws_iot();
         }
         let mut disk = Disk::open(&self.source, self.database.as_deref(), self.in_place)?;
@@ -109,6 +112,7 @@ impl ImportArgs {
         }
         aws_iot::run(&aws_iot::Request {
             source: &self.source,
+            devices: self.devices.as_deref(),
             output: &self.output,
             cluster: self.name.as_deref(),
             namespace: self.namespace.as_deref(),

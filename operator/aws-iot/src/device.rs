@@ -1,0 +1,187 @@
+//! The list of devices: what the registry of AWS IoT Core knows, and a broker doesn't.
+//!
+//! A listed device gets one policy of its own, which has the statements of all its policies with its
+//! values in the place of the variables.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use operator_mosquitto::{Difference, Report};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::arn::is_glob_of;
+use crate::connect::{allowed, is_listed, may_deny};
+use crate::document::{Effect, Policy, Statement};
+use crate::pattern::{escaped, filled};
+use crate::{PolicyFile, Problem};
+
+/// The longest name. A certificate's common name has 64 characters, and a thing's name 128.
+const NAME_LENGTH_MAX: usize = 128;
+
+/// One entry of the list.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct Device {
+    /// The user name: the common name of its certificate.
+    pub(crate) name: String,
+    /// The names of all policies that are attached to it.
+    policies: Vec<String>,
+    certificate_id: Option<String>,
+    client_id: Option<String>,
+    thing: Option<Thing>,
+    /// Whether the certificate is attached to its thing exclusively.
+    #[serde(default)]
+    exclusive: bool,
+}
+
+/// The output of `aws iot describe-thing`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Thing {
+    thing_name: String,
+    thing_type_name: Option<String>,
+    #[serde(default)]
+    attributes: BTreeMap<String, String>,
+}
+
+/// The devices in a file.
+pub(crate) fn read(file: &PolicyFile<'_>) -> Result<Vec<Device>, Problem> {
+    let text = broker_mosquitto::decode(file.content.to_vec());
+    let devices: Vec<Device> = serde_json::from_str(&text)
+        .map_err(|error| Problem::Devices(format!("{error}: give a JSON array of devices")))?;
+    let mut names = BTreeSet::new();
+    for Device { name, .. } in &devices {
+        if !(1..=NAME_LENGTH_MAX).contains(&name.chars().count()) || name.contains(char::is_control)
+        {
+            let advice = format!("give a name of 1 to {NAME_LENGTH_MAX} printable characters");
+            return Err(Problem::Devices(format!("{name:?}: {advice}")));
+        }
+        if !names.insert(name) {
+            return Err(Problem::Devices(format!("{name:?} is there twice: keep one entry")));
+        }
+    }
+    Ok(devices)
+}
+
+impl Device {
+    /// Its own policy. That has no statement if no client identifier lets it connect.
+    pub(crate) fn policy(
+        &self,
+        policies: &[Policy],
+        report: &mut Report,
+    ) -> Result<Policy, Problem> {
+        let mut attached = Vec::new();
+        for name in &self.policies {
+            // The missing one might deny something.
+            let policy = policies.iter().find(|policy| policy.name == *name).ok_or_else(|| {
+                Problem::Devices(format!(
+                    "{:?} has the policy {name:?}: import that too",
+                    self.name
+                ))
+            })?;
+            attached.extend(policy.statements.iter().cloned().map(|mut statement| {
+                statement.label = format!("{name}, {}", statement.label);
+                statement
+            }));
+        }
+        let name = format!("device {}", self.name);
+        let Some(id) = self.client_id(&attached) else {
+            let text = "No rights: the policies let none of its client identifiers connect. Set its `clientId`";
+            report.about(Difference::Gap, text, &name);
+            return Ok(Policy { name, statements: Vec::new() });
+        };
+        let statements = self.statements(&attached, &id, report);
+        Ok(Policy { name, statements })
+    }
+
+    /// The given identifier, or else the first that the policies let connect.
+    fn client_id(&self, attached: &[Statement]) -> Option<String> {
+        let under = |id: &str| self.statements(attached, id, &mut Report::default());
+        let thing = self.thing.as_ref().map(|thing| &thing.thing_name);
+        let own = [thing, Some(&self.name), self.certificate_id.as_ref()].into_iter().flatten();
+        let mut ids: Vec<String> = own.cloned().collect();
+        let named = under(thing.unwrap_or(&self.name));
+        ids.extend(allowed(&named).filter(|name| is_listed(name)).map(str::to_owned));
+        self.client_id.clone().map_or(ids, |id| vec![id]).into_iter().find(|id| {
+            let statements = under(id);
+            allowed(&statements).any(|name| is_glob_of(name, id)) && !may_deny(&statements, id)
+        })
+    }
+
+    /// What the statements say to this device under one client identifier. Where a value is unknown,
+    /// an Allow is left out and a Deny keeps the variable, which widens it.
+    fn statements(&self, attached: &[Statement], id: &str, report: &mut Report) -> Vec<Statement> {
+        let own = attached.iter().cloned().filter_map(|mut statement| {
+            match self.meets(&statement, id) {
+                Some(true) => statement.condition.clear(),
+                Some(false) => return None,
+                None => {}
+            }
+            let allows = statement.effect == Effect::Allow;
+            statement.replace_resources(|resource| {
+                let own = filled(&resource, |name| self.value(name, id).map(escaped));
+                if allows && own.contains("${iot:") {
+                    let text = "Left out: the list of devices has no value for a variable";
+                    report.about(Difference::Gap, text, format!("device {}: {own}", self.name));
+                    return Vec::new();
+                }
+                vec![own]
+            });
+            Some(statement)
+        });
+        own.collect()
+    }
+
+    fn value<'a>(&'a self, variable: &str, id: &'a str) -> Option<&'a str> {
+        // AWS finds the thing by the client identifier, unless the certificate has only this one.
+        let thing = self.thing.as_ref().filter(|thing| self.exclusive || thing.thing_name == id);
+        match variable {
+            "iot:ClientId" => Some(id),
+            "iot:CertificateId" => self.certificate_id.as_deref(),
+            "iot:Certificate.Subject.CommonName" => Some(&self.name),
+            "iot:Connection.Thing.IsAttached" => {
+                Some(if thing.is_some() { "true" } else { "false" })
+            }
+            "iot:Connection.Thing.ThingName" => Some(&thing?.thing_name),
+            "iot:Connection.Thing.ThingTypeName" => thing?.thing_type_name.as_deref(),
+            _ => {
+                let key =
+                    variable.strip_prefix("iot:Connection.Thing.Attributes[")?.strip_suffix(']')?;
+                thing?.attributes.get(key).map(String::as_str)
+            }
+        }
+    }
+
+    /// Whether it meets the statement's Condition; `None` if the list can't tell.
+    fn meets(&self, statement: &Statement, id: &str) -> Option<bool> {
+        let mut verdict = Some(true);
+        for (operator, tests) in &statement.condition {
+            for (variable, wanted) in tests.as_object()? {
+                match self.value(variable, id).and_then(|value| passes(operator, value, wanted)) {
+                    Some(true) => {}
+                    Some(false) => return Some(false),
+                    None => verdict = None,
+                }
+            }
+        }
+        verdict
+    }
+}
+
+/// Whether a value passes one test of a Condition; `None` for a test that is not known here.
+fn passes(operator: &str, value: &str, wanted: &Value) -> Option<bool> {
+    // Both prefixes make no difference for a single value.
+    let operator = operator.trim_start_matches("ForAllValues:").trim_start_matches("ForAnyValue:");
+    let mut is_passed = false;
+    for wanted in wanted.as_array().map_or(std::slice::from_ref(wanted), Vec::as_slice) {
+        let text = wanted.as_str().map_or_else(|| wanted.to_string(), str::to_owned);
+        is_passed |= match operator {
+            _ if text.contains("${") => return None,
+            "StringEquals" => text == value,
+            "Bool" => text.eq_ignore_ascii_case(value),
+            "StringLike" => is_glob_of(&text, value),
+            _ => return None,
+        };
+    }
+    Some(is_passed)
+}
