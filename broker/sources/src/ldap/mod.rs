@@ -106,18 +106,26 @@ impl Directory {
         Ok(found.pop())
     }
 
-    /// The attribute that names a user. In a forest, a namesake from another domain than that of
-    /// `base_dn` goes by its principal name.
+    /// The attribute that names a user. An account name is unique in one domain only. So in a forest,
+    /// a user of another domain than that of `base_dn` goes by its principal name, whoever else exists.
     async fn name_attribute(&self, user: &SearchEntry) -> Result<Option<&str>> {
         let attribute = self.name_attribute.as_deref();
-        let domain = Dn::parse(&user.dn).domain().unwrap_or_default();
-        if attribute.is_some_and(|attribute| attribute.eq_ignore_ascii_case(ACCOUNT_NAME))
-            && !domain.eq_ignore_ascii_case(&self.domain_dn)
-            && let Some(name) = account::values(user, ACCOUNT_NAME).first()
+        let domain = Dn::parse(&user.dn).domain();
+        if !attribute.is_some_and(|attribute| attribute.eq_ignore_ascii_case(ACCOUNT_NAME))
+            || domain.is_none_or(|domain| domain.to_lowercase() == self.domain_dn.to_lowercase())
         {
+            return Ok(attribute);
+        }
+        if self.config.username_attribute.is_none() {
+            return Ok(Some(PRINCIPAL_NAME));
+        }
+        // The settings ask for account names. Two people must not share one.
+        if let Some(name) = account::values(user, ACCOUNT_NAME).first() {
             let filter = format!("(&(objectClass=user)({ACCOUNT_NAME}={}))", ldap_escape(name));
             if self.search(&self.config.base_dn, filter, &[]).await?.len() > 1 {
-                return Ok(Some(PRINCIPAL_NAME));
+                return Err(Failure::User(format!(
+                    "another domain has the same {ACCOUNT_NAME}; remove username_attribute, or set it to {PRINCIPAL_NAME}"
+                )));
             }
         }
         Ok(attribute)

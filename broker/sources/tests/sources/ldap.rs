@@ -150,12 +150,19 @@ async fn namesakes_in_two_domains_of_a_forest_are_two_users() {
         [("ann", "ou=people", "corp"), ("ann", "dc=emea", "emea"), ("bob", "dc=emea", "emea")];
     let users = users.map(|(name, place, domain)| user(name, place, domain)).concat();
     slapd.modify(&format!("{domain}{users}"));
-    let driver = with(&slapd, |c| {
-        (c.flavor, c.base_dn) = (LdapFlavor::ActiveDirectory, "dc=example,dc=org".into());
-    });
-    for (login, name) in
-        [("ann@corp", "ann []"), ("ann@emea", "ann@emea []"), ("bob@emea", "bob []")]
-    {
+    for (base, attribute, login, name) in [
+        ("dc=example,dc=org", None, "ann@corp", "ann []"),
+        ("dc=example,dc=org", None, "ann@emea", "ann@emea []"),
+        // His name does not wait for a namesake to come.
+        ("dc=example,dc=org", None, "bob", "bob@emea []"),
+        ("DC=Emea,dc=example,dc=org", None, "ann", "ann []"),
+        ("dc=example,dc=org", Some("sAMAccountName"), "bob", "bob []"),
+        ("dc=example,dc=org", Some("sAMAccountName"), "ann@emea", "Unusable…another domain"),
+    ] {
+        let driver = with(&slapd, |c| {
+            (c.flavor, c.base_dn) = (LdapFlavor::ActiveDirectory, base.into());
+            c.username_attribute = attribute.map(str::to_owned);
+        });
         expect(&driver, login, name).await;
     }
 }
