@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_config::Source;
 use broker_policy::outside::{OutsideUser, STORED_BYTES_MAX, is_open_group};
 use broker_policy::topic::validate_filter;
-use broker_policy::{PasswordHash, RefusalReason, realm};
+use broker_policy::{Grants, PasswordHash, RefusalReason, realm};
 
 use crate::question::Identity;
 
@@ -21,6 +21,19 @@ pub struct User {
     pub hash: Option<PasswordHash>,
     /// The end of the login, in Unix seconds.
     pub expires_at: Option<u64>,
+    /// Where its source's rights are.
+    pub rights: Rights,
+}
+
+/// Where the rights are that a source gives a user.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Rights {
+    /// In the stored name.
+    Stored,
+    /// Here, because they are too many for the name.
+    Listed(Grants),
+    /// At the source, which is asked about each topic.
+    Remote,
 }
 
 /// Why the broker can't use a source's description of a user.
@@ -32,8 +45,8 @@ pub enum UnusableIdentity {
     /// A rate is zero.
     #[error("publishes_per_second and bytes_per_second must be at least 1: omit them for no limit")]
     ZeroRate,
-    /// There are too many groups or grants.
-    #[error("the groups and topics take more than {STORED_BYTES_MAX} bytes: return fewer")]
+    /// There are too many groups.
+    #[error("the groups take more than {STORED_BYTES_MAX} bytes: return fewer")]
     TooLarge,
 }
 
@@ -48,7 +61,8 @@ impl User {
         identity: Identity,
         hash: Option<PasswordHash>,
     ) -> Result<Self, UnusableIdentity> {
-        let Identity { name, mut groups, quotas, expires_at, mut grants, is_superuser } = identity;
+        let Identity { name, mut groups, quotas, expires_at, mut grants, is_superuser, is_asked } =
+            identity;
         if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
             return Err(UnusableIdentity::Name);
         }
@@ -62,13 +76,19 @@ impl User {
         grants.retain(|grant| validate_filter(&grant.topic).is_ok());
         grants.sort_unstable();
         grants.dedup();
-        let user =
-            OutsideUser { source: source.name.clone(), groups, quotas, grants, is_superuser };
-        let stored_name = user.stored_name(&name);
+        let source = source.name.clone();
+        let mut user = OutsideUser { source, groups, quotas, grants, is_superuser, is_asked };
+        let mut rights = if is_asked { Rights::Remote } else { Rights::Stored };
+        let mut stored_name = user.stored_name(&name);
+        if stored_name.len() > STORED_BYTES_MAX {
+            rights = Rights::Listed(Grants::of(&user));
+            (user.grants, user.is_asked) = (Vec::new(), true);
+            stored_name = user.stored_name(&name);
+        }
         if stored_name.len() > STORED_BYTES_MAX {
             return Err(UnusableIdentity::TooLarge);
         }
-        Ok(Self { stored_name, hash, expires_at })
+        Ok(Self { stored_name, hash, expires_at, rights })
     }
 
     /// Whether the login has ended at this time.

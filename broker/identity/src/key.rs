@@ -1,6 +1,6 @@
 //! Names questions by a keyed hash, so that the cache holds no password.
 
-use broker_policy::PasswordHash;
+use broker_policy::{Action, PasswordHash};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 
@@ -48,6 +48,15 @@ impl Keys {
         self.traits.proof.can_look_up().then(|| self.query(question, false))
     }
 
+    /// The query about one topic of this client.
+    pub fn access(&self, client: &Question, action: Action, topic: &str) -> Query {
+        let token = client.password.as_ref().map_or(&[][..], |token| token.as_slice());
+        let user = self.key(&[client.username.as_bytes(), client.client_id.as_bytes(), token]);
+        let key = self.key(&[&user.0, &[action as u8], topic.as_bytes()]);
+        let question = Question { access: Some((action, topic.into())), ..client.clone() };
+        Query { question, key, user }
+    }
+
     /// Names the check of a password against a hash.
     pub fn attempt(&self, hash: &PasswordHash, password: &[u8]) -> Key {
         self.key(&[hash.as_str().as_bytes(), password])
@@ -66,6 +75,7 @@ impl Keys {
             username: question.username.clone(),
             client_id: client_id.to_owned(),
             password: password.cloned(),
+            access: None,
         };
         Query { question, key, user: if is_user { key } else { key_with(&[]) } }
     }

@@ -58,7 +58,9 @@ impl Lease {
         let deadline = self.confirmed_at + self.patience;
         match reply.finding {
             Finding::User(user) if user.hash != self.user.hash => Err(LoginEnd::Revoked),
-            Finding::User(user) if user.stored_name != self.user.stored_name => {
+            Finding::User(user)
+                if user.stored_name != self.user.stored_name || user.rights != self.user.rights =>
+            {
                 Err(LoginEnd::Changed)
             }
             Finding::User(user) => {

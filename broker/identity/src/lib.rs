@@ -19,7 +19,7 @@ mod scheduler;
 mod tests;
 
 pub use chain::Chain;
-pub use finding::{Finding, Reply, UnusableIdentity, User};
+pub use finding::{Finding, Reply, Rights, UnusableIdentity, User};
 pub use key::{Key, Keys, Query};
 pub use lease::Lease;
 pub use question::{Answer, Identity, Proof, Question, Refusal, Traits};

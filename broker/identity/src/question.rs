@@ -3,7 +3,7 @@
 use std::fmt;
 
 use broker_policy::outside::Grant;
-use broker_policy::{PasswordHash, Quotas, RefusalReason};
+use broker_policy::{Action, PasswordHash, Quotas, RefusalReason};
 use zeroize::Zeroizing;
 
 /// A question about one user.
@@ -15,6 +15,8 @@ pub struct Question {
     pub client_id: String,
     /// The password or token, never empty. `None` asks for a look-up, which proves nothing.
     pub password: Option<Zeroizing<Vec<u8>>>,
+    /// What a user who is in wants to do, and with which topic. [`Answer::Accepted`] allows it.
+    pub access: Option<(Action, Box<str>)>,
 }
 
 impl fmt::Debug for Question {
@@ -38,6 +40,8 @@ pub struct Identity {
     pub grants: Vec<Grant>,
     /// Whether the user is a superuser of mosquitto-go-auth.
     pub is_superuser: bool,
+    /// Whether the source wants a question about each topic.
+    pub is_asked: bool,
 }
 
 impl Identity {

@@ -52,6 +52,22 @@ pub struct Load {
     pub is_breaker_open: bool,
 }
 
+impl std::ops::Add for Load {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            questions: self.questions + other.questions,
+            failures: self.failures + other.failures,
+            cache_hits: self.cache_hits + other.cache_hits,
+            cache_entries: self.cache_entries + other.cache_entries,
+            requests: self.requests + other.requests,
+            waiting: self.waiting + other.waiting,
+            is_breaker_open: self.is_breaker_open || other.is_breaker_open,
+        }
+    }
+}
+
 /// A question that waits or is under way.
 struct Request<W> {
     question: Question,
@@ -102,10 +118,11 @@ impl<W: Waiter> Scheduler<W> {
 
     /// Queues a question. Call [`Self::next_question`] afterwards.
     pub fn enqueue(&mut self, now: u64, query: &Query, waiter: W) {
-        let Question { username, client_id, password } = &query.question;
+        let Question { username, client_id, password, access } = &query.question;
         let bytes = WAITER_BYTES
             + username.len()
             + client_id.len()
+            + access.as_ref().map_or(0, |(_, topic)| topic.len())
             + password.as_ref().map_or(0, |password| password.len());
         let is_new = !self.requests.contains_key(&query.key);
         let behind = self.turns.get(&query.user).map_or(0, VecDeque::len);

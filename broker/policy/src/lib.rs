@@ -35,7 +35,7 @@ mod realm_test;
 mod record_set_test;
 
 pub use authentication::{AuthDecision, Credential, RefusalReason};
-pub use authorizer::{Action, Authorizer, Because, DecisionCache, Explanation};
+pub use authorizer::{Action, Authorizer, Because, DecisionCache, Explanation, Grants};
 pub use broker_records::{self as records, BucketKeys, DiffError, Digests as PolicyDigests};
 pub use digest::{BUCKET_COUNT, BucketIndex, Digest, Revision, bucket_of};
 pub use password::{PasswordError, PasswordHash, VerificationCost};

@@ -10,10 +10,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::realm::{self, MARK};
-use crate::record::{Acl, AclType, Quotas, Role, Substitution};
+use crate::record::{ACLS_PER_ROLE_MAX, Acl, AclType, Quotas, Role, Substitution};
 
 /// The longest stored name. Each session of the user stores it.
 pub const STORED_BYTES_MAX: usize = 60 * 1024;
+
+/// The start of the names of the roles that hold a source's own rights.
+pub(crate) const SOURCE_ROLE: &str = "$source:";
 
 /// The group of all outside users.
 pub const EVERYONE: &str = "$outside";
@@ -58,6 +61,10 @@ pub struct OutsideUser {
     /// Whether the user may use every topic but `$CONTROL`.
     #[serde(skip_serializing_if = "is_default")]
     pub is_superuser: bool,
+    /// Whether the source decides about each topic that no rule allows. The only grant is then that
+    /// of the will. Brokers that don't know this field go by the rules.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_asked: bool,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -122,10 +129,11 @@ impl OutsideUser {
         self.is_superuser.then(|| self.role("superuser", rights))
     }
 
-    /// The role that holds the grants.
-    pub(crate) fn granted_role(&self) -> Option<Role> {
-        let rights = self.grants.iter().map(|grant| (grant.acl_type, grant.topic.as_str()));
-        (!self.grants.is_empty()).then(|| self.role("grants", rights))
+    /// The roles that hold the grants: one, unless they are too many for a role.
+    pub(crate) fn granted_roles(&self) -> impl Iterator<Item = Role> {
+        self.grants.chunks(ACLS_PER_ROLE_MAX).map(|grants| {
+            self.role("grants", grants.iter().map(|grant| (grant.acl_type, grant.topic.as_str())))
+        })
     }
 
     fn role<'a>(&self, what: &str, rights: impl Iterator<Item = (AclType, &'a str)>) -> Role {
@@ -139,9 +147,23 @@ impl OutsideUser {
             acls: acls.collect(),
             substitution: Substitution::Anywhere,
             plus_covers_hash: true,
-            ..Role::new(format!("$source:{}:{what}", self.source))
+            ..Role::new(format!("{SOURCE_ROLE}{}:{what}", self.source))
         }
     }
+}
+
+/// The stored name of an [asked](OutsideUser::is_asked) user whose source allows the topic of its
+/// will. Every broker can then publish the will. `None`: no grant can name just this topic.
+pub fn with_will(username: &str, topic: &str) -> Option<Arc<str>> {
+    let grant = Grant { acl_type: AclType::PublishClientSend, topic: topic.to_owned() };
+    let user = OutsideUser { grants: vec![grant], ..OutsideUser::of(username)? };
+    let stored = user.stored_name(realm::name_of(Some(username))?);
+    (!has_placeholder(topic) && stored.len() <= STORED_BYTES_MAX).then_some(stored)
+}
+
+/// Whether a grant with this topic would stand for a name.
+pub fn has_placeholder(topic: &str) -> bool {
+    topic.contains("%u") || topic.contains("%c")
 }
 
 /// Moves a name from [`OutsideUser::stored_name`] into a listener's realm.

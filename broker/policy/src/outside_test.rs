@@ -154,3 +154,23 @@ fn a_stored_name_holds_a_thousand_topics() {
     assert!(stored.len() <= crate::outside::STORED_BYTES_MAX);
     assert_eq!(OutsideUser::of(&stored), Some(user));
 }
+
+#[test]
+fn a_source_is_asked_about_what_no_rule_allows_and_about_the_topic_of_the_will() {
+    let policy = Policy::default();
+    let ann = OutsideUser { is_asked: true, ..said(&[]) }.stored_name("ann");
+    let rights = policy.authorizer(Some(&crate::outside::with_will(&ann, "gone").unwrap()), "c");
+    for (action, topic, is_asked, is_allowed) in [
+        (Action::Publish, "a", true, false),
+        (Action::Publish, "gone", true, true),
+        (Action::Receive, "a", true, true),
+        (Action::Subscribe, "$SYS/#", true, true),
+        (Action::Publish, "$SYS/a", false, false),
+        (Action::Subscribe, "$CONTROL/a", false, false),
+    ] {
+        let found = (rights.is_asked(action, topic), rights.allows(action, topic));
+        assert_eq!(found, (is_asked, is_allowed), "{action:?} {topic}");
+    }
+    assert!(!rights.explain(Action::Receive, "a").is_allowed);
+    assert_eq!(crate::outside::with_will(&ann, "gone/%u"), None);
+}

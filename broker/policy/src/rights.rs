@@ -58,7 +58,9 @@ impl Policy {
     /// The roles of a stored user name, in evaluation order.
     pub fn roles_of(&self, username: &str) -> Vec<Role> {
         let source = self.rule_source(Some(username), self.strangers(Some(username)));
-        let RuleSource::Roles(entries) = source else { return Vec::new() };
+        let (RuleSource::Roles(entries) | RuleSource::Asked(entries)) = source else {
+            return Vec::new();
+        };
         let roles = entries.iter().filter_map(|entry| match &*entry.record {
             Record::Role(role) => Some(role.clone()),
             _ => None,
@@ -86,7 +88,8 @@ impl Policy {
             (None, None) => of_group(strangers.guest_group, RuleSource::UnknownUser),
             (Some(_), Some(_)) => RuleSource::UnknownUser,
             (None, Some(_)) => OutsideUser::of(username).map_or(RuleSource::UnknownUser, |said| {
-                RuleSource::Roles(self.ordered_roles_of_outsider(user, &said))
+                let roles = self.ordered_roles_of_outsider(user, &said);
+                if said.is_asked { RuleSource::Asked(roles) } else { RuleSource::Roles(roles) }
             }),
         }
     }
@@ -106,7 +109,7 @@ impl Policy {
             Some(realm) => self.group(&realm::name_in(realm, name)),
             None => self.group(name).filter(|_| !is_of_realm(name)),
         });
-        let own = [said.superuser_role(), said.granted_role()].into_iter().flatten();
+        let own = said.superuser_role().into_iter().chain(said.granted_roles());
         own.filter_map(unlisted).chain(self.merged_roles(groups)).collect()
     }
 
@@ -156,7 +159,7 @@ pub(crate) struct Strangers<'a> {
 }
 
 /// A role that is in no catalogue; `None` if it is invalid.
-fn unlisted(role: Role) -> Option<Arc<Entry>> {
+pub(crate) fn unlisted(role: Role) -> Option<Arc<Entry>> {
     Record::Role(role).into_entry().ok().map(Arc::new)
 }
 

@@ -23,6 +23,11 @@ pub(crate) trait Ask: Send + Sync {
         (1..=USERNAME_BYTES_MAX).contains(&question.username.len())
     }
 
+    /// Whether it answers questions about topics.
+    fn decides_topics(&self) -> bool {
+        false
+    }
+
     fn ask<'a>(&'a self, question: &'a Question, now: u64) -> BoxFuture<'a, Result<Answer>>;
 }
 
@@ -85,6 +90,11 @@ impl Driver {
     /// The parts of a question that the source reads.
     pub fn traits(&self) -> Traits {
         self.traits
+    }
+
+    /// Whether the source answers questions with an [`access`](Question::access). No other may get one.
+    pub fn decides_topics(&self) -> bool {
+        self.client.decides_topics()
     }
 
     /// Whether the question may be for this source. If not, its answer is [`Answer::NotMine`], even

@@ -2,7 +2,7 @@
 
 use broker_config::SaltEncoding;
 use broker_identity::{Answer, Identity, Refusal};
-use broker_policy::outside::Grant;
+use broker_policy::outside::{Grant, has_placeholder};
 use broker_policy::{AclType, PasswordHash, Quotas};
 use serde_json::{Map, Value};
 
@@ -10,6 +10,8 @@ use crate::failure::{Failure, Result};
 
 /// Most rows, set members or directory entries in one reply.
 pub(crate) const ITEMS_MAX: usize = 4_096;
+/// Most topics of one user for one access.
+pub(crate) const TOPICS_MAX: usize = 1_000_000;
 /// Longest HTTP body or MySQL packet.
 pub(crate) const REPLY_BYTES_MAX: usize = 1 << 20;
 
@@ -115,23 +117,31 @@ fn salted_answer(hash: &str, salt: &str, how: SaltEncoding, identity: Identity) 
     Ok(Answer::Hash(parsed.map_err(|error| Failure::User(error.to_string()))?, identity))
 }
 
-/// One grant for each bit of `access`.
-pub(crate) fn grants(topic: &str, access: u8) -> impl Iterator<Item = Grant> {
+/// One grant for each bit of `access`. The plugin's wildcards also match `$SYS` and `$share`.
+pub(crate) fn grants(topic: &str, access: u8) -> Vec<Grant> {
     let actions = [
-        (READ, AclType::PublishClientReceive),
-        (WRITE, AclType::PublishClientSend),
-        (SUBSCRIBE, AclType::SubscribePattern),
+        (READ, AclType::PublishClientReceive, &["$SYS"][..]),
+        (WRITE, AclType::PublishClientSend, &["$SYS"]),
+        (SUBSCRIBE, AclType::SubscribePattern, &["$SYS", "$share"]),
     ];
-    let granted = actions.into_iter().filter(move |(bit, _)| access & bit != 0);
-    granted.map(|(_, acl_type)| Grant { acl_type, topic: topic.to_owned() })
+    let below = if topic == "#" { Some(topic) } else { topic.strip_prefix("+/") };
+    let granted = actions.into_iter().filter(|(bit, ..)| access & bit != 0);
+    let grants = granted.flat_map(|(_, acl_type, roots)| {
+        let reserved = roots.iter().filter_map(move |root| Some(format!("{root}/{}", below?)));
+        reserved.chain([topic.to_owned()]).map(move |topic| Grant { acl_type, topic })
+    });
+    grants.collect()
+}
+
+/// As [`grants`], where the plugin replaces neither `%u` nor `%c`. A topic with them gives nothing.
+pub(crate) fn plain_grants(topic: &str, access: u8) -> Vec<Grant> {
+    grants(topic, if has_placeholder(topic) { 0 } else { access })
 }
 
 /// Fails if a reply has too many items. A part of them could lack a group that denies.
-pub(crate) fn check_count(count: usize) -> Result<()> {
-    if count > ITEMS_MAX {
-        return Err(Failure::User(format!(
-            "the reply has more than {ITEMS_MAX} items for one user"
-        )));
+pub(crate) fn check_count(count: usize, max: usize) -> Result<()> {
+    if count > max {
+        return Err(Failure::User(format!("the reply has more than {max} items for one user")));
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use crate::driver::Ask;
 use crate::entry::hash_answer;
 use crate::failure::{Failure, Result};
 use crate::files;
-use crate::service::Service;
+use crate::service::{Service, Subject};
 
 pub(crate) struct PasswordFile {
     config: FileSource,
@@ -52,14 +52,24 @@ fn parse(text: &str) -> HashMap<String, String> {
 }
 
 impl Ask for PasswordFile {
+    fn decides_topics(&self) -> bool {
+        self.service.as_ref().is_some_and(Service::decides_topics)
+    }
+
     fn ask<'a>(&'a self, question: &'a Question, _: u64) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
+            let user = Subject::named(&question.username);
+            if let Some(service) = &self.service
+                && let Some(answer) = service.check(user, question).await?
+            {
+                return Ok(answer);
+            }
             let Some(hash) = self.hash(&question.username).await? else {
                 return Ok(Answer::NotMine);
             };
             let mut identity = Identity::named(&question.username);
             if let Some(service) = &self.service {
-                identity.is_superuser = service.is_superuser(&question.username).await?;
+                service.add_rights(user, &mut identity).await?;
             }
             hash_answer(&hash, self.config.salt_encoding, identity)
         })

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use redis::{Cmd, FromRedisValue, cmd};
 
 use crate::driver::Ask;
-use crate::entry::{self, Entry, ITEMS_MAX, READ, SUBSCRIBE, WRITE};
+use crate::entry::{self, Entry, READ, SUBSCRIBE, TOPICS_MAX, WRITE};
 use crate::failure::{Failure, Result};
 use crate::redis_servers::RedisServers;
 
@@ -57,15 +57,14 @@ impl Redis {
             return Ok(());
         }
         for owner in [key, "common"] {
+            let grants = if owner == "common" { entry::grants } else { entry::plain_grants };
             for (set, access) in SETS {
                 // This command returns the whole set, up to a limit.
                 let mut members = cmd("SRANDMEMBER");
-                members.arg(format!("{owner}:{set}")).arg(ITEMS_MAX + 1);
+                members.arg(format!("{owner}:{set}")).arg(TOPICS_MAX + 1);
                 let topics: Vec<String> = self.send(&members).await?;
-                entry::check_count(topics.len())?;
-                identity
-                    .grants
-                    .extend(topics.iter().flat_map(|topic| entry::grants(topic, access)));
+                entry::check_count(topics.len(), TOPICS_MAX)?;
+                identity.grants.extend(topics.iter().flat_map(|topic| grants(topic, access)));
             }
         }
         Ok(())

@@ -1,9 +1,10 @@
-//! The source `http`: a web service checks the password.
+//! The source `http`: a web service checks the password, and may decide about topics.
 
 use std::collections::BTreeMap;
 
 use broker_config::{HttpRequest, HttpResponse, HttpSource};
 use broker_identity::{Answer, Identity, Question, Refusal};
+use broker_policy::Action;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -12,7 +13,7 @@ use serde_json::Value;
 use url::form_urlencoded;
 
 use crate::driver::{Ask, text_password};
-use crate::entry::Entry;
+use crate::entry::{self, Entry, READ, SUBSCRIBE, WRITE};
 use crate::failure::{Failure, Result};
 use crate::files;
 use crate::pool::Pool;
@@ -24,7 +25,26 @@ pub(crate) struct Service {
     config: HttpSource,
     login: Pool<Endpoint>,
     superuser: Option<Pool<Endpoint>>,
+    acl: Option<Pool<Endpoint>>,
 }
+
+/// The user that a request is about.
+#[derive(Clone, Copy)]
+pub(crate) struct Subject<'a> {
+    pub(crate) name: &'a str,
+    /// Whether the request has the field `username`.
+    pub(crate) is_named: bool,
+    /// The user's token, for the header `Authorization`.
+    pub(crate) token: Option<&'a str>,
+}
+
+impl<'a> Subject<'a> {
+    pub(crate) const fn named(name: &'a str) -> Self {
+        Self { name, is_named: true, token: None }
+    }
+}
+
+type Fields<'a> = Vec<(&'a str, Value)>;
 
 impl Service {
     pub(crate) fn new(config: &HttpSource, requests_max: u32) -> Result<Self> {
@@ -34,26 +54,84 @@ impl Service {
         Ok(Self {
             login: pool(&config.url)?,
             superuser: config.superuser_url.as_deref().map(pool).transpose()?,
+            acl: config.acl_url.as_deref().map(pool).transpose()?,
             config: config.clone(),
         })
     }
 
-    pub(crate) async fn is_superuser(&self, username: &str) -> Result<bool> {
-        let Some(pool) = &self.superuser else { return Ok(false) };
-        let (status, body) = pool.send(&self.request(&[("username", username)]).await?).await?;
-        Ok(matches!(read(self.config.response, status, &body, username)?, Answer::Accepted(_)))
+    /// Asks the URL for logins.
+    pub(crate) async fn log_in(&self, user: Subject<'_>, fields: Fields<'_>) -> Result<Answer> {
+        self.post(&self.login, user, fields).await
     }
 
-    async fn request(&self, fields: &[(&str, &str)]) -> Result<Request<Bytes>> {
+    /// Asks whether the user is a superuser. The topics of any other are asked about one by one.
+    pub(crate) async fn add_rights(
+        &self,
+        user: Subject<'_>,
+        identity: &mut Identity,
+    ) -> Result<()> {
+        if let Some(pool) = &self.superuser {
+            let answer = self.post(pool, user, Vec::new()).await?;
+            identity.is_superuser = matches!(answer, Answer::Accepted(_));
+        }
+        identity.is_asked = self.acl.is_some() && !identity.is_superuser;
+        Ok(())
+    }
+
+    /// Answers a question about a topic; `None` for any other question.
+    pub(crate) async fn check(
+        &self,
+        user: Subject<'_>,
+        question: &Question,
+    ) -> Result<Option<Answer>> {
+        let Some((action, topic)) = &question.access else { return Ok(None) };
+        let (access, pool) = match (action, &self.acl) {
+            (Action::Receive, Some(pool)) => (READ, pool),
+            (Action::Publish, Some(pool)) => (WRITE, pool),
+            (Action::Subscribe, Some(pool)) => (SUBSCRIBE, pool),
+            _ => return Ok(Some(DENIED)),
+        };
+        let client_id = question.client_id.as_str();
+        let fields = vec![
+            ("clientid", client_id.into()),
+            ("topic", (&**topic).into()),
+            ("acc", access.into()),
+        ];
+        self.post(pool, user, fields).await.map(Some)
+    }
+
+    async fn post(
+        &self,
+        pool: &Pool<Endpoint>,
+        user: Subject<'_>,
+        mut fields: Fields<'_>,
+    ) -> Result<Answer> {
+        if user.is_named {
+            fields.insert(0, ("username", user.name.into()));
+        }
+        let mut request = self.request(fields).await?;
+        if let Some(token) = user.token {
+            // A client must not be able to make the source fail.
+            let Ok(value) = format!("Bearer {token}").parse() else { return Ok(Answer::NotMine) };
+            request.headers_mut().insert(AUTHORIZATION, value);
+        }
+        let (status, body) = pool.send(&request).await?;
+        read(self.config.response, status, &body, user.name)
+    }
+
+    async fn request(&self, fields: Fields<'_>) -> Result<Request<Bytes>> {
         let (content_type, body) = match self.config.request {
             HttpRequest::Json => {
-                let object: BTreeMap<_, _> = fields.iter().copied().collect();
-                ("application/json", serde_json::to_string(&object)?)
+                ("application/json", serde_json::to_string(&BTreeMap::from_iter(fields))?)
             }
-            HttpRequest::Form => (
-                "application/x-www-form-urlencoded",
-                form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish(),
-            ),
+            HttpRequest::Form => {
+                let pairs =
+                    fields.iter().filter_map(|(name, value)| Some((name, entry::name(value)?)));
+                (
+                    "application/x-www-form-urlencoded",
+                    form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish(),
+                )
+            }
         };
         let mut request =
             Request::post("/").header(CONTENT_TYPE, content_type).body(body.into())?;
@@ -70,16 +148,22 @@ impl Service {
 }
 
 impl Ask for Service {
+    fn decides_topics(&self) -> bool {
+        self.acl.is_some()
+    }
+
     fn ask<'a>(&'a self, question: &'a Question, _: u64) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
+            let user = Subject::named(&question.username);
+            if let Some(answer) = self.check(user, question).await? {
+                return Ok(answer);
+            }
             let Some(password) = text_password(question) else { return Ok(Answer::NotMine) };
-            let username = question.username.as_str();
-            let fields =
-                [("username", username), ("password", password), ("clientid", &question.client_id)];
-            let (status, body) = self.login.send(&self.request(&fields).await?).await?;
-            let mut answer = read(self.config.response, status, &body, username)?;
+            let client_id = question.client_id.as_str();
+            let fields = vec![("password", password.into()), ("clientid", client_id.into())];
+            let mut answer = self.log_in(user, fields).await?;
             if let Answer::Accepted(identity) = &mut answer {
-                identity.is_superuser = self.is_superuser(username).await?;
+                self.add_rights(user, identity).await?;
             }
             Ok(answer)
         })

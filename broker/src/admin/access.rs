@@ -41,7 +41,7 @@ pub(super) async fn explain(
             let question = Question {
                 username: name.to_owned(),
                 client_id: client_id.clone(),
-                password: None,
+                ..Question::default()
             };
             context.logins.look_up(&question).await
         }

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::types::Millis;
-use broker_identity::{Finding, Key, Lease, Query, Reply, User};
+use broker_identity::{Finding, Key, Lease, Query, Reply, Rights, User};
 use broker_policy::outside::LoginEnd;
+use broker_policy::realm::name_of;
 use tokio::time::{sleep_until, timeout};
 
 use super::remote::Remote;
 use super::source::Source;
+use super::topics::TopicChecks;
 use super::unix_time;
 use crate::tls::OutsideCertificate;
 
@@ -45,14 +47,41 @@ impl Login {
         &self.lease.user().stored_name
     }
 
-    /// Waits until the connection must end.
-    pub(crate) async fn ended(&mut self) -> LoginEnd {
+    /// Where the rights are that the source gives.
+    pub(crate) const fn rights(&self) -> &Rights {
+        &self.lease.user().rights
+    }
+
+    /// The way to ask about topics, if the source decides about this user's.
+    pub(crate) fn topic_checks(&self, client_id: &str) -> Option<TopicChecks> {
+        let (Evidence::Answer { remote, again, .. }, Rights::Remote) =
+            (&self.evidence, self.rights())
+        else {
+            return None;
+        };
+        Some(TopicChecks {
+            source: Arc::clone(&self.source),
+            remote: Arc::clone(remote.topics.as_ref()?),
+            client: remote.client(&again.question, name_of(Some(self.stored_name()))?, client_id),
+        })
+    }
+
+    /// Waits until the connection must end, or until `otherwise` says so.
+    pub(crate) async fn ended(&mut self, otherwise: impl Future<Output = LoginEnd>) -> LoginEnd {
+        let end = tokio::select! {
+            end = self.lapsed() => end,
+            end = otherwise => end,
+        };
+        self.source.count_disconnect();
+        end
+    }
+
+    async fn lapsed(&mut self) -> LoginEnd {
         loop {
             let expiry = self.lease.user().expires_at.map_or(Duration::MAX, Duration::from_secs);
             // The next check is due within a day, so a longer timer would never fire.
             let left = expiry.saturating_sub(unix_time()).min(Duration::from_secs(7 * 86_400));
             if let Err(end) = timeout(left, self.renew()).await.unwrap_or(Err(LoginEnd::Expired)) {
-                self.source.count_disconnect();
                 return end;
             }
         }

@@ -9,12 +9,14 @@ mod password;
 mod remote;
 mod source;
 mod start;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use broker_config::{SourceKind, TokenFrom};
 use broker_core::cluster_state::Feature;
 use broker_identity::{Chain, Identity, Question, Reply, User};
 use broker_policy::RefusalReason;
@@ -29,6 +31,7 @@ pub use password::{PasswordPool, PasswordPoolError, VERIFICATIONS_MAX};
 use source::Source;
 pub(crate) use source::SourceReading;
 pub use start::LoginError;
+pub(crate) use topics::TopicChecks;
 
 /// The broker's sources of identity, in their order. The default has none.
 #[derive(Default)]
@@ -42,6 +45,13 @@ impl Logins {
     /// Whether a source checks passwords or tokens for this listener.
     pub(crate) fn serves(&self, listener: ListenerId) -> bool {
         self.sources.iter().any(|source| source.remote_for(listener).is_some())
+    }
+
+    /// Whether any User Name may be a token, because a service takes tokens of any form there.
+    pub(crate) fn takes_any_name_as_token(&self) -> bool {
+        self.configs().any(|source| {
+            matches!(&source.kind, SourceKind::Jwt(jwt) if jwt.trusts_service() && jwt.token_from == TokenFrom::Username)
+        })
     }
 
     /// Asks the listener's sources in order. Cancel-safe.

@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex};
 
 use broker_config::Source;
 use broker_identity::{
-    Answer, Finding, Key, Keys, Load, Query, Question, Reply, Scheduler, User, Waiter,
+    Answer, Finding, Key, Keys, Load, Proof, Query, Question, Reply, Scheduler, User, Waiter,
 };
-use broker_policy::RefusalReason;
+use broker_policy::{Action, RefusalReason};
 use broker_sources::Driver;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -49,26 +49,45 @@ impl Waiter for Asker {
 /// A driver behind its cache, limits and circuit breaker.
 pub(super) struct Remote {
     config: Arc<Source>,
-    driver: Driver,
+    driver: Arc<Driver>,
     keys: Keys,
     scheduler: Mutex<Scheduler<Asker>>,
     /// The cause, if the latest question has failed.
     failure: Mutex<Option<String>>,
     shared: Arc<Shared>,
+    /// The same driver for questions about topics. A cache, a queue and a breaker of their own keep
+    /// busy clients from getting in the way of logins.
+    pub(super) topics: Option<Arc<Self>>,
 }
 
 impl Remote {
-    pub(super) fn new(config: &Arc<Source>, driver: Driver, shared: Arc<Shared>) -> Arc<Self> {
-        let keys = Keys::new(shared.secret, driver.traits());
-        let scheduler = Mutex::new(Scheduler::new(config));
-        Arc::new(Self {
-            config: Arc::clone(config),
-            driver,
-            keys,
-            scheduler,
-            failure: Mutex::default(),
-            shared,
-        })
+    pub(super) fn new(config: &Arc<Source>, driver: Driver, shared: &Arc<Shared>) -> Arc<Self> {
+        let driver = Arc::new(driver);
+        let with = |topics| {
+            Arc::new(Self {
+                config: Arc::clone(config),
+                driver: Arc::clone(&driver),
+                keys: Keys::new(shared.secret, driver.traits()),
+                scheduler: Mutex::new(Scheduler::new(config)),
+                failure: Mutex::default(),
+                shared: Arc::clone(shared),
+                topics,
+            })
+        };
+        with(driver.decides_topics().then(|| with(None)))
+    }
+
+    /// The question that names a client who is in: by its token, or else by its `name`.
+    pub(super) fn client(&self, login: &Question, name: &str, client_id: &str) -> Question {
+        let named = match self.driver.traits().proof {
+            Proof::Token => login.clone(),
+            _ => Question { username: name.to_owned(), ..Question::default() },
+        };
+        Question { client_id: client_id.to_owned(), ..named }
+    }
+
+    pub(super) fn access_query(&self, client: &Question, action: Action, topic: &str) -> Query {
+        self.keys.access(client, action, topic)
     }
 
     /// `None`: the client can't be one of this source.
@@ -219,14 +238,17 @@ impl Remote {
 
     pub(super) fn forget(&self, name: &str) {
         lock(&self.scheduler).forget(name);
+        self.topics.iter().for_each(|topics| topics.forget(name));
     }
 
     pub(super) fn failure(&self) -> Option<String> {
-        lock(&self.failure).clone()
+        let own = lock(&self.failure).clone();
+        own.or_else(|| self.topics.as_ref()?.failure())
     }
 
     pub(super) fn load(&self) -> Load {
-        lock(&self.scheduler).load()
+        let own = lock(&self.scheduler).load();
+        own + self.topics.as_ref().map(|topics| topics.load()).unwrap_or_default()
     }
 
     fn now(&self) -> u64 {

@@ -52,7 +52,7 @@ impl Logins {
             let listeners = config.listeners.iter().map(|listener| listener.asks(source)).collect();
             let source = Arc::new(source.clone());
             let remote = driver
-                .zip(shared.clone())
+                .zip(shared.as_ref())
                 .map(|(driver, shared)| Remote::new(&source, driver, shared));
             Arc::new(Source::new(source, clock, listeners, remote))
         });

@@ -127,6 +127,9 @@ impl Worker {
                 }
                 self.authenticate(connection, *request);
             }
+            Effect::Ask { connection, action, topics } => {
+                self.ask_about_topics(connection, (action, topics))
+            }
             Effect::BeginExchange { connection, request } => {
                 self.begin_exchange(connection, *request);
             }
@@ -148,7 +151,7 @@ impl Worker {
             Effect::Dropping { client_id } => tell_dropping(&client_id),
             Effect::Refused { connection, client_id, username, reason } => {
                 let address = self.socket(connection).and_then(|socket| socket.address());
-                let username = name_of(username.as_deref()).map(without_token);
+                let username = name_of(username.as_deref()).map(|name| self.shown(name));
                 connection_log::tell_refused(address, client_id.as_ref(), username, &reason);
             }
             Effect::Denied { connection, client_id, username, action, topic } => {
@@ -194,7 +197,7 @@ impl Worker {
             && is_for_certificate_source(realm, &request, &certificate.name)
         {
             request.username = Some(Arc::clone(&certificate.name));
-            let login = logins.by_certificate(certificate);
+            let login = logins.by_certificate(certificate).map(|login| (login, None));
             return self.admit(&socket, &request, login, AuthProof::Certificate);
         }
         ignore_given_name(proofs, self.shared.engine.profile, &mut request);
@@ -277,10 +280,20 @@ impl Worker {
         );
     }
 
+    /// A refused User Name for the log. A valid token is refused too while its service is down.
+    fn shown<'a>(&self, username: &'a str) -> &'a str {
+        let may_be_token = self.shared.logins.takes_any_name_as_token()
+            && self.engine.borrow().policy().client(username).is_none();
+        if may_be_token { "(token)" } else { without_token(username) }
+    }
+
     fn tell_refused(&self, connection: ConnectionId, request: &AuthRequest, reason: &str) {
         let address = self.socket(connection).and_then(|socket| socket.address());
-        let username =
-            request.username.as_deref().map(without_token).or(request.certificate_name.as_deref());
+        let username = request
+            .username
+            .as_deref()
+            .map(|name| self.shown(name))
+            .or(request.certificate_name.as_deref());
         connection_log::tell_refused(address, Some(&request.client_id), username, reason);
     }
 

@@ -18,6 +18,7 @@ mod inbox;
 mod inspect;
 mod outbox;
 mod outside;
+mod outside_topics;
 mod pinned;
 mod proxy_protocol;
 mod readers;

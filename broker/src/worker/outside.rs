@@ -9,6 +9,7 @@ use broker_policy::{RefusalReason, realm};
 use zeroize::Zeroizing;
 
 use super::authentication::Decision;
+use super::outside_topics::Topics;
 use super::socket::{Phase, Socket};
 use super::state::Worker;
 use crate::login::Login;
@@ -30,12 +31,19 @@ impl Worker {
             username: request.username.as_deref().unwrap_or_default().to_owned(),
             client_id: request.client_id.as_str().to_owned(),
             password: password.map(|password| Zeroizing::new(password.into_vec())),
+            access: None,
         };
         // A slow source must not keep the listeners from accepting other clients.
         socket.place.waits_for_client();
         let (worker, connection, listener) = (Rc::clone(self), socket.connection, socket.listener);
         self.spawn_login(socket, async move {
-            let login = worker.shared.logins.by_password(listener, question).await;
+            let login = async {
+                let login = worker.shared.logins.by_password(listener, question).await?;
+                let topics =
+                    Box::pin(worker.topics_of(connection, listener, &request, &login)).await?;
+                Ok((login, topics))
+            };
+            let login = login.await;
             let socket = worker.socket(connection).filter(|socket| socket.phase() == Phase::Open);
             let Some(socket) = socket else { return };
             socket.place.waits_for_broker();
@@ -51,23 +59,31 @@ impl Worker {
         self: &Rc<Self>,
         socket: &Socket,
         request: &AuthRequest,
-        login: Result<Login, RefusalReason>,
+        login: Result<(Login, Option<Box<Topics>>), RefusalReason>,
         proof: AuthProof,
     ) {
         let connection = socket.connection;
-        let admitted = login.and_then(|login| {
-            let username = in_realm(self.realm_of(socket.listener), login.stored_name());
+        let admitted = login.and_then(|(login, topics)| {
+            let name = topics.as_ref().map_or(login.stored_name(), |topics| &topics.stored_name);
+            let username = in_realm(self.realm_of(socket.listener), name);
             request.policy.admits(Some(&username), request.client_id.as_str())?;
-            Ok((Box::new(login), Some(username)))
+            Ok((Box::new(login), topics, Some(username)))
         });
-        let (mut login, username) = match admitted {
+        let (mut login, topics, username) = match admitted {
             Ok(admitted) => admitted,
             Err(reason) => return self.refuse(connection, request, reason),
         };
+        let serving = topics.map(|topics| Box::pin(self.serve_topics(socket, *topics)));
         self.accept(connection, request, AuthOutcome::Accepted { username, proof });
         let worker = Rc::clone(self);
         self.spawn_login(socket, async move {
-            let end = Box::pin(login.ended()).await;
+            let serving = async {
+                match serving {
+                    Some(serving) => serving.await,
+                    None => std::future::pending().await,
+                }
+            };
+            let end = Box::pin(login.ended(serving)).await;
             if ENDED.allows_one() {
                 let user = realm::split(Some(login.stored_name()));
                 tracing::info!(

@@ -159,6 +159,9 @@ fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
         let Poll::Ready(progress) = progress else { return Left::Nothing };
         worker.flush.set();
         match progress {
+            // TLS and WebSocket may end in the read that brings a last message. The end of the
+            // stream is read when that message has had its answer.
+            ReadProgress::Ended if worker.engine.borrow().awaits_answer(socket.connection) => {}
             ReadProgress::Ended => worker.forget(socket),
             // Asking again registers the waker without another system call.
             ReadProgress::Drained => {}

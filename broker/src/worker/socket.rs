@@ -11,6 +11,7 @@ use broker_core::types::ConnectionId;
 use tokio::io::{AsyncRead as _, ReadBuf};
 use tokio::task::JoinHandle;
 
+use super::outside_topics::Questions;
 use super::scram::Exchange;
 use super::transport::{Side, Transport};
 use crate::threads::{ConnectionPermit, ConnectionSlot, ListenerId};
@@ -45,6 +46,8 @@ pub(super) struct Socket {
     pub(super) certificate: Cell<Option<Box<OutsideCertificate>>>,
     /// The task that asks the sources of identity about this client.
     pub(super) login: Cell<Option<JoinHandle<()>>>,
+    /// Leads to that task, if the source decides about topics.
+    pub(super) questions: RefCell<Option<Questions>>,
     /// Has the socket read.
     waker: Waker,
     _slot: ConnectionSlot,
@@ -104,6 +107,7 @@ impl Socket {
             exchange: Cell::new(None),
             certificate: Cell::new(None),
             login: Cell::new(None),
+            questions: RefCell::new(None),
             waker,
             _slot: slot,
         }

@@ -7,15 +7,15 @@ use mqtt_client::{Options, Session};
 use serde_json::{Value, json};
 use test_servers::{DATABASE, MariaDb, PASSWORD, Postgres, Redis, Slapd, USER, Web, hs256};
 
-const NOT_AUTHORIZED: u8 = 0x87;
+pub(super) const NOT_AUTHORIZED: u8 = 0x87;
 
 /// The password `secret`, in the plugin's form.
-fn hash() -> String {
+pub(super) fn hash() -> String {
     test_servers::hash("secret").replace("$7$", "PBKDF2$sha512$")
 }
 
 /// Starts a broker with these files. In `conf`, `@` stands for `auth_opt_`.
-fn start(conf: &str, files: &[(&str, &str)]) -> Mosquitto {
+pub(super) fn start(conf: &str, files: &[(&str, &str)]) -> Mosquitto {
     let mut broker = Mosquitto::new();
     let conf = conf.replace('@', "auth_opt_");
     broker.write(
@@ -27,12 +27,16 @@ fn start(conf: &str, files: &[(&str, &str)]) -> Mosquitto {
     broker
 }
 
-fn log_in(broker: &Mosquitto, user: &str) -> Client {
+pub(super) fn log_in(broker: &Mosquitto, user: &str) -> Client {
     broker.client("device", Some(user), b"secret")
 }
 
 /// For each topic, `w` if the user may publish and `s` if it may subscribe.
-fn rights<const N: usize>(broker: &Mosquitto, user: &str, topics: [&str; N]) -> [String; N] {
+pub(super) fn rights<const N: usize>(
+    broker: &Mosquitto,
+    user: &str,
+    topics: [&str; N],
+) -> [String; N] {
     let mut client = log_in(broker, user);
     topics.map(|topic| {
         let writes = publish(&mut client, topic, false) != NOT_AUTHORIZED;
@@ -42,7 +46,7 @@ fn rights<const N: usize>(broker: &Mosquitto, user: &str, topics: [&str; N]) -> 
     })
 }
 
-fn assert_receives(broker: &Mosquitto, user: &str, topic: &str) {
+pub(super) fn assert_receives(broker: &Mosquitto, user: &str, topic: &str) {
     let mut client = log_in(broker, user);
     client.subscribe(topic, 0);
     client.publish(topic, b"1");
@@ -85,8 +89,7 @@ fn the_users_of_home_assistant_may_use_every_topic() {
     }
     assert_eq!(broker.refusal(Some("stranger"), b"secret"), NOT_AUTHORIZED);
     assert_eq!(broker.refusal(None, b""), NOT_AUTHORIZED);
-    broker.log("auth_opt_http_aclcheck_uri: it is never asked");
-    assert_eq!(broker.lines_with("auth_opt_").len(), 1);
+    assert_eq!(broker.lines_with("auth_opt_"), [""; 0]);
 }
 
 #[test]
@@ -138,29 +141,79 @@ fn connection(prefix: &str, port: u16) -> String {
     )
 }
 
-#[test]
-fn the_users_of_chirpstack_get_their_applications_by_password_or_token() {
-    let Some(postgres) = Postgres::start() else { return };
+/// The tables and options of the guide for ChirpStack 3. `ann` belongs to the organisation with the
+/// application 1, and `root` is an administrator.
+fn chirpstack(postgres: &Postgres) -> Mosquitto {
     postgres.sql(&format!(
-        "CREATE TABLE \"user\" (username varchar(100), password_hash varchar(200), is_active bool, is_admin bool, application bigint);
-         INSERT INTO \"user\" VALUES ('ann', '{0}', true, false, 1), ('root', '{0}', true, true, 1), ('gone', '{0}', false, false, 1)",
+        "CREATE TABLE \"user\" (id bigserial, username varchar(100), password_hash varchar(200), is_active bool, is_admin bool);
+         CREATE TABLE organization (id bigserial);
+         CREATE TABLE organization_user (user_id bigint, organization_id bigint);
+         CREATE TABLE application (id bigserial, organization_id bigint);
+         INSERT INTO \"user\" VALUES (1, 'ann', '{0}', true, false), (2, 'root', '{0}', true, true), (3, 'gone', '{0}', false, false);
+         INSERT INTO organization VALUES (10), (20);
+         INSERT INTO organization_user VALUES (1, 10), (3, 10);
+         INSERT INTO application VALUES (1, 10), (2, 20)",
         hash()
     ));
     let of_user = "from \"user\" where username = $1 and";
+    let of_applications = "from \"user\" u inner join organization_user ou on ou.user_id = u.id \
+        inner join organization o on o.id = ou.organization_id \
+        inner join application a on a.organization_id = o.id where u.username = $1 and $2 = $2";
     let mut conf = connection("pg", postgres.server.port())
-        + "@backends files, postgres, jwt\n@check_prefix false\n@password_path pw\n@acl_path acl\n\
+        + "@backends files, postgres, jwt\n@check_prefix false\nallow_anonymous false\n\
+           @password_path pw\n@acl_path acl\n\
            @cache true\n@cache_reset true\n@cache_db 4\n@auth_cache_seconds 1\n\
            @jwt_remote false\n@jwt_db postgres\n@jwt_secret shared\n@jwt_userfield Username\n";
     for (prefix, column) in [("pg", "password_hash"), ("jwt", "count(*)")] {
         conf += &format!(
             "@{prefix}_userquery select {column} {of_user} is_active = true limit 1\n\
              @{prefix}_superquery select count(*) {of_user} is_admin = true\n\
-             @{prefix}_aclquery select distinct 'application/' || application || '/#' {of_user} $2 = $2\n"
+             @{prefix}_aclquery select distinct 'application/' || a.id || '/#' {of_applications}\n"
         );
     }
-    let passwords = format!("gateway:{}\n", hash());
-    let broker =
-        start(&conf, &[("pw", &passwords), ("acl", "user gateway\ntopic write gateway/+/up\n")]);
+    let passwords = ["gw", "ns", "as"].map(|part| format!("chirpstack_{part}:{}\n", hash()));
+    let acl = "user chirpstack_gw\ntopic write gateway/+/event/+\ntopic read gateway/+/command/+\n\n\
+        user chirpstack_ns\ntopic read gateway/+/event/+\ntopic write gateway/+/command/+\n\n\
+        user chirpstack_as\ntopic write application/+/device/+/event/+\n\
+        topic read application/+/device/+/command/+\n";
+    start(&conf, &[("pw", &passwords.concat()), ("acl", acl)])
+}
+
+#[test]
+fn chirpstack_carries_an_uplink_to_an_application_and_its_downlink_to_the_gateway() {
+    let Some(postgres) = Postgres::start() else { return };
+    let broker = chirpstack(&postgres);
+    let [mut gateway, mut network, mut server, mut ann] = [
+        ("chirpstack_gw", "gateway/0102030405060708/command/#"),
+        ("chirpstack_ns", "gateway/+/event/+"),
+        ("chirpstack_as", "application/+/device/+/command/down"),
+        ("ann", "application/1/#"),
+    ]
+    .map(|(user, filter)| {
+        let mut client = broker.client(user, Some(user), b"secret");
+        client.subscribe(filter, 0);
+        client
+    });
+    let pass = |from: &mut Client, topic: &str, to: &mut Client| {
+        from.publish(topic, b"frame");
+        assert_eq!(to.message(), (topic.to_owned(), b"frame".to_vec()));
+    };
+    pass(&mut gateway, "gateway/0102030405060708/event/up", &mut network);
+    server.publish("application/2/device/0a/event/up", b"of another organisation");
+    pass(&mut server, "application/1/device/0b/event/up", &mut ann);
+    ann.publish("application/2/device/0a/command/down", b"for another organisation");
+    pass(&mut ann, "application/1/device/0b/command/down", &mut server);
+    pass(&mut network, "gateway/0102030405060708/command/down", &mut gateway);
+    pass(&mut gateway, "gateway/0102030405060708/event/ack", &mut network);
+    let topics =
+        ["gateway/7/event/up", "gateway/7/command/down", "application/1/device/0b/event/up"];
+    assert_eq!(rights(&broker, "chirpstack_gw", topics), ["w", "s", ""]);
+}
+
+#[test]
+fn the_users_of_chirpstack_get_their_applications_by_password_or_token() {
+    let Some(postgres) = Postgres::start() else { return };
+    let broker = chirpstack(&postgres);
     let token = |secret, user| {
         hs256(
             secret,
@@ -168,7 +221,6 @@ fn the_users_of_chirpstack_get_their_applications_by_password_or_token() {
         )
     };
     let topics = ["application/1/up", "application/2/up", "gateway/7/up"];
-    assert_eq!(rights(&broker, "gateway", topics), ["", "", "w"]);
     for (user, expected) in [("ann", ["ws", "", ""]), ("root", ["ws"; 3])] {
         for user in [user, &token("shared", user)] {
             assert_eq!(rights(&broker, user, topics), expected, "{user}");
@@ -186,6 +238,68 @@ fn the_users_of_chirpstack_get_their_applications_by_password_or_token() {
     assert_eq!(broker.lines_with("auth_opt_"), [""; 0]);
     assert_eq!(broker.lines_with(&token("shared", "ann")), [""; 0]);
     assert_eq!(broker.lines_with(&token("shared", "gone")), [""; 0]);
+}
+
+#[test]
+fn a_user_of_postgresql_may_have_many_thousands_of_topics() {
+    let Some(postgres) = Postgres::start() else { return };
+    postgres.sql(&format!(
+        "CREATE TABLE users (name text, hash text); INSERT INTO users VALUES ('ann', '{}');
+         CREATE TABLE acls AS SELECT 'ann' AS name, 'tenants/north/' || n || '/%c/#' AS topic FROM generate_series(1, 6000) n",
+        hash()
+    ));
+    let conf = connection("pg", postgres.server.port())
+        + "@backends postgres\n@cache true\n@auth_cache_seconds 2\n@pg_userquery SELECT hash FROM users WHERE name = $1\n\
+           @pg_aclquery SELECT topic FROM acls WHERE name = $1 AND (topic NOT LIKE '%/7/%' OR $2 <> 1)";
+    let broker = start(&conf, &[]);
+    let topics =
+        ["tenants/north/6000/device/a", "tenants/north/6001/device/a", "tenants/north/1/other/a"];
+    assert_eq!(rights(&broker, "ann", topics), ["ws", "", ""]);
+    let mut watcher = broker.client("7", Some("ann"), b"secret");
+    watcher.subscribe("tenants/north/7/7/#", 0);
+    watcher.subscribe("tenants/north/8/7/#", 0);
+    watcher.publish("tenants/north/7/7/unreadable", b"");
+    watcher.publish("tenants/north/8/7/readable", b"");
+    assert_eq!(watcher.message().0, "tenants/north/8/7/readable");
+    postgres.sql("DELETE FROM acls WHERE topic LIKE '%/6000/%'");
+    watcher.until_closed();
+    assert_eq!(rights(&broker, "ann", [topics[0]]), [""]);
+}
+
+#[test]
+fn the_queries_of_postgresql_may_select_what_the_plugin_takes() {
+    let Some(postgres) = Postgres::start() else { return };
+    let id = "0a1b2c3d-0000-4000-8000-00000000beef";
+    postgres.sql(&format!(
+        "CREATE TABLE users (name text, hash text, admin numeric, device uuid);
+         INSERT INTO users VALUES ('ann', '{0}', 0, '{id}'), ('ann', 'older', 0, NULL), ('root', '{0}', 1, NULL)",
+        hash()
+    ));
+    let conf = connection("pg", postgres.server.port())
+        + "@backends postgres\n@pg_userquery SELECT hash FROM users WHERE name = $1 ORDER BY device\n\
+           @pg_superquery SELECT sum(admin) FROM users WHERE name = $1\n\
+           @pg_aclquery SELECT device FROM users WHERE name = $1 AND $2 = $2";
+    let broker = start(&conf, &[]);
+    assert_eq!(rights(&broker, "ann", [id, "other"]), ["ws", ""]);
+    assert_eq!(rights(&broker, "root", [id, "other"]), ["ws", "ws"]);
+}
+
+#[test]
+fn the_sets_of_redis_match_as_in_the_plugin() {
+    let Some(redis) = Redis::start() else { return };
+    redis.commands(&format!(
+        "SELECT 1\nMSET ann {0} bob {0}\nSADD ann:wacls own/%c\nSADD common:wacls all/%c\n\
+         SADD ann:sacls +/broker/uptime\nSADD bob:sacls #\n",
+        hash()
+    ));
+    let conf = format!(
+        "@backends redis\n@redis_host 127.0.0.1\n@redis_port {}\n@redis_password {PASSWORD}",
+        redis.server.port()
+    );
+    let broker = start(&conf, &[]);
+    assert_eq!(rights(&broker, "ann", ["own/device", "all/device"]), ["", "w"]);
+    log_in(&broker, "ann").subscribe("$SYS/broker/uptime", 0);
+    log_in(&broker, "bob").subscribe("$share/group/a", 0);
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod control;
 mod drop_in;
 mod files;
 mod go_auth;
+mod go_auth_service;
 mod lenient;
 mod listeners;
 mod tls;

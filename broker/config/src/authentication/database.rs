@@ -21,6 +21,9 @@ pub struct SqlSource {
     /// Selects a user's password hash, and optionally groups, quotas and an expiry. `$1`
     /// (MySQL: every `?`) is the user name.
     pub query: String,
+    /// For mosquitto-go-auth: whether the first row of `query` counts alone.
+    #[serde(skip_serializing_if = "is_default")]
+    pub first_row: bool,
     /// For mosquitto-go-auth: selects a count. A user with a count above 0 may use every topic.
     pub superuser_query: Option<String>,
     /// For mosquitto-go-auth: selects topic filters by user name and access (1, 2 or 4).

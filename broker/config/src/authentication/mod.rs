@@ -159,6 +159,6 @@ pub struct FileSource {
     /// How the salt of a `PBKDF2$` hash is written.
     #[serde(skip_serializing_if = "is_default")]
     pub salt_encoding: SaltEncoding,
-    /// A service whose `superuser_url` is asked about the file's users.
+    /// A service whose `superuser_url` and `acl_url` are asked about the file's users.
     pub superuser: Option<HttpSource>,
 }

@@ -159,7 +159,18 @@ impl Table<'_> {
         let advice = "give at most one of jwks_url, keys_file and secret";
         self.need(given.iter().filter(|given| **given).count() <= 1, "jwks_url", advice)?;
         self.need(jwt.secret != Some("".into()), "secret", "give a secret that is not empty")?;
-        if jwt.keys_file.is_none() && jwt.secret.is_none() {
+        if let Some(service) = &jwt.service {
+            let table = self.inner("service");
+            table.http(service)?;
+            let advice = "remove it, because the client's token takes its place";
+            table.need(service.bearer_token.is_none(), "bearer_token", advice)?;
+            let has_database = jwt.postgresql.is_some() || jwt.mysql.is_some();
+            self.need(!has_database, "service", "give either a service or a database")?;
+        }
+        if jwt.trusts_service() {
+            let advice = "remove it, or give the keys with which the broker checks tokens";
+            self.need(jwt.audience.is_none(), "audience", advice)?;
+        } else if jwt.keys_file.is_none() && jwt.secret.is_none() {
             self.need(
                 jwt.issuer.is_some(),
                 "issuer",
@@ -190,6 +201,7 @@ impl Table<'_> {
     fn http(&self, http: &HttpSource) -> Checked {
         self.url("url", Some(&http.url), &http.tls)?;
         self.url("superuser_url", http.superuser_url.as_deref(), &http.tls)?;
+        self.url("acl_url", http.acl_url.as_deref(), &http.tls)?;
         self.header_names(http.headers.keys())?;
         self.connections(None, &http.tls)
     }

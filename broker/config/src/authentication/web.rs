@@ -46,6 +46,20 @@ pub struct JwtSource {
     pub postgresql: Option<Box<SqlSource>>,
     /// The same with MySQL.
     pub mysql: Option<Box<SqlSource>>,
+    /// For mosquitto-go-auth: a web service that gets the token as `Authorization: Bearer …`, and must
+    /// accept it. Without keys and issuer, only this service checks a token.
+    pub service: Option<Box<HttpSource>>,
+}
+
+impl JwtSource {
+    /// Whether the broker has no keys, and leaves the check of a token to the service.
+    pub const fn trusts_service(&self) -> bool {
+        self.service.is_some()
+            && self.issuer.is_none()
+            && self.jwks_url.is_none()
+            && self.keys_file.is_none()
+            && self.secret.is_none()
+    }
 }
 
 /// The field of CONNECT that holds a token.
@@ -67,6 +81,8 @@ pub struct HttpSource {
     pub url: String,
     /// For mosquitto-go-auth: a user that this URL accepts may use every topic.
     pub superuser_url: Option<String>,
+    /// For mosquitto-go-auth: the URL that decides about each topic that no rule allows.
+    pub acl_url: Option<String>,
     /// The form of the request.
     #[serde(skip_serializing_if = "is_default")]
     pub request: HttpRequest,

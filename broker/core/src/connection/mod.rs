@@ -1,5 +1,6 @@
 //! Network Connections: what ends with them. Pure.
 
+mod asked;
 mod exchange;
 mod origin;
 mod outbound_alias;
@@ -12,6 +13,8 @@ use std::sync::Arc;
 
 use slab::Slab;
 
+pub(crate) use asked::Asked;
+pub use asked::TopicAnswer;
 pub(crate) use exchange::{Exchange, ExchangeStep};
 pub use origin::{AuthProof, ConnectionOrigin};
 pub(crate) use outbound_alias::OutboundAliases;
@@ -148,6 +151,8 @@ pub(crate) struct Connection {
     pub(crate) refusal: Option<ReasonCode>,
     /// `None` for a client whose CONNECT named no Authentication Method.
     pub(crate) exchange: Option<Box<Exchange>>,
+    /// `None` unless the client's source of identity decides about topics.
+    pub(crate) asked: Option<Box<Asked>>,
     /// When its entry in the timers is due.
     pub(crate) timer_at: Millis,
 }
@@ -184,6 +189,7 @@ impl Connection {
             listener,
             refusal,
             exchange: None,
+            asked: None,
             timer_at: Millis::NEVER,
         }
     }

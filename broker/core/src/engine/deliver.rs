@@ -49,9 +49,17 @@ impl Engine {
         let Some(next) = session.queue.front() else { return false };
         let is_dead = next.message.expires_at() <= now;
         let is_denied = !session.may_still_receive(next);
-        let (window, bytes) = (state.send_window, next.message.bytes());
+        let (window, bytes, is_asked) =
+            (state.send_window, next.message.bytes(), state.asked.is_some());
         if !is_dead && !is_denied && !self.deliveries().has_window(slot, window, bytes) {
             return false;
+        }
+        let mut is_refused = false;
+        if is_asked && !is_dead && !is_denied {
+            let Some(is_allowed) = self.source_lets_take_queued(now, slot, connection) else {
+                return false;
+            };
+            is_refused = !is_allowed;
         }
         let Some(session) = self.sessions.get_mut(slot) else { return false };
         let Some(delivery) = session.queue.pop() else { return false };
@@ -68,7 +76,7 @@ impl Engine {
             self.redispatch(now, vec![delivery]);
         } else if is_denied {
             self.counters.dropped.receive_denied += 1;
-        } else {
+        } else if !is_refused {
             self.deliveries().start_delivery(now, slot, connection, delivery);
         }
         true
@@ -109,6 +117,12 @@ impl Deliveries<'_> {
         };
         let slot = connection.id.0 as ConnectionSlot;
         let is_behind = connection.output.len() > self.config.output_bytes_soft_max;
+        if let Some(asked) = &connection.asked
+            && asked.stops(now, session, outgoing.publish.topic)
+        {
+            let delivery = outgoing.delivery(qos, retain, ids);
+            return self.stop_for_source(now, target.session, slot, outgoing.publish, delivery);
+        }
         let header = PublishHeader { dup: false, qos, retain, packet_id: None };
         if qos == QoS::AtMostOnce {
             if is_behind {
@@ -191,7 +205,7 @@ impl Deliveries<'_> {
         self.counters.in_flight_bytes = self.counters.in_flight_bytes + bytes - counted;
     }
 
-    fn enqueue(
+    pub(super) fn enqueue(
         &mut self,
         now: Millis,
         slot: SessionSlot,
@@ -225,17 +239,19 @@ impl Deliveries<'_> {
 
     /// Sends one PUBLISH or PUBREL again. Spec: MQTT 5.0 section 4.4 [MQTT-4.4.0-1].
     fn resend_one(&mut self, now: Millis, slot: SessionSlot, connection: ConnectionSlot) -> bool {
-        let Some(state) = self.connections.at(connection) else { return false };
+        let Some(state) = self.connections.at_mut(connection) else { return false };
         let Some(session) = self.sessions.get_mut(slot) else { return false };
         let (is_recheck_due, authorizer) = (session.is_recheck_due, &session.authorizer);
         let denied = &mut self.counters.dropped.receive_denied;
         let resend = session.in_flight.resend(state.send_window, |delivery| {
             let topic = delivery.message.topic();
-            if is_recheck_due && !authorizer.allows(Action::Receive, topic) {
+            if is_recheck_due && !authorizer.allows(Action::Receive, topic)
+                || !state.source_allows(now, authorizer, Action::Receive, topic, self.effects)?
+            {
                 *denied += 1;
-                return true;
+                return Some(true);
             }
-            delivery.message.publish().is_none()
+            Some(delivery.message.publish().is_none())
         });
         let resend = match resend {
             None => None,

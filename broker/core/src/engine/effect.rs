@@ -43,6 +43,16 @@ pub enum Effect {
         /// What the client presents.
         request: Box<AuthRequest>,
     },
+    /// Ask the client's source of identity; answer with [`answered`](super::Engine::answered), or
+    /// [end the login](super::Engine::end_login). A connection has at most two open questions.
+    Ask {
+        /// The connection.
+        connection: ConnectionId,
+        /// What the client is to do.
+        action: Action,
+        /// One topic, or the filters of one SUBSCRIBE.
+        topics: Vec<Box<str>>,
+    },
     /// An exchange of AUTH packets begins: say what comes next by
     /// [`exchanged`](super::Engine::exchanged).
     BeginExchange {

@@ -12,6 +12,7 @@
 //! | `handover`, `redirect` | move sessions between engines, and clients to other servers |
 //! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements |
 //! | `deliver`, `frames` | send messages to clients |
+//! | `asked` | holds back what waits for the answer of a source of identity |
 //! | `shared`, `redispatch` | choose members of Shared Subscriptions |
 //! | `subscribe`, `retained`, `newcomers` | add Subscriptions and send their retained messages |
 //! | `durable` | serves the sessions in the replicated state |
@@ -23,6 +24,7 @@
 //! | `topics`, `listener` | apply topic rewrites, automatic Subscriptions and listener options |
 
 mod ack;
+mod asked;
 mod assigned_id;
 mod attach;
 mod close;
@@ -89,7 +91,7 @@ pub use rate::ListenerRates;
 pub use sys::SysValue;
 pub use topics::AutoSubscription;
 
-pub use crate::connection::{AuthProof, ConnectionOrigin};
+pub use crate::connection::{AuthProof, ConnectionOrigin, TopicAnswer};
 use crate::connection::{Connections, RateLimit};
 use crate::interest::{Destination, InterestChange, InterestSeq, RemoteInterest};
 use crate::retained::RetainedSource;

@@ -37,7 +37,7 @@ impl Engine {
     /// Goes on with a paused connection if nothing holds it up any more.
     pub(super) fn resume(&mut self, now: Millis, id: ConnectionId) {
         let Some(connection) = self.connections.get(id) else { return };
-        if !connection.is_paused || self.config.is_held_up(connection) {
+        if !connection.is_paused || self.config.is_held_up(connection) || self.awaits_answer(id) {
             return;
         }
         if let Some(connection) = self.connections.get_mut(id) {
@@ -49,6 +49,28 @@ impl Engine {
             && !connection.is_closing()
         {
             self.effects.push(super::Effect::Resume { connection: id });
+        }
+    }
+
+    /// Handles the packet that has waited for an answer, and goes on. Its quota is paid already.
+    pub(super) fn handle_held(&mut self, now: Millis, id: ConnectionId) {
+        let Some(connection) = self.connections.get_mut(id) else { return };
+        let (mut input, version) = (std::mem::take(&mut connection.input), connection.version);
+        connection.is_paused = false;
+        let limits = self.config.decode_limits(connection);
+        let mut used = 0;
+        if let Ok(Decoded::Packet { packet, consumed }) = decode(&input, Some(version), &limits) {
+            match self.handle(now, id, &packet) {
+                Ok(()) => used = consumed,
+                Err(_) if self.awaits_answer(id) => {}
+                Err(fault) => self.fail(now, id, fault),
+            }
+        }
+        input.drain(..used);
+        if let Some(connection) = self.connections.get_mut(id).filter(|state| state.is_open()) {
+            connection.input = input;
+            connection.is_paused = true;
+            self.resume(now, id);
         }
     }
 
@@ -90,6 +112,10 @@ impl Engine {
                     self.charge_quota(now, id, &packet, consumed);
                     self.press(id, &packet, consumed);
                     if let Err(fault) = self.handle(now, id, &packet) {
+                        if self.awaits_answer(id) {
+                            self.connections.pause(id);
+                            return at - consumed;
+                        }
                         self.fail(now, id, fault);
                     }
                 }

@@ -221,6 +221,10 @@ impl Proposals<'_> {
         {
             return false;
         }
+        match self.deliveries().source_lets_receive(now, connection, message.topic()) {
+            Some(true) => {}
+            answer => return answer.is_some(),
+        }
         if qos != QoS::AtMostOnce && is_durable {
             return self.propose_retained_delivery(slot, message, qos, cursor);
         }

@@ -63,6 +63,9 @@ impl Engine {
     ) -> Result<(), Fault> {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let session = session.ok_or(ReasonCode::ProtocolError)?;
+        if self.connections.get(id).is_some_and(|connection| connection.asked.is_some()) {
+            self.ask_about_filters(now, id, session, subscribe)?;
+        }
         if self.sessions.get(session).is_some_and(|session| session.durable.is_some()) {
             self.propose_subscribe(now, id, session, subscribe);
             return Ok(());
@@ -279,8 +282,12 @@ impl Deliveries<'_> {
         let text = other.as_deref().unwrap_or(filter.filter);
         TopicFilter::parse(text, self.config.topic_levels_max)
             .map_err(|_| ReasonCode::TopicFilterInvalid)?;
+        let is_refused = self.sessions.get(slot).is_some_and(|session| {
+            let connection = session.connection.and_then(|slot| self.connections.at(slot));
+            connection.is_some_and(|state| state.source_refuses(&session.authorizer, text))
+        });
         // With its `$share/name/`, as Mosquitto does: `#` is no right to share a Subscription.
-        if !self.sessions.may_subscribe(slot, text) {
+        if is_refused || !self.sessions.may_subscribe(slot, text) {
             self.counters.subscriptions_denied += 1;
             self.tell_denied(slot, Action::Subscribe, filter.filter);
             return Err(ReasonCode::NotAuthorized);

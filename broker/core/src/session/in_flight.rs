@@ -195,17 +195,18 @@ impl InFlight {
     ///
     /// `is_dead` tells of a message that cannot be sent any more; it is let go. (One whose Message
     /// Expiry Interval has passed meanwhile is sent: its delivery has begun.)
+    /// Nothing is sent while `is_dead` gives `None`.
     pub(crate) fn resend(
         &mut self,
         window: u16,
-        mut is_dead: impl FnMut(&Delivery) -> bool,
+        mut is_dead: impl FnMut(&Delivery) -> Option<bool>,
     ) -> Option<Resend<'_>> {
         let at = loop {
             let entry = self.entries.get_mut(self.sent)?;
             match (entry.awaits, &entry.delivery) {
                 (Awaits::Nothing, _) => self.sent += 1,
                 (Awaits::PubComp, _) => break self.sent,
-                (_, Some(delivery)) if !is_dead(delivery) => break self.sent,
+                (_, Some(delivery)) if !is_dead(delivery)? => break self.sent,
                 _ => {
                     entry.awaits = Awaits::Nothing;
                     self.bytes -= entry.let_go();

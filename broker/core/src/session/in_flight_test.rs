@@ -34,7 +34,7 @@ fn push(window: &mut InFlight, qos: QoS) -> PacketId {
 
 fn resend_all(window: &mut InFlight) -> Vec<String> {
     let mut sent = Vec::new();
-    while let Some(resend) = window.resend(u16::MAX, |_| false) {
+    while let Some(resend) = window.resend(u16::MAX, |_| Some(false)) {
         sent.push(match resend {
             Resend::Publish(id, _) => format!("publish {id}"),
             Resend::PubRel(id) => format!("pubrel {id}"),
@@ -186,7 +186,7 @@ proptest! {
                     prop_assert_eq!(window.receive(id(n)), expected);
                 }
                 Step::Reconnect => window.rewind(),
-                Step::Resend => drop(window.resend(8, |_| false)),
+                Step::Resend => drop(window.resend(8, |_| Some(false))),
                 Step::Move => {
                     let (state, next) = std::mem::take(&mut window).into_state();
                     window = InFlight::from_state(state, next);

@@ -27,7 +27,8 @@ fn query_of(
     [username, client_id, password]: [&str; 3],
 ) -> Query {
     let password = Some(password.as_bytes().to_vec().into());
-    let question = Question { username: username.into(), client_id: client_id.into(), password };
+    let question =
+        Question { username: username.into(), client_id: client_id.into(), password, access: None };
     Keys::new([7; 64], Traits { proof, uses_client_id }).login(&question).unwrap()
 }
 

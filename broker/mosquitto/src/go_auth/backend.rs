@@ -38,7 +38,7 @@ impl Checks {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rights {
     None,
-    /// Those that its server names at the login.
+    /// Those that its server names at the login, or allows one by one.
     Asked,
     /// Every topic, to its own users.
     OpenToItsUsers,
@@ -79,7 +79,7 @@ impl Backend {
             }
             "mysql" => own.source.mysql = Some(own.sql(options, Database::Mysql, prefix)),
             "redis" => own.source.redis = Some(own.redis(options)),
-            "http" => own.source.http = Some(own.http(options)),
+            "http" => own.source.http = Some(own.http(options, name)),
             "ldap" => own.source.ldap = Some(own.ldap(options)),
             "jwt" => own.source.jwt = Some(own.jwt(options)?),
             _ => {
@@ -117,6 +117,7 @@ impl Backend {
         let (superuser, acl) = (format!("{prefix}_superquery"), format!("{prefix}_aclquery"));
         let source = SqlSource {
             query: options.required(&format!("{prefix}_userquery")).to_owned(),
+            first_row: true,
             superuser_query: self.asked(self.checks.superuser, options.text(&superuser)),
             acl_query: self.asked(self.checks.acl, options.text(&acl)),
             salt_encoding: options.salt_encoding(prefix),
@@ -155,38 +156,40 @@ impl Backend {
         }
     }
 
-    fn http(&mut self, options: &mut Options<'_>) -> HttpSource {
+    /// The web service of the backend `http`, or of `jwt` in its remote mode.
+    fn http(&mut self, options: &mut Options<'_>, prefix: &str) -> HttpSource {
+        let name = |name: &str| format!("{prefix}_{name}");
         let (scheme, port, mode) =
-            match (options.is_set("http_with_tls"), options.is_set("http_verify_peer")) {
+            match (options.is_set(&name("with_tls")), options.is_set(&name("verify_peer"))) {
                 (false, _) => ("http", 80, TlsMode::Disable),
                 (true, false) => ("https", 443, TlsMode::Require),
                 (true, true) => ("https", 443, TlsMode::VerifyFull),
             };
-        options.required("http_host");
-        options.choice("http_method", &[("POST", ())]);
-        let address = options.address("http", port);
+        options.required(&name("host"));
+        let is_jwt = prefix == "jwt";
+        options.choice(if is_jwt { "jwt_http_method" } else { "http_method" }, &[("POST", ())]);
+        let address = options.address(prefix, port);
         let url = |path: &str| format!("{scheme}://{address}{path}");
-        if options.text("http_aclcheck_uri").is_some() && self.checks.acl {
-            let message = "it is never asked, because no message waits for a web service; only \
-                           the superuser check and the ACL file give its users rights";
-            options.warn("http_aclcheck_uri", message);
+        if !is_jwt {
+            self.source.timeout_milliseconds =
+                options.number::<u32>("http_timeout").map(|seconds| seconds.clamp(1, 60) * 1_000);
         }
-        self.source.timeout_milliseconds =
-            options.number::<u32>("http_timeout").map(|seconds| seconds.clamp(1, 60) * 1_000);
         let requests = [("json", HttpRequest::Json), ("form", HttpRequest::Form)];
         let responses = [
             ("status", HttpResponse::Status),
             ("json", HttpResponse::Json),
             ("text", HttpResponse::Text),
         ];
-        let superuser = self.asked(self.checks.superuser, options.text("http_superuser_uri"));
-        let agent = options.text("http_user_agent").into_iter();
+        let superuser = self.asked(self.checks.superuser, options.text(&name("superuser_uri")));
+        let acl = self.asked(self.checks.acl, options.text(&name("aclcheck_uri")));
+        let agent = options.text(&name("user_agent")).into_iter();
         HttpSource {
-            url: url(options.required("http_getuser_uri")),
+            url: url(options.required(&name("getuser_uri"))),
             superuser_url: superuser.as_deref().map(url),
-            request: options.choice("http_params_mode", &requests).unwrap_or_default(),
+            acl_url: acl.as_deref().map(url),
+            request: options.choice(&name("params_mode"), &requests).unwrap_or_default(),
             response: options
-                .choice("http_response_mode", &responses)
+                .choice(&name("response_mode"), &responses)
                 .unwrap_or(HttpResponse::Status),
             headers: agent.map(|agent| ("user-agent".to_owned(), agent.into())).collect(),
             tls: tls(mode),
@@ -226,17 +229,37 @@ impl Backend {
     }
 
     fn jwt(&mut self, options: &mut Options<'_>) -> Option<JwtSource> {
-        let is_remote = options.is_set("jwt_remote");
-        if options.word("jwt_mode").map_or(is_remote, |mode| mode != "local") {
-            let why = "only the local mode is supported; use it, or a jwt source in broker.toml";
-            options.refuse(if is_remote { "jwt_remote" } else { "jwt_mode" }, why);
+        let earlier = if options.is_set("jwt_remote") { "remote" } else { "local" };
+        let mode = options.word("jwt_mode").unwrap_or(earlier);
+        if !matches!(mode, "local" | "remote") {
+            options.refuse("jwt_mode", "use local or remote, or a jwt source in broker.toml");
             return None;
         }
+        let has_username = options.word("jwt_userfield") == Some("Username");
+        let mut source = JwtSource {
+            username_claim: has_username.then(|| "username".to_owned()),
+            groups_claim: Some(String::new()),
+            token_from: TokenFrom::Username,
+            allow_missing_expiry: true,
+            leeway_seconds: Some(0),
+            ..JwtSource::default()
+        };
+        if mode == "local" || options.is_set("jwt_parse_token") {
+            source.secret = Some(options.required("jwt_secret").into());
+        }
         for name in ["jwt_skip_user_expiration", "jwt_skip_acl_expiration"] {
-            if options.is_set(name) {
+            if options.is_set(name) && source.secret.is_some() {
                 options.warn(name, "a token's expiry always ends its login; renew tokens in time");
             }
         }
+        match mode {
+            "local" => self.jwt_database(options, &mut source),
+            _ => source.service = Some(Box::new(self.http(options, "jwt"))),
+        }
+        Some(source)
+    }
+
+    fn jwt_database(&mut self, options: &mut Options<'_>, source: &mut JwtSource) {
         let choices =
             [("postgres", (Database::Postgres, "pg")), ("mysql", (Database::Mysql, "mysql"))];
         let (database, shared) = options.choice("jwt_db", &choices).unwrap_or(choices[0].1);
@@ -255,22 +278,10 @@ impl Backend {
         if acl.is_none() {
             self.open_without(options, &format!("{own}_aclquery"), Rights::OpenToItsUsers);
         }
-        let (postgresql, mysql) = match database {
-            Database::Postgres => (sql, None),
-            Database::Mysql => (None, sql),
-        };
-        let has_username = options.word("jwt_userfield") == Some("Username");
-        Some(JwtSource {
-            secret: Some(options.required("jwt_secret").into()),
-            username_claim: has_username.then(|| "username".to_owned()),
-            groups_claim: Some(String::new()),
-            token_from: TokenFrom::Username,
-            allow_missing_expiry: true,
-            leeway_seconds: Some(0),
-            postgresql,
-            mysql,
-            ..JwtSource::default()
-        })
+        match database {
+            Database::Postgres => source.postgresql = sql,
+            Database::Mysql => source.mysql = sql,
+        }
     }
 }
 

@@ -67,8 +67,8 @@ impl GoAuth {
         if options.faults.is_empty() {
             options.warn_of_unread();
             if !has_rights {
-                let why = "no user would have any right, because a backend is asked only when it \
-                           admits a user, and never about single topics; add acl_file";
+                let why = "no user would have any right, because a backend gives rights only to the \
+                           users that it admits; add acl_file";
                 options.refuse("backends", why);
             }
         }
@@ -99,7 +99,7 @@ struct Files<'a> {
     acl: Option<&'a str>,
     policy: GoAuthPolicy,
     is_open: bool,
-    /// Its users are records, unless a web service decides whether they are superusers.
+    /// Its users are records, unless a web service decides about their rights.
     source: Option<FileSource>,
 }
 
@@ -118,7 +118,8 @@ impl<'a> Files<'a> {
         let acl = options.renamed("files_acl_path", "acl_path").filter(|_| checks.acl);
         let salt_encoding = options.salt_encoding("files");
         let service = backends.iter().find_map(|own| own.source.http.clone());
-        let superuser = service.filter(|service| service.superuser_url.is_some());
+        let superuser =
+            service.filter(|service| service.superuser_url.is_some() || service.acl_url.is_some());
         let source = passwords
             .filter(|_| checks.user && superuser.is_some())
             .map(|path| FileSource { path: path.into(), salt_encoding, superuser });

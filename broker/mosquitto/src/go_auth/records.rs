@@ -124,10 +124,7 @@ fn roles(acl: &AclFile, dialect: Dialect) -> Vec<Role> {
 /// The plugin also checks subscriptions, and its wildcards match `$SYS` and `$share`.
 fn plugin_role(name: String, rules: &[AclRule]) -> Role {
     let under_sys = rules.iter().filter_map(|rule| {
-        let rest = match rule.topic.strip_prefix("+/") {
-            Some(rest) if rule.access == Access::Deny => rest,
-            _ => (rule.topic == "#").then_some("#")?,
-        };
+        let rest = rule.topic.strip_prefix("+/").or((rule.topic == "#").then_some("#"))?;
         Some(AclRule { access: rule.access, topic: format!("$SYS/{rest}") })
     });
     let mut rules: Vec<AclRule> = rules.iter().cloned().chain(under_sys).collect();

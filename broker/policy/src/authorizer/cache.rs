@@ -12,6 +12,8 @@ use crate::record_set::Entry;
 pub(crate) enum RuleSource {
     /// These roles, in this order, then default access.
     Roles(Vec<Arc<Entry>>),
+    /// What these roles allow. The user's source of identity decides the rest.
+    Asked(Vec<Arc<Entry>>),
     /// Nowhere: there is no such client.
     UnknownUser,
     /// Nowhere: anonymous clients are refused.
@@ -20,7 +22,7 @@ pub(crate) enum RuleSource {
 
 impl RuleSource {
     /// The digest of all that a rule set is compiled from.
-    fn key(&self, default_access: DefaultAccess) -> Digest {
+    pub(super) fn key(&self, default_access: DefaultAccess) -> Digest {
         let DefaultAccess { publish_client_send, publish_client_receive, subscribe, unsubscribe } =
             default_access;
         let mut bytes = vec![
@@ -30,8 +32,8 @@ impl RuleSource {
             u8::from(unsubscribe),
         ];
         match self {
-            Self::Roles(roles) => {
-                bytes.push(0);
+            Self::Roles(roles) | Self::Asked(roles) => {
+                bytes.push(if matches!(self, Self::Roles(_)) { 0 } else { 3 });
                 roles.iter().for_each(|role| bytes.extend(role.digest.as_bytes()));
             }
             Self::UnknownUser => bytes.push(1),

@@ -45,6 +45,8 @@ pub enum Because {
     UnknownUser,
     /// A client without a username, and the policy names no anonymous group.
     AnonymousRefused,
+    /// No ACL allows it, and the user's source of identity decides when the client tries it.
+    SourceDecides,
 }
 
 impl fmt::Display for Explanation {
@@ -70,6 +72,9 @@ impl fmt::Display for Explanation {
             }
             Because::ReservedTopic => write!(f, "{verb}: clients may not publish to this topic"),
             Because::UnknownUser => write!(f, "{verb}: the policy has no such user"),
+            Because::SourceDecides => {
+                write!(f, "{verb} unless the user's source of identity allows it: no acl does")
+            }
             Because::AnonymousRefused => write!(f, "{verb}: anonymous clients are refused"),
         }
     }

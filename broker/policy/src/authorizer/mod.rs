@@ -7,6 +7,7 @@
 mod cache;
 mod decision_cache;
 mod explanation;
+mod grants;
 mod rule_set;
 mod trie;
 
@@ -19,9 +20,10 @@ use std::sync::Arc;
 
 pub use decision_cache::DecisionCache;
 pub use explanation::{Because, Explanation};
+pub use grants::Grants;
 
 pub(crate) use cache::{RuleSetCache, RuleSource};
-use rule_set::RuleSet;
+use rule_set::{RuleSet, Verdict};
 
 use crate::digest::Digest;
 use crate::record::AccessKind;
@@ -103,11 +105,19 @@ impl Authorizer {
     /// their `+`, `%u` and `%c`, those that exist and could still beat the best rule found; it
     /// visits no node of the rules twice. It allocates nothing. Who asks often the same asks
     /// through a [`DecisionCache`].
+    ///
+    /// Where the client's source [is asked](Self::is_asked), receiving and subscribing count as
+    /// allowed, so that nothing is dropped before the answer. The rules alone decide about publishing.
     pub fn allows(&self, action: Action, topic: &str) -> bool {
         self.rules.decide(action, topic, &self.identity).is_allowed()
     }
 
-    /// The same with the reason: which ACL of which role, or which default.
+    /// Whether the client's source of identity has the last word about this.
+    pub fn is_asked(&self, action: Action, topic: &str) -> bool {
+        matches!(self.rules.decide(action, topic, &self.identity), Verdict::Asked { .. })
+    }
+
+    /// The decision with the reason: which ACL of which role, or which default.
     pub fn explain(&self, action: Action, topic: &str) -> Explanation {
         let verdict = self.rules.decide(action, topic, &self.identity);
         self.rules.explain(action, verdict)

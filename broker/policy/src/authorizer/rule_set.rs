@@ -8,6 +8,7 @@ use super::explanation::{Because, Explanation};
 use super::trie::{Search, Trie, UNRANKED};
 use super::{Action, Identity};
 use crate::digest::Digest;
+use crate::outside::SOURCE_ROLE;
 use crate::record::{AclType, DefaultAccess, Record, Role};
 use crate::record_set::Entry;
 use crate::topic::{has_wildcard, matches};
@@ -44,6 +45,7 @@ pub(crate) struct RuleSet {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Basis {
     Roles,
+    Asked,
     UnknownUser,
     AnonymousRefused,
 }
@@ -65,6 +67,13 @@ pub(super) enum Verdict {
     Rule { rank: u32, allow: bool },
     /// Default access.
     Default { allow: bool },
+    /// The user's source of identity decides.
+    Asked {
+        /// What the rules and the default access say.
+        by_rules: bool,
+        /// Whether it may go on until the source is asked, which is before a client gets anything.
+        for_now: bool,
+    },
     /// No rule, and the topic is a control topic.
     ControlTopic,
     /// Closed to clients whatever the rules say.
@@ -77,7 +86,12 @@ pub(super) enum Verdict {
 
 impl Verdict {
     pub(super) const fn is_allowed(self) -> bool {
-        matches!(self, Self::Rule { allow: true, .. } | Self::Default { allow: true })
+        matches!(
+            self,
+            Self::Rule { allow: true, .. }
+                | Self::Default { allow: true }
+                | Self::Asked { for_now: true, .. }
+        )
     }
 }
 
@@ -85,6 +99,7 @@ impl RuleSet {
     pub(super) fn compile(key: Digest, source: RuleSource, default_access: DefaultAccess) -> Self {
         let (basis, roles) = match source {
             RuleSource::Roles(roles) => (Basis::Roles, roles),
+            RuleSource::Asked(roles) => (Basis::Asked, roles),
             RuleSource::UnknownUser => (Basis::UnknownUser, Vec::new()),
             RuleSource::AnonymousRefused => (Basis::AnonymousRefused, Vec::new()),
         };
@@ -183,10 +198,34 @@ impl RuleSet {
 
     pub(super) fn decide(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
         match self.basis {
-            Basis::Roles => {}
-            Basis::UnknownUser => return Verdict::UnknownUser,
-            Basis::AnonymousRefused => return Verdict::AnonymousRefused,
+            Basis::Roles => self.decide_by_rules(action, topic, identity),
+            Basis::Asked => self.decide_or_ask(action, topic, identity),
+            Basis::UnknownUser => Verdict::UnknownUser,
+            Basis::AnonymousRefused => Verdict::AnonymousRefused,
         }
+    }
+
+    /// Only an Allow of the policy spares the question. The grant for a will does not.
+    #[cold]
+    fn decide_or_ask(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
+        let verdict = self.decide_by_rules(action, topic, identity);
+        let is_settled = match verdict {
+            Verdict::Rule { rank, allow } => {
+                let role = &self.roles[self.rules[rank as usize].role];
+                allow && !role.key.name().starts_with(SOURCE_ROLE)
+            }
+            Verdict::Default { .. } => false,
+            _ => true,
+        };
+        if is_settled || action == Action::Unsubscribe || topic.starts_with(CONTROL) {
+            return verdict;
+        }
+        let by_rules = verdict.is_allowed();
+        Verdict::Asked { by_rules, for_now: by_rules || action != Action::Publish }
+    }
+
+    #[inline(always)]
+    fn decide_by_rules(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
         if action == Action::Publish && is_reserved(topic) {
             return Verdict::ReservedTopic;
         }
@@ -232,6 +271,9 @@ impl RuleSet {
             Verdict::Rule { rank, .. } => self.explain_rule(rank),
             Verdict::Default { .. } => {
                 Because::Default { kind: action.access_kind().as_str().to_owned() }
+            }
+            Verdict::Asked { .. } => {
+                return Explanation { is_allowed: false, because: Because::SourceDecides };
             }
             Verdict::ControlTopic => Because::ControlTopic,
             Verdict::ReservedTopic => Because::ReservedTopic,

@@ -76,7 +76,10 @@ impl Worker {
             // No client of the simulation begins one.
             Effect::BeginExchange { .. } | Effect::ContinueExchange { .. } => {}
             // For the log of a process.
-            Effect::Dropping { .. } | Effect::Refused { .. } | Effect::Denied { .. } => {}
+            Effect::Ask { .. }
+            | Effect::Dropping { .. }
+            | Effect::Refused { .. }
+            | Effect::Denied { .. } => {}
             // No simulated broker serves `$CONTROL`.
             Effect::Control(_) => {}
             Effect::Resume { connection } => {

@@ -42,6 +42,17 @@ pub(super) fn judge(config: &JwtSource, claims: &Entry, now: u64) -> Result<Answ
     Ok(Answer::Accepted(Identity { groups, quotas, expires_at, ..Identity::named(name) }))
 }
 
+/// The user of a token that only a service checks. A name is stored and logged, so a token without
+/// one goes by its digest.
+pub(super) fn name_or_digest(config: &JwtSource, claims: &Entry, token: &str) -> String {
+    let claimed = find(claims, config.username_claim.as_deref().unwrap_or("sub"));
+    claimed.and_then(entry::name).unwrap_or_else(|| {
+        let digest = ring::digest::digest(&ring::digest::SHA256, token.as_bytes());
+        let start = digest.as_ref().first_chunk().copied().unwrap_or_default();
+        format!("token-{:032x}", u128::from_be_bytes(start))
+    })
+}
+
 fn groups(claims: &Entry, claim: &str) -> Result<Vec<String>> {
     let wrong = |fault| Failure::User(format!("the claim {claim:?} {fault}; check groups_claim"));
     match find(claims, claim).filter(|_| !claim.is_empty()) {

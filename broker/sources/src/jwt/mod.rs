@@ -6,7 +6,7 @@ mod keys;
 mod provider;
 
 use broker_config::{JwtSource, Source, TokenFrom};
-use broker_identity::{Answer, Question, Refusal};
+use broker_identity::{Answer, Identity, Question, Refusal};
 use futures::future::BoxFuture;
 use jsonwebtoken::dangerous::insecure_decode_claims;
 use serde_json::Value;
@@ -14,15 +14,18 @@ use serde_json::Value;
 use crate::driver::{Ask, text_password};
 use crate::entry::Entry;
 use crate::failure::Result;
+use crate::service::{Service, Subject};
 use crate::sql::Sql;
 use keys::Keys;
 
 const INVALID: Answer = Answer::Refused(Refusal::TokenInvalid);
+const SERVICE_TOKEN_BYTES_MAX: usize = 16 * 1024;
 
 pub(crate) struct Jwt {
     config: JwtSource,
     keys: Keys,
     database: Option<Sql>,
+    service: Option<Service>,
 }
 
 impl Jwt {
@@ -33,7 +36,9 @@ impl Jwt {
             (None, Some(sql)) => Some(Sql::mysql(sql, source.timeout)?),
             (None, None) => None,
         };
-        Ok(Self { config: config.clone(), keys: Keys::new(config, source), database })
+        let service = config.service.as_ref().map(|http| Service::new(http, source.requests_max));
+        let (keys, service) = (Keys::new(config, source), service.transpose()?);
+        Ok(Self { config: config.clone(), keys, database, service })
     }
 
     /// The client's token and its unverified claims, if it names this source's issuer.
@@ -43,10 +48,33 @@ impl Jwt {
             TokenFrom::Username => &question.username,
         };
         let token = text.strip_prefix("Bearer ").unwrap_or(text).trim();
-        let claims = Entry(insecure_decode_claims(token).ok()?);
+        let claims = insecure_decode_claims(token).ok();
+        if self.config.trusts_service() {
+            // The service may know tokens of any form. Web servers hang up on a very long header.
+            let fits = (1..=SERVICE_TOKEN_BYTES_MAX).contains(&token.len());
+            return fits.then(|| (token, Entry(claims.unwrap_or_default())));
+        }
+        let claims = Entry(claims?);
         let named = claims.0.get("iss").and_then(Value::as_str).unwrap_or_default();
         let is_ours = self.config.issuer.as_ref().is_none_or(|ours| is_same_issuer(named, ours));
         is_ours.then_some((token, claims))
+    }
+
+    /// What the token itself says.
+    async fn judge(&self, token: &str, claims: &Entry, now: u64) -> Result<Answer> {
+        if self.config.trusts_service() {
+            return Ok(Answer::Accepted(Identity::named(claims::name_or_digest(
+                &self.config,
+                claims,
+                token,
+            ))));
+        }
+        // The algorithm "none" fails here.
+        let Ok(header) = jsonwebtoken::decode_header(token) else { return Ok(INVALID) };
+        if header.crit.is_some() || !self.keys.verify(&header, token, now).await? {
+            return Ok(INVALID);
+        }
+        claims::judge(&self.config, claims, now)
     }
 }
 
@@ -60,20 +88,31 @@ impl Ask for Jwt {
         self.token(question).is_some()
     }
 
+    fn decides_topics(&self) -> bool {
+        self.service.as_ref().is_some_and(Service::decides_topics)
+    }
+
     fn ask<'a>(&'a self, question: &'a Question, now: u64) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
             let Some((token, claims)) = self.token(question) else { return Ok(Answer::NotMine) };
-            // The algorithm "none" fails here.
-            let Ok(header) = jsonwebtoken::decode_header(token) else { return Ok(INVALID) };
-            if header.crit.is_some() || !self.keys.verify(&header, token, now).await? {
-                return Ok(INVALID);
-            }
-            let mut answer = claims::judge(&self.config, &claims, now)?;
-            if let (Answer::Accepted(identity), Some(database)) = (&mut answer, &self.database) {
+            let mut answer = self.judge(token, &claims, now).await?;
+            let Answer::Accepted(identity) = &mut answer else { return Ok(answer) };
+            if let Some(database) = &self.database {
                 if !database.knows(&identity.name).await? {
                     return Ok(Answer::Refused(Refusal::Denied));
                 }
                 database.add_rights(identity).await?;
+            }
+            if let Some(service) = &self.service {
+                let (name, is_named) = (&identity.name.clone(), !self.config.trusts_service());
+                let user = Subject { name, is_named, token: Some(token) };
+                if let Some(checked) = service.check(user, question).await? {
+                    return Ok(checked);
+                }
+                match service.log_in(user, Vec::new()).await? {
+                    Answer::Accepted(_) => service.add_rights(user, identity).await?,
+                    refusal => return Ok(refusal),
+                }
             }
             Ok(answer)
         })

@@ -8,7 +8,7 @@ use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, Scope, SearchEntry};
 use zeroize::Zeroizing;
 
 use super::account;
-use crate::entry::check_count;
+use crate::entry::{ITEMS_MAX, check_count};
 use crate::failure::{Failure, Result};
 use crate::files::secret;
 use crate::net::SocketTask;
@@ -74,7 +74,7 @@ impl Protocol for Searches {
             // Active Directory adds referrals to every search from a domain's root.
             if !item.is_ref() && !item.is_intermediate() {
                 entries.push(SearchEntry::construct(item));
-                check_count(entries.len())?;
+                check_count(entries.len(), ITEMS_MAX)?;
             }
         }
         let result = stream.finish().await;

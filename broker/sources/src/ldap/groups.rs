@@ -57,7 +57,7 @@ impl Directory {
     async fn add_parents(&self, groups: &mut BTreeSet<String>) -> Result<()> {
         let mut open: Vec<String> = groups.iter().cloned().collect();
         while !open.is_empty() {
-            entry::check_count(groups.len())?;
+            entry::check_count(groups.len(), entry::ITEMS_MAX)?;
             let batch = open.split_off(open.len().saturating_sub(GROUPS_PER_SEARCH));
             let members: String =
                 batch.iter().map(|dn| fill(self.parent_filter(), "", dn)).collect();
@@ -82,7 +82,11 @@ impl Directory {
 /// The topics of a group for mosquitto-go-auth. A missing access means all, and a malformed one none.
 fn grants(config: &LdapSource, group: &SearchEntry) -> Vec<Grant> {
     let of = |name: &Option<String>| name.as_ref().map_or(&[][..], |name| values(group, name));
-    let access =
-        of(&config.acl_access_attribute).first().map_or(u8::MAX, |n| n.parse().unwrap_or(0));
-    of(&config.acl_topic_attribute).iter().flat_map(|topic| entry::grants(topic, access)).collect()
+    let access = of(&config.acl_access_attribute)
+        .first()
+        .map_or(u8::MAX, |n| n.parse::<i32>().unwrap_or(0) as u8);
+    of(&config.acl_topic_attribute)
+        .iter()
+        .flat_map(|topic| entry::plain_grants(topic, access))
+        .collect()
 }

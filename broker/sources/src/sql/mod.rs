@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 
 use crate::driver::Ask;
-use crate::entry::{self, Entry, READ, SUBSCRIBE, WRITE};
+use crate::entry::{self, Entry, ITEMS_MAX, READ, SUBSCRIBE, TOPICS_MAX, WRITE};
 use crate::failure::{Failure, Result};
 use crate::net::Login;
 use crate::pool::{Pool, Protocol};
@@ -23,6 +23,12 @@ struct Query {
     text: String,
     username: String,
     access: Option<u8>,
+}
+
+impl Query {
+    const fn rows_max(&self) -> usize {
+        if self.access.is_some() { TOPICS_MAX } else { ITEMS_MAX }
+    }
 }
 
 /// Names and values of the columns, in their order.
@@ -92,8 +98,13 @@ impl Sql {
         };
         for access in [READ, WRITE, SUBSCRIBE] {
             let rows = self.rows(text, &identity.name, Some(access)).await?;
-            let topics = rows.iter().filter_map(|row| row.first()?.1.as_str());
-            identity.grants.extend(topics.flat_map(|topic| entry::grants(topic, access)));
+            let cells = rows.iter().filter_map(|row| row.first());
+            for (column, value) in cells.filter(|(_, value)| !value.is_null()) {
+                let topic = entry::name(value).ok_or_else(|| {
+                    Failure::User(format!("the column {column} must be a topic; cast it to text"))
+                })?;
+                identity.grants.extend(entry::grants(&topic, access));
+            }
         }
         Ok(())
     }
@@ -102,7 +113,10 @@ impl Sql {
 impl Ask for Sql {
     fn ask<'a>(&'a self, question: &'a Question, _: u64) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
-            let rows = self.rows(&self.config.query, &question.username, None).await?;
+            let mut rows = self.rows(&self.config.query, &question.username, None).await?;
+            if self.config.first_row {
+                rows.truncate(1);
+            }
             let Some(entry) = merge(rows)? else { return Ok(Answer::NotMine) };
             let mut answer = entry.answer(&question.username, self.config.salt_encoding)?;
             if let Answer::Hash(_, identity) = &mut answer {

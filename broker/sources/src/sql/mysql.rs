@@ -10,7 +10,7 @@ use mysql_async::{ClientIdentity, Conn, Error, OptsBuilder, SslOpts, Value as Ce
 use serde_json::Value;
 
 use super::{Query, Row, login};
-use crate::entry::{self, ITEMS_MAX, REPLY_BYTES_MAX};
+use crate::entry::{self, REPLY_BYTES_MAX};
 use crate::failure::{Failure, Result};
 use crate::files::optional_secret;
 use crate::net::{Login, host_and_port};
@@ -56,7 +56,7 @@ impl Protocol for Server {
 
     async fn exchange(&self, connection: &mut Conn, query: &Query) -> Result<Vec<Row>> {
         match select(connection, query).await {
-            Ok(rows) => entry::check_count(rows.len()).map(|()| rows),
+            Ok(rows) => entry::check_count(rows.len(), query.rows_max()).map(|()| rows),
             Err(Error::Server(e))
                 if IMPOSSIBLE_TEXT.contains(&e.code) && !query.username.is_ascii() =>
             {
@@ -121,7 +121,7 @@ async fn select(connection: &mut Conn, query: &Query) -> Result<Vec<Row>, Error>
     }
     let mut result = connection.exec_iter(statement, parameters).await?;
     let mut rows = Vec::new();
-    while rows.len() <= ITEMS_MAX
+    while rows.len() <= query.rows_max()
         && let Some(row) = result.next().await?
     {
         let cells = row.columns_ref().iter().enumerate().map(|(index, column)| {

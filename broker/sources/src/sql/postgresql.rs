@@ -15,7 +15,7 @@ use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::{Query, Row, login};
-use crate::entry::{self, ITEMS_MAX};
+use crate::entry;
 use crate::failure::{Failure, Result};
 use crate::files::optional_secret;
 use crate::net::{Login, SocketTask, host_and_port};
@@ -120,7 +120,7 @@ impl Protocol for Server {
     async fn exchange(&self, connection: &mut Connection, query: &Query) -> Result<Vec<Row>> {
         connection.is_busy = true;
         let outcome = select(&connection.client, query).await;
-        entry::check_count(outcome.as_ref().map_or(0, Vec::len))?;
+        entry::check_count(outcome.as_ref().map_or(0, Vec::len), query.rows_max())?;
         connection.is_busy = false;
         outcome.or_else(|error| match error.code() {
             Some(code) if IMPOSSIBLE_VALUE.contains(code) && is_about_the_name(&error) => {
@@ -161,7 +161,7 @@ async fn select(client: &Client, query: &Query) -> Result<Vec<Row>, tokio_postgr
         parameters.push((Untyped(access.to_string()), Type::UNKNOWN));
     }
     let mut stream =
-        pin!(client.query_typed_raw(&query.text, parameters).await?.take(ITEMS_MAX + 1));
+        pin!(client.query_typed_raw(&query.text, parameters).await?.take(query.rows_max() + 1));
     let mut rows = Vec::new();
     while let Some(row) = stream.try_next().await? {
         let value = |index| row.try_get(index).map_or_else(|_| entry::unreadable(), |Cell(v)| v);

@@ -35,7 +35,8 @@ pub(crate) fn now() -> u64 {
 
 pub(crate) async fn ask(driver: &Driver, user: &str, password: Option<&str>, now: u64) -> Answer {
     let password = password.map(|password| password.as_bytes().to_vec().into());
-    let question = Question { username: user.into(), client_id: "c1".into(), password };
+    let question =
+        Question { username: user.into(), client_id: "c1".into(), password, access: None };
     tokio::time::timeout(DEADLINE, driver.ask(&question, now)).await.unwrap()
 }
 

@@ -147,6 +147,7 @@ fn jwt(spec: &api::JwtSource, files: &mut SecretFiles) -> config::JwtSource {
         leeway_seconds: spec.leeway.as_deref().map(seconds),
         keys_refresh_seconds: spec.keys_refresh.as_deref().map(seconds),
         tls: tls(&spec.tls, files),
+        service: spec.service.as_ref().map(|service| Box::new(http(service, files))),
         ..config::JwtSource::default()
     }
 }
@@ -170,6 +171,7 @@ fn http(spec: &api::HttpSource, files: &mut SecretFiles) -> config::HttpSource {
     config::HttpSource {
         url: spec.url.clone(),
         superuser_url: spec.superuser_url.clone(),
+        acl_url: spec.acl_url.clone(),
         request: match spec.request {
             api::HttpRequest::Json => config::HttpRequest::Json,
             api::HttpRequest::Form => config::HttpRequest::Form,
@@ -195,6 +197,7 @@ fn sql(spec: &api::SqlSource, files: &mut SecretFiles) -> config::SqlSource {
         address: spec.address.clone(),
         database: spec.database.clone(),
         query: spec.query.clone(),
+        first_row: spec.first_row,
         superuser_query: spec.superuser_query.clone(),
         acl_query: spec.acl_query.clone(),
         username,

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use broker_config::{
-    HttpSource, LdapSource, RawSource, RedisSource, RemoteTls, Secret, SqlSource, TlsMode,
+    HttpSource, JwtSource, LdapSource, RawSource, RedisSource, RemoteTls, Secret, SqlSource,
+    TlsMode,
 };
 use broker_policy::{PasswordHash, Record};
 use operator_core::user::SecretData;
@@ -27,8 +28,8 @@ pub(super) fn importable(mut sources: Vec<RawSource>, report: &mut Report) -> Ve
     sources.retain(|source| {
         let sql = source.postgresql.as_ref().or(source.mysql.as_ref());
         let why = if source.file.is_some() {
-            "The users of go-auth's password file become MqttUsers, and no web service makes them superusers. Give them their rights in an MqttAcl"
-        } else if source.jwt.is_some() {
+            "The users of go-auth's password file become MqttUsers, and no web service decides about their rights. Give them their rights in an MqttAcl"
+        } else if source.jwt.as_ref().is_some_and(|jwt| jwt.service.is_none()) {
             "A cluster looks up no token's user in a database. Add a jwt source to spec.authentication, and give its groups rights"
         } else if sql.is_some_and(|sql| sql.address.starts_with('/')) {
             "A cluster reaches no Unix socket. Give these backends of go-auth a host, and import again"
@@ -60,6 +61,7 @@ pub(super) fn convert(
             "mysql": source.mysql.as_ref().map(|sql| own.sql(sql)).transpose()?,
             "redis": source.redis.as_ref().map(|redis| own.redis(redis)).transpose()?,
             "http": source.http.as_ref().map(|http| own.http(http)).transpose()?,
+            "jwt": source.jwt.as_ref().map(|jwt| own.jwt(jwt)).transpose()?,
             "ldap": source.ldap.as_ref().map(|ldap| own.ldap(ldap)).transpose()?,
         }));
         out.secrets.extend((!own.secret.is_empty()).then_some((own.name, own.secret)));
@@ -84,6 +86,7 @@ impl Converter<'_> {
             "database": sql.database,
             "credentialsSecretRef": self.credentials(&sql.username, &sql.password),
             "query": sql.query,
+            "firstRow": sql.first_row,
             "superuserQuery": sql.superuser_query,
             "aclQuery": sql.acl_query,
             "saltEncoding": variant(sql.salt_encoding),
@@ -111,10 +114,26 @@ impl Converter<'_> {
         Ok(json!({
             "url": self.address(&http.url),
             "superuserURL": http.superuser_url,
+            "aclURL": http.acl_url,
             "request": variant(http.request),
             "response": variant(http.response),
             "headers": headers.collect::<Vec<_>>(),
             "tls": self.tls(&http.tls)?,
+        }))
+    }
+
+    fn jwt(&mut self, jwt: &JwtSource) -> Result<Value, Error> {
+        if let Some(Secret::Text(text)) = &jwt.secret {
+            self.secret.insert("secret".to_owned(), text.as_str().into());
+        }
+        Ok(json!({
+            "sharedSecretRef": jwt.secret.as_ref().map(|_| json!({"name": self.name})),
+            "usernameClaim": jwt.username_claim,
+            "groupsClaim": jwt.groups_claim,
+            "tokenFrom": variant(jwt.token_from),
+            "allowMissingExpiry": jwt.allow_missing_expiry,
+            "leeway": jwt.leeway_seconds.map(|seconds| format!("{seconds}s")),
+            "service": jwt.service.as_ref().map(|http| self.http(http)).transpose()?,
         }))
     }
 

@@ -60,11 +60,12 @@ fn servers_become_sources_with_secrets() {
     assert_eq!(names, ["postgres", "mysql", "redis", "http", "ldap"]);
     let postgres = sources[0].postgresql.as_ref().unwrap();
     assert_eq!(postgres.acl_query.as_deref(), Some("select $1, $2"));
+    assert!(postgres.first_row);
     let secret = &manifests.secrets[&postgres.credentials_secret_ref.name];
     assert_eq!([&secret["password"][..], &secret["ca.crt"]], [&b"hunter2"[..], b"PEM"]);
     assert!(policy(&manifests).client("a").unwrap().password.is_some());
     assert!(!policy(&manifests).authorizer(Some("a"), "c").allows(Publish, "a"));
-    assert_says(&report, Gap, &["`jwt`", "makes them superusers", "`localhost:6379`"]);
+    assert_says(&report, Gap, &["`jwt`", "decides about their rights", "`localhost:6379`"]);
     let back = export(&manifests, &ExportOptions::default()).unwrap();
     assert_says(&back.report, Gap, &["sources of identity", "`postgres`"]);
 }
@@ -82,4 +83,22 @@ fn the_acl_file_reaches_the_users_of_sources() {
     };
     assert_eq!(writes("bob"), [true, false, true, false]);
     assert_eq!(writes("eve"), [true, true, false, false]);
+}
+
+#[test]
+fn web_services_keep_deciding_about_tokens_and_topics() {
+    for (parses, secret) in [("false", None), ("true", Some(&b"hunter2"[..]))] {
+        let lines = format!(
+            "@backends http,jwt\n@http_aclcheck_uri /a\n@jwt_mode remote\n@jwt_host auth\n\
+             @jwt_getuser_uri /t\n@jwt_aclcheck_uri /ta\n@jwt_parse_token {parses}"
+        );
+        let Imported { manifests, .. } = import(&lines, "", "");
+        let sources = &manifests.cluster.spec.authentication;
+        let (jwt, http) = (sources[0].jwt.as_ref().unwrap(), sources[1].http.as_ref().unwrap());
+        assert_eq!(http.acl_url.as_deref(), Some("http://auth:80/a"));
+        assert_eq!(jwt.service.as_ref().unwrap().acl_url.as_deref(), Some("http://auth:80/ta"));
+        let stored =
+            jwt.shared_secret_ref.as_ref().map(|at| &manifests.secrets[&at.name]["secret"][..]);
+        assert_eq!(stored, secret);
+    }
 }

@@ -26,6 +26,13 @@ const READ_MAX: usize = 32;
 /// Retained messages on their way into a session's queue: more wait until these are there.
 const DELIVERING_MAX: usize = 64;
 
+/// Why a message and those behind it are not sent.
+enum Stop {
+    Lost(MessageLost),
+    /// It is read again when the client's source has answered.
+    Unanswered,
+}
+
 impl Engine {
     /// The state has new messages for these sessions, or has given them to other connections; with
     /// `None` for any of them.
@@ -77,14 +84,16 @@ impl Engine {
             view.next_seq = next.max(from);
             view.has_more = buffer.len() == room;
             let mut outbound = buffer.drain(..);
-            let lost =
+            let stop =
                 outbound.find_map(|one| self.proposals().send_outbound(now, slot, connection, one));
             drop(outbound);
             if let Some(durable) = self.durable.get_mut() {
                 durable.buffer = buffer;
             }
-            if let Some(lost) = lost {
-                return self.close_unreadable(now, connection, &lost);
+            match stop {
+                None => {}
+                Some(Stop::Lost(lost)) => return self.close_unreadable(now, connection, &lost),
+                Some(Stop::Unanswered) => return,
             }
         }
     }
@@ -136,7 +145,7 @@ impl Proposals<'_> {
         slot: SessionSlot,
         connection: ConnectionSlot,
         outbound: Outbound,
-    ) -> Option<MessageLost> {
+    ) -> Option<Stop> {
         let Outbound { seq, message, qos, retain, subscription_ids } = outbound;
         let packet_id = packet_id_of(seq);
         let session = self.sessions.get_mut(slot)?;
@@ -154,14 +163,27 @@ impl Proposals<'_> {
         }
         let message = match message.load() {
             Ok(message) => message,
-            Err(lost) => return Some(lost),
+            Err(lost) => return Some(Stop::Lost(lost)),
         };
         if !session.may_take_queued(message.topic()) {
             self.counters.dropped.receive_denied += 1;
             self.finish_seq(slot, seq);
             return None;
         }
-        session.in_flight.push_at(packet_id, qos);
+        let answer = self.deliveries().source_lets_receive(now, connection, message.topic());
+        let session = self.sessions.get_mut(slot)?;
+        match answer {
+            Some(true) => session.in_flight.push_at(packet_id, qos),
+            Some(false) => {
+                self.finish_seq(slot, seq);
+                return None;
+            }
+            None => {
+                let view = session.durable.as_mut()?;
+                (view.next_seq, view.has_more) = (seq, true);
+                return Some(Stop::Unanswered);
+            }
+        }
         let delivery = Delivery { message, qos, retain, subscription_ids, share: None, number: 0 };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 
 use broker_policy::{Action, Authorizer};
 
+use super::super::asked::unanswered;
 use super::super::reason::{self, Fault};
 use super::super::{DropReason, Engine, Profile};
 use super::CONTROL_PREFIX;
@@ -49,6 +50,7 @@ impl Engine {
     #[inline]
     pub(super) fn admit_publish(
         &mut self,
+        now: Millis,
         slot: ConnectionSlot,
         session: SessionSlot,
         publish: &Publish<'_>,
@@ -73,10 +75,17 @@ impl Engine {
             return Ok(Verdict::Delay);
         }
         let route = self.router.take_route(publish.topic, &self.sessions);
-        if self.may_use_route(slot, session, &route) {
+        let may = self.may_use_route(now, slot, session, &route);
+        if may == Some(true) {
             return Ok(Verdict::Accept(route));
         }
         self.router.put_route(route);
+        if may.is_none() {
+            // It comes here again with the answer.
+            self.counters.publishes_received[usize::from(publish.qos.as_u8())] -= 1;
+            self.counters.payload_bytes_received -= publish.payload.len() as u64;
+            return Err(unanswered());
+        }
         if self.take_command(slot, session, publish) {
             return Ok(Verdict::Answer(ReasonCode::Success));
         }
@@ -86,21 +95,37 @@ impl Engine {
     }
 
     /// Whether the client may publish to the route's topic. The answer for the last two topics is
-    /// remembered as long as their routes live.
-    fn may_use_route(&mut self, slot: ConnectionSlot, session: SessionSlot, route: &Route) -> bool {
+    /// remembered as long as their routes live, unless it is a source's. `None`: the source is asked.
+    fn may_use_route(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        session: SessionSlot,
+        route: &Route,
+    ) -> Option<bool> {
         let (Some(connection), Some(session)) =
             (self.connections.at_mut(slot), self.sessions.get(session))
         else {
-            return false;
+            return Some(false);
         };
         if connection.publish_rights.contains(&route.stamp) {
-            return true;
+            return Some(true);
         }
-        if !Self::may_publish(&session.authorizer, &route.topic) {
-            return false;
+        let (client, topic) = (&session.authorizer, &*route.topic);
+        if connection.asked.is_some() && client.is_asked(Action::Publish, topic) {
+            return connection.source_allows(
+                now,
+                client,
+                Action::Publish,
+                topic,
+                &mut self.effects,
+            );
+        }
+        if !Self::may_publish(client, topic) {
+            return Some(false);
         }
         connection.publish_rights = [route.stamp, connection.publish_rights[0]];
-        true
+        Some(true)
     }
 
     pub(in crate::engine) fn may_publish(authorizer: &Authorizer, topic: &str) -> bool {

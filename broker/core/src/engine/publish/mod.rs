@@ -69,7 +69,7 @@ impl Engine {
         let is_pubrec_first =
             publish.qos == QoS::ExactlyOnce && self.config.profile == Profile::Mosquitto;
         let before = is_pubrec_first.then(|| self.connections.output_bytes(slot));
-        let outcome = match self.admit_publish(slot, session, publish)? {
+        let outcome = match self.admit_publish(now, slot, session, publish)? {
             Verdict::Accept(route) => self.route_publish(now, session, publish, route),
             Verdict::Delay => {
                 let (reason_code, proposal) = self.delay(now, session, publish);

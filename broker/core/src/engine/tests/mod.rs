@@ -1,5 +1,6 @@
 //! Tests of the engine: bytes and answers in, packets and effects out, time as told.
 
+mod asked;
 mod bus;
 mod conformance;
 mod connect;

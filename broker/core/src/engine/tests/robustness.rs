@@ -151,6 +151,7 @@ impl World {
                 engine.sessions_committed(now, proposal, SessionsOutcome::Unknown);
             }
             Effect::Withdraw { .. }
+            | Effect::Ask { .. }
             | Effect::Dropping { .. }
             | Effect::Refused { .. }
             | Effect::Denied { .. }

@@ -380,6 +380,7 @@ impl Driver {
             Effect::FetchRest { claim } => engine.rest_fetched(now, claim, Vec::new()),
             // The engine here has sessions of its own alone.
             Effect::Withdraw { .. }
+            | Effect::Ask { .. }
             | Effect::Dropping { .. }
             | Effect::Refused { .. }
             | Effect::Control(_)

@@ -24,6 +24,9 @@ pub struct SqlSource {
     /// (MySQL: `?`) is the user name.
     #[schemars(schema_with = "schema::text::<4096>")]
     pub query: String,
+    /// For mosquitto-go-auth: whether the first row of `query` counts alone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub first_row: bool,
     /// For mosquitto-go-auth: selects a count. A user with a count above 0 may use every topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<4096>")]

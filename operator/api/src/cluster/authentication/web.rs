@@ -13,8 +13,11 @@ use crate::schema;
     {"rule": "(has(self.jwksURL) ? 1 : 0) + (has(self.jwksSecretRef) ? 1 : 0) + \
          (has(self.sharedSecretRef) ? 1 : 0) <= 1",
      "message": "the keys come from one place: keep one of jwksURL, jwksSecretRef and sharedSecretRef"},
-    {"rule": "has(self.jwksSecretRef) || has(self.sharedSecretRef) || (has(self.issuer) && has(self.audience))",
+    {"rule": "has(self.jwksSecretRef) || has(self.sharedSecretRef) || (has(self.issuer) && has(self.audience)) || \
+         (has(self.service) && !has(self.issuer) && !has(self.audience) && !has(self.jwksURL))",
      "message": "set issuer and audience, so that tokens for other applications are refused"},
+    {"rule": "!has(self.service) || !has(self.service.bearerTokenSecretRef)",
+     "message": "remove service.bearerTokenSecretRef, because the client's token takes its place"},
     {"rule": "!has(self.jwksURL) || self.tls.mode == 'Disable' || \
          self.jwksURL.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')",
      "message": "jwksURL must be encrypted: use https://, or set tls.mode to Disable"},
@@ -65,6 +68,10 @@ pub struct JwtSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration_within::<1, 86_400>")]
     pub keys_refresh: Option<String>,
+    /// For mosquitto-go-auth: a web service that gets the token as `Authorization: Bearer`, and must
+    /// accept it. Without keys and issuer, only this service checks a token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<Box<HttpSource>>,
     /// TLS towards the issuer.
     #[serde(default)]
     pub tls: RemoteTls,
@@ -96,6 +103,10 @@ pub struct HttpSource {
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "superuserURL")]
     #[schemars(schema_with = "schema::url")]
     pub superuser_url: Option<String>,
+    /// For mosquitto-go-auth: the URL that decides about each topic that no rule allows.
+    #[serde(default, skip_serializing_if = "Option::is_none", rename = "aclURL")]
+    #[schemars(schema_with = "schema::url")]
+    pub acl_url: Option<String>,
     /// The form of the request.
     #[serde(default)]
     pub request: HttpRequest,

@@ -1,0 +1,85 @@
+//! What a source of identity has said about the topics of one connection. Pure.
+
+use std::collections::HashMap;
+
+use broker_policy::{Action, Authorizer, Grants};
+
+use crate::types::Millis;
+
+/// The memory of one connection's answers. Beyond it they are dropped, and asked for again.
+const BYTES_MAX: usize = 32 * 1024;
+
+/// What an answer counts for, beside its topic.
+const ANSWER_BYTES: usize = 48;
+
+/// A source's answer about one topic or filter.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicAnswer {
+    /// The topic or filter.
+    pub topic: Box<str>,
+    /// The answer.
+    pub is_allowed: bool,
+    /// When it ends. It counts for what has waited for it in any case.
+    pub until: Millis,
+}
+
+/// The answers of one connection, and its open questions: one for each direction.
+#[derive(Debug, Default)]
+pub(crate) struct Asked {
+    /// They answer every question at once.
+    grants: Option<Grants>,
+    /// By action.
+    answers: [HashMap<Box<str>, (bool, Millis)>; Action::ALL.len()],
+    bytes: usize,
+    /// The first packet of the input waits for an answer.
+    pub(crate) holds_packet: bool,
+    /// A message for the client waits for an answer.
+    holds_delivery: bool,
+}
+
+impl Asked {
+    pub(crate) fn new(grants: Option<Grants>) -> Self {
+        Self { grants, ..Self::default() }
+    }
+
+    /// The answer that holds at `now`.
+    pub(crate) fn answer(
+        &self,
+        now: Millis,
+        client: &Authorizer,
+        action: Action,
+        topic: &str,
+    ) -> Option<bool> {
+        if let Some(grants) = &self.grants {
+            return Some(grants.allow(client, action, topic));
+        }
+        let (is_allowed, until) = self.answers[action as usize].get(topic)?;
+        (now <= *until).then_some(*is_allowed)
+    }
+
+    /// Notes a question. `false`: one is open in this direction already.
+    pub(crate) const fn opens(&mut self, action: Action) -> bool {
+        !std::mem::replace(self.is_open(action), true)
+    }
+
+    const fn is_open(&mut self, action: Action) -> &mut bool {
+        match action {
+            Action::Receive => &mut self.holds_delivery,
+            _ => &mut self.holds_packet,
+        }
+    }
+
+    /// Keeps the answers to a question, and closes it.
+    pub(crate) fn learn(&mut self, now: Millis, action: Action, answers: Vec<TopicAnswer>) {
+        *self.is_open(action) = false;
+        if self.bytes > BYTES_MAX {
+            (self.answers, self.bytes) = Default::default();
+        }
+        for TopicAnswer { topic, is_allowed, until } in answers {
+            let bytes = ANSWER_BYTES + topic.len();
+            if self.answers[action as usize].insert(topic, (is_allowed, until.max(now))).is_none() {
+                self.bytes += bytes;
+            }
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Rights that a source of identity decides topic by topic.
+//!
+//! A PUBLISH or SUBSCRIBE without an answer stays at the front of its connection's input, which is
+//! paused. A message for the client stays where it waits for the client's window too: in a queue, or
+//! behind a cursor. So nothing changes its order, and no other connection waits.
+
+use std::sync::Arc;
+
+use broker_policy::{Action, Authorizer, Grants};
+
+use super::reason::Fault;
+use super::{Effect, Engine};
+use crate::codec::ReasonCode;
+use crate::codec::packet::{Publish, Subscribe};
+use crate::connection::{Asked, Connection, ConnectionSlot, TopicAnswer, slot_of};
+use crate::engine::parts::Deliveries;
+use crate::session::{Delivery, Session, SessionSlot};
+use crate::types::{ConnectionId, Millis};
+
+/// Ends the handling of a packet that [waits](Engine::awaits_answer). No client is told of it.
+pub(super) fn unanswered() -> Fault {
+    ReasonCode::ServerBusy.into()
+}
+
+impl Engine {
+    /// The client's source decides about the topics that no rule allows: by these `grants`, or else
+    /// by [`Effect::Ask`]. Call it before [`authenticated`](Self::authenticated).
+    pub fn leave_topics_to_source(&mut self, connection: ConnectionId, grants: Option<Grants>) {
+        if let Some(connection) = self.connections.get_mut(connection) {
+            connection.asked = Some(Box::new(Asked::new(grants)));
+        }
+    }
+
+    /// The topic on which the will of a client that waits for its CONNACK would be published.
+    #[must_use]
+    pub fn will_topic(&self, connection: ConnectionId) -> Option<String> {
+        let will = self.connections.get(connection)?.stage.pending()?.will.as_ref()?;
+        let topic = will.message.topic();
+        Some(self.config.rewritten_topic(topic).unwrap_or_else(|| topic.to_owned()))
+    }
+
+    /// Whether a packet of the connection waits for [`answered`](Self::answered).
+    #[must_use]
+    pub fn awaits_answer(&self, connection: ConnectionId) -> bool {
+        let connection = self.connections.get(connection).filter(|state| state.is_open());
+        connection.and_then(|state| state.asked.as_ref()).is_some_and(|asked| asked.holds_packet)
+    }
+
+    /// Answers [`Effect::Ask`], for each of its topics. What has waited goes on.
+    pub fn answered(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        action: Action,
+        answers: Vec<TopicAnswer>,
+    ) {
+        let Some(connection) = self.connections.get_mut(id).filter(|state| state.is_open()) else {
+            return;
+        };
+        let (Some(asked), Some(session)) = (&mut connection.asked, connection.session) else {
+            return;
+        };
+        asked.learn(now, action, answers);
+        match action {
+            Action::Receive => self.pump(now, session),
+            _ => self.handle_held(now, id),
+        }
+    }
+
+    /// As [`Deliveries::source_lets_receive`], for the first message of the session's queue.
+    #[cold]
+    pub(super) fn source_lets_take_queued(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        connection: ConnectionSlot,
+    ) -> Option<bool> {
+        let message = Arc::clone(&self.sessions.get(slot)?.queue.front()?.message);
+        self.deliveries().source_lets_receive(now, connection, message.topic())
+    }
+
+    /// Makes sure that each filter has an answer.
+    ///
+    /// # Errors
+    /// [`unanswered`].
+    #[cold]
+    pub(super) fn ask_about_filters(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        slot: SessionSlot,
+        subscribe: &Subscribe<'_>,
+    ) -> Result<(), Fault> {
+        let Some(session) = self.sessions.get(slot) else { return Ok(()) };
+        let (client, listener) = (&session.authorizer, self.listeners().options_of(slot_of(id)));
+        let topics: Vec<Box<str>> = (subscribe.filters.iter().take(self.config.subscriptions_max))
+            .map(|one| {
+                self.config
+                    .own_filter(listener, one.filter)
+                    .map_or_else(|| one.filter.into(), String::into_boxed_str)
+            })
+            .filter(|filter| client.is_asked(Action::Subscribe, filter))
+            .collect();
+        let asked = self.connections.get_mut(id).and_then(|state| state.asked.as_mut());
+        let Some(asked) = asked else { return Ok(()) };
+        if topics.iter().all(|one| asked.answer(now, client, Action::Subscribe, one).is_some()) {
+            return Ok(());
+        }
+        // All of them, because an answer that holds now may have ended when the others come.
+        asked.holds_packet = true;
+        self.effects.push(Effect::Ask { connection: id, action: Action::Subscribe, topics });
+        Err(unanswered())
+    }
+}
+
+impl Connection {
+    /// What the source says, or `true` if it has no say. `None`: it is being asked.
+    #[cold]
+    pub(super) fn source_allows(
+        &mut self,
+        now: Millis,
+        client: &Authorizer,
+        action: Action,
+        topic: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Option<bool> {
+        let Some(asked) = self.asked.as_mut().filter(|_| client.is_asked(action, topic)) else {
+            return Some(true);
+        };
+        let answer = asked.answer(now, client, action, topic);
+        if answer.is_none() && asked.opens(action) {
+            effects.push(Effect::Ask { connection: self.id, action, topics: vec![topic.into()] });
+        }
+        answer
+    }
+
+    /// Whether the source has refused a filter of the SUBSCRIBE that is being handled.
+    pub(super) fn source_refuses(&self, client: &Authorizer, filter: &str) -> bool {
+        self.asked.as_ref().is_some_and(|asked| {
+            client.is_asked(Action::Subscribe, filter)
+                && asked.answer(Millis(0), client, Action::Subscribe, filter) == Some(false)
+        })
+    }
+}
+
+impl Deliveries<'_> {
+    /// Queues a message that [is stopped](Asked::stops), of any QoS, unless the source refuses it.
+    #[cold]
+    pub(super) fn stop_for_source(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        connection: ConnectionSlot,
+        publish: &Publish<'_>,
+        delivery: Option<Delivery>,
+    ) {
+        let is_first = self.sessions.get(slot).is_some_and(|session| session.queue.is_empty());
+        if !is_first || self.source_lets_receive(now, connection, publish.topic) != Some(false) {
+            self.enqueue(now, slot, publish, delivery);
+        }
+    }
+
+    /// Whether the client's source lets it have a message now. A refusal is counted. `None`: the
+    /// message must wait, and the answer has the session pumped.
+    #[inline]
+    pub(super) fn source_lets_receive(
+        &mut self,
+        now: Millis,
+        connection: ConnectionSlot,
+        topic: &str,
+    ) -> Option<bool> {
+        let Some(connection) =
+            self.connections.at_mut(connection).filter(|one| one.asked.is_some())
+        else {
+            return Some(true);
+        };
+        let client = &self.sessions.get(connection.session?)?.authorizer;
+        let is_allowed =
+            connection.source_allows(now, client, Action::Receive, topic, self.effects)?;
+        self.counters.dropped.receive_denied += u64::from(!is_allowed);
+        Some(is_allowed)
+    }
+}
+
+impl Asked {
+    /// Whether a new message can't be sent at once: others wait, or the source has not allowed it.
+    #[cold]
+    pub(super) fn stops(&self, now: Millis, session: &Session, topic: &str) -> bool {
+        let client = &session.authorizer;
+        !session.queue.is_empty()
+            || client.is_asked(Action::Receive, topic)
+                && self.answer(now, client, Action::Receive, topic) != Some(true)
+    }
+}
