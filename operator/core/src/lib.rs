@@ -13,7 +13,7 @@ pub mod cluster;
 pub mod condition;
 pub mod diagnosis;
 pub mod expiry;
-pub mod integration;
+pub mod kinds;
 pub mod live;
 pub mod membership;
 pub mod monitoring;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use operator_api::{Condition, IntegrationStatus, MqttAclStatus, MqttUserStatus};
 
 use crate::expiry::CERTIFICATE_RENEWED;
-use crate::integration::QUEUE_HAS_ROOM;
+use crate::kinds::QUEUE_HAS_ROOM;
 
 /// Events about single objects that a cluster's users and rules may cause at once.
 const BURST: f64 = 50.0;

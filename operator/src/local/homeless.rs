@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use operator_api::{MqttAcl, MqttBackup, MqttUser};
 use operator_core::acl_status::{self, AclStatusInput};
 use operator_core::backup::{Reason, status as backup_status};
-use operator_core::integration;
+use operator_core::kinds;
 use operator_core::policy::{AclFacts, Enforcement, Problem};
 use operator_core::user::status::{self as user_status, UserStatusInput};
 
@@ -62,7 +62,7 @@ pub(super) fn write(
         }
         ManifestObject::Integration(object) => {
             let before = store.integration_status(identity);
-            let status = integration::refused(object, before.as_ref(), problem, now);
+            let status = kinds::refused(object, before.as_ref(), problem, now);
             store.write_integration(identity, object.clone(), status)
         }
         _ => Ok(false),

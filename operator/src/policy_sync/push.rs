@@ -8,7 +8,7 @@ use broker_policy::{
     BucketKeys, DiffError, PolicyChange, PolicyDigests, Record, RecordKey, RecordSet, Revision,
 };
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use operator_core::integration::is_integration;
+use operator_core::kinds::is_integration;
 use operator_core::policy::Provenances;
 use operator_core::rights::{Driver, FailureKind, PushFailure, Survey};
 

@@ -214,8 +214,8 @@ async fn a_filling_queue_warns_before_it_drops_and_counters_alone_are_not_urgent
     for reason in ["TargetDown", "QueueFilling", "QueueFull"] {
         assert!(world.events().contains(&format!("Warning {reason} MqttRule hot")), "{reason}");
     }
-    assert!(operator_core::integration::is_urgent(Some(&statuses[0]), &statuses[1]));
-    assert!(!operator_core::integration::is_urgent(Some(&statuses[0]), &statuses[3]));
+    assert!(operator_core::kinds::is_urgent(Some(&statuses[0]), &statuses[1]));
+    assert!(!operator_core::kinds::is_urgent(Some(&statuses[0]), &statuses[3]));
     // Bytes count too, and the warning stays below the level that raised it.
     for (bytes, is_up, link) in [(80, true, "Connected"), (70, false, "TargetDown")] {
         world.brokers.report_integrations(|one| {

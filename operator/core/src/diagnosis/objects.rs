@@ -8,7 +8,7 @@ use operator_api::{
 
 use super::conditions::{CHECK_OPERATOR, UNSEEN, of_condition};
 use super::{Area, Symptom};
-use crate::integration::QUEUES_FIT;
+use crate::kinds::QUEUES_FIT;
 
 /// An object with a `clusterRef`.
 #[derive(Clone, Debug)]

@@ -139,7 +139,7 @@ pub struct CompiledPolicy {
     /// By object name: the rules of this cluster.
     pub acls: BTreeMap<String, AclFacts>,
     /// By the record's key: the sinks, MqttRules and bridges of this cluster.
-    pub integrations: BTreeMap<RecordKey, crate::integration::Facts>,
+    pub integrations: BTreeMap<RecordKey, crate::kinds::Facts>,
 }
 
 impl CompiledPolicy {

@@ -11,7 +11,7 @@ use operator_api::{MqttAcl, MqttCluster};
 use super::revoked::{Declared, ListSource};
 use super::{Coverage, FailureKind, PushFailure, Report, RetrySchedule, Survey};
 use crate::cluster::ValidatedCluster;
-use crate::integration::{self, Copies, Reports, Wanted};
+use crate::kinds::{self, Copies, Reports, Wanted};
 use crate::policy::{
     CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, Home, PolicyInput,
     Progress, Provenances, UserInput,
@@ -48,7 +48,7 @@ pub struct Obstacle {
 pub struct Driver {
     schedule: RetrySchedule,
     compiler: Compiler,
-    integrations: integration::Compiler,
+    integrations: kinds::Compiler,
     reports: Reports,
     revoked: Declared,
     list_source: Option<ListSource>,
@@ -81,7 +81,7 @@ impl Driver {
         Self {
             schedule,
             compiler: Compiler::default(),
-            integrations: integration::Compiler::default(),
+            integrations: kinds::Compiler::default(),
             reports: Reports::default(),
             revoked: Declared::default(),
             list_source: None,

@@ -7,7 +7,7 @@ use operator_api::{
 };
 
 use crate::acl_status::{self, AclStatusInput};
-use crate::integration::Reports;
+use crate::kinds::Reports;
 use crate::policy::{CompiledPolicy, Problem, Progress};
 use crate::user::status::{self as user_status, UserStatusInput};
 

@@ -7,7 +7,7 @@ use broker_config::{RawConfig, RuleSpec, SinkSpec};
 use kube::CustomResourceExt;
 use operator_api::admit::Admission;
 use operator_api::{MqttRule, MqttSink};
-use operator_core::integration::{rule_spec, sink_spec};
+use operator_core::kinds::{rule_spec, sink_spec};
 use serde_json::Value;
 
 use crate::ctl::messages::read_file;

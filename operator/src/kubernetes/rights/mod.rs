@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::PolicyState;
-use operator_core::integration::Copies;
+use operator_core::kinds::Copies;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{Id, JoinSet};
 

@@ -12,7 +12,7 @@ use operator_api::{
     MqttSink, MqttUser, MqttUserStatus,
 };
 use operator_core::acl_status::{self, AclStatusInput};
-use operator_core::integration;
+use operator_core::kinds;
 use operator_core::news::{Said, news};
 use operator_core::policy::{AclFacts, Enforcement, Problem};
 use operator_core::rights::Report;
@@ -141,11 +141,11 @@ impl Statuses {
         let may_write = self.failed_at.is_none_or(|at| now >= at + RETRY_AFTER);
         let is_due = self.details_at.is_none_or(|at| now >= at);
         if is_due {
-            self.details_at = Some(now + integration::details_every(objects.integrations().len()));
+            self.details_at = Some(now + kinds::details_every(objects.integrations().len()));
         }
         self.compare(objects, user, |acl, before| report.acl(acl, before), &|object, before| {
             let after = report.integration(object, before)?;
-            (may_write && (is_due || integration::is_urgent(before, &after))).then_some(after)
+            (may_write && (is_due || kinds::is_urgent(before, &after))).then_some(after)
         })
     }
 
@@ -180,7 +180,7 @@ impl Statuses {
             })
         };
         self.compare(objects, user, acl, &|object, before| {
-            Some(integration::refused(object, before, problem, now))
+            Some(kinds::refused(object, before, problem, now))
         })
     }
 

@@ -8,7 +8,7 @@ use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttCluster;
 use operator_core::cluster::configuration::Placement;
 use operator_core::cluster::status::PolicyState;
-use operator_core::integration::Wanted;
+use operator_core::kinds::Wanted;
 use operator_core::policy::{
     Problem, ProblemReason, SourceChange, Sources, UserCredential, UserInput,
 };

@@ -1,7 +1,7 @@
 //! The sinks, MqttRules and bridges of a cluster on this machine: Secrets and statuses. IO.
 
 use operator_core::cluster::ValidatedCluster;
-use operator_core::integration::Wanted;
+use operator_core::kinds::Wanted;
 use operator_core::news::{Said, news};
 
 use super::super::manifest::{Identity, Kind};

@@ -34,7 +34,7 @@ use kube::ResourceExt as _;
 use operator_api::MqttUser;
 use operator_core::cluster::{Problem, ValidatedCluster};
 use operator_core::expiry::Outlook;
-use operator_core::integration::Copies;
+use operator_core::kinds::Copies;
 use tokio::sync::{mpsc, watch};
 
 use self::brokers::{Brokers, Program};

@@ -10,7 +10,7 @@ use kube::ResourceExt as _;
 use operator_api::{MqttAcl, MqttUser};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::PolicyState;
-use operator_core::integration::Wanted;
+use operator_core::kinds::Wanted;
 use operator_core::policy::{UserCredential, UserInput};
 use operator_core::rights::{Driver, Obstacle, Report, RetrySchedule, Standing};
 
