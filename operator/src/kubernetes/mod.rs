@@ -14,7 +14,7 @@ mod entry;
 mod error;
 mod events;
 mod fleet;
-mod integrations;
+mod kind_caches;
 pub mod lease;
 mod monitoring;
 mod rights;

@@ -22,7 +22,7 @@ use super::cluster;
 use super::connect::Clients;
 use super::dirty::DirtySet;
 use super::ending;
-use super::integrations::Integrations;
+use super::kind_caches::KindCaches;
 use super::lease::{Election, LEASE_DURATION, Lost};
 use super::monitoring;
 use super::rights::{self, Rights};
@@ -288,7 +288,7 @@ fn caches(watches: &mut Watches, clusters: &DirtySet, rights: &Arc<Rights>) -> C
         users: watch_users(watches, rights),
         acls: watch_acls(watches, rights),
         backups: Backups::watch(watches, own),
-        integrations: Integrations::watch(watches, rights),
+        integrations: KindCaches::watch(watches, rights),
         own_secrets: {
             let (clusters, rights) = (clusters.clone(), Arc::clone(rights));
             Secrets::watch(watches, &label, move |change| {

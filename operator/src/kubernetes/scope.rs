@@ -99,7 +99,7 @@ pub(crate) struct Caches {
     /// MqttBackups and their Jobs.
     pub backups: super::backup::Backups,
     /// MqttSinks, MqttRules and MqttBridges.
-    pub integrations: super::integrations::Integrations,
+    pub integrations: super::kind_caches::KindCaches,
     /// Secrets that the operator made.
     pub own_secrets: Secrets,
     /// Secrets that people made for the operator to see.

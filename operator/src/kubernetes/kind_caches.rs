@@ -15,13 +15,13 @@ use super::scope::ClusterKey;
 
 /// The three caches.
 #[derive(Clone)]
-pub(crate) struct Integrations {
+pub(crate) struct KindCaches {
     sinks: Cache<MqttSink>,
     bridges: Cache<MqttBridge>,
     rules: Cache<MqttRule>,
 }
 
-impl Integrations {
+impl KindCaches {
     /// Starts the watches. Each edit wakes the worker of its cluster.
     pub(super) fn watch(watches: &mut Watches, rights: &Arc<Rights>) -> Self {
         Self {
