@@ -6,11 +6,11 @@
 pub mod accepted;
 pub(crate) mod authentication;
 pub mod build;
+mod cluster_id;
 pub mod configuration;
 mod enrolment;
 mod findings;
 mod held_back;
-mod identity;
 pub mod names;
 mod overlay;
 mod problem;
@@ -33,8 +33,8 @@ mod status_test;
 #[cfg(test)]
 mod volumes_test;
 
+pub use cluster_id::new_cluster_id;
 pub use enrolment::ENROLMENT;
-pub use identity::new_cluster_id;
 pub use names::ClusterNames;
 pub use problem::{Problem, ProblemReason};
 pub use revocation_checks::NeededList;

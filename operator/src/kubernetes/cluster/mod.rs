@@ -23,11 +23,11 @@ mod act;
 mod apply;
 pub(super) mod brokers;
 mod certificates;
+mod cluster_id;
 mod copies;
 mod dereference;
 pub(super) mod enrolment;
 mod expiry;
-mod identity;
 mod in_force;
 mod kept_authority;
 pub(super) mod observe;
@@ -84,7 +84,7 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
     }
     let before = cluster.status.clone().unwrap_or_default();
     let Some(cluster_id) = before.cluster_id.clone() else {
-        return identity::issue(scope, &key, cluster).await;
+        return cluster_id::issue(scope, &key, cluster).await;
     };
     let now = scope.now();
     let (in_force, alarms) = match orders::find_in_force(scope, &key, cluster, cluster_id).await {
