@@ -3,12 +3,12 @@
 //! [`BrokerAdmin`] is what the controllers and the local platform are written against; [`HttpsAdmin`] speaks to real brokers,
 //! in tests, brokers in memory answer. IO; decides nothing.
 
+mod client_certificate;
 mod dial;
 mod error;
 mod https;
 #[cfg(test)]
 mod https_test;
-mod identity;
 mod question;
 mod transfer;
 
@@ -22,11 +22,11 @@ use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record
 use broker_revocation::{ListChanges, ListQuery, RevokeRequest, Revoked};
 use futures::future::BoxFuture;
 
+pub(crate) use client_certificate::tls_config;
+pub use client_certificate::{AdminIdentity, IdentityError};
 pub use dial::{Dial, Tcp, Wire};
 pub use error::AdminError;
 pub use https::HttpsAdmin;
-pub(crate) use identity::tls_config;
-pub use identity::{AdminIdentity, IdentityError};
 pub use transfer::BackupStream;
 
 /// Where one broker's admin API is, and who must answer there.
