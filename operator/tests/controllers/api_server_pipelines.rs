@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::api_server::{World, clients};
 use super::api_server_waits::{create, edit, until_object};
-use super::integrations::{BRIDGE, COPIES, RULE, SINK, spec};
+use super::pipelines::{BRIDGE, COPIES, RULE, SINK, spec};
 
 #[tokio::test]
 async fn on_a_real_api_server_the_first_sink_and_its_next_password_restart_no_broker() {
