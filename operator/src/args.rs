@@ -43,7 +43,7 @@ pub enum Command {
     /// Run on Kubernetes: watch MqttClusters and the resources that name them, and keep them true.
     Run(RunArgs),
     /// Run the same manifests on this machine, without Kubernetes.
-    #[command(subcommand, after_help = LOCAL_HELP)]
+    #[command(subcommand, after_help = local_help())]
     Local(LocalCommand),
     /// Calculate the brokers, CPU, memory and disk that a fleet of devices needs.
     Plan(crate::plan::PlanArgs),
@@ -60,10 +60,15 @@ pub enum Command {
     BackupJob(crate::backup::job::JobArgs),
 }
 
-const LOCAL_HELP: &str = "\
-`local up` reads MqttCluster, MqttUser, MqttAcl, MqttBackup, MqttSink, MqttRule, MqttBridge and Secret from the *.yaml, *.yml and *.json of a folder, starts the brokers as \
+fn local_help() -> String {
+    format!(
+        "\
+`local up` reads {} and Secret from the *.yaml, *.yml and *.json of a folder, starts the brokers as \
 child processes on loopback, and keeps watching the folder: save a file, and the change is enforced. Everything it makes (keys, \
-passwords, data, logs, the objects' status) is below the state folder, by default ./.dunlin; start again and it goes on from there.";
+passwords, data, logs, the objects' status) is below the state folder, by default ./.dunlin; start again and it goes on from there.",
+        operator_api::kinds::names()
+    )
+}
 
 /// `mqtt-operator run`.
 #[derive(Debug, Clone, ClapArgs)]

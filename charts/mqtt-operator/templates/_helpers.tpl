@@ -52,7 +52,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 {{/* What the operator may do in the namespaces it watches: nothing that a reconcile does not use. */}}
 {{- define "mqtt-operator.rules" -}}
 - apiGroups: [mqtt.dunlin.io]
-  resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
+  resources: [mqttclusters, mqttacls, mqttbackups, {{ include "mqtt-operator.declared" "" }}]
   verbs: [list, watch]
 - apiGroups: [mqtt.dunlin.io] # patch: their finalizer
   resources: [mqttusers]
@@ -61,7 +61,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
   resources: [mqttclusters/status]
   verbs: [patch, update]
 - apiGroups: [mqtt.dunlin.io]
-  resources: [mqttusers/status, mqttacls/status, mqttbackups/status, mqttsinks/status, mqttrules/status, mqttbridges/status]
+  resources: [mqttusers/status, mqttacls/status, mqttbackups/status, {{ include "mqtt-operator.declared" "/status" }}]
   verbs: [patch]
 - apiGroups: [mqtt.dunlin.io] # blockOwnerDeletion, where OwnerReferencesPermissionEnforcement is on
   resources: [mqttclusters/finalizers, mqttusers/finalizers]

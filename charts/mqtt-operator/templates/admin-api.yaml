@@ -56,7 +56,7 @@ rules:
     resources: [mqttclusters/{{ . }}]
     verbs: [use]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, {{ include "mqtt-operator.declared" "" }}]
     verbs: [get, list]
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims, events]

@@ -76,7 +76,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, {{ include "mqtt-operator.declared" "" }}]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -89,5 +89,5 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, {{ include "mqtt-operator.declared" "" }}]
     verbs: [create, update, patch, delete, deletecollection]

@@ -4,20 +4,12 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::CustomResourceExt;
 use serde_json::Value;
 
-use crate::{MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser};
+use crate::kinds::KINDS;
 
 /// All CustomResourceDefinitions, in the order in which they are installed.
 #[must_use]
 pub fn crds() -> Vec<CustomResourceDefinition> {
-    vec![
-        crd::<MqttCluster>(),
-        crd::<MqttUser>(),
-        crd::<MqttAcl>(),
-        crd::<MqttBackup>(),
-        crd::<MqttSink>(),
-        crd::<MqttRule>(),
-        crd::<MqttBridge>(),
-    ]
+    KINDS.iter().map(|kind| (kind.crd)()).collect()
 }
 
 /// The CustomResourceDefinition of one kind.

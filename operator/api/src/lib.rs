@@ -1,5 +1,4 @@
-//! The custom resources of group `mqtt.dunlin.io`: [`MqttCluster`], [`MqttUser`], [`MqttAcl`],
-//! [`MqttBackup`], [`MqttSink`], [`MqttRule`] and [`MqttBridge`].
+//! The custom resources of group `mqtt.dunlin.io`. [`kinds`] lists them.
 //!
 //! This crate holds their types, their schemas with CEL rules, and the same admission that the
 //! API server does ([`admit`]), for where there is no API server. It is pure and knows neither a
@@ -11,6 +10,7 @@ pub mod backup;
 pub mod cluster;
 mod crds;
 pub mod integration;
+pub mod kinds;
 pub mod measure;
 mod reference;
 pub mod remote;
@@ -23,10 +23,10 @@ pub use acl::{MqttAcl, MqttAclSpec, MqttAclStatus};
 pub use backup::{MqttBackup, MqttBackupSpec, MqttBackupStatus};
 pub use cluster::{MqttCluster, MqttClusterSpec, MqttClusterStatus};
 pub use crds::{crd, crds};
+pub use integration::IntegrationStatus;
 pub use integration::bridge::{MqttBridge, MqttBridgeSpec};
 pub use integration::rule::{MqttRule, MqttRuleSpec};
 pub use integration::sink::{MqttSink, MqttSinkSpec};
-pub use integration::{Integration, IntegrationStatus};
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 pub use reference::{ClusterRef, IssuerRef, SecretKeyRef, SecretName};
 pub use user::{MqttUser, MqttUserSpec, MqttUserStatus};

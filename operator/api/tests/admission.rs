@@ -9,10 +9,11 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::GroupVersionKind;
-use kube::{Api, Client, Config, ResourceExt};
-use operator_api::admit::Admission;
-use operator_api::{MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser};
-use serde::Deserialize;
+use kube::{Api, Client, Config, CustomResourceExt, ResourceExt};
+use operator_api::admit::{Admission, Refusal};
+use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser, each_declared};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 const ADMITTED: &str = include_str!("manifests/admitted.yaml");
@@ -26,33 +27,22 @@ struct Refused {
 }
 
 fn admit(manifest: &Value, old: Option<&Value>) -> Result<Value, String> {
-    let admitted = match manifest["kind"].as_str() {
-        Some("MqttCluster") => {
-            Admission::of::<MqttCluster>().admit::<MqttCluster>(manifest, old).map(to_value)
-        }
-        Some("MqttUser") => {
-            Admission::of::<MqttUser>().admit::<MqttUser>(manifest, old).map(to_value)
-        }
-        Some("MqttSink") => {
-            Admission::of::<MqttSink>().admit::<MqttSink>(manifest, old).map(to_value)
-        }
-        Some("MqttRule") => {
-            Admission::of::<MqttRule>().admit::<MqttRule>(manifest, old).map(to_value)
-        }
-        Some("MqttBridge") => {
-            Admission::of::<MqttBridge>().admit::<MqttBridge>(manifest, old).map(to_value)
-        }
-        Some("MqttBackup") => {
-            Admission::of::<MqttBackup>().admit::<MqttBackup>(manifest, old).map(to_value)
-        }
-        _ => Admission::of::<MqttAcl>().admit::<MqttAcl>(manifest, old).map(to_value),
-    };
-    admitted
+    let own = [typed::<MqttCluster>, typed::<MqttUser>, typed::<MqttAcl>, typed::<MqttBackup>];
+    let declared = each_declared!(K => typed::<K>(manifest, old));
+    let all = own.map(|typed| typed(manifest, old)).into_iter().chain(declared);
+    all.flatten()
+        .next()
+        .expect("a known kind")
         .map_err(|refusals| refusals.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
 }
 
-fn to_value(object: impl serde::Serialize) -> Value {
-    serde_json::to_value(object).expect("JSON")
+/// `None` for a manifest of another kind.
+fn typed<K: CustomResourceExt + Serialize + DeserializeOwned>(
+    manifest: &Value,
+    old: Option<&Value>,
+) -> Option<Result<Value, Vec<Refusal>>> {
+    let admit = || Admission::of::<K>().admit::<K>(manifest, old).map(|it| serde_json::json!(it));
+    (manifest["kind"] == K::api_resource().kind).then(admit)
 }
 
 fn with_api_version(manifest: &Value) -> Value {

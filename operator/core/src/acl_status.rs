@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use operator_api::{MqttAcl, MqttAclStatus};
 
 use crate::condition::{Finding, set_conditions};
-use crate::policy::{AclFacts, Enforcement};
+use crate::policy::{AclFacts, Enforcement, Problem};
 use crate::user::status::enforced;
 
 /// What the status of an MqttAcl is made from.
@@ -27,6 +27,18 @@ pub struct AclStatusInput<'a> {
 pub fn changed(input: &AclStatusInput<'_>) -> Option<MqttAclStatus> {
     let status = status(input);
     (input.before != Some(&status)).then_some(status)
+}
+
+/// The status of an MqttAcl whose cluster is missing or unusable.
+#[must_use]
+pub fn refused(
+    acl: &MqttAcl,
+    before: Option<&MqttAclStatus>,
+    problem: &Problem,
+    now: Timestamp,
+) -> MqttAclStatus {
+    let facts = Some(&AclFacts { problems: vec![problem.clone()], ..AclFacts::default() });
+    status(&AclStatusInput { acl, before, facts, enforcement: &problem.into(), now })
 }
 
 /// Whether nothing is wrong, and only the brokers don't enforce it yet.

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use broker_config::{Config, ParseError};
 use broker_policy::{Action, Policy};
 use operator_api::admit::Admission;
-use operator_api::{MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser};
+use operator_api::kinds::Kind;
+use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::{ClusterFacts, validate};
 use operator_core::policy::{PolicyInput, UserCredential, UserInput, compile};
 use serde::Deserialize as _;
@@ -49,26 +50,10 @@ fn manifests(yaml: &str) -> Vec<Value> {
 
 /// Why the API server, or the operator after it, would refuse a manifest.
 fn refusal(manifest: &Value) -> Option<String> {
-    let admitted = match manifest["kind"].as_str() {
-        Some("MqttUser") => {
-            Admission::of::<MqttUser>().admit::<MqttUser>(manifest, None).map(|_| None)
-        }
-        Some("MqttAcl") => {
-            Admission::of::<MqttAcl>().admit::<MqttAcl>(manifest, None).map(|_| None)
-        }
-        Some("MqttSink") => {
-            Admission::of::<MqttSink>().admit::<MqttSink>(manifest, None).map(|_| None)
-        }
-        Some("MqttRule") => {
-            Admission::of::<MqttRule>().admit::<MqttRule>(manifest, None).map(|_| None)
-        }
-        Some("MqttBridge") => {
-            Admission::of::<MqttBridge>().admit::<MqttBridge>(manifest, None).map(|_| None)
-        }
-        Some("MqttBackup") => {
-            Admission::of::<MqttBackup>().admit::<MqttBackup>(manifest, None).map(|_| None)
-        }
-        _ => Admission::of::<MqttCluster>().admit::<MqttCluster>(manifest, None).map(Some),
+    let kind = Kind::named(manifest["kind"].as_str().unwrap()).unwrap();
+    let admitted = match kind.name() {
+        "MqttCluster" => kind.admission.admit::<MqttCluster>(manifest, None).map(Some),
+        _ => kind.admission.admit::<Value>(manifest, None).map(|_| None),
     };
     let facts = ClusterFacts {
         cluster_id: "01KABCDEF".into(),

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use broker_policy::PasswordHash;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use operator_api::integration::Integration;
 use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
+use operator_core::kinds::Object;
 use operator_core::policy::{
     CompiledPolicy, PolicyInput, UserCredential, UserInput, compile, given_hash, salt_of_user,
 };
@@ -30,7 +30,7 @@ pub struct Manifests {
     /// Rules; those of other clusters are passed over.
     pub acls: Vec<MqttAcl>,
     /// Sinks, rules and bridges; those of other clusters are passed over.
-    pub integrations: Vec<Integration>,
+    pub integrations: Vec<Object>,
     /// Secrets by name.
     pub secrets: BTreeMap<String, SecretData>,
 }

@@ -147,8 +147,10 @@ pub(super) struct StatusArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct WhyArgs {
-    /// NAME, KIND/NAME or KIND NAME. The kinds are cluster, broker, user, acl, backup, rule, sink and bridge [default: the cluster].
-    #[arg(num_args = 0..=2)]
+    #[arg(num_args = 0..=2, help = format!(
+        "NAME, KIND/NAME or KIND NAME. The kinds are {} [default: the cluster]",
+        super::why::kind_words("and")
+    ))]
     pub(super) object: Vec<String>,
 }
 

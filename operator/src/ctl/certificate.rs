@@ -31,7 +31,8 @@ pub(super) async fn best(session: &Session, cluster: &str) -> Result<SecretData>
     let Platform::Kubernetes(client) = &session.platform else {
         return shared(session, cluster).await;
     };
-    let login_roles = session.platform.values::<ClusterRole>(None, LOGIN_ROLE_SELECTOR);
+    let kind = super::platform::resource::<ClusterRole>();
+    let login_roles = session.platform.values(&kind, None, LOGIN_ROLE_SELECTOR);
     let (secret, login_roles) = tokio::join!(shared(session, cluster), login_roles);
     // A cluster's administrator may always send a request, but shall not wait where nobody signs.
     if login_roles.is_ok_and(|roles| roles.is_empty()) {

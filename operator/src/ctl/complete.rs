@@ -6,13 +6,14 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Arg, Command, CommandFactory as _};
 use k8s_openapi::api::core::v1::Namespace;
-use operator_api::{MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser};
+use operator_api::{MqttBackup, MqttCluster, MqttRule, MqttUser};
+use operator_core::diagnosis::Dependent;
 
 use super::Program;
 use super::args::{self, GlobalArgs, PluginArgs, Shell};
 use super::brokers::broker_names;
 use super::output::write;
-use super::platform::Kind;
+use super::platform::{Kind, is_optional, resource};
 use super::session::{Session, kubeconfig};
 
 const SCRIPT: &str = "#!/bin/sh\nexec kubectl-mqtt __complete \"$@\"\n";
@@ -138,7 +139,9 @@ async fn values(global: &GlobalArgs, kind: &str) -> Result<Vec<String>> {
         "CONTEXT" => {
             Ok(kubeconfig(global)?.contexts.into_iter().map(|context| context.name).collect())
         }
-        "NAMESPACE" => Ok(names_of(&open().await?.platform.values::<Namespace>(None, "").await?)),
+        "NAMESPACE" => {
+            Ok(names_of(&open().await?.platform.values(&resource::<Namespace>(), None, "").await?))
+        }
         "CLUSTER" => names::<MqttCluster>(&open().await?).await,
         "USER" => names::<MqttUser>(&open().await?).await,
         "BACKUP" => names::<MqttBackup>(&open().await?).await,
@@ -146,16 +149,16 @@ async fn values(global: &GlobalArgs, kind: &str) -> Result<Vec<String>> {
         "BROKER" => brokers(&open().await?).await,
         "OBJECT" => {
             let session = open().await?;
-            let kinds = [
-                ("cluster", names::<MqttCluster>(&session).await?),
-                ("broker", brokers(&session).await?),
-                ("user", names::<MqttUser>(&session).await?),
-                ("acl", names::<MqttAcl>(&session).await?),
-                ("backup", names::<MqttBackup>(&session).await?),
-                ("rule", names::<MqttRule>(&session).await.unwrap_or_default()),
-                ("sink", names::<MqttSink>(&session).await.unwrap_or_default()),
-                ("bridge", names::<MqttBridge>(&session).await.unwrap_or_default()),
+            let mut kinds = vec![
+                ("cluster".to_owned(), names::<MqttCluster>(&session).await?),
+                ("broker".to_owned(), brokers(&session).await?),
             ];
+            for kind in Dependent::kinds() {
+                match session.values(&kind.resource, "").await {
+                    Err(_) if is_optional(kind) => {}
+                    found => kinds.push((kind.word(), names_of(&found?))),
+                }
+            }
             Ok(kinds
                 .iter()
                 .flat_map(|(kind, names)| names.iter().map(move |name| format!("{kind}/{name}")))
@@ -170,7 +173,7 @@ async fn brokers(session: &Session) -> Result<Vec<String>> {
 }
 
 async fn names<K: Kind>(session: &Session) -> Result<Vec<String>> {
-    Ok(names_of(&session.platform.values::<K>(Some(&session.namespace), "").await?))
+    Ok(names_of(&session.values(&resource::<K>(), "").await?))
 }
 
 fn names_of(objects: &[serde_json::Value]) -> Vec<String> {

@@ -2,6 +2,7 @@
 //! user with few rights still gets an answer.
 
 use anyhow::Result;
+use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
@@ -44,23 +45,18 @@ pub(super) fn of_object(session: &Session, cluster: MqttCluster) -> Evidence {
 pub(super) async fn collect(session: &Session, cluster: MqttCluster) -> (Evidence, Gaps) {
     let (name, mut gaps) = (cluster.name_any(), Gaps::default());
     session.progress.say(&format!("asking the brokers of {name}"));
-    let (asked, users, acls, backups) =
-        tokio::join!(ask(session, &cluster), session.list(""), session.list(""), session.list(""));
-    let (rules, sinks, bridges) =
-        tokio::join!(session.list(""), session.list(""), session.list(""));
+    let (kinds, here) = (Dependent::kinds(), Some(&*session.namespace));
+    let lists = join_all(kinds.iter().map(|kind| session.platform.dependents(kind, here)));
+    let (asked, lists) = tokio::join!(ask(session, &cluster), lists);
     let mut evidence = of_object(session, cluster);
     evidence.brokers = gaps.note("the brokers' own answers", asked).unwrap_or_else(|| {
         let names = broker_names(&evidence.cluster).into_iter();
         names.map(|name| BrokerEvidence { name, ..Default::default() }).collect()
     });
-    evidence.dependents = (gaps.all("users", users).map(Box::new).map(Dependent::User))
-        .chain(gaps.all("MqttAcls", acls).map(Box::new).map(Dependent::Acl))
-        .chain(gaps.all("backups", backups).map(Box::new).map(Dependent::Backup))
-        .chain(gaps.all("rules", rules).map(Box::new).map(Dependent::Rule))
-        .chain(gaps.all("sinks", sinks).map(Box::new).map(Dependent::Sink))
-        .chain(gaps.all("bridges", bridges).map(Box::new).map(Dependent::Bridge))
-        .filter(|dependent| dependent.cluster() == name)
-        .collect();
+    for (kind, list) in kinds.into_iter().zip(lists) {
+        let part = if kind.name() == "MqttAcl" { "MqttAcls".into() } else { kind.word() + "s" };
+        evidence.dependents.extend(gaps.all(&part, list).filter(|one| one.cluster == name));
+    }
     if matches!(session.platform, Platform::Kubernetes(_)) {
         add_pods(session, &mut evidence, &mut gaps).await;
     }

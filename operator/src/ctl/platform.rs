@@ -5,9 +5,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{GetParams, ListParams};
-use kube::core::Request;
+use kube::core::{ApiResource, DynamicObject, Request};
 use kube::{Client, Resource};
+use operator_api::kinds;
 use operator_core::cluster::names::{MANAGED_BY_LABEL, MANAGER, WATCH_LABEL};
+use operator_core::diagnosis::Dependent;
 use operator_core::user::SecretData;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -26,6 +28,11 @@ pub(super) trait Kind: Resource<DynamicType = ()> + DeserializeOwned {}
 
 impl<K: Resource<DynamicType = ()> + DeserializeOwned> Kind for K {}
 
+/// The names of `K` in the API.
+pub(super) fn resource<K: Kind>() -> ApiResource {
+    ApiResource::erase::<K>(&())
+}
+
 /// The place where the cluster runs.
 #[derive(Clone)]
 pub(super) enum Platform {
@@ -36,14 +43,17 @@ pub(super) enum Platform {
 
 impl Platform {
     /// The objects of a kind with these labels, as they are stored. A kind without a CRD has none.
-    pub(super) async fn values<K: Kind>(
+    pub(super) async fn values(
         &self,
+        kind: &ApiResource,
         namespace: Option<&str>,
         labels: &str,
     ) -> Result<Vec<Value>> {
         match self {
-            Self::Local(folder) => Ok(folder.objects(namespace, &K::plural(&()))),
-            Self::Kubernetes(client) => list(client, K::url_path(&(), namespace), labels).await,
+            Self::Local(folder) => Ok(folder.objects(namespace, &kind.plural)),
+            Self::Kubernetes(client) => {
+                list(client, DynamicObject::url_path(kind, namespace), labels).await
+            }
         }
     }
 
@@ -52,23 +62,41 @@ impl Platform {
         namespace: Option<&str>,
         labels: &str,
     ) -> Result<Vec<K>> {
-        self.values::<K>(namespace, labels).await?.into_iter().map(typed).collect()
+        self.values(&resource::<K>(), namespace, labels).await?.into_iter().map(typed).collect()
+    }
+
+    pub(super) async fn dependents(
+        &self,
+        kind: &'static kinds::Kind,
+        namespace: Option<&str>,
+    ) -> Result<Vec<Dependent>> {
+        let all = self.values(&kind.resource, namespace, "").await?;
+        all.iter().map(|object| dependent(kind, object)).collect()
     }
 
     /// One object. `name` may be any text.
     pub(super) async fn get<K: Kind>(&self, namespace: &str, name: &str) -> Result<Option<K>> {
-        let found = match self {
+        self.value(&resource::<K>(), namespace, name).await?.map(typed).transpose()
+    }
+
+    /// As [`Self::get`], as it is stored.
+    pub(super) async fn value(
+        &self,
+        kind: &ApiResource,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Value>> {
+        Ok(match self {
             _ if args::name(name).is_err() => None,
             Self::Local(folder) => {
-                let all = folder.objects(Some(namespace), &K::plural(&()));
+                let all = folder.objects(Some(namespace), &kind.plural);
                 all.into_iter().find(|object| object["metadata"]["name"] == name)
             }
             Self::Kubernetes(client) => {
-                let objects = Request::new(K::url_path(&(), Some(namespace)));
+                let objects = Request::new(DynamicObject::url_path(kind, Some(namespace)));
                 read(client, objects.get(name, &GetParams::default())?).await?
             }
-        };
-        found.map(typed).transpose()
+        })
     }
 
     pub(super) async fn secret(&self, namespace: &str, name: &str) -> Result<SecretData> {
@@ -93,9 +121,20 @@ impl Platform {
 }
 
 fn typed<K: Kind>(object: Value) -> Result<K> {
-    serde_json::from_value(object).with_context(|| {
-        format!("could not read a {}; use the plugin of the operator's version", K::kind(&()))
-    })
+    serde_json::from_value(object).with_context(|| unreadable(&K::kind(&())))
+}
+
+pub(super) fn dependent(kind: &'static kinds::Kind, object: &Value) -> Result<Dependent> {
+    Dependent::parse(kind, object).with_context(|| unreadable(kind.name()))
+}
+
+/// Whether a command goes on without a kind. A Role may allow none of the declared ones.
+pub(super) fn is_optional(kind: &kinds::Kind) -> bool {
+    operator_core::kinds::Kind::named(kind.name()).is_some()
+}
+
+fn unreadable(kind: &str) -> String {
+    format!("could not read a {kind}; use the plugin of the operator's version")
 }
 
 async fn list(client: &Client, path: String, labels: &str) -> Result<Vec<Value>> {

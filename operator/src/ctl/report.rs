@@ -12,9 +12,10 @@ use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod, S
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
-use operator_api::{MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser};
+use kube::core::ApiResource;
+use operator_api::MqttCluster;
 use operator_core::cluster::names::ClusterNames;
-use operator_core::diagnosis::{Evidence, Redactor, redact_object};
+use operator_core::diagnosis::{Dependent, Evidence, Redactor, redact_object};
 use serde_json::{Value, json};
 
 use super::args::ReportArgs;
@@ -22,7 +23,7 @@ use super::brokers::Brokers;
 use super::evidence::{self, Gaps};
 use super::log_source::{Excerpt, Line, LogSource};
 use super::output::{Answer, file_name, printable};
-use super::platform::{Kind, Platform};
+use super::platform::{Platform, resource};
 use super::session::Session;
 use super::status::screen;
 
@@ -77,42 +78,45 @@ impl Report<'_> {
         }
     }
 
-    async fn add_kind<K: Kind>(&mut self, labels: &str, is_ours: &dyn Fn(&Value) -> bool) {
-        let found = self.session.platform.values::<K>(Some(&self.session.namespace), labels).await;
+    async fn add_kind(
+        &mut self,
+        kind: &ApiResource,
+        labels: &str,
+        is_ours: &dyn Fn(&Value) -> bool,
+    ) {
+        let found = self.session.values(kind, labels).await;
         let text = found.map(|found| {
             let mut objects: Value = found.into_iter().filter(is_ours).collect();
             redact_object(&mut objects);
             format!("{objects:#}\n")
         });
-        self.add(format!("objects/{}.json", K::plural(&())), text);
+        self.add(format!("objects/{}.json", kind.plural), text);
     }
 
     async fn add_manifests(&mut self, name: &str) {
         self.session.progress.say("reading the objects");
-        self.add_kind::<MqttCluster>("", &|object| object["metadata"]["name"] == name).await;
+        let is_it = |object: &Value| object["metadata"]["name"] == name;
+        self.add_kind(&resource::<MqttCluster>(), "", &is_it).await;
         let refers = |object: &Value| object["spec"]["clusterRef"]["name"] == name;
-        self.add_kind::<MqttUser>("", &refers).await;
-        self.add_kind::<MqttAcl>("", &refers).await;
-        self.add_kind::<MqttBackup>("", &refers).await;
-        self.add_kind::<MqttRule>("", &refers).await;
-        self.add_kind::<MqttSink>("", &refers).await;
-        self.add_kind::<MqttBridge>("", &refers).await;
+        for kind in Dependent::kinds() {
+            self.add_kind(&kind.resource, "", &refers).await;
+        }
         if matches!(self.session.platform, Platform::Local(_)) {
             return;
         }
         let labels = ClusterNames::new(name).selector();
-        self.add_kind::<StatefulSet>(&labels, &|_| true).await;
-        self.add_kind::<Pod>(&labels, &|_| true).await;
-        self.add_kind::<PersistentVolumeClaim>(&labels, &|_| true).await;
-        self.add_kind::<Service>(&labels, &|_| true).await;
-        self.add_kind::<ConfigMap>(&labels, &|_| true).await;
-        self.add_kind::<NetworkPolicy>(&labels, &|_| true).await;
-        self.add_kind::<PodDisruptionBudget>(&labels, &|_| true).await;
+        self.add_kind(&resource::<StatefulSet>(), &labels, &|_| true).await;
+        self.add_kind(&resource::<Pod>(), &labels, &|_| true).await;
+        self.add_kind(&resource::<PersistentVolumeClaim>(), &labels, &|_| true).await;
+        self.add_kind(&resource::<Service>(), &labels, &|_| true).await;
+        self.add_kind(&resource::<ConfigMap>(), &labels, &|_| true).await;
+        self.add_kind(&resource::<NetworkPolicy>(), &labels, &|_| true).await;
+        self.add_kind(&resource::<PodDisruptionBudget>(), &labels, &|_| true).await;
         let concerns = |event: &Value| {
             let field = |key: &str| event["involvedObject"][key].as_str().unwrap_or_default();
             field("name").contains(name) || field("apiVersion").starts_with(operator_api::GROUP)
         };
-        self.add_kind::<Event>("", &concerns).await;
+        self.add_kind(&resource::<Event>(), "", &concerns).await;
     }
 
     async fn add_brokers(&mut self, evidence: &Evidence) {

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::core::ApiResource;
 use kube::{Config, ResourceExt as _};
 use operator_api::{MqttCluster, MqttUser};
+use serde_json::Value;
 
 use super::Program;
 use super::args::{Format, GlobalArgs};
@@ -63,6 +65,10 @@ impl Session {
 
     pub(super) async fn list<K: Kind>(&self, labels: &str) -> Result<Vec<K>> {
         self.platform.list(Some(&self.namespace), labels).await
+    }
+
+    pub(super) async fn values(&self, kind: &ApiResource, labels: &str) -> Result<Vec<Value>> {
+        self.platform.values(kind, Some(&self.namespace), labels).await
     }
 
     /// The cluster of this name, or that of `--cluster`, or the only one.

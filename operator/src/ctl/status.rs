@@ -4,11 +4,10 @@ use anyhow::Result;
 use indicatif::HumanBytes;
 use kube::ResourceExt as _;
 use operator_api::cluster::PlannedStep;
+use operator_api::kinds::Kind;
 use operator_api::{MqttBackup, MqttCluster};
 use operator_core::cluster::status::short_revision;
-use operator_core::diagnosis::{
-    BrokerEvidence, Dependent, Diagnosis, Evidence, Health, Symptom, diagnose,
-};
+use operator_core::diagnosis::{BrokerEvidence, Diagnosis, Evidence, Health, Symptom, diagnose};
 use serde_json::{Value, json};
 
 use super::args::StatusArgs;
@@ -43,16 +42,15 @@ async fn overview(
     clusters: Vec<MqttCluster>,
 ) -> Answer {
     let mut gaps = Gaps::default();
-    let all_backups = session.platform.list::<MqttBackup>(namespace, "").await;
+    let all_backups = session.platform.dependents(Kind::of::<MqttBackup>(), namespace).await;
     let all_backups = gaps.note("backups", all_backups).unwrap_or_default();
     gaps.tell(session);
     let mut all = Vec::new();
     for cluster in clusters {
         let own = all_backups.iter().filter(|backup| {
-            backup.namespace() == cluster.namespace()
-                && backup.spec.cluster_ref.name == cluster.name_any()
+            backup.metadata.namespace == cluster.namespace() && backup.cluster == cluster.name_any()
         });
-        let dependents = own.cloned().map(Box::new).map(Dependent::Backup).collect();
+        let dependents = own.cloned().collect();
         let evidence = Evidence { dependents, ..evidence::of_object(session, cluster) };
         all.push((diagnose(&evidence), evidence));
     }
@@ -171,10 +169,7 @@ pub(super) fn summary(evidence: &Evidence) -> String {
 }
 
 fn backups(evidence: &Evidence) -> impl Iterator<Item = &MqttBackup> {
-    evidence.dependents.iter().filter_map(|dependent| match dependent {
-        Dependent::Backup(backup) => Some(&**backup),
-        _ => None,
-    })
+    evidence.dependents.iter().filter_map(|dependent| dependent.backup.as_deref())
 }
 
 pub(super) fn backup_line(backup: &MqttBackup) -> String {

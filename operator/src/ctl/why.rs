@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use broker_admin_api::{AccessAction, AccessRequest, OutsideIdentity};
 use jiff::Timestamp;
-use operator_api::{Condition, MqttCluster};
+use operator_api::{Condition, MqttCluster, MqttUser, kinds};
 use operator_core::diagnosis::{Dependent, Evidence, Symptom, diagnose, why_broker, why_dependent};
 use serde_json::json;
 
@@ -12,6 +12,7 @@ use super::brokers::broker_names;
 use super::can::{explain, identity_facts};
 use super::evidence;
 use super::output::{Answer, columns, facts, relative, sections};
+use super::platform::{dependent, is_optional};
 use super::session::Session;
 use super::status::{backup_line, broker_table, numbered, plan_table, summary};
 
@@ -19,25 +20,30 @@ use super::status::{backup_line, broker_table, numbered, plan_table, summary};
 enum Kind {
     Cluster,
     Broker,
-    User,
-    Acl,
-    Backup,
-    Rule,
-    Sink,
-    Bridge,
+    Dependent(&'static kinds::Kind),
 }
 
 /// Each kind with its singular names.
-const KINDS: [(Kind, &[&str]); 8] = [
-    (Kind::Cluster, &["cluster", "mqttcluster", "mqc"]),
-    (Kind::Broker, &["broker", "pod", "po"]),
-    (Kind::User, &["user", "mqttuser", "mqu"]),
-    (Kind::Acl, &["acl", "mqttacl", "mqa"]),
-    (Kind::Backup, &["backup", "mqttbackup", "mqk"]),
-    (Kind::Rule, &["rule", "mqttrule", "mqr"]),
-    (Kind::Sink, &["sink", "mqttsink", "mqs"]),
-    (Kind::Bridge, &["bridge", "mqttbridge", "mqb"]),
-];
+fn kinds() -> Vec<(Kind, [String; 3])> {
+    let own = [
+        (Kind::Cluster, ["cluster", "mqttcluster", "mqc"]),
+        (Kind::Broker, ["broker", "pod", "po"]),
+    ];
+    let dependents = Dependent::kinds().into_iter().map(|kind| {
+        (Kind::Dependent(kind), [kind.word(), kind.name().to_lowercase(), kind.short.to_owned()])
+    });
+    own.map(|(kind, words)| (kind, words.map(str::to_owned)))
+        .into_iter()
+        .chain(dependents)
+        .collect()
+}
+
+/// The kinds in a sentence, with `joint` before the last one.
+pub(super) fn kind_words(joint: &str) -> String {
+    let mut words: Vec<_> = kinds().into_iter().map(|(_, [word, ..])| word).collect();
+    let last = words.pop().unwrap_or_default();
+    format!("{} {joint} {last}", words.join(", "))
+}
 
 enum Object {
     Cluster(MqttCluster),
@@ -64,19 +70,17 @@ pub(super) async fn why(session: &Session, args: &WhyArgs) -> Result<Answer> {
             Ok(answer(&broker.object(), &why_broker(&seen, broker), &[], details))
         }
         Object::Dependent(dependent) => {
-            let seen = match session.get(dependent.cluster()).await? {
+            let seen = match session.get(&dependent.cluster).await? {
                 Some(cluster) => Some(look(session, cluster).await),
                 None => None,
             };
             let symptoms = why_dependent(seen.as_ref(), &dependent, Timestamp::now());
-            let details = facts(match &dependent {
-                Dependent::User(user) if user.spec.suspended => {
-                    Some(("Suspended", "its clients are refused (spec.suspended)".to_owned()))
-                }
-                Dependent::Backup(backup) => Some(("Backup", backup_line(backup))),
-                _ => None,
-            });
-            Ok(answer(&dependent.object(), &symptoms, dependent.conditions(), details))
+            let user = dependent.user.iter().filter(|user| user.spec.suspended);
+            let user =
+                user.map(|_| ("Suspended", "its clients are refused (spec.suspended)".into()));
+            let backup = dependent.backup.iter().map(|backup| ("Backup", backup_line(backup)));
+            let details = facts(user.chain(backup));
+            Ok(answer(&dependent.object(), &symptoms, &dependent.conditions, details))
         }
         Object::OutsideUser { name, identity, refusal } => {
             let (object, waits) = (format!("user/{name}"), refusal.is_some());
@@ -119,23 +123,19 @@ async fn resolve(session: &Session, text: &str) -> Result<Object> {
     if text.is_empty() {
         return Ok(Object::Cluster(session.cluster(None).await?));
     }
-    let (mut kinds, mut name) = (KINDS.to_vec(), text);
+    let (mut kinds, mut name) = (kinds(), text);
     if let Some((kind, rest)) = text.split_once('/') {
         let word = kind.split('.').next().unwrap_or(kind).to_ascii_lowercase();
         kinds.retain(|(_, words)| {
-            words.contains(&&*word) || words.contains(&word.trim_end_matches('s'))
+            words.iter().any(|own| *own == word || own == word.trim_end_matches('s'))
         });
-        ensure!(
-            !kinds.is_empty(),
-            "there is no kind {kind:?}: use cluster, broker, user, acl, backup, rule, sink or bridge"
-        );
+        ensure!(!kinds.is_empty(), "there is no kind {kind:?}: use {}", kind_words("or"));
         name = rest;
     }
     let (mut found, mut names) = (Vec::new(), Vec::new());
-    for &(kind, words) in &kinds {
+    for &(kind, ref words) in &kinds {
         let object = match find(session, kind, name).await {
-            // A Role may allow only some kinds.
-            Err(_) if kinds.len() > 1 && matches!(kind, Kind::Rule | Kind::Sink | Kind::Bridge) => {
+            Err(_) if kinds.len() > 1 && matches!(kind, Kind::Dependent(it) if is_optional(it)) => {
                 None
             }
             object => object?,
@@ -146,10 +146,11 @@ async fn resolve(session: &Session, text: &str) -> Result<Object> {
         }
     }
     // Logs and `clients` show usernames. The name of an object comes first.
-    if found.is_empty() && kinds.iter().any(|(kind, _)| matches!(kind, Kind::User)) {
-        let user = session.user(name).await?.map(Box::new).map(Dependent::User);
-        found.extend(match user {
-            Some(user) => Some(Object::Dependent(user)),
+    if found.is_empty() && kinds.iter().any(|(_, words)| words[0] == "user") {
+        found.extend(match session.user(name).await? {
+            Some(user) => {
+                Some(Object::Dependent(dependent(kinds::Kind::of::<MqttUser>(), &json!(user))?))
+            }
             None => outside_user(session, name).await?,
         });
     }
@@ -179,19 +180,16 @@ async fn outside_user(session: &Session, name: &str) -> Result<Option<Object>> {
 }
 
 async fn find(session: &Session, kind: Kind, name: &str) -> Result<Option<Object>> {
-    let dependent = match kind {
-        Kind::Cluster => return Ok(session.get(name).await?.map(Object::Cluster)),
+    Ok(match kind {
+        Kind::Cluster => session.get(name).await?.map(Object::Cluster),
         Kind::Broker => {
             let cluster = session.get(name.rsplit_once('-').unwrap_or_default().0).await?;
             let cluster = cluster.filter(|one| broker_names(one).iter().any(|own| own == name));
-            return Ok(cluster.map(|cluster| Object::Broker(cluster, name.to_owned())));
+            cluster.map(|cluster| Object::Broker(cluster, name.to_owned()))
         }
-        Kind::User => session.get(name).await?.map(Box::new).map(Dependent::User),
-        Kind::Acl => session.get(name).await?.map(Box::new).map(Dependent::Acl),
-        Kind::Backup => session.get(name).await?.map(Box::new).map(Dependent::Backup),
-        Kind::Rule => session.get(name).await?.map(Box::new).map(Dependent::Rule),
-        Kind::Sink => session.get(name).await?.map(Box::new).map(Dependent::Sink),
-        Kind::Bridge => session.get(name).await?.map(Box::new).map(Dependent::Bridge),
-    };
-    Ok(dependent.map(Object::Dependent))
+        Kind::Dependent(kind) => {
+            let found = session.platform.value(&kind.resource, &session.namespace, name).await?;
+            found.map(|it| dependent(kind, &it)).transpose()?.map(Object::Dependent)
+        }
+    })
 }

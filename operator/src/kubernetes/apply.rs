@@ -5,17 +5,14 @@
 //! object any more (somebody changed it); otherwise nothing is sent, so a restarted operator
 //! writes nothing.
 
-use k8s_openapi::NamespaceResourceScope;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
-use kube::core::Resource;
+use operator_api::kinds::Namespaced;
 use operator_core::cluster::names::MANAGER;
 use operator_core::live;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use std::fmt::Debug;
 use std::sync::{Mutex, PoisonError};
 
 use super::error::{Error, kubernetes};
@@ -36,35 +33,12 @@ pub(crate) enum Applied {
     Written,
 }
 
-/// What can be applied: any namespaced kind.
-pub(crate) trait Applicable:
-    Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-    + Clone
-    + Debug
-    + Serialize
-    + DeserializeOwned
-    + Send
-    + Sync
-{
-}
-
-impl<K> Applicable for K where
-    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-        + Clone
-        + Debug
-        + Serialize
-        + DeserializeOwned
-        + Send
-        + Sync
-{
-}
-
 /// Applies an object unless the live one, as the cache shows it, is as it was built. Without a live
 /// one the API server is asked for it first.
 ///
 /// # Errors
 /// [`Error::NameTaken`] when the live object is owned by something else, [`Error::Kubernetes`].
-pub(crate) async fn apply<K: Applicable>(
+pub(crate) async fn apply<K: Namespaced>(
     scope: &Scope,
     built: &K,
     live: Option<&K>,
@@ -112,7 +86,7 @@ pub(crate) async fn apply<K: Applicable>(
 }
 
 /// Applies an object and returns what became of it.
-async fn write<K: Applicable>(
+async fn write<K: Namespaced>(
     scope: &Scope,
     namespace: &str,
     name: &str,
@@ -153,7 +127,7 @@ impl Unchangeable {
 ///
 /// # Errors
 /// [`Error::Kubernetes`].
-pub(crate) async fn delete<K: Applicable>(scope: &Scope, live: &K) -> Result<(), Error> {
+pub(crate) async fn delete<K: Namespaced>(scope: &Scope, live: &K) -> Result<(), Error> {
     let (name, namespace) = (live.name_any(), live.namespace().unwrap_or_default());
     let params = DeleteParams {
         preconditions: Some(Preconditions { uid: live.uid(), resource_version: None }),
@@ -173,7 +147,7 @@ pub(crate) async fn delete<K: Applicable>(scope: &Scope, live: &K) -> Result<(),
 ///
 /// # Errors
 /// [`Error::Kubernetes`]; a resource that is gone is no error.
-pub(crate) async fn write_status<K: Applicable>(
+pub(crate) async fn write_status<K: Namespaced>(
     scope: &Scope,
     object: &K,
     status: &impl Serialize,
@@ -201,7 +175,7 @@ pub(super) fn digest(body: &Value) -> String {
 ///
 /// # Errors
 /// [`Error::NameTaken`] when something else, or nothing, controls it.
-pub(crate) fn ensure_controlled_by<K: Applicable>(live: &K, uid: &str) -> Result<(), Error> {
+pub(crate) fn ensure_controlled_by<K: Namespaced>(live: &K, uid: &str) -> Result<(), Error> {
     if controller(live).is_some_and(|owner| !owner.is_empty() && owner == uid) {
         return Ok(());
     }
@@ -210,12 +184,12 @@ pub(crate) fn ensure_controlled_by<K: Applicable>(live: &K, uid: &str) -> Result
 }
 
 /// Whether the live object has the owner that the built one shall have.
-fn is_ours<K: Applicable>(built: &K, live: &K) -> bool {
+fn is_ours<K: Namespaced>(built: &K, live: &K) -> bool {
     controller(built).is_none_or(|wanted| controller(live) == Some(wanted))
 }
 
 /// The uid of what controls an object.
-fn controller<K: Applicable>(object: &K) -> Option<&str> {
+fn controller<K: Namespaced>(object: &K) -> Option<&str> {
     let owners = object.owner_references();
     owners.iter().find(|owner| owner.controller == Some(true)).map(|owner| owner.uid.as_str())
 }

@@ -1,6 +1,5 @@
 //! Caches: one watch for each kind, without what nobody here reads. IO.
 
-use std::fmt::Debug;
 use std::hash::Hash;
 
 use futures::StreamExt;
@@ -8,16 +7,14 @@ use kube::{Api, Client, Resource, ResourceExt};
 use kube_runtime::WatchStreamExt;
 use kube_runtime::reflector::{self, Store, store};
 use kube_runtime::watcher::{Config, Event, watcher};
+use operator_api::kinds::Namespaced;
 use operator_core::policy::Editor;
-use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
 use super::error::{CRDS_MISSING, is_crd_missing, watch_told};
 
 /// The annotation that kubectl writes, as large as the object itself.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-/// The kinds without whose CRDs the operator still runs.
-const OPTIONAL: [&str; 4] = ["MqttBackup", "MqttSink", "MqttRule", "MqttBridge"];
 /// How many objects a list asks for at a time.
 const PAGE: u32 = 500;
 /// How long a watch lasts before the next one goes on from there, in seconds. One that went silent is given up 5 s later.
@@ -26,29 +23,6 @@ const WATCH_SECONDS: u32 = 50;
 /// The settings of every watch.
 pub(super) fn watch_config() -> Config {
     Config::default().page_size(PAGE).timeout(WATCH_SECONDS)
-}
-
-/// What can be cached.
-pub(super) trait Cached:
-    Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
-    + Clone
-    + DeserializeOwned
-    + Debug
-    + Send
-    + Sync
-    + 'static
-{
-}
-
-impl<K> Cached for K where
-    K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
-        + Clone
-        + DeserializeOwned
-        + Debug
-        + Send
-        + Sync
-        + 'static
-{
 }
 
 /// Starts watches of one namespace or of all.
@@ -72,7 +46,7 @@ impl Watches {
     /// appears, changes or goes, after the cache shows it.
     pub(super) fn cache<K, F>(&mut self, labels: Option<&str>, on_event: F) -> Store<K>
     where
-        K: Cached,
+        K: Namespaced,
         F: Fn(&Change<'_, K>) + Send + 'static,
     {
         self.cache_as(labels, K::clone, on_event)
@@ -86,7 +60,7 @@ impl Watches {
         on_event: F,
     ) -> Store<P>
     where
-        K: Cached,
+        K: Namespaced,
         P: reflector::Lookup<DynamicType = ()> + Clone + Send + Sync + 'static,
         F: Fn(&Change<'_, K>) + Send + 'static,
     {
@@ -108,7 +82,7 @@ impl Watches {
                         writer.apply_watcher_event(&kept(&event, &mut keep));
                         notify(&event, &on_event);
                     }
-                    Err(error) if is_crd_missing::<K>(&error) && OPTIONAL.contains(&&*kind) => {
+                    Err(error) if is_crd_missing::<K>(&error) && is_optional(&kind) => {
                         tracing::info!(kind, "this kind is off until the CRDs are upgraded");
                     }
                     Err(error) if is_crd_missing::<K>(&error) => {
@@ -123,6 +97,11 @@ impl Watches {
         });
         reader
     }
+}
+
+/// Whether the operator still runs without the CRD of a kind.
+fn is_optional(kind: &str) -> bool {
+    kind == "MqttBackup" || operator_core::kinds::Kind::named(kind).is_some()
 }
 
 /// An event with what is kept of its object.
@@ -157,7 +136,7 @@ fn notify<K>(event: &Event<K>, on_event: &impl Fn(&Change<'_, K>)) {
 }
 
 /// Drops what nobody here reads; it is most of what an object weighs.
-fn prune<K: Cached>(object: &mut K) {
+fn prune<K: Namespaced>(object: &mut K) {
     if K::group(&()) == operator_api::GROUP {
         Editor::condense(object.meta_mut());
     } else {

@@ -11,18 +11,19 @@ use kube::runtime::Controller;
 use kube::runtime::controller::Config;
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::{Api, Client, Resource, ResourceExt};
-use operator_api::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::MqttCluster;
+use operator_api::kinds::Namespaced;
 use operator_core::cluster::names::{INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, WATCH_LABEL};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::backup::{self, Backups};
-use super::cache::{Cached, Change, Seen, Watches};
+use super::cache::{Change, Seen, Watches};
 use super::cluster;
 use super::connect::Clients;
 use super::dirty::DirtySet;
 use super::ending;
-use super::kind_caches::KindCaches;
+use super::kind_caches::{KindCaches, watch_dependents};
 use super::lease::{Election, LEASE_DURATION, Lost};
 use super::monitoring;
 use super::rights::{self, Rights};
@@ -235,7 +236,7 @@ fn count_objects(metrics: &Metrics, caches: &Caches) {
     metrics.count_objects(move || {
         let counts =
             [("MqttCluster", clusters.len()), ("MqttUser", users.len()), ("MqttAcl", acls.len())];
-        [counts, integrations.counts()].concat()
+        counts.into_iter().chain(integrations.counts()).collect()
     });
 }
 
@@ -285,8 +286,8 @@ fn caches(watches: &mut Watches, clusters: &DirtySet, rights: &Arc<Rights>) -> C
     let given = format!("{WATCH_LABEL}=true");
     Caches {
         clusters: watch_clusters(watches, clusters, rights),
-        users: watch_users(watches, rights),
-        acls: watch_acls(watches, rights),
+        users: watch_dependents(watches, rights, ClusterKey::of_user, || ()),
+        acls: watch_dependents(watches, rights, ClusterKey::of_acl, || ()),
         backups: Backups::watch(watches, own),
         integrations: KindCaches::watch(watches, rights),
         own_secrets: {
@@ -315,7 +316,7 @@ fn caches(watches: &mut Watches, clusters: &DirtySet, rights: &Arc<Rights>) -> C
 }
 
 /// Objects of clusters: their own spec matters as much as their status.
-fn watch_owned<K: Cached>(
+fn watch_owned<K: Namespaced>(
     watches: &mut Watches,
     own: Option<&str>,
     clusters: &DirtySet,
@@ -360,36 +361,6 @@ fn watch_clusters(
         {
             rights.wake(&key);
             clusters.mark(key);
-        }
-    })
-}
-
-fn watch_users(watches: &mut Watches, rights: &Arc<Rights>) -> Store<MqttUser> {
-    let (rights, seen) = (Arc::clone(rights), Seen::new());
-    watches.cache(None, move |change: &Change<'_, MqttUser>| {
-        let (Change::Seen(user) | Change::Gone(user)) = change else {
-            rights.wake_known();
-            return;
-        };
-        if seen.is_news(change)
-            && let Some(key) = ClusterKey::of_user(user)
-        {
-            rights.wake(&key);
-        }
-    })
-}
-
-fn watch_acls(watches: &mut Watches, rights: &Arc<Rights>) -> Store<MqttAcl> {
-    let (rights, seen) = (Arc::clone(rights), Seen::new());
-    watches.cache(None, move |change: &Change<'_, MqttAcl>| {
-        let (Change::Seen(acl) | Change::Gone(acl)) = change else {
-            rights.wake_known();
-            return;
-        };
-        if seen.is_news(change)
-            && let Some(key) = ClusterKey::of_acl(acl)
-        {
-            rights.wake(&key);
         }
     })
 }

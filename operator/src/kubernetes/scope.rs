@@ -98,7 +98,7 @@ pub(crate) struct Caches {
     pub acls: Store<MqttAcl>,
     /// MqttBackups and their Jobs.
     pub backups: super::backup::Backups,
-    /// MqttSinks, MqttRules and MqttBridges.
+    /// The objects of the declared kinds.
     pub integrations: super::kind_caches::KindCaches,
     /// Secrets that the operator made.
     pub own_secrets: Secrets,

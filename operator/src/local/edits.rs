@@ -1,7 +1,6 @@
 //! What differs between two looks at the manifests, and what was said of the objects before. Pure.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use super::cluster::desired::{Edit, Statuses};
 use super::manifest::{Identity, Kind, ManifestObject, Objects};
@@ -55,9 +54,8 @@ pub(super) fn statuses_of(objects: &Objects) -> BTreeMap<Identity, Statuses> {
             ManifestObject::Acl(object) => {
                 statuses.acls.extend(object.status.clone().map(|status| (name, status)));
             }
-            ManifestObject::Backup(_)
-            | ManifestObject::Integration(_)
-            | ManifestObject::Secret(_) => {}
+            ManifestObject::Backup(_) | ManifestObject::Declared(_) | ManifestObject::Secret(_) => {
+            }
         }
     }
     all
@@ -65,15 +63,6 @@ pub(super) fn statuses_of(objects: &Objects) -> BTreeMap<Identity, Statuses> {
 
 /// Objects alone: their statuses are kept once, by their cluster's task.
 pub(super) fn without_statuses(mut objects: Objects) -> Objects {
-    for stored in objects.values_mut() {
-        match &mut stored.object {
-            ManifestObject::Cluster(object) => Arc::make_mut(object).status = None,
-            ManifestObject::User(object) => Arc::make_mut(object).status = None,
-            ManifestObject::Acl(object) => Arc::make_mut(object).status = None,
-            ManifestObject::Backup(object) => Arc::make_mut(object).status = None,
-            ManifestObject::Integration(object) => *object.status_mut() = None,
-            ManifestObject::Secret(_) => {}
-        }
-    }
+    objects.values_mut().for_each(|stored| stored.object.clear_status());
     objects
 }

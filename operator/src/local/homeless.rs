@@ -2,11 +2,11 @@
 
 use jiff::Timestamp;
 use operator_api::{MqttAcl, MqttBackup, MqttUser};
-use operator_core::acl_status::{self, AclStatusInput};
+use operator_core::acl_status;
 use operator_core::backup::{Reason, status as backup_status};
 use operator_core::kinds;
-use operator_core::policy::{AclFacts, Enforcement, Problem};
-use operator_core::user::status::{self as user_status, UserStatusInput};
+use operator_core::policy::Problem;
+use operator_core::user::status as user_status;
 
 use super::manifest::{Identity, ManifestObject};
 use super::store::Store;
@@ -19,36 +19,16 @@ pub(super) fn write(
     problem: &Problem,
 ) -> bool {
     let now = Timestamp::now();
-    let enforcement =
-        Enforcement::Pending { reason: problem.reason.as_str(), message: problem.message.clone() };
     let written = match object {
         ManifestObject::User(user) => {
-            let mut object = MqttUser::clone(user);
             let before = store.read::<MqttUser>(identity).and_then(|before| before.status);
-            object.status = Some(user_status::build(&UserStatusInput {
-                user,
-                before: before.as_ref(),
-                credentials: Some(problem),
-                certificate: None,
-                facts: None,
-                enforcement: &enforcement,
-                now,
-            }));
-            store.write(identity, &object)
+            let status = Some(user_status::refused(user, before.as_ref(), problem, now));
+            store.write(identity, &MqttUser { status, ..MqttUser::clone(user) })
         }
         ManifestObject::Acl(acl) => {
-            let mut object = MqttAcl::clone(acl);
             let before = store.read::<MqttAcl>(identity).and_then(|before| before.status);
-            let facts = AclFacts { problems: vec![problem.clone()], ..AclFacts::default() };
-            let status = acl_status::status(&AclStatusInput {
-                acl,
-                before: before.as_ref(),
-                facts: Some(&facts),
-                enforcement: &enforcement,
-                now,
-            });
-            object.status = Some(status);
-            store.write(identity, &object)
+            let status = Some(acl_status::refused(acl, before.as_ref(), problem, now));
+            store.write(identity, &MqttAcl { status, ..MqttAcl::clone(acl) })
         }
         ManifestObject::Backup(backup) => {
             let before = store.read::<MqttBackup>(identity).and_then(|before| before.status);
@@ -60,7 +40,7 @@ pub(super) fn write(
             }
             store.write(identity, &MqttBackup { status: Some(status), ..MqttBackup::clone(backup) })
         }
-        ManifestObject::Integration(object) => {
+        ManifestObject::Declared(object) => {
             let before = store.integration_status(identity);
             let status = kinds::refused(object, before.as_ref(), problem, now);
             store.write_integration(identity, object.clone(), status)

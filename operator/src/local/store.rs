@@ -7,7 +7,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use operator_api::{Integration, IntegrationStatus};
+use operator_api::IntegrationStatus;
+use operator_core::kinds::Object;
 use operator_core::policy::SOURCE_ANNOTATION;
 use operator_core::user::SecretData;
 use serde::Serialize;
@@ -33,7 +34,7 @@ impl Store {
 
     /// Reads all objects that were in force when the last operator stopped. What can't be read is as if it were not there.
     pub(crate) fn load(&self) -> Objects {
-        Kind::ALL.into_iter().flat_map(|kind| self.load_kind(kind)).collect()
+        Kind::all().flat_map(|kind| self.load_kind(kind)).collect()
     }
 
     /// As [`Store::load`], of one kind.
@@ -74,17 +75,17 @@ impl Store {
         serde_json::from_slice(&std::fs::read(self.path(identity)).ok()?).ok()
     }
 
-    /// The stored status of a sink, a rule or a bridge.
+    /// The stored status of a declared object.
     pub(crate) fn integration_status(&self, identity: &Identity) -> Option<IntegrationStatus> {
         let mut object: serde_json::Value = self.read(identity)?;
         serde_json::from_value(object.get_mut("status")?.take()).ok()
     }
 
-    /// As [`Store::write`], for a sink, a rule or a bridge.
+    /// As [`Store::write`], for a declared object.
     pub(crate) fn write_integration(
         &self,
         identity: &Identity,
-        mut object: Integration,
+        mut object: Object,
         status: IntegrationStatus,
     ) -> Result<bool, StateError> {
         *object.status_mut() = Some(status);
@@ -194,27 +195,9 @@ pub(crate) fn read_secret(folder: &Path) -> Option<SecretData> {
     Some(data.collect())
 }
 
+/// Secrets of manifests are not kept: they are read again with the folder.
 fn parse(kind: Kind, text: &[u8]) -> Option<ManifestObject> {
-    match kind {
-        Kind::Cluster => {
-            serde_json::from_slice(text).ok().map(Arc::new).map(ManifestObject::Cluster)
-        }
-        Kind::User => serde_json::from_slice(text).ok().map(Arc::new).map(ManifestObject::User),
-        Kind::Acl => serde_json::from_slice(text).ok().map(Arc::new).map(ManifestObject::Acl),
-        Kind::Backup => serde_json::from_slice(text).ok().map(Arc::new).map(ManifestObject::Backup),
-        Kind::Sink => integration(text, Integration::Sink),
-        Kind::Bridge => integration(text, Integration::Bridge),
-        Kind::Rule => integration(text, Integration::Rule),
-        // Secrets of manifests are not kept: they are read again with the folder.
-        Kind::Secret => None,
-    }
-}
-
-fn integration<K: serde::de::DeserializeOwned>(
-    text: &[u8],
-    wrap: fn(Arc<K>) -> Integration,
-) -> Option<ManifestObject> {
-    Some(ManifestObject::Integration(wrap(Arc::new(serde_json::from_slice(text).ok()?))))
+    ManifestObject::parse(kind, serde_json::from_slice(text).ok()?)?.ok()
 }
 
 fn insert(objects: &mut Objects, kind: Kind, object: ManifestObject) {

@@ -197,7 +197,7 @@ impl Up {
     }
 
     fn count(&self) {
-        for kind in Kind::ALL {
+        for kind in Kind::all() {
             let count = self.objects.keys().filter(|identity| identity.kind == kind).count();
             let gauge = self.platform.metrics.objects.with_label_values(&[kind.as_str()]);
             gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
@@ -300,7 +300,7 @@ impl Up {
                 ManifestObject::User(user) if is_ours => desired.users.push(user.clone()),
                 ManifestObject::Acl(acl) if is_ours => desired.acls.push(acl.clone()),
                 ManifestObject::Backup(backup) => desired.backups.push(backup.clone()),
-                ManifestObject::Integration(object) if is_ours => {
+                ManifestObject::Declared(object) if is_ours => {
                     desired.integrations.push(object.clone())
                 }
                 ManifestObject::Secret(secret) => {

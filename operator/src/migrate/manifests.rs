@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use operator_api::integration::Integration;
+use operator_api::kinds::KINDS;
 use operator_core::cluster::names::WATCH_LABEL;
+use operator_core::kinds::Kind;
 use operator_mosquitto::Manifests;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -44,7 +44,7 @@ pub(super) fn render(manifests: &Manifests) -> Result<Vec<(&'static str, Vec<u8>
     });
     let mut files = vec![
         ("acls.yaml", yaml(&manifests.acls)?),
-        ("bridges.yaml", yaml(manifests.integrations.iter().map(Integration::to_json))?),
+        ("bridges.yaml", yaml(manifests.integrations.iter().map(|one| one.to_json()))?),
         ("cluster.yaml", yaml([cluster])?),
         ("secrets.yaml", yaml(secrets)?),
         ("users.yaml", yaml(&manifests.users)?),
@@ -105,15 +105,16 @@ pub(super) fn read(sources: &[PathBuf], wanted: Option<&str>) -> Result<Manifest
             secret.string_data.into_iter().flatten().map(|(key, value)| (key, value.into()));
         secrets.insert(name.clone(), data.chain(strings).collect());
     }
-    let sinks = of("MqttSink").map(|object| typed(object).map(Arc::new).map(Integration::Sink));
-    let rules = of("MqttRule").map(|object| typed(object).map(Arc::new).map(Integration::Rule));
-    let bridges =
-        of("MqttBridge").map(|object| typed(object).map(Arc::new).map(Integration::Bridge));
+    let declared = KINDS.iter().filter_map(|kind| Kind::named(kind.name())).flat_map(|kind| {
+        of(kind.name()).map(|([_, _, name], object)| {
+            (kind.parse)(object.clone()).with_context(|| format!("{} {name}", kind.name()))
+        })
+    });
     Ok(Manifests {
         cluster: typed(cluster)?,
         users: of("MqttUser").map(typed).collect::<Result<_>>()?,
         acls: of("MqttAcl").map(typed).collect::<Result<_>>()?,
-        integrations: sinks.chain(rules).chain(bridges).collect::<Result<_>>()?,
+        integrations: declared.collect::<Result<_>>()?,
         secrets,
     })
 }

@@ -8,7 +8,7 @@ use broker_policy::{
     BucketKeys, DiffError, PolicyChange, PolicyDigests, Record, RecordKey, RecordSet, Revision,
 };
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use operator_core::kinds::is_integration;
+use operator_core::kinds;
 use operator_core::policy::Provenances;
 use operator_core::rights::{Driver, FailureKind, PushFailure, Survey};
 
@@ -251,7 +251,7 @@ impl PolicySync {
     ) -> Result<(), Attempt> {
         let mut unseen: Vec<_> =
             changes.iter().flat_map(|change| change.removals.clone()).collect();
-        unseen.retain(|key| is_integration(key) && !self.recalled.contains(key));
+        unseen.retain(|key| kinds::Kind::of_record(key).is_some() && !self.recalled.contains(key));
         let mut running = Vec::new();
         for keys in unseen.chunks(RECORDS_PER_READ) {
             running.extend(admin.policy_records(broker, keys).await.map_err(classified)?);

@@ -24,6 +24,11 @@ fn object<T: DeserializeOwned>(spec: &Value, conditions: &[Row<'_>]) -> T {
     serde_json::from_value(object).unwrap()
 }
 
+fn dependent(kind: &str, spec: &Value, conditions: &[Row<'_>]) -> Dependent {
+    let kind = operator_api::kinds::Kind::named(kind).unwrap();
+    Dependent::parse(kind, &object(spec, conditions)).unwrap()
+}
+
 fn evidence(conditions: &[Row<'_>]) -> Evidence {
     let cluster = object(&json!({"version": "0.1.0"}), conditions);
     Evidence::new(cluster, "kubectl mqtt".into(), NOW.parse().unwrap())
@@ -103,7 +108,7 @@ fn a_broken_port_forward_to_a_ready_pod_is_no_outage() {
 #[test]
 fn a_user_waits_for_its_cluster_and_never_degrades_it() {
     let spec = json!({"clusterRef": {"name": "fleet"}});
-    let user = Dependent::User(object(&spec, &[("Ready", "False", "NoBrokerServes")]));
+    let user = dependent("MqttUser", &spec, &[("Ready", "False", "NoBrokerServes")]);
     let down = evidence(&DOWN);
     let symptoms = why_dependent(Some(&down), &user, down.now);
     assert_eq!(areas(&symptoms), [Area::Rights, Area::Quorum, Area::Readiness]);
@@ -152,7 +157,7 @@ fn text_loses_known_secrets_private_keys_and_logins() {
 fn a_ready_rule_whose_queue_fills_is_a_warning_of_its_cluster() {
     let spec = json!({"clusterRef": {"name": "fleet"}, "sql": "", "actions": []});
     let conditions = [("Ready", "True", "Running"), ("QueueHasRoom", "False", "QueueFilling")];
-    let dependents = vec![Dependent::Rule(object(&spec, &conditions))];
+    let dependents = vec![dependent("MqttRule", &spec, &conditions)];
     let found = diagnose(&Evidence { dependents, ..evidence(&WELL) });
     assert_eq!((found.health, areas(&found.symptoms)), (Health::Healthy, vec![Area::Integration]));
 }

@@ -64,7 +64,7 @@ pub enum Area {
     Source,
     /// The room for queues.
     Capacity,
-    /// An MqttRule, MqttSink or MqttBridge.
+    /// An object of a declared kind.
     Integration,
     /// An MqttBackup.
     Backup,

@@ -2,85 +2,76 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use operator_api::{
-    Condition, MqttAcl, MqttBackup, MqttBridge, MqttRule, MqttSink, MqttUser, measure,
-};
+use operator_api::kinds::{KINDS, Kind};
+use operator_api::{Condition, MqttBackup, MqttUser, measure};
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::conditions::{CHECK_OPERATOR, UNSEEN, of_condition};
 use super::{Area, Symptom};
-use crate::kinds::QUEUES_FIT;
+use crate::kinds::{self, QUEUES_FIT};
 
 /// An object with a `clusterRef`.
 #[derive(Clone, Debug)]
-pub enum Dependent {
-    /// A user.
-    User(Box<MqttUser>),
-    /// Rights.
-    Acl(Box<MqttAcl>),
-    /// A backup.
-    Backup(Box<MqttBackup>),
-    /// A rule.
-    Rule(Box<MqttRule>),
-    /// A sink.
-    Sink(Box<MqttSink>),
-    /// A bridge.
-    Bridge(Box<MqttBridge>),
+pub struct Dependent {
+    kind: &'static Kind,
+    /// Its metadata.
+    pub metadata: ObjectMeta,
+    /// The name of its cluster.
+    pub cluster: String,
+    /// Its conditions.
+    pub conditions: Vec<Condition>,
+    /// The object, if it is a user.
+    pub user: Option<Box<MqttUser>>,
+    /// The object, if it is a backup.
+    pub backup: Option<Box<MqttBackup>>,
 }
 
 impl Dependent {
-    /// The name of its cluster.
+    /// Their kinds as commands list them: declared kinds last, and each before those that it names.
     #[must_use]
-    pub fn cluster(&self) -> &str {
-        match self {
-            Self::User(user) => &user.spec.cluster_ref.name,
-            Self::Acl(acl) => &acl.spec.cluster_ref.name,
-            Self::Backup(backup) => &backup.spec.cluster_ref.name,
-            Self::Rule(rule) => &rule.spec.cluster_ref.name,
-            Self::Sink(sink) => &sink.spec.cluster_ref.name,
-            Self::Bridge(bridge) => &bridge.spec.cluster_ref.name,
-        }
+    pub fn kinds() -> Vec<&'static Kind> {
+        let mut all = Vec::from_iter(KINDS.iter().filter(|kind| kind.name() != "MqttCluster"));
+        all.sort_by_key(|kind| kinds::Kind::named(kind.name()).map(|it| !it.traits.names_others));
+        all
+    }
+
+    /// Reads an object as it is stored.
+    ///
+    /// # Errors
+    /// It is of another version.
+    pub fn parse(kind: &'static Kind, json: &Value) -> serde_json::Result<Self> {
+        let only = |name: &str| if kind.name() == name { json } else { &Value::Null };
+        Ok(Self {
+            kind,
+            metadata: Deserialize::deserialize(&json["metadata"])?,
+            cluster: Deserialize::deserialize(&json["spec"]["clusterRef"]["name"])?,
+            conditions: Option::deserialize(&json["status"]["conditions"])?.unwrap_or_default(),
+            user: Deserialize::deserialize(only("MqttUser"))?,
+            backup: Deserialize::deserialize(only("MqttBackup"))?,
+        })
     }
 
     /// Its kind and name, as `mqttuser/pump-17`.
     #[must_use]
     pub fn object(&self) -> String {
-        let (kind, _, metadata) = self.head();
-        format!("{kind}/{}", metadata.name.as_deref().unwrap_or_default())
-    }
-
-    /// Its conditions.
-    #[must_use]
-    pub fn conditions(&self) -> &[Condition] {
-        let conditions = match self {
-            Self::User(user) => user.status.as_ref().map(|status| &*status.conditions),
-            Self::Acl(acl) => acl.status.as_ref().map(|status| &*status.conditions),
-            Self::Backup(backup) => backup.status.as_ref().map(|status| &*status.conditions),
-            Self::Rule(rule) => rule.status.as_ref().map(|status| &*status.conditions),
-            Self::Sink(sink) => sink.status.as_ref().map(|status| &*status.conditions),
-            Self::Bridge(bridge) => bridge.status.as_ref().map(|status| &*status.conditions),
-        };
-        conditions.unwrap_or_default()
-    }
-
-    fn head(&self) -> (&'static str, Area, &ObjectMeta) {
-        match self {
-            Self::User(user) => ("mqttuser", Area::Rights, &user.metadata),
-            Self::Acl(acl) => ("mqttacl", Area::Rights, &acl.metadata),
-            Self::Backup(backup) => ("mqttbackup", Area::Backup, &backup.metadata),
-            Self::Rule(rule) => ("mqttrule", Area::Integration, &rule.metadata),
-            Self::Sink(sink) => ("mqttsink", Area::Integration, &sink.metadata),
-            Self::Bridge(bridge) => ("mqttbridge", Area::Integration, &bridge.metadata),
-        }
+        let name = self.metadata.name.as_deref().unwrap_or_default();
+        format!("{}/{name}", self.kind.name().to_lowercase())
     }
 
     pub(super) fn symptoms(&self, now: Timestamp) -> Vec<Symptom> {
-        let (object, (_, area, metadata)) = (self.object(), self.head());
+        let (object, metadata) = (self.object(), &self.metadata);
+        let area = match self.kind.name() {
+            "MqttUser" | "MqttAcl" => Area::Rights,
+            "MqttBackup" => Area::Backup,
+            _ => Area::Integration,
+        };
         if metadata.deletion_timestamp.is_some() {
             let finalizers = metadata.finalizers.as_deref().unwrap_or_default().join(", ");
             let message = format!("it is being deleted, and waits for {finalizers}");
             return vec![Symptom::problem(area, &object, message, CHECK_OPERATOR)];
         }
-        let find = |type_: &str| self.conditions().iter().find(|one| one.type_ == type_);
+        let find = |type_: &str| self.conditions.iter().find(|one| one.type_ == type_);
         let ready = find("Ready").filter(|ready| ready.observed_generation >= metadata.generation);
         let mut symptoms = match ready {
             None => vec![Symptom::problem(area, &object, UNSEEN, CHECK_OPERATOR)],
@@ -100,7 +91,7 @@ impl Dependent {
     }
 
     fn certificate(&self, now: Timestamp) -> Option<Symptom> {
-        let Self::User(user) = self else { return None };
+        let user = self.user.as_ref()?;
         let end = user.status.as_ref()?.certificate.as_ref()?.not_after.as_ref()?.0;
         certificate(&self.object(), end, &user.spec.authentication.x509.as_ref()?.lifetime, now)
     }

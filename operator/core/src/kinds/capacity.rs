@@ -2,7 +2,7 @@
 
 use operator_api::measure;
 
-use super::wanted::{Draft, Spec};
+use super::wanted::Draft;
 use crate::cluster::ValidatedCluster;
 
 /// A volume also holds the log and snapshots.
@@ -14,11 +14,7 @@ const MEMORY_PER_INDEX_BYTE: i128 = 4;
 
 /// What the brokers lack for the queues' limits, with advice; `None` if the queues fit.
 pub(super) fn shortage(cluster: &ValidatedCluster, drafts: &[Draft]) -> Option<String> {
-    let queues = drafts.iter().filter_map(|draft| match draft.spec.as_ref().ok()? {
-        Spec::Rule(rule) => Some(&rule.queue),
-        Spec::Bridge(bridge) => Some(&bridge.queue),
-        Spec::Sink(_) => None,
-    });
+    let queues = drafts.iter().filter_map(|draft| draft.record.as_ref().ok()?.queue());
     let bytes = queues.clone().map(|queue| queue.bytes_max).fold(0, u64::saturating_add);
     let bytes_max = cluster.storage.size_bytes / VOLUME_PER_QUEUED_BYTE;
     if bytes > bytes_max {

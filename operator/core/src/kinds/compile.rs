@@ -1,14 +1,11 @@
-//! Checks the wanted integrations, and remembers the last valid record of each. Pure.
+//! Checks the wanted records, and remembers the last valid record of each. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_config::{ActionSpec, IntegrationError, RuleSpec};
-use broker_integration::{BridgeRecord, Rule, RuleRecord, SinkRecord};
-use broker_policy::{Record, RecordKey};
+use broker_policy::{Record, RecordKey, records};
 
 use super::copies::{Copies, named_by};
-use super::wanted::{Draft, Spec};
-use super::{INTEGRATIONS_LEVEL, Wanted, is_integration};
+use super::{DECLARED, Kind, Wanted};
 use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason};
 use crate::rights::Survey;
 
@@ -25,11 +22,33 @@ pub struct Facts {
     pub shortage: Option<String>,
 }
 
-/// Whether the brokers take integrations.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The other objects of the cluster, as a check sees them.
+#[derive(Debug)]
+pub struct Others<'a>(&'a Compiler);
+
+impl Others<'_> {
+    /// The last valid record of this name.
+    #[must_use]
+    pub fn record<R: records::Kind>(&self, name: &str) -> Option<&Record> {
+        self.0.records.get(&RecordKey::of::<R>(name))
+    }
+
+    /// Advice for a spec that names this record; `None` if the record is there.
+    #[must_use]
+    pub fn missing(&self, key: &RecordKey) -> Option<String> {
+        let (kind, name) = (Kind::of_record(key)?.name(), key.name());
+        Some(match self.0.facts.get(key).and_then(|facts| facts.problem.as_ref()) {
+            _ if self.0.records.contains_key(key) => return None,
+            Some(problem) => format!("{kind} {name:?} is not in force: {}", problem.message),
+            None => format!("this cluster has no {kind} {name:?}: create it, or name another"),
+        })
+    }
+}
+
+/// Whether the brokers take a kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Support {
     /// No broker has answered. Assuming that they do keeps the revision across a restart.
-    #[default]
     Assumed,
     /// A broker's version can't.
     TooOld,
@@ -39,12 +58,15 @@ enum Support {
     Proven,
 }
 
-/// The integrations of one cluster.
+/// The declared objects of one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Compiler {
     wanted: Wanted,
-    support: Support,
-    /// The last valid record of each integration.
+    /// The highest feature level that the cluster is known to have reached.
+    level_reached: u32,
+    /// The feature level of the oldest broker that answered last.
+    level_lowest: Option<u32>,
+    /// The last valid record of each object.
     records: BTreeMap<RecordKey, Record>,
     facts: BTreeMap<RecordKey, Facts>,
     /// The records that have had an object, while restored ones still wait for theirs.
@@ -68,24 +90,28 @@ impl Compiler {
 
     /// Notes the brokers' feature levels. Returns whether the policy may change.
     pub(crate) fn learn_level(&mut self, survey: &Survey) -> bool {
-        if self.support == Support::Proven || survey.answers.is_empty() {
-            return false;
+        let supports = |it: &Self| Vec::from_iter(DECLARED.iter().map(|kind| it.support(kind)));
+        let (before, answers) = (supports(self), || survey.answers.values());
+        let levels = answers().map(|one| one.cluster_feature_level);
+        self.level_reached = levels.fold(self.level_reached, u32::max);
+        self.level_lowest = answers().map(|one| one.feature_level).min().or(self.level_lowest);
+        supports(self) != before && !self.facts.is_empty()
+    }
+
+    fn support(&self, kind: &Kind) -> Support {
+        match self.level_lowest {
+            _ if self.level_reached >= kind.traits.level => Support::Proven,
+            None => Support::Assumed,
+            Some(lowest) if lowest < kind.traits.level => Support::TooOld,
+            Some(_) => Support::NotYet,
         }
-        let answers = || survey.answers.values();
-        let support = if answers().any(|one| one.cluster_feature_level >= INTEGRATIONS_LEVEL) {
-            Support::Proven
-        } else if answers().any(|one| one.feature_level < INTEGRATIONS_LEVEL) {
-            Support::TooOld
-        } else {
-            Support::NotYet
-        };
-        std::mem::replace(&mut self.support, support) != support && !self.facts.is_empty()
     }
 
     /// Takes records that the brokers have. Those of broken objects stay in the policy.
     pub(crate) fn recall(&mut self, running: Vec<Record>) {
         for record in running.into_iter().filter(|record| record.validate().is_ok()) {
-            self.support = Support::Proven;
+            let level = Kind::of_record(&record.key()).map_or(0, |kind| kind.traits.level);
+            self.level_reached = self.level_reached.max(level);
             self.records.entry(record.key()).or_insert(record);
         }
         self.compile();
@@ -100,10 +126,11 @@ impl Compiler {
         }
         let is_deleted = |key: &RecordKey| *is_complete || self.claimed.contains(key);
         self.records.retain(|key, _| keys.contains(key) || !is_deleted(key));
-        let (rules, targets): (Vec<_>, Vec<_>) =
-            drafts.iter().partition(|draft| matches!(draft.spec, Ok(Spec::Rule(_))));
-        for draft in targets.into_iter().chain(rules) {
-            let stored = self.record(draft).map(|new| self.records.insert(draft.key.clone(), new));
+        let (naming, named): (Vec<_>, Vec<_>) = drafts.iter().partition(|it| it.names_others);
+        for draft in named.into_iter().chain(naming) {
+            let record = draft.record.as_ref().map_err(Problem::clone);
+            let record = record.and_then(|record| record.check(&Others(self)));
+            let stored = record.map(|new| self.records.insert(draft.key.clone(), new));
             let facts = Facts {
                 kind: draft.kind,
                 editor: draft.editor.clone(),
@@ -114,80 +141,41 @@ impl Compiler {
         }
     }
 
-    fn record(&self, draft: &Draft) -> Result<Record, Problem> {
-        let record = match draft.spec.as_ref().map_err(Problem::clone)? {
-            Spec::Sink(sink) => {
-                sink.validate().map_err(invalid)?;
-                Record::of(&SinkRecord(sink.as_ref().clone()))
-            }
-            Spec::Bridge(bridge) => {
-                bridge.validate().map_err(invalid)?;
-                Record::of(&BridgeRecord(bridge.as_ref().clone()))
-            }
-            Spec::Rule(rule) => {
-                self.check(rule)?;
-                Record::of(&RuleRecord(rule.clone()))
-            }
-        };
-        record.map_err(|error| Problem::new(ProblemReason::InvalidSpec, error.to_string()))
-    }
-
-    fn check(&self, rule: &RuleSpec) -> Result<(), Problem> {
-        let sink = |name: &str| {
-            self.records.get(&RecordKey::of::<SinkRecord>(name))?.read::<SinkRecord>()?.0.kind()
-        };
-        let bridge = |name: &str| self.records.contains_key(&RecordKey::of::<BridgeRecord>(name));
-        let Err(error) = Rule::compile(rule, sink, bridge) else { return Ok(()) };
-        let missing = self.missing_target(rule).filter(|_| error.key.ends_with(".name"));
-        Err(missing.unwrap_or_else(|| invalid(error)))
-    }
-
-    fn missing_target(&self, rule: &RuleSpec) -> Option<Problem> {
-        rule.actions.iter().enumerate().find_map(|(index, action)| {
-            let (kind, key) = match action {
-                ActionSpec::Republish(_) => return None,
-                ActionSpec::Sink(to) => ("MqttSink", RecordKey::of::<SinkRecord>(&to.name)),
-                ActionSpec::Bridge(to) => ("MqttBridge", RecordKey::of::<BridgeRecord>(&to.name)),
-            };
-            let name = key.name();
-            let advice = match self.facts.get(&key).and_then(|facts| facts.problem.as_ref()) {
-                _ if self.records.contains_key(&key) => return None,
-                Some(problem) => format!("{kind} {name:?} is not in force: {}", problem.message),
-                None => format!("this cluster has no {kind} {name:?}: create it, or name another"),
-            };
-            let message = format!("spec.actions[{index}]: {advice}");
-            Some(Problem::new(ProblemReason::TargetMissing, message))
-        })
-    }
-
-    /// Replaces the integrations of a policy.
+    /// Replaces the declared records of a policy.
     pub(crate) fn add_to(&self, policy: &mut CompiledPolicy) {
-        let is_supported = matches!(self.support, Support::Assumed | Support::Proven);
-        let none = BTreeMap::new();
-        let records = if is_supported { &self.records } else { &none };
+        let is_sent = |key: &RecordKey| {
+            let support = Kind::of_record(key).map(|kind| self.support(kind));
+            matches!(support, Some(Support::Assumed | Support::Proven))
+                && self.records.contains_key(key)
+        };
         let others =
             policy.records.records().filter(|record| matches!(***record, Record::Other(_)));
         let gone = others
             .map(|record| record.key())
-            .filter(|key| is_integration(key) && !records.contains_key(key));
+            .filter(|key| Kind::of_record(key).is_some() && !is_sent(key));
+        let sent = self.records.iter().filter(|(key, _)| is_sent(key));
         // Each record was checked.
-        if let Ok(records) = policy.records.derive(records.values().cloned(), gone) {
+        if let Ok(records) = policy.records.derive(sent.map(|(_, record)| record.clone()), gone) {
             policy.records = records;
         }
         policy.integrations.clone_from(&self.facts);
-        let advice = match self.support {
+        for (key, facts) in &mut policy.integrations {
+            facts.problem = facts.problem.take().or_else(|| self.too_old(Kind::of_record(key)?));
+        }
+    }
+
+    /// The problem of a kind that the brokers won't take until somebody acts.
+    fn too_old(&self, kind: &Kind) -> Option<Problem> {
+        let level = kind.traits.level;
+        let advice = match self.support(kind) {
             Support::TooOld => "upgrade all brokers",
-            Support::NotYet if self.wanted.is_level_capped => {
+            Support::NotYet if self.wanted.level_max.is_some_and(|max| max < level) => {
                 "remove brokerConfig.cluster.feature_level_max"
             }
-            Support::NotYet | Support::Assumed | Support::Proven => return,
+            Support::NotYet | Support::Assumed | Support::Proven => return None,
         };
-        let message = format!("the brokers need feature level {INTEGRATIONS_LEVEL}: {advice}");
-        for facts in policy.integrations.values_mut() {
-            facts
-                .problem
-                .get_or_insert_with(|| Problem::new(ProblemReason::BrokersTooOld, &message));
-        }
+        let message = format!("the brokers need feature level {level}: {advice}");
+        Some(Problem::new(ProblemReason::BrokersTooOld, message))
     }
 
     /// The copies that the records name. Others are removed once the policy `is_enforced`.
@@ -197,25 +185,4 @@ impl Compiler {
         fresh.retain(|file, _| named.contains(file));
         Copies { fresh, named: is_enforced.then_some(named) }
     }
-}
-
-/// The brokers' complaint, with the key as a manifest writes it.
-fn invalid(error: IntegrationError) -> Problem {
-    let reason =
-        if error.key == "sql" { ProblemReason::InvalidSql } else { ProblemReason::InvalidSpec };
-    let key = error.key.trim_end_matches("_milliseconds").trim_end_matches("_seconds");
-    let key = match key.rsplit_once('.') {
-        Some((target, "username" | "password")) => format!("{target}.credentialsSecretRef"),
-        Some((target, "bearer_token")) => format!("{target}.bearerTokenSecretRef"),
-        Some((target, "client_id")) => format!("{target}.clientID"),
-        _ => key.to_owned(),
-    };
-    let mut words = key.split('_');
-    let mut field = words.next().unwrap_or_default().to_owned();
-    for mut letters in words.map(str::chars) {
-        field.extend(letters.next().map(|first| first.to_ascii_uppercase()));
-        field.extend(letters);
-    }
-    let advice = error.advice.replace("\"disable\"", "Disable");
-    Problem::new(reason, format!("spec.{field}: {advice}"))
 }

@@ -1,4 +1,4 @@
-//! The status of a sink, a rule or a bridge, from the brokers' reports. Pure.
+//! The status of a declared object, from the brokers' reports. Pure.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -8,9 +8,9 @@ use broker_policy::Record;
 use broker_policy::records::Digest;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use operator_api::{Condition, Integration, IntegrationStatus};
+use operator_api::{Condition, IntegrationStatus};
 
-use super::wanted::key_of;
+use super::Object;
 use crate::condition::{Finding, Verdict, is_true, set_conditions};
 use crate::policy::{CompiledPolicy, Problem, Progress};
 use crate::rights::{Survey, is_serving};
@@ -45,7 +45,7 @@ pub fn is_urgent(before: Option<&IntegrationStatus>, after: &IntegrationStatus) 
 /// The status of an object whose cluster is missing or unusable.
 #[must_use]
 pub fn refused(
-    object: &Integration,
+    object: &Object,
     before: Option<&IntegrationStatus>,
     problem: &Problem,
     now: Timestamp,
@@ -83,13 +83,13 @@ impl Reports {
     /// An object's status; `None` if it was not compiled yet.
     pub(crate) fn status(
         &self,
-        object: &Integration,
+        object: &Object,
         before: Option<&IntegrationStatus>,
         policy: &CompiledPolicy,
         progress: &Progress,
         now: Timestamp,
     ) -> Option<IntegrationStatus> {
-        let (key, generation) = (key_of(object), object.metadata().generation);
+        let (key, generation) = (object.key(), object.metadata().generation);
         let facts = policy.integrations.get(&key)?;
         let problem = facts.problem.as_ref();
         let all: Vec<_> = self.by_key.get(key.as_str()).into_iter().flatten().collect();
@@ -122,7 +122,7 @@ impl Reports {
             status.revision.get_or_insert_with(|| progress.revision.clone());
         }
         findings.insert(0, ready);
-        if !matches!(object, Integration::Sink(_)) {
+        if object.traits().has_queue {
             findings.push(match &facts.shortage {
                 Some(shortage) => Finding::new(QUEUES_FIT, false, "Overcommitted", shortage),
                 None => Finding::new(QUEUES_FIT, true, "Fit", "the brokers can hold full queues"),
@@ -206,10 +206,10 @@ fn room(queue: &QueueStatus, before: &IntegrationStatus) -> Finding {
 }
 
 /// Writes the counters of the `whole` cluster.
-fn count(status: &mut IntegrationStatus, object: &Integration, whole: &Reported) {
+fn count(status: &mut IntegrationStatus, object: &Object, whole: &Reported) {
     let Reported { counts, queue, dead_letters, last_error, .. } = whole;
     let time = |second| Timestamp::from_second(second).unwrap_or_default();
-    status.matched = matches!(object, Integration::Rule(_)).then_some(counts.matched);
+    status.matched = object.traits().counts_matches.then_some(counts.matched);
     status.delivered = Some(counts.delivered);
     status.failed = Some(counts.failed);
     status.waiting = queue.map(|queue| queue.messages);

@@ -1,18 +1,16 @@
-//! The integrations that a cluster's objects ask for, with their Secrets read. Pure.
+//! The records that a cluster's objects ask for, with their Secrets read. Pure.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use broker_config::{BridgeSpec, INTEGRATIONS_MAX, RuleSpec, SinkSpec};
-use broker_integration::{BridgeRecord, RuleRecord, SinkRecord};
+use broker_config::INTEGRATIONS_MAX;
 use broker_policy::RecordKey;
-use broker_policy::records::Kind as _;
 use jiff::Timestamp;
-use operator_api::{Integration, MqttCluster};
+use operator_api::MqttCluster;
 
 use super::copies::{Copies, PREFIX};
 use super::credentials::FindSecret;
-use super::{INTEGRATIONS_LEVEL, capacity, spec};
+use super::{Object, Unchecked, capacity};
 use crate::backup::CLAIM_WITHIN;
 use crate::cluster::{self, SecretFiles, ValidatedCluster, configuration};
 use crate::policy::{Editor, Problem, ProblemReason};
@@ -20,7 +18,7 @@ use crate::policy::{Editor, Problem, ProblemReason};
 /// A Secret holds 1 MiB. The rest is for copies that only older records name.
 const COPIES_BYTES_MAX: usize = 768 << 10;
 
-/// A cluster's integrations before they are compiled. It is cheap to make and to compare.
+/// A cluster's records before they are checked. It is cheap to make and to compare.
 #[derive(Debug, Default, PartialEq)]
 pub struct Wanted {
     pub(super) cluster_id: String,
@@ -29,8 +27,8 @@ pub struct Wanted {
     pub(super) copies: Copies,
     /// Whether a record that never had an object is removed. By default the objects are unknown.
     pub(super) is_complete: bool,
-    /// Whether the cluster's configuration forbids the feature level of integrations.
-    pub(super) is_level_capped: bool,
+    /// The highest feature level that the cluster's configuration allows.
+    pub(super) level_max: Option<u32>,
     /// What the brokers lack to hold all queues when they are full.
     pub(super) shortage: Option<String>,
 }
@@ -40,14 +38,8 @@ pub(super) struct Draft {
     pub(super) key: RecordKey,
     pub(super) kind: &'static str,
     pub(super) editor: Editor,
-    pub(super) spec: Result<Spec, Problem>,
-}
-
-#[derive(Debug, PartialEq)]
-pub(super) enum Spec {
-    Sink(Box<SinkSpec>),
-    Bridge(Box<BridgeSpec>),
-    Rule(RuleSpec),
+    pub(super) names_others: bool,
+    pub(super) record: Result<Box<dyn Unchecked>, Problem>,
 }
 
 impl Wanted {
@@ -55,15 +47,14 @@ impl Wanted {
     #[must_use]
     pub fn of(
         cluster: &ValidatedCluster,
-        objects: &[Integration],
+        objects: &[Object],
         folder: &Path,
         find: FindSecret<'_>,
     ) -> Self {
         let cap = || configuration::effective(cluster)?.cluster?.feature_level_max;
-        let is_level_capped =
-            !objects.is_empty() && cap().is_some_and(|cap| u32::from(cap) < INTEGRATIONS_LEVEL);
+        let level_max = objects.first().and_then(|_| cap()).map(u32::from);
         let cluster_id = cluster.cluster_id.clone();
-        let mut wanted = Self { cluster_id, is_complete: true, is_level_capped, ..Self::default() };
+        let mut wanted = Self { cluster_id, is_complete: true, level_max, ..Self::default() };
         let mut objects: Vec<_> = objects.iter().collect();
         objects.sort_by_key(|&one| (&one.metadata().creation_timestamp, one.name(), one.kind()));
         let mut counts = BTreeMap::new();
@@ -71,20 +62,21 @@ impl Wanted {
             let (kind, editor) = (object.kind(), Editor::of(object.metadata()));
             let count = counts.entry(kind).or_insert(0);
             *count += 1;
-            let spec = if *count > INTEGRATIONS_MAX {
+            let record = if *count > INTEGRATIONS_MAX {
                 let message =
                     format!("a cluster runs at most {INTEGRATIONS_MAX} {kind}s: delete one");
                 Err(Problem::new(ProblemReason::LimitReached, message))
             } else {
                 wanted.read(object, folder, find)
             };
-            wanted.drafts.push(Draft { key: key_of(object), kind, editor, spec });
+            let names_others = object.traits().names_others;
+            wanted.drafts.push(Draft { key: object.key(), kind, editor, names_others, record });
         }
         wanted.shortage = capacity::shortage(cluster, &wanted.drafts);
         wanted
     }
 
-    /// Keeps the integrations of a backup, and their queues, while their objects may still arrive.
+    /// Keeps the records of a backup, and their queues, while their objects may still arrive.
     pub fn await_restored(
         &mut self,
         cluster: &ValidatedCluster,
@@ -98,18 +90,12 @@ impl Wanted {
 
     fn read(
         &mut self,
-        object: &Integration,
+        object: &Object,
         folder: &Path,
         find: FindSecret<'_>,
-    ) -> Result<Spec, Problem> {
+    ) -> Result<Box<dyn Unchecked>, Problem> {
         let mut files = SecretFiles::named(folder, PREFIX, "spec");
-        let spec = match object {
-            Integration::Rule(rule) => return Ok(Spec::Rule(spec::rule_spec(rule))),
-            Integration::Sink(sink) => Spec::Sink(spec::sink(sink, &mut files, find).into()),
-            Integration::Bridge(bridge) => {
-                Spec::Bridge(spec::bridge(bridge, &mut files, find).into())
-            }
-        };
+        let record = object.compile(&mut files, find);
         let mut read = files.read(find).map_err(|problem| {
             let reason = match problem.reason {
                 cluster::ProblemReason::SecretMissing => ProblemReason::SecretMissing,
@@ -128,20 +114,6 @@ impl Wanted {
             return Err(Problem::new(ProblemReason::LimitReached, message));
         }
         all.append(&mut read);
-        Ok(spec)
+        Ok(record)
     }
-}
-
-pub(super) fn key_of(object: &Integration) -> RecordKey {
-    match object {
-        Integration::Sink(_) => RecordKey::of::<SinkRecord>(object.name()),
-        Integration::Bridge(_) => RecordKey::of::<BridgeRecord>(object.name()),
-        Integration::Rule(_) => RecordKey::of::<RuleRecord>(object.name()),
-    }
-}
-
-/// Whether a key is that of a sink, a bridge or a rule.
-#[must_use]
-pub fn is_integration(key: &RecordKey) -> bool {
-    [SinkRecord::KIND, BridgeRecord::KIND, RuleRecord::KIND].contains(&key.kind_name())
 }

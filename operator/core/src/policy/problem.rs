@@ -11,6 +11,12 @@ pub struct Problem {
     pub message: String,
 }
 
+impl From<&Problem> for super::Enforcement {
+    fn from(problem: &Problem) -> Self {
+        Self::Pending { reason: problem.reason.as_str(), message: problem.message.clone() }
+    }
+}
+
 impl Problem {
     pub(crate) fn new(reason: ProblemReason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }

@@ -2,12 +2,10 @@
 
 use jiff::Timestamp;
 use operator_api::user::CertificateReport;
-use operator_api::{
-    Integration, IntegrationStatus, MqttAcl, MqttAclStatus, MqttUser, MqttUserStatus,
-};
+use operator_api::{IntegrationStatus, MqttAcl, MqttAclStatus, MqttUser, MqttUserStatus};
 
 use crate::acl_status::{self, AclStatusInput};
-use crate::kinds::Reports;
+use crate::kinds::{Object, Reports};
 use crate::policy::{CompiledPolicy, Problem, Progress};
 use crate::user::status::{self as user_status, UserStatusInput};
 
@@ -59,11 +57,11 @@ impl Report<'_> {
         acl_status::changed(&input)
     }
 
-    /// The status of a sink, an MqttRule or a bridge; `None` if it is too early to tell.
+    /// The status of a declared object; `None` if it is too early to tell.
     #[must_use]
     pub fn integration(
         &self,
-        object: &Integration,
+        object: &Object,
         before: Option<&IntegrationStatus>,
     ) -> Option<IntegrationStatus> {
         if self.skips_waiting {

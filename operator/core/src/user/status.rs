@@ -37,6 +37,19 @@ pub fn changed(input: &UserStatusInput<'_>) -> Option<MqttUserStatus> {
     (input.before != Some(&status)).then_some(status)
 }
 
+/// The status of a user whose cluster is missing or unusable.
+#[must_use]
+pub fn refused(
+    user: &MqttUser,
+    before: Option<&MqttUserStatus>,
+    problem: &Problem,
+    now: Timestamp,
+) -> MqttUserStatus {
+    let (credentials, certificate, facts) = (Some(problem), None, None);
+    let enforcement = &problem.into();
+    build(&UserStatusInput { user, before, credentials, certificate, facts, enforcement, now })
+}
+
 /// Whether nothing is wrong, and only the brokers don't enforce it yet: a status that said so would be another one a moment
 /// later.
 #[must_use]

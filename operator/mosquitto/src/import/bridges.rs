@@ -8,7 +8,6 @@ use broker_config::{BridgeRemote, BridgeSpec, Notifications, Secret};
 use broker_mosquitto::Survey;
 use operator_api::MqttBridge;
 use operator_api::admit::Admission;
-use operator_api::integration::Integration;
 use operator_core::user::SecretData;
 use serde_json::{Value, json};
 
@@ -62,7 +61,7 @@ fn add_one(
     Admission::of::<MqttBridge>()
         .admit::<MqttBridge>(&json!(object), None)
         .map_err(|refusals| Error::refused("MqttBridge", &bridge.name, &refusals).to_string())?;
-    manifests.integrations.push(Integration::Bridge(Arc::new(object)));
+    manifests.integrations.push(Box::new(Arc::new(object)));
     if !secret.is_empty() {
         manifests.secrets.insert(secret_name, secret);
     }

@@ -2,10 +2,11 @@
 
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt as _};
+use operator_api::kinds::Namespaced;
 use operator_core::backup::job::{self, JobRequest, Progress, Work};
 use serde::de::DeserializeOwned;
 
-use super::super::apply::{Applicable, apply, delete};
+use super::super::apply::{apply, delete};
 use super::super::error::Error;
 use super::super::scope::Scope;
 
@@ -39,7 +40,7 @@ pub(super) async fn start(scope: &Scope, request: &JobRequest<'_>) -> Result<(),
     ensure(scope, &caches.backups.jobs, job::build(request)).await
 }
 
-async fn ensure<K: Applicable + 'static>(
+async fn ensure<K: Namespaced + 'static>(
     scope: &Scope,
     cache: &Store<K>,
     built: K,
@@ -48,7 +49,7 @@ async fn ensure<K: Applicable + 'static>(
 }
 
 /// Deletes the objects of `owner` whose names are `unwanted`.
-pub(super) async fn remove<K: Applicable + 'static>(
+pub(super) async fn remove<K: Namespaced + 'static>(
     scope: &Scope,
     cache: &Store<K>,
     owner: &impl Resource,

@@ -6,18 +6,19 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use operator_api::backup::RUN_ANNOTATION;
+use operator_api::kinds::Namespaced;
 use operator_api::{MqttBackup, MqttCluster, MqttUser};
 use operator_core::backup::{Failure, Handover};
 use operator_core::cluster::names::INSTANCE_LABEL;
 use operator_core::user::SecretData;
 use serde_json::json;
 
-use super::super::apply::{Applicable, ensure_controlled_by};
+use super::super::apply::ensure_controlled_by;
 use super::super::cluster::data_of;
 use super::super::error::{Error, kubernetes};
 use super::handover;
 
-pub(crate) async fn get<K: Applicable>(
+pub(crate) async fn get<K: Namespaced>(
     client: &Client,
     namespace: &str,
     name: &str,
@@ -26,7 +27,7 @@ pub(crate) async fn get<K: Applicable>(
     found.map_err(kubernetes::<K>("read", namespace, name))
 }
 
-async fn list<K: Applicable>(
+async fn list<K: Namespaced>(
     client: &Client,
     namespace: &str,
     params: &ListParams,

@@ -4,11 +4,12 @@ use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 use kube::runtime::reflector::{Lookup, ObjectRef, Store};
+use operator_api::kinds::Namespaced;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::build::{ClusterResources, has_token};
 use operator_core::cluster::names::INSTANCE_LABEL;
 
-use super::super::apply::{Applicable, Applied, apply as apply_one, delete};
+use super::super::apply::{Applied, apply as apply_one, delete};
 use super::super::error::Error;
 use super::super::scope::Scope;
 
@@ -126,7 +127,7 @@ async fn remove<K>(
     name: &str,
 ) -> Result<Applied, Error>
 where
-    K: Applicable + Lookup<DynamicType = ()> + 'static,
+    K: Namespaced + Lookup<DynamicType = ()> + 'static,
 {
     let at = ObjectRef::new(name).within(&cluster.namespace);
     let is_ours =
@@ -139,7 +140,7 @@ where
 
 async fn put<K>(scope: &Scope, cache: &Store<K>, built: &K) -> Result<Applied, Error>
 where
-    K: Applicable + Lookup<DynamicType = ()> + 'static,
+    K: Namespaced + Lookup<DynamicType = ()> + 'static,
 {
     let live = cache.get(&ObjectRef::from_obj(built));
     apply_one(scope, built, live.as_deref()).await

@@ -3,13 +3,14 @@
 use futures::FutureExt as _;
 use kube::runtime::reflector::Store;
 use kube::{Client, CustomResource, Resource as _};
+use operator_api::kinds::Namespaced;
 use operator_core::cluster::names::{MANAGED_BY_LABEL, MANAGER};
 use operator_core::monitoring::{CustomObject, Installed};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::task::JoinSet;
 
-use crate::kubernetes::cache::{Cached, Watches};
+use crate::kubernetes::cache::Watches;
 
 /// The spec of a PodMonitor, which is compared but never read.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug)]
@@ -82,6 +83,6 @@ impl Kinds {
     }
 }
 
-fn is_listed<K: Cached>(store: &Store<K>) -> bool {
+fn is_listed<K: Namespaced>(store: &Store<K>) -> bool {
     matches!(store.wait_until_ready().now_or_never(), Some(Ok(())))
 }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::runtime::reflector::{ObjectRef, Store};
+use operator_api::kinds::Namespaced;
 use operator_core::monitoring::{Names, Objects};
 
 use super::kinds::{Kinds, PodMonitor, PrometheusRule};
-use crate::kubernetes::apply::{Applicable, apply, delete, ensure_controlled_by};
+use crate::kubernetes::apply::{apply, delete, ensure_controlled_by};
 use crate::kubernetes::error::Error;
 use crate::kubernetes::scope::{ClusterKey, Scope};
 
@@ -65,7 +66,7 @@ impl Live {
     }
 }
 
-impl<K: Applicable + 'static> Slot<K> {
+impl<K: Namespaced + 'static> Slot<K> {
     fn of(cache: Option<&Store<K>>, key: &ClusterKey, name: &str) -> Self {
         let Some(cache) = cache else { return Self::Unknown };
         cache.get(&ObjectRef::new(name).within(&key.namespace)).map_or(Self::Empty, Self::Holds)

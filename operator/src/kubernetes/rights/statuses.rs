@@ -4,22 +4,26 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _};
 use jiff::Timestamp;
-use kube::{Resource, ResourceExt as _};
+use k8s_openapi::api::core::v1::ObjectReference;
+use kube::api::ObjectMeta;
+use operator_api::kinds::Namespaced;
 use operator_api::{
-    Integration, IntegrationStatus, MqttAcl, MqttAclStatus, MqttBridge, MqttCluster, MqttRule,
-    MqttSink, MqttUser, MqttUserStatus,
+    IntegrationStatus, MqttAcl, MqttAclStatus, MqttCluster, MqttUser, MqttUserStatus, each_declared,
 };
-use operator_core::acl_status::{self, AclStatusInput};
-use operator_core::kinds;
+use operator_core::acl_status;
+use operator_core::kinds::{self, DECLARED, Object};
 use operator_core::news::{Said, news};
-use operator_core::policy::{AclFacts, Enforcement, Problem};
+use operator_core::policy::Problem;
 use operator_core::rights::Report;
-use operator_core::user::status::{self as user_status, UserStatusInput};
+use operator_core::user::status as user_status;
+use serde::Serialize;
 use tokio::time::Instant;
 
-use super::super::apply::{Applicable, write_status};
+use super::super::apply::write_status;
+use super::super::error::Error;
 use super::super::scope::Scope;
 use super::credentials::AllCredentials;
 use super::events::{Events, ObjectNews};
@@ -37,11 +41,11 @@ pub(crate) struct Objects {
     pub(crate) users: Vec<Arc<MqttUser>>,
     pub(super) acls: Vec<Arc<MqttAcl>>,
     /// `None` while they can't be listed.
-    pub(super) integrations: Option<Vec<Integration>>,
+    pub(super) integrations: Option<Vec<Object>>,
 }
 
 impl Objects {
-    pub(super) fn integrations(&self) -> &[Integration] {
+    pub(super) fn integrations(&self) -> &[Object] {
         self.integrations.as_deref().unwrap_or_default()
     }
 }
@@ -51,9 +55,7 @@ impl Objects {
 pub(super) struct Statuses {
     users: Written<MqttUserStatus>,
     acls: Written<MqttAclStatus>,
-    sinks: Written<IntegrationStatus>,
-    bridges: Written<IntegrationStatus>,
-    rules: Written<IntegrationStatus>,
+    declared: Written<IntegrationStatus>,
     /// When the counters of integrations may be written again.
     details_at: Option<Instant>,
     /// When a write of an integration's status last failed.
@@ -61,7 +63,7 @@ pub(super) struct Statuses {
     events: Events,
 }
 
-/// The statuses that were written but that the cache does not show yet, by the object's name, with
+/// The statuses that were written but that the cache does not show yet, by the object's uid, with
 /// the version of the object that it showed. Nothing is written or said twice for that.
 #[derive(Debug)]
 struct Written<S>(HashMap<String, (Option<String>, S)>);
@@ -74,56 +76,27 @@ impl<S> Default for Written<S> {
 
 impl<S> Written<S> {
     /// The status of an object until now.
-    fn before<'a, K: Resource>(&'a self, object: &K, shown: Option<&'a S>) -> Option<&'a S> {
-        let metadata = object.meta();
-        let written = metadata.name.as_ref().and_then(|name| self.0.get(name));
+    fn before<'a>(&'a self, metadata: &ObjectMeta, shown: Option<&'a S>) -> Option<&'a S> {
+        let written = metadata.uid.as_ref().and_then(|uid| self.0.get(uid));
         let is_ahead = |(version, _): &&(_, S)| *version == metadata.resource_version;
         written.filter(is_ahead).map(|(_, status)| status).or(shown)
     }
 
     /// Forgets those that the cache shows, and objects that are gone.
-    fn retain<K: Resource>(&mut self, objects: &[Arc<K>]) {
+    fn retain(&mut self, objects: &[impl Subject]) {
         if self.0.is_empty() {
             return;
         }
         let mut written = std::mem::take(&mut self.0);
-        for metadata in objects.iter().map(|object| object.meta()) {
-            let Some((name, version, status)) = metadata.name.as_ref().and_then(|name| {
-                let (name, (version, status)) = written.remove_entry(name)?;
-                Some((name, version, status))
-            }) else {
-                continue;
-            };
-            if version == metadata.resource_version {
-                self.0.insert(name, (version, status));
-            }
+        for metadata in objects.iter().map(Subject::head) {
+            let found = metadata.uid.as_ref().and_then(|uid| written.remove_entry(uid));
+            self.0.extend(found.filter(|(_, (version, _))| *version == metadata.resource_version));
         }
     }
 }
 
 /// Gives an integration's status from its status until now; `None` if that stays.
-type NextStatus<'a> =
-    &'a dyn Fn(&Integration, Option<&IntegrationStatus>) -> Option<IntegrationStatus>;
-
-impl Written<IntegrationStatus> {
-    /// The changes of the integrations that `pick` selects.
-    fn changes<K: Resource>(
-        &mut self,
-        objects: &Objects,
-        pick: fn(&Integration) -> Option<&Arc<K>>,
-        next: NextStatus<'_>,
-    ) -> Vec<Change<K, IntegrationStatus>> {
-        let all = objects.integrations().iter();
-        self.retain(&all.clone().filter_map(pick).cloned().collect::<Vec<_>>());
-        let changes = all.filter_map(|integration| {
-            let object = pick(integration)?;
-            let before = self.before(&**object, integration.status());
-            let after = next(integration, before).filter(|after| Some(after) != before)?;
-            Some(Change::new(object, before, after))
-        });
-        changes.collect()
-    }
-}
+type NextStatus<'a> = &'a dyn Fn(&Object, Option<&IntegrationStatus>) -> Option<IntegrationStatus>;
 
 impl Statuses {
     /// The next batch of statuses that differ.
@@ -156,28 +129,11 @@ impl Statuses {
         problem: &Problem,
         now: Timestamp,
     ) -> Changes {
-        let (reason, message) = (problem.reason.as_str(), problem.message.clone());
-        let enforcement = &Enforcement::Pending { reason, message };
         let user = |user: &MqttUser, before: Option<&MqttUserStatus>| {
-            user_status::changed(&UserStatusInput {
-                user,
-                before,
-                credentials: Some(problem),
-                certificate: None,
-                facts: None,
-                enforcement,
-                now,
-            })
+            Some(user_status::refused(user, before, problem, now)).filter(|it| Some(it) != before)
         };
-        let facts = &AclFacts { problems: vec![problem.clone()], ..AclFacts::default() };
         let acl = |acl: &MqttAcl, before: Option<&MqttAclStatus>| {
-            acl_status::changed(&AclStatusInput {
-                acl,
-                before,
-                facts: Some(facts),
-                enforcement,
-                now,
-            })
+            Some(acl_status::refused(acl, before, problem, now)).filter(|it| Some(it) != before)
         };
         self.compare(objects, user, acl, &|object, before| {
             Some(kinds::refused(object, before, problem, now))
@@ -193,35 +149,23 @@ impl Statuses {
     ) -> Changes {
         self.users.retain(&objects.users);
         self.acls.retain(&objects.acls);
+        self.declared.retain(objects.integrations());
         let users = objects.users.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
         let users = users.filter_map(|object| {
-            let before = self.users.before(&**object, object.status.as_ref());
+            let before = self.users.before(&object.metadata, object.status.as_ref());
             Some(Change::new(object, before, user(object, before)?))
         });
         let acls = objects.acls.iter().filter(|acl| acl.metadata.deletion_timestamp.is_none());
         let acls = acls.filter_map(|object| {
-            let before = self.acls.before(&**object, object.status.as_ref());
+            let before = self.acls.before(&object.metadata, object.status.as_ref());
             Some(Change::new(object, before, acl(object, before)?))
         });
-        Changes {
-            acls: acls.collect(),
-            users: first(users),
-            sinks: self.sinks.changes(
-                objects,
-                |one| if let Integration::Sink(one) = one { Some(one) } else { None },
-                integration,
-            ),
-            bridges: self.bridges.changes(
-                objects,
-                |one| if let Integration::Bridge(one) = one { Some(one) } else { None },
-                integration,
-            ),
-            rules: self.rules.changes(
-                objects,
-                |one| if let Integration::Rule(one) = one { Some(one) } else { None },
-                integration,
-            ),
-        }
+        let declared = objects.integrations().iter().filter_map(|object| {
+            let before = self.declared.before(object.metadata(), object.status());
+            let after = integration(object, before).filter(|after| Some(after) != before)?;
+            Some(Change::new(object, before, after))
+        });
+        Changes { acls: acls.collect(), users: first(users), declared: declared.collect() }
     }
 
     /// Writes statuses, and says what changed. Returns how many were written.
@@ -229,20 +173,21 @@ impl Statuses {
         &mut self,
         scope: &Scope,
         cluster: Option<&MqttCluster>,
-        changes: Changes,
+        mut changes: Changes,
     ) -> usize {
-        let integrations = changes.sinks.len() + changes.bridges.len() + changes.rules.len();
-        let written = [
-            write_all(scope, changes.acls, &mut self.acls).await,
-            write_all(scope, changes.sinks, &mut self.sinks).await,
-            write_all(scope, changes.bridges, &mut self.bridges).await,
-            write_all(scope, changes.rules, &mut self.rules).await,
-            write_all(scope, changes.users, &mut self.users).await,
-        ];
-        let [_, (sinks, _), (bridges, _), (rules, _), _] = &written;
-        if sinks + bridges + rules < integrations {
-            self.failed_at = Some(Instant::now());
+        let mut written = vec![write_all(scope, changes.acls, &mut self.acls).await];
+        // Targets get their statuses before the objects that name them.
+        for kind in DECLARED.iter() {
+            let of_kind: Vec<_> =
+                changes.declared.extract_if(.., |it| it.object.kind() == kind.name()).collect();
+            let wanted = of_kind.len();
+            let (count, news) = write_all(scope, of_kind, &mut self.declared).await;
+            if count < wanted {
+                self.failed_at = Some(Instant::now());
+            }
+            written.push((count, news));
         }
+        written.push(write_all(scope, changes.users, &mut self.users).await);
         let count = written.iter().map(|(count, _)| count).sum();
         let said = written.into_iter().flat_map(|(_, news)| news).collect();
         self.events.say(scope, cluster, said).await;
@@ -253,11 +198,9 @@ impl Statuses {
 /// The statuses that differ.
 #[derive(Debug)]
 pub(super) struct Changes {
-    users: Vec<Change<MqttUser, MqttUserStatus>>,
-    acls: Vec<Change<MqttAcl, MqttAclStatus>>,
-    sinks: Vec<Change<MqttSink, IntegrationStatus>>,
-    bridges: Vec<Change<MqttBridge, IntegrationStatus>>,
-    rules: Vec<Change<MqttRule, IntegrationStatus>>,
+    users: Vec<Change<Arc<MqttUser>, MqttUserStatus>>,
+    acls: Vec<Change<Arc<MqttAcl>, MqttAclStatus>>,
+    declared: Vec<Change<Object, IntegrationStatus>>,
 }
 
 impl Changes {
@@ -266,11 +209,7 @@ impl Changes {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.users.len()
-            + self.acls.len()
-            + self.sinks.len()
-            + self.bridges.len()
-            + self.rules.len()
+        self.users.len() + self.acls.len() + self.declared.len()
     }
 }
 
@@ -291,20 +230,50 @@ fn first<K, S>(changes: impl Iterator<Item = Change<K, S>>) -> Vec<Change<K, S>>
 /// A status that differs.
 #[derive(Debug)]
 struct Change<K, S> {
-    object: Arc<K>,
+    object: K,
     after: S,
     news: Option<operator_core::news::News>,
     /// Whether the object had none.
     is_first: bool,
 }
 
-impl<K, S> Change<K, S>
+impl<K: Clone, S> Change<K, S>
 where
     for<'a> Said<'a>: From<&'a S>,
 {
-    fn new(object: &Arc<K>, before: Option<&S>, after: S) -> Self {
+    fn new(object: &K, before: Option<&S>, after: S) -> Self {
         let news = news(before.map(Said::from).unwrap_or_default(), Said::from(&after));
-        Self { object: Arc::clone(object), after, news, is_first: before.is_none() }
+        Self { object: object.clone(), after, news, is_first: before.is_none() }
+    }
+}
+
+/// The write of a status. It gives a reference to the object, for an Event.
+type Write<'a> = BoxFuture<'a, Result<ObjectReference, Error>>;
+
+/// An object whose status is written.
+trait Subject {
+    fn head(&self) -> &ObjectMeta;
+    fn write<'a>(&'a self, scope: &'a Scope, status: &'a (impl Serialize + Sync)) -> Write<'a>;
+}
+
+impl<K: Namespaced> Subject for Arc<K> {
+    fn head(&self) -> &ObjectMeta {
+        self.meta()
+    }
+
+    fn write<'a>(&'a self, scope: &'a Scope, status: &'a (impl Serialize + Sync)) -> Write<'a> {
+        write_status(scope, &**self, status).map(|done| done.map(|()| self.object_ref(&()))).boxed()
+    }
+}
+
+impl Subject for Object {
+    fn head(&self) -> &ObjectMeta {
+        self.metadata()
+    }
+
+    fn write<'a>(&'a self, scope: &'a Scope, status: &'a (impl Serialize + Sync)) -> Write<'a> {
+        let typed = each_declared!(K => self.downcast::<K>().map(|it| it.write(scope, status)));
+        typed.into_iter().flatten().next().expect("the caches hold only kinds of the table")
     }
 }
 
@@ -315,12 +284,12 @@ async fn write_all<K, S>(
     written: &mut Written<S>,
 ) -> (usize, Vec<ObjectNews>)
 where
-    K: Applicable,
-    S: serde::Serialize,
+    K: Subject,
+    S: Serialize + Sync,
 {
     let writes = changes.into_iter().map(|change| async move {
-        match write_status(scope, &*change.object, &change.after).await {
-            Ok(()) => Some(change),
+        match change.object.write(scope, &change.after).await {
+            Ok(reference) => Some((change, reference)),
             Err(error) => {
                 tracing::warn!(error = error.chain(), "a status was not written");
                 None
@@ -330,12 +299,11 @@ where
     let mut writes = futures::stream::iter(writes).buffer_unordered(WRITES_AT_ONCE);
     let (mut count, mut said) = (0, Vec::new());
     while let Some(change) = writes.next().await {
-        let Some(Change { object, after, news, .. }) = change else { continue };
+        let Some((Change { object, after, news, .. }, reference)) = change else { continue };
         count += 1;
-        if let Some(news) = news {
-            said.push((object.object_ref(&()), news));
-        }
-        written.0.insert(object.name_any(), (object.resource_version(), after));
+        said.extend(news.map(|news| (reference, news)));
+        let ObjectMeta { uid, resource_version, .. } = object.head();
+        written.0.extend(uid.clone().map(|uid| (uid, (resource_version.clone(), after))));
     }
     (count, said)
 }

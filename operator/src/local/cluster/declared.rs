@@ -1,4 +1,4 @@
-//! The sinks, MqttRules and bridges of a cluster on this machine: Secrets and statuses. IO.
+//! The declared objects of a cluster on this machine: Secrets and statuses. IO.
 
 use operator_core::cluster::ValidatedCluster;
 use operator_core::kinds::Wanted;
@@ -55,7 +55,7 @@ impl ClusterTask {
 
     /// Removes the files of deleted objects. A pass may have written them after their deletion.
     pub(super) fn forget_integrations(&self, edits: &[Edit]) {
-        for kind in [Kind::Sink, Kind::Bridge, Kind::Rule] {
+        for kind in Kind::declared() {
             for edit in
                 edits.iter().filter(|edit| (edit.kind, edit.verb) == (kind.as_str(), "deleted"))
             {

@@ -6,8 +6,7 @@ use std::time::Instant;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::{
-    Integration, MqttAcl, MqttAclStatus, MqttBackup, MqttCluster, MqttClusterStatus, MqttUser,
-    MqttUserStatus,
+    MqttAcl, MqttAclStatus, MqttBackup, MqttCluster, MqttClusterStatus, MqttUser, MqttUserStatus,
 };
 use operator_core::user::SecretData;
 
@@ -20,7 +19,7 @@ pub(crate) struct Desired {
     pub(crate) cluster: Arc<MqttCluster>,
     pub(crate) users: Vec<Arc<MqttUser>>,
     pub(crate) acls: Vec<Arc<MqttAcl>>,
-    pub(crate) integrations: Vec<Integration>,
+    pub(crate) integrations: Vec<operator_core::kinds::Object>,
     /// All MqttBackups of the namespace.
     pub(crate) backups: Vec<Arc<MqttBackup>>,
     /// Secrets of the manifests, by name.

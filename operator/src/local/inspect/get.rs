@@ -2,12 +2,10 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use jiff::Timestamp;
-use operator_api::{
-    MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser, crd,
-};
+use operator_api::kinds::KINDS;
 use serde_json::{Value, json};
 
 use super::super::console::write_out;
@@ -61,25 +59,20 @@ fn is_asked_for(args: &GetArgs, found: &Found) -> bool {
 /// The kinds that a word such as `mqu,mqa` means.
 fn kinds(text: Option<&str>) -> anyhow::Result<Vec<Kind>> {
     let Some(text) = text else {
-        return Ok(Kind::ALL.into_iter().filter(|kind| *kind != Kind::Secret).collect());
+        return Ok(Kind::all().filter(|kind| *kind != Kind::Secret).collect());
     };
     text.split(',')
         .map(|word| {
             let word = word.to_ascii_lowercase();
             let word = word.strip_suffix(".mqtt.dunlin.io").unwrap_or(&word);
-            Ok(match word {
-                "mqc" | "mqttcluster" | "mqttclusters" => Kind::Cluster,
-                "mqu" | "mqttuser" | "mqttusers" => Kind::User,
-                "mqa" | "mqttacl" | "mqttacls" => Kind::Acl,
-                "mqk" | "mqttbackup" | "mqttbackups" => Kind::Backup,
-                "mqs" | "mqttsink" | "mqttsinks" => Kind::Sink,
-                "mqb" | "mqttbridge" | "mqttbridges" => Kind::Bridge,
-                "mqr" | "mqttrule" | "mqttrules" => Kind::Rule,
-                "secret" | "secrets" => Kind::Secret,
-                _ => bail!(
-                    "there is no kind {word:?} here: mqttclusters (mqc), mqttusers (mqu), mqttacls (mqa), mqttbackups (mqk), \
-                     mqttsinks (mqs), mqttrules (mqr), mqttbridges (mqb) and secrets are"
-                ),
+            let found = Kind::all().find(|kind| match kind.api() {
+                Some(kind) => kind.is_called(word),
+                None => ["secret", "secrets"].contains(&word),
+            });
+            found.with_context(|| {
+                let all = KINDS.iter().map(|it| format!("{} ({})", it.resource.plural, it.short));
+                let all = all.collect::<Vec<_>>().join(", ");
+                format!("there is no kind {word:?} here: {all} and secrets are")
             })
         })
         .collect()
@@ -161,16 +154,7 @@ fn table_of(args: &GetArgs, kind: Kind, found: &[&Found], with_kind: bool) -> St
         found.object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned()
     };
     let with_namespace = found.iter().any(|found| namespace(found) != "default");
-    let columns = match kind {
-        Kind::Cluster => table::columns(&crd::<MqttCluster>(), is_wide),
-        Kind::User => table::columns(&crd::<MqttUser>(), is_wide),
-        Kind::Acl => table::columns(&crd::<MqttAcl>(), is_wide),
-        Kind::Backup => table::columns(&crd::<MqttBackup>(), is_wide),
-        Kind::Sink => table::columns(&crd::<MqttSink>(), is_wide),
-        Kind::Bridge => table::columns(&crd::<MqttBridge>(), is_wide),
-        Kind::Rule => table::columns(&crd::<MqttRule>(), is_wide),
-        Kind::Secret => Vec::new(),
-    };
+    let columns = kind.api().map_or(Vec::new(), |kind| table::columns(&(kind.crd)(), is_wide));
     let mut heads = vec!["NAME".to_owned()];
     heads.extend(columns.iter().map(|column| column.name.to_uppercase()));
     if kind == Kind::Secret {

@@ -62,7 +62,7 @@ fn missing(state: &StateDir) -> Result<String, Vec<String>> {
     let mut objects = Objects::new();
     // Clusters first: while one is not Ready, there is no need to look at its thousands of users.
     for kind in
-        [Kind::Cluster, Kind::Acl, Kind::User, Kind::Backup, Kind::Sink, Kind::Bridge, Kind::Rule]
+        [Kind::Cluster, Kind::Acl, Kind::User, Kind::Backup].into_iter().chain(Kind::declared())
     {
         let found = store.load_kind(kind);
         missing.extend(found.iter().filter_map(|(id, stored)| not_ready(id, &stored.object)));
@@ -104,7 +104,7 @@ fn not_ready(identity: &Identity, object: &ManifestObject) -> Option<String> {
         ManifestObject::User(object) => object.status.as_ref().map(|s| &*s.conditions),
         ManifestObject::Acl(object) => object.status.as_ref().map(|s| &*s.conditions),
         ManifestObject::Backup(object) => object.status.as_ref().map(|s| &*s.conditions),
-        ManifestObject::Integration(object) => object.status().map(|s| &*s.conditions),
+        ManifestObject::Declared(object) => object.status().map(|s| &*s.conditions),
         ManifestObject::Secret(_) => return None,
     }
     .unwrap_or_default();

@@ -5,19 +5,14 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use operator_api::admit::{Admission, Refusal};
-use operator_api::{
-    Integration, MqttAcl, MqttBackup, MqttBridge, MqttCluster, MqttRule, MqttSink, MqttUser,
-};
+use operator_api::admit::Refusal;
+use operator_api::kinds;
 use operator_core::policy::SOURCE_ANNOTATION;
 use operator_core::user::SecretData;
 use serde_json::Value;
 
 use super::object::{Identity, Kind, ManifestObject};
 use super::{ignored, located};
-
-const OUR_KINDS: &str =
-    "MqttCluster, MqttUser, MqttAcl, MqttBackup, MqttSink, MqttRule, MqttBridge";
 
 /// The strict reading of YAML that manifests get: duplicate keys are errors.
 pub(super) fn options() -> serde_saphyr::Options {
@@ -35,112 +30,52 @@ pub(crate) enum Outcome {
     Skipped { message: String },
 }
 
-/// The admission of each kind; made once.
-#[derive(Debug)]
-pub(crate) struct Admissions {
-    cluster: Admission,
-    user: Admission,
-    acl: Admission,
-    backup: Admission,
-    sink: Admission,
-    bridge: Admission,
-    rule: Admission,
+/// Reads one document of `source`; `before` finds the object that it replaces.
+pub(crate) fn read(
+    text: &str,
+    source: &str,
+    before: impl Fn(&Identity) -> Option<ManifestObject>,
+) -> Outcome {
+    let value = match serde_saphyr::from_str_with_options::<Value>(text, options()) {
+        Ok(value) => value,
+        Err(error) => return not_yaml(&error),
+    };
+    let identity = match identity(&value, text) {
+        Ok(identity) => identity,
+        Err(outcome) => return *outcome,
+    };
+    if let Some(refused) = wrong_api_version(&identity, &value, text) {
+        return refused;
+    }
+    let old = before(&identity).as_ref().and_then(json_of);
+    match admit(&identity, &value, old.as_ref(), source) {
+        Ok(object) => {
+            let notes = notes(&identity, &value, text);
+            Outcome::Accepted { identity, object, notes }
+        }
+        Err(refusals) => {
+            let lines = located::Lines::of(text);
+            let problems = refusals.iter().map(|refusal| placed(&lines, refusal)).collect();
+            Outcome::Refused { identity: Some(identity), problems }
+        }
+    }
 }
 
-impl Admissions {
-    pub(crate) fn new() -> Self {
-        Self {
-            cluster: Admission::of::<MqttCluster>(),
-            user: Admission::of::<MqttUser>(),
-            acl: Admission::of::<MqttAcl>(),
-            backup: Admission::of::<MqttBackup>(),
-            sink: Admission::of::<MqttSink>(),
-            bridge: Admission::of::<MqttBridge>(),
-            rule: Admission::of::<MqttRule>(),
-        }
-    }
-
-    /// Reads one document of `source`; `before` finds the object that it replaces.
-    pub(crate) fn read(
-        &self,
-        text: &str,
-        source: &str,
-        before: impl Fn(&Identity) -> Option<ManifestObject>,
-    ) -> Outcome {
-        let value = match serde_saphyr::from_str_with_options::<Value>(text, options()) {
-            Ok(value) => value,
-            Err(error) => return not_yaml(&error),
-        };
-        let identity = match identity(&value) {
-            Ok(identity) => identity,
-            Err(outcome) => return outcome(text),
-        };
-        if let Some(refused) = wrong_api_version(&identity, &value, text) {
-            return refused;
-        }
-        let old = before(&identity).as_ref().and_then(json_of);
-        match self.admit(&identity, &value, old.as_ref(), source) {
-            Ok(object) => {
-                let notes = notes(&identity, &value, text);
-                Outcome::Accepted { identity, object, notes }
-            }
-            Err(refusals) => {
-                let lines = located::Lines::of(text);
-                let problems = refusals.iter().map(|refusal| placed(&lines, refusal)).collect();
-                Outcome::Refused { identity: Some(identity), problems }
-            }
-        }
-    }
-
-    fn admit(
-        &self,
-        identity: &Identity,
-        value: &Value,
-        old: Option<&Value>,
-        source: &str,
-    ) -> Result<ManifestObject, Vec<Refusal>> {
-        let integration = |mut object: Integration| {
-            prepare(object.metadata_mut(), identity, source);
-            *object.status_mut() = None;
-            ManifestObject::Integration(object)
-        };
-        match identity.kind {
-            Kind::Cluster => self.cluster.admit(value, old).map(|mut object: MqttCluster| {
-                prepare(&mut object.metadata, identity, source);
-                object.status = None;
-                ManifestObject::Cluster(Arc::new(object))
-            }),
-            Kind::User => self.user.admit(value, old).map(|mut object: MqttUser| {
-                prepare(&mut object.metadata, identity, source);
-                object.status = None;
-                ManifestObject::User(Arc::new(object))
-            }),
-            Kind::Acl => self.acl.admit(value, old).map(|mut object: MqttAcl| {
-                prepare(&mut object.metadata, identity, source);
-                object.status = None;
-                ManifestObject::Acl(Arc::new(object))
-            }),
-            Kind::Backup => self.backup.admit(value, old).map(|mut object: MqttBackup| {
-                prepare(&mut object.metadata, identity, source);
-                object.status = None;
-                ManifestObject::Backup(Arc::new(object))
-            }),
-            Kind::Sink => {
-                self.sink.admit(value, old).map(|one| integration(Integration::Sink(Arc::new(one))))
-            }
-            Kind::Bridge => self
-                .bridge
-                .admit(value, old)
-                .map(|one| integration(Integration::Bridge(Arc::new(one)))),
-            Kind::Rule => {
-                self.rule.admit(value, old).map(|one| integration(Integration::Rule(Arc::new(one))))
-            }
-            Kind::Secret => secret(value).map(|(mut metadata, data)| {
-                prepare(&mut metadata, identity, source);
-                ManifestObject::Secret(Arc::new((metadata, data)))
-            }),
-        }
-    }
+fn admit(
+    identity: &Identity,
+    value: &Value,
+    old: Option<&Value>,
+    source: &str,
+) -> Result<ManifestObject, Vec<Refusal>> {
+    let admitted = identity.kind.api().map(|kind| kind.admission.admit(value, old)).transpose()?;
+    let mut object = match admitted.and_then(|json| ManifestObject::parse(identity.kind, json)) {
+        Some(parsed) => parsed
+            .map_err(|error| vec![Refusal { path: String::new(), message: error.to_string() }])?,
+        None => ManifestObject::Secret(Arc::new(secret(value)?)),
+    };
+    prepare(object.metadata_mut(), identity, source);
+    object.clear_status();
+    Ok(object)
 }
 
 fn not_yaml(error: &serde_saphyr::Error) -> Outcome {
@@ -153,18 +88,14 @@ pub(super) fn reason(error: &serde_saphyr::Error) -> String {
     format!("no YAML that can be read: {}", text.lines().next().unwrap_or_default())
 }
 
-type Refuse = Box<dyn FnOnce(&str) -> Outcome>;
-
 /// Kind, namespace and name, or what to say when they can't be told.
-fn identity(value: &Value) -> Result<Identity, Refuse> {
-    let refuse = |path: &'static str, message: String| -> Refuse {
-        Box::new(move |text: &str| Outcome::Refused {
-            identity: None,
-            problems: vec![(located::line_of(text, path), message)],
-        })
+fn identity(value: &Value, text: &str) -> Result<Identity, Box<Outcome>> {
+    let refuse = |path: &str, message: String| {
+        let problems = vec![(located::line_of(text, path), message)];
+        Box::new(Outcome::Refused { identity: None, problems })
     };
     let Some(kind) = value["kind"].as_str() else {
-        let message = format!("kind is missing: set it to {OUR_KINDS} or Secret");
+        let message = format!("kind is missing: set it to {} or Secret", kinds::names());
         return Err(refuse("", message));
     };
     if kind == "List" {
@@ -177,21 +108,20 @@ fn identity(value: &Value) -> Result<Identity, Refuse> {
             ),
         });
     }
-    let Some(kind) = Kind::ALL.into_iter().find(|known| known.as_str() == kind) else {
-        let message = match Kind::ALL.iter().find(|known| known.as_str().eq_ignore_ascii_case(kind))
-        {
+    let Some(kind) = Kind::all().find(|known| known.as_str() == kind) else {
+        let message = match Kind::all().find(|known| known.as_str().eq_ignore_ascii_case(kind)) {
             Some(near) => {
                 let message = format!("kind {kind} is not known: write {}", near.as_str());
                 return Err(refuse("kind", message));
             }
             // A slip, and no object of somebody else's: what was in force stays.
             None if is_ours(value) => {
-                let message = format!("kind {kind} is not known: write one of {OUR_KINDS}");
+                let message = format!("kind {kind} is not known: write one of {}", kinds::names());
                 return Err(refuse("kind", message));
             }
-            None => format!("kind {kind} has no meaning here: {OUR_KINDS} and Secret have"),
+            None => format!("kind {kind} has no meaning here: {} and Secret have", kinds::names()),
         };
-        return Err(Box::new(move |_: &str| Outcome::Skipped { message }));
+        return Err(Box::new(Outcome::Skipped { message }));
     };
     let Some(name) = value["metadata"]["name"].as_str().filter(|name| is_object_name(name)) else {
         let message = "metadata.name must be given: lower-case letters, digits, - and .";
@@ -207,9 +137,8 @@ fn identity(value: &Value) -> Result<Identity, Refuse> {
 
 /// Whether the API group is that of the operator's own kinds.
 fn is_ours(value: &Value) -> bool {
-    let group = |version: &str| version.split_once('/').map(|(group, _)| group.to_owned());
-    let own = group(Kind::Cluster.api_version());
-    own.is_some() && value["apiVersion"].as_str().and_then(group) == own
+    let version = value["apiVersion"].as_str().and_then(|version| version.split_once('/'));
+    version.is_some_and(|(group, _)| group == operator_api::GROUP)
 }
 
 /// A DNS subdomain, as the API server asks for; it also names files and folders here.
@@ -277,7 +206,7 @@ fn json_of(object: &ManifestObject) -> Option<Value> {
         ManifestObject::User(object) => serde_json::to_value(&**object).ok(),
         ManifestObject::Acl(object) => serde_json::to_value(&**object).ok(),
         ManifestObject::Backup(object) => serde_json::to_value(&**object).ok(),
-        ManifestObject::Integration(object) => Some(object.to_json()),
+        ManifestObject::Declared(object) => Some(object.to_json()),
         ManifestObject::Secret(_) => None,
     }
 }

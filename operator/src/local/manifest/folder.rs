@@ -9,8 +9,8 @@ use jiff::Timestamp;
 
 use super::Complaint;
 use super::anchors::Anchors;
-use super::document::{Admissions, Outcome};
-use super::object::{Identity, Kind, Objects, Stored};
+use super::document::{self, Outcome};
+use super::object::{Identity, Kind, ManifestObject, Objects, Stored};
 use super::patience::Patience;
 use super::{list, split};
 
@@ -23,7 +23,6 @@ const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct Folder {
     path: PathBuf,
-    admissions: Admissions,
     files: BTreeMap<String, File>,
     /// Objects that are in no file any more.
     missing: Patience<Identity>,
@@ -66,7 +65,6 @@ impl Folder {
     pub(crate) fn new(path: &Path) -> Self {
         Self {
             path: path.to_owned(),
-            admissions: Admissions::new(),
             files: BTreeMap::new(),
             missing: Patience::new(),
             cut: Patience::new(),
@@ -199,7 +197,7 @@ impl Folder {
         // What was refused may have been refused because of what was in force.
         let outcome = match unchanged {
             Some(outcome @ (Outcome::Accepted { .. } | Outcome::Skipped { .. })) => outcome.clone(),
-            _ => self.admissions.read(text, name, |identity| {
+            _ => document::read(text, name, |identity| {
                 before.get(identity).map(|stored| stored.object.clone())
             }),
         };
@@ -242,9 +240,10 @@ impl Folder {
     }
 }
 
-/// Whether an object is a user, a rule or a bridge whose cluster is there. Its deletion loses data.
+/// Whether an object is a user or has a queue, and its cluster is there. Its deletion loses data.
 fn has_cluster(objects: &Objects, identity: &Identity, stored: &Stored) -> bool {
-    let has_data = matches!(identity.kind, Kind::User | Kind::Rule | Kind::Bridge);
+    let has_data = identity.kind == Kind::User
+        || matches!(&stored.object, ManifestObject::Declared(it) if it.traits().has_queue);
     let Some(cluster) = stored.object.cluster().filter(|_| has_data) else {
         return false;
     };

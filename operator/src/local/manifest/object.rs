@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use operator_api::{Integration, MqttAcl, MqttBackup, MqttCluster, MqttUser};
+use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser, kinds as api};
+use operator_core::kinds::{DECLARED, Object};
 use operator_core::user::SecretData;
+use serde_json::{Value, from_value};
 
 /// The kinds that there are here, in the order in which they are listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -14,30 +16,28 @@ pub(crate) enum Kind {
     User,
     Acl,
     Backup,
-    Sink,
-    Bridge,
-    Rule,
+    /// By its place in [`DECLARED`].
+    Declared(usize),
     Secret,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 8] = [
-        Self::Cluster,
-        Self::User,
-        Self::Acl,
-        Self::Backup,
-        Self::Sink,
-        Self::Bridge,
-        Self::Rule,
-        Self::Secret,
-    ];
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        let own = [Self::Cluster, Self::User, Self::Acl, Self::Backup];
+        own.into_iter().chain(Self::declared()).chain([Self::Secret])
+    }
 
-    pub(crate) fn of(object: &Integration) -> Self {
-        match object {
-            Integration::Sink(_) => Self::Sink,
-            Integration::Bridge(_) => Self::Bridge,
-            Integration::Rule(_) => Self::Rule,
-        }
+    pub(crate) fn declared() -> impl Iterator<Item = Self> {
+        (0..DECLARED.len()).map(Self::Declared)
+    }
+
+    pub(crate) fn of(object: &Object) -> Self {
+        Self::Declared(DECLARED.iter().take_while(|kind| kind.name() != object.kind()).count())
+    }
+
+    /// Its entry in the table of kinds; `None` for a Secret.
+    pub(crate) fn api(self) -> Option<&'static api::Kind> {
+        api::Kind::named(self.as_str())
     }
 
     /// As a manifest's `kind`.
@@ -47,33 +47,19 @@ impl Kind {
             Self::User => "MqttUser",
             Self::Acl => "MqttAcl",
             Self::Backup => "MqttBackup",
-            Self::Sink => "MqttSink",
-            Self::Bridge => "MqttBridge",
-            Self::Rule => "MqttRule",
+            Self::Declared(at) => DECLARED[at].name(),
             Self::Secret => "Secret",
         }
     }
 
     /// As folders and `local get` call several of them.
     pub(crate) fn plural(self) -> &'static str {
-        match self {
-            Self::Cluster => "mqttclusters",
-            Self::User => "mqttusers",
-            Self::Acl => "mqttacls",
-            Self::Backup => "mqttbackups",
-            Self::Sink => "mqttsinks",
-            Self::Bridge => "mqttbridges",
-            Self::Rule => "mqttrules",
-            Self::Secret => "secrets",
-        }
+        self.api().map_or("secrets", |kind| &kind.resource.plural)
     }
 
     /// As a manifest's `apiVersion`.
     pub(crate) fn api_version(self) -> &'static str {
-        match self {
-            Self::Secret => "v1",
-            _ => "mqtt.dunlin.io/v1alpha1",
-        }
+        self.api().map_or("v1", |kind| &kind.resource.api_version)
     }
 }
 
@@ -103,7 +89,7 @@ pub(crate) enum ManifestObject {
     User(Arc<MqttUser>),
     Acl(Arc<MqttAcl>),
     Backup(Arc<MqttBackup>),
-    Integration(Integration),
+    Declared(Object),
     Secret(Arc<(ObjectMeta, SecretData)>),
 }
 
@@ -114,13 +100,36 @@ impl std::fmt::Debug for ManifestObject {
 }
 
 impl ManifestObject {
+    /// Reads a custom resource; `None` for a Secret.
+    pub(crate) fn parse(kind: Kind, json: Value) -> Option<serde_json::Result<Self>> {
+        Some(match kind {
+            Kind::Cluster => from_value(json).map(Arc::new).map(Self::Cluster),
+            Kind::User => from_value(json).map(Arc::new).map(Self::User),
+            Kind::Acl => from_value(json).map(Arc::new).map(Self::Acl),
+            Kind::Backup => from_value(json).map(Arc::new).map(Self::Backup),
+            Kind::Declared(at) => (DECLARED[at].parse)(json).map(Self::Declared),
+            Kind::Secret => return None,
+        })
+    }
+
+    pub(crate) fn clear_status(&mut self) {
+        match self {
+            Self::Cluster(object) => Arc::make_mut(object).status = None,
+            Self::User(object) => Arc::make_mut(object).status = None,
+            Self::Acl(object) => Arc::make_mut(object).status = None,
+            Self::Backup(object) => Arc::make_mut(object).status = None,
+            Self::Declared(object) => *object.status_mut() = None,
+            Self::Secret(_) => {}
+        }
+    }
+
     pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::Cluster(_) => Kind::Cluster,
             Self::User(_) => Kind::User,
             Self::Acl(_) => Kind::Acl,
             Self::Backup(_) => Kind::Backup,
-            Self::Integration(object) => Kind::of(object),
+            Self::Declared(object) => Kind::of(object),
             Self::Secret(_) => Kind::Secret,
         }
     }
@@ -131,18 +140,18 @@ impl ManifestObject {
             Self::User(object) => &object.metadata,
             Self::Acl(object) => &object.metadata,
             Self::Backup(object) => &object.metadata,
-            Self::Integration(object) => object.metadata(),
+            Self::Declared(object) => object.metadata(),
             Self::Secret(object) => &object.0,
         }
     }
 
-    fn metadata_mut(&mut self) -> &mut ObjectMeta {
+    pub(super) fn metadata_mut(&mut self) -> &mut ObjectMeta {
         match self {
             Self::Cluster(object) => &mut Arc::make_mut(object).metadata,
             Self::User(object) => &mut Arc::make_mut(object).metadata,
             Self::Acl(object) => &mut Arc::make_mut(object).metadata,
             Self::Backup(object) => &mut Arc::make_mut(object).metadata,
-            Self::Integration(object) => object.metadata_mut(),
+            Self::Declared(object) => object.metadata_mut(),
             Self::Secret(object) => &mut Arc::make_mut(object).0,
         }
     }
@@ -153,9 +162,7 @@ impl ManifestObject {
             (Self::User(a), Self::User(b)) => a.spec == b.spec,
             (Self::Acl(a), Self::Acl(b)) => a.spec == b.spec,
             (Self::Backup(a), Self::Backup(b)) => a.spec == b.spec,
-            (Self::Integration(a), Self::Integration(b)) => {
-                a.to_json()["spec"] == b.to_json()["spec"]
-            }
+            (Self::Declared(a), Self::Declared(b)) => a.to_json()["spec"] == b.to_json()["spec"],
             (Self::Secret(a), Self::Secret(b)) => a.1 == b.1,
             _ => false,
         }
@@ -182,34 +189,12 @@ impl ManifestObject {
         {
             return earlier.clone();
         }
-        match (&mut self, earlier) {
-            (Self::Cluster(new), Self::Cluster(old)) => {
-                Arc::make_mut(new).status.clone_from(&old.status);
-            }
-            (Self::User(new), Self::User(old)) => {
-                Arc::make_mut(new).status.clone_from(&old.status);
-            }
-            (Self::Acl(new), Self::Acl(old)) => {
-                Arc::make_mut(new).status.clone_from(&old.status);
-            }
-            _ => {}
-        }
         self
     }
 
     /// Whether it is the very same object, not an equal one.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Cluster(a), Self::Cluster(b)) => Arc::ptr_eq(a, b),
-            (Self::User(a), Self::User(b)) => Arc::ptr_eq(a, b),
-            (Self::Acl(a), Self::Acl(b)) => Arc::ptr_eq(a, b),
-            (Self::Backup(a), Self::Backup(b)) => Arc::ptr_eq(a, b),
-            (Self::Integration(a), Self::Integration(b)) => {
-                std::ptr::eq(a.metadata(), b.metadata())
-            }
-            (Self::Secret(a), Self::Secret(b)) => Arc::ptr_eq(a, b),
-            _ => false,
-        }
+        std::ptr::eq(self.metadata(), other.metadata())
     }
 
     /// The name of the cluster that it belongs to; `None` for a Secret.
@@ -219,7 +204,7 @@ impl ManifestObject {
             Self::User(object) => Some(&object.spec.cluster_ref.name),
             Self::Acl(object) => Some(&object.spec.cluster_ref.name),
             Self::Backup(object) => Some(&object.spec.cluster_ref.name),
-            Self::Integration(object) => Some(object.cluster()),
+            Self::Declared(object) => Some(object.cluster()),
             Self::Secret(_) => None,
         }
     }

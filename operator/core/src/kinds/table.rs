@@ -1,0 +1,227 @@
+//! What a declared kind provides, and the table that knows it without its type. Pure.
+
+use std::any::Any;
+use std::fmt::Debug;
+use std::ops::Deref;
+use std::sync::{Arc, LazyLock};
+
+use broker_config::QueueSpec;
+use broker_policy::{Record, RecordKey, records};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use operator_api::kinds::{self as api, CustomResourceExt, HasStatus, Namespaced};
+use operator_api::{IntegrationStatus, each_declared};
+use serde_json::{Value, json};
+
+use super::compile::Others;
+use super::credentials::FindSecret;
+use crate::cluster::SecretFiles;
+use crate::policy::{Problem, ProblemReason};
+
+/// A kind whose objects each become one record of the brokers.
+pub trait Declared: Namespaced + CustomResourceExt + HasStatus<Status = IntegrationStatus> {
+    /// The record.
+    type Record: records::Kind + Debug + PartialEq + Send + Sync;
+    /// Everything else that sets the kind apart.
+    const TRAITS: Traits;
+
+    /// The name of the object's cluster.
+    fn cluster(&self) -> &str;
+
+    /// The object's record. `files` notes the entries of Secrets that it names.
+    ///
+    /// It runs in every pass, so costly work belongs to [`Self::check`].
+    fn compile(&self, files: &mut SecretFiles, find: FindSecret<'_>) -> Self::Record;
+
+    /// Checks a record after a change of the cluster's objects.
+    ///
+    /// # Errors
+    /// The field that must change.
+    fn check(record: &Self::Record, others: &Others<'_>) -> Result<(), Problem>;
+
+    /// The limits of the record's queue, for a kind that has one.
+    fn queue(_: &Self::Record) -> Option<&QueueSpec> {
+        None
+    }
+}
+
+/// The facts about a kind that shared code asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct Traits {
+    /// The feature level from which brokers run it.
+    pub level: u32,
+    /// Whether it names objects of other kinds. It is then checked after them.
+    pub names_others: bool,
+    /// Whether messages wait in it. Its deletion then loses data.
+    pub has_queue: bool,
+    /// Whether its status has `matched`.
+    pub counts_matches: bool,
+}
+
+/// The declared kinds. Those that name others come last.
+pub static DECLARED: LazyLock<Vec<Kind>> = LazyLock::new(|| {
+    let mut kinds = Vec::from(each_declared!(K => Kind::of::<K>()));
+    kinds.sort_by_key(|kind| kind.traits.names_others);
+    kinds
+});
+
+/// One declared kind.
+#[derive(Debug)]
+pub struct Kind {
+    api: &'static api::Kind,
+    /// The kind of its records.
+    pub(super) record: &'static str,
+    /// Its traits.
+    pub traits: Traits,
+    /// Reads an object.
+    pub parse: fn(Value) -> serde_json::Result<Object>,
+}
+
+impl Kind {
+    fn of<K: Declared>() -> Self {
+        Self {
+            api: api::Kind::of::<K>(),
+            record: <K::Record as records::Kind>::KIND,
+            traits: K::TRAITS,
+            parse: |json| Ok(Box::new(Arc::new(serde_json::from_value::<K>(json)?))),
+        }
+    }
+
+    /// The declared kind with this name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<&'static Self> {
+        DECLARED.iter().find(|kind| kind.name() == name)
+    }
+
+    /// The declared kind that makes this record.
+    #[must_use]
+    pub fn of_record(key: &RecordKey) -> Option<&'static Self> {
+        DECLARED.iter().find(|kind| kind.record == key.kind_name())
+    }
+}
+
+impl Deref for Kind {
+    type Target = api::Kind;
+
+    fn deref(&self) -> &api::Kind {
+        self.api
+    }
+}
+
+/// An object of any declared kind. It holds an `Arc` of its type, so a clone is cheap.
+pub type Object = Box<dyn AnyObject>;
+
+/// The methods of an [`Object`].
+pub trait AnyObject: Any + Debug + Send + Sync {
+    /// Its kind, as in a manifest.
+    fn kind(&self) -> &'static str;
+    /// The traits of its kind.
+    fn traits(&self) -> Traits;
+    /// The key of its record.
+    fn key(&self) -> RecordKey;
+    /// The name of its cluster.
+    fn cluster(&self) -> &str;
+    /// Its metadata.
+    fn metadata(&self) -> &ObjectMeta;
+    /// Its metadata, for a change.
+    fn metadata_mut(&mut self) -> &mut ObjectMeta;
+    /// Its status.
+    fn status(&self) -> Option<&IntegrationStatus>;
+    /// Its status, for a change.
+    fn status_mut(&mut self) -> &mut Option<IntegrationStatus>;
+    /// The whole object.
+    fn to_json(&self) -> Value;
+    /// See [`Declared::compile`].
+    fn compile(&self, files: &mut SecretFiles, find: FindSecret<'_>) -> Box<dyn Unchecked>;
+    /// The same object.
+    fn share(&self) -> Object;
+
+    /// Its name.
+    fn name(&self) -> &str {
+        self.metadata().name.as_deref().unwrap_or_default()
+    }
+}
+
+impl<K: Declared> AnyObject for Arc<K> {
+    fn kind(&self) -> &'static str {
+        api::Kind::of::<K>().name()
+    }
+    fn traits(&self) -> Traits {
+        K::TRAITS
+    }
+    fn key(&self) -> RecordKey {
+        RecordKey::of::<K::Record>(self.name())
+    }
+    fn cluster(&self) -> &str {
+        K::cluster(self)
+    }
+    fn metadata(&self) -> &ObjectMeta {
+        K::meta(self)
+    }
+    fn metadata_mut(&mut self) -> &mut ObjectMeta {
+        K::meta_mut(Arc::make_mut(self))
+    }
+    fn status(&self) -> Option<&IntegrationStatus> {
+        K::status(self)
+    }
+    fn status_mut(&mut self) -> &mut Option<IntegrationStatus> {
+        K::status_mut(Arc::make_mut(self))
+    }
+    fn to_json(&self) -> Value {
+        json!(**self)
+    }
+    fn compile(&self, files: &mut SecretFiles, find: FindSecret<'_>) -> Box<dyn Unchecked> {
+        Box::new(RecordOf::<K>(K::compile(self, files, find)))
+    }
+    fn share(&self) -> Object {
+        Box::new(Arc::clone(self))
+    }
+}
+
+impl dyn AnyObject {
+    /// The object, if it is a `K`.
+    #[must_use]
+    pub fn downcast<K: Declared>(&self) -> Option<&Arc<K>> {
+        (self as &dyn Any).downcast_ref()
+    }
+}
+
+impl Clone for Object {
+    fn clone(&self) -> Self {
+        self.share()
+    }
+}
+
+/// A record of any declared kind, before its check.
+pub trait Unchecked: Any + Debug + Send + Sync {
+    /// The record as the brokers store it.
+    ///
+    /// # Errors
+    /// The field that must change.
+    fn check(&self, others: &Others<'_>) -> Result<Record, Problem>;
+    /// See [`Declared::queue`].
+    fn queue(&self) -> Option<&QueueSpec>;
+    /// Whether `other` is an equal record.
+    fn equals(&self, other: &dyn Any) -> bool;
+}
+
+#[derive(Debug)]
+struct RecordOf<K: Declared>(K::Record);
+
+impl<K: Declared> Unchecked for RecordOf<K> {
+    fn check(&self, others: &Others<'_>) -> Result<Record, Problem> {
+        K::check(&self.0, others)?;
+        Record::of(&self.0).map_err(|why| Problem::new(ProblemReason::InvalidSpec, why.to_string()))
+    }
+    fn queue(&self) -> Option<&QueueSpec> {
+        K::queue(&self.0)
+    }
+    fn equals(&self, other: &dyn Any) -> bool {
+        other.downcast_ref::<Self>().is_some_and(|other| self.0 == other.0)
+    }
+}
+
+impl PartialEq for dyn Unchecked {
+    fn eq(&self, other: &Self) -> bool {
+        self.equals(other)
+    }
+}
