@@ -142,3 +142,15 @@ fn a_trial_needs_no_sink() {
         assert_eq!(rows[0].actions, [Ok(expected.to_owned())]);
     }
 }
+
+#[test]
+fn a_sample_event_gets_its_client_and_its_payload_overrides_made_up_fields() {
+    let sql = r#"SELECT clientid, reason, proto_ver FROM "$events/client/disconnected""#.into();
+    let rule = broker_config::RuleSpec { sql, ..Default::default() };
+    let rule = Rule::compile_for_trial(&rule, |_| None).unwrap();
+    let (topic, given) = (&*rule.sample_topic(), message(r#"{"reason": "kicked"}"#));
+    let sample = broker_rules::Message { topic, client_id: "c", ..given };
+    let trial = rule.try_sample(&sample, &Context::default()).unwrap();
+    assert_eq!(trial.rows[0].text, r#"{"clientid":"c","reason":"kicked","proto_ver":5}"#);
+    assert!(trial.passes() && !rule.try_sample(&given, &Context::default()).unwrap().passes());
+}
