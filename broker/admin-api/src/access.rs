@@ -57,3 +57,44 @@ pub struct AccessDecision<E> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<OutsideIdentity>,
 }
+
+impl AccessRequest {
+    /// Asks who a user is and whether it can log in. Any action does for that.
+    #[must_use]
+    pub fn login_of(name: &str) -> Self {
+        let (username, client_id) = (Some(name.to_owned()), name.to_owned());
+        Self {
+            username,
+            client_id,
+            action: AccessAction::Subscribe,
+            topic: "#".into(),
+            assume: None,
+        }
+    }
+}
+
+impl<E> AccessDecision<E> {
+    /// Puts the decision that counts first. Only the broker that has seen a token knows its user.
+    pub fn rank(of_brokers: &mut [Self]) {
+        of_brokers.sort_by_key(|one| (one.identity.is_none(), one.refusal.is_some()));
+    }
+
+    /// The login of the outside user `name`; `None` if no source knows it.
+    pub fn login(self, name: &str) -> Option<LoginDiagnosis> {
+        let (object, waits) = (format!("user/{name}"), self.refusal.is_some());
+        Some(LoginDiagnosis { object, waits, identity: self.identity?, refusal: self.refusal })
+    }
+}
+
+/// Whether an outside user can log in, and why not.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct LoginDiagnosis {
+    /// The user, as `user/anna`.
+    pub object: String,
+    /// Whether it is refused.
+    pub waits: bool,
+    /// Its source and groups.
+    pub identity: OutsideIdentity,
+    /// The reason why it is refused, in words.
+    pub refusal: Option<String>,
+}

@@ -31,7 +31,7 @@ mod view;
 
 pub mod path;
 
-pub use access::{AccessAction, AccessDecision, AccessRequest, OutsideIdentity};
+pub use access::{AccessAction, AccessDecision, AccessRequest, LoginDiagnosis, OutsideIdentity};
 pub use audit::{AuditLine, AuditPage, AuditQuery};
 pub use backup::{BackupHeader, Restored};
 pub use client_list::{ClientList, ClientPage, ClientQuery};

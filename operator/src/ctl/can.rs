@@ -68,8 +68,7 @@ pub(super) async fn explain(
     let asked =
         current.iter().map(|(broker, _)| brokers.ask(broker, path::POLICY_EXPLAIN, request));
     let mut decisions: Vec<AccessDecision<Explanation>> = Answers::of(join_all(asked).await)?.given;
-    // Only the broker that has seen a token knows its user.
-    decisions.sort_by_key(|one| (one.identity.is_none(), one.refusal.is_some()));
+    AccessDecision::rank(&mut decisions);
     let decision = decisions.remove(0);
     if decisions.iter().any(|other| other.revision != decision.revision) {
         session.progress.note("the rights are changing at this moment: ask again");

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
 use operator_api::MqttCluster;
 use operator_core::cluster::names::ClusterNames;
-use operator_core::diagnosis::{BrokerEvidence, Dependent, Evidence, PodEvidence};
+use operator_core::diagnosis::{BrokerEvidence, Dependent, Evidence};
 
 use super::brokers::{Brokers, broker_names};
 use super::platform::Platform;
@@ -74,46 +74,12 @@ async fn ask(session: &Session, cluster: &MqttCluster) -> Result<Vec<BrokerEvide
 }
 
 async fn add_pods(session: &Session, evidence: &mut Evidence, gaps: &mut Gaps) {
-    let names = ClusterNames::new(evidence.cluster.name_any());
-    let labels = names.selector();
+    let labels = ClusterNames::new(evidence.cluster.name_any()).selector();
     let Some(pods) = gaps.note("pods", session.list::<Pod>(&labels).await) else { return };
     let (mut claims, mut events) = (Vec::<PersistentVolumeClaim>::new(), Vec::<Event>::new());
     if evidence.brokers.iter().any(|broker| broker.status().is_none()) {
         claims.extend(gaps.all("volumes", session.list(&labels).await));
         events.extend(gaps.all("Events", session.list("").await));
     }
-    claims.retain(|claim| {
-        claim.status.as_ref().and_then(|status| status.phase.as_deref()) != Some("Bound")
-    });
-    for broker in &mut evidence.brokers {
-        let pod = pods.iter().find(|pod| pod.name_any() == broker.name);
-        let failure = match pod {
-            Some(pod) => pod_failure(pod)
-                .or_else(|| warning(&events, |e| e.involved_object.uid == pod.uid())),
-            None => warning(&events, |event| is_about(event, "StatefulSet", &names.stateful_set())),
-        };
-        let claim = names.ordinal(&broker.name).map(|ordinal| names.volume_claim(ordinal));
-        let claim = claim.filter(|name| claims.iter().any(|claim| claim.name_any() == *name));
-        let unbound_claim = claim.map(|name| {
-            let cause = warning(&events, |event| is_about(event, "PersistentVolumeClaim", &name));
-            (name, cause)
-        });
-        broker.pod = Some(PodEvidence { pod: pod.cloned(), failure, unbound_claim });
-    }
-}
-
-fn is_about(event: &Event, kind: &str, name: &str) -> bool {
-    let object = &event.involved_object;
-    object.kind.as_deref() == Some(kind) && object.name.as_deref() == Some(name)
-}
-
-/// The latest Warning among these Events. A failed probe is an effect, and doesn't count.
-fn warning(events: &[Event], is_meant: impl Fn(&Event) -> bool) -> Option<String> {
-    let is_cause = |event: &Event| {
-        event.type_.as_deref() == Some("Warning") && event.reason.as_deref() != Some("Unhealthy")
-    };
-    let warnings = events.iter().filter(|event| is_cause(event) && is_meant(event));
-    let latest =
-        warnings.max_by_key(|event| event.last_timestamp.clone().or(event.creation_timestamp()))?;
-    Some(format!("{}: {}", latest.reason.as_ref()?, latest.message.as_ref()?))
+    evidence.add_pods(&pods, claims, &events, pod_failure);
 }

@@ -7,8 +7,8 @@ use operator_api::cluster::PlannedStep;
 use operator_api::kinds::Kind;
 use operator_api::{MqttBackup, MqttCluster};
 use operator_core::cluster::status::short_revision;
-use operator_core::diagnosis::{BrokerEvidence, Diagnosis, Evidence, Health, Symptom, diagnose};
-use serde_json::{Value, json};
+use operator_core::diagnosis::{BrokerEvidence, Evidence, Health, Overview, Symptom};
+use serde_json::json;
 
 use super::args::StatusArgs;
 use super::evidence::{self, Gaps};
@@ -51,14 +51,14 @@ async fn overview(
             backup.metadata.namespace == cluster.namespace() && backup.cluster == cluster.name_any()
         });
         let dependents = own.cloned().collect();
-        let evidence = Evidence { dependents, ..evidence::of_object(session, cluster) };
-        all.push((diagnose(&evidence), evidence));
+        all.push(Evidence { dependents, ..evidence::of_object(session, cluster) });
     }
-    all.sort_by_key(|(diagnosis, _)| (diagnosis.health, diagnosis.symptoms.is_empty()));
-    let rows = all.iter().map(|(diagnosis, evidence)| {
+    let mut all: Vec<_> = all.iter().map(|seen| (Overview::of(seen, &gaps.0), seen)).collect();
+    all.sort_by_key(|(it, _)| (it.diagnosis.health, it.diagnosis.symptoms.is_empty()));
+    let rows = all.iter().map(|(Overview { diagnosis, .. }, evidence)| {
         let status = evidence.cluster.status.clone().unwrap_or_default();
         let last =
-            backups(evidence).filter_map(|one| Some(one.status.as_ref()?.last.as_ref()?.at.0));
+            evidence.backups().filter_map(|one| Some(one.status.as_ref()?.last.as_ref()?.at.0));
         let first = diagnosis.symptoms.first().map(|first| shortened(&first.message));
         [
             or_dash(evidence.cluster.namespace()),
@@ -72,15 +72,15 @@ async fn overview(
         ]
     });
     let heads = ["NAMESPACE", "NAME", "HEALTH", "BROKERS", "CLIENTS", "VERSION", "BACKUP", "FIRST"];
-    let items = all.iter().map(|(diagnosis, evidence)| document(evidence, diagnosis, &gaps));
+    let items: Vec<_> = all.iter().map(|(overview, _)| overview).collect();
     Answer {
         text: if all.is_empty() {
             "there is no MqttCluster\n".into()
         } else {
             columns(heads, rows)
         },
-        json: json!({"items": items.collect::<Value>()}),
-        is_yes: all.iter().all(|(diagnosis, _)| diagnosis.health == Health::Healthy),
+        json: json!({"items": items}),
+        is_yes: items.iter().all(|it| it.diagnosis.health == Health::Healthy),
     }
 }
 
@@ -90,38 +90,21 @@ pub(super) fn shortened(text: &str) -> String {
 }
 
 pub(super) fn screen(evidence: &Evidence, gaps: &Gaps) -> Answer {
-    let (diagnosis, cluster) = (diagnose(evidence), &evidence.cluster);
-    let (namespace, name) = (or_dash(cluster.namespace()), cluster.name_any());
+    let overview = Overview::of(evidence, &gaps.0);
+    let Overview { namespace, name, diagnosis, status, .. } = &overview;
     let mut symptoms = numbered(diagnosis.symptoms.iter().take(SYMPTOMS_SHOWN));
     if let more @ 1.. = diagnosis.symptoms.len().saturating_sub(SYMPTOMS_SHOWN) {
         symptoms += &format!("… and {more} more: {} why {}\n", evidence.command, evidence.object());
     }
     let text = sections([
-        format!("{namespace}/{name} is {:?}\n", diagnosis.health),
+        format!("{}/{name} is {:?}\n", or_dash(*namespace), diagnosis.health),
         symptoms,
         summary(evidence),
         broker_table(evidence, &evidence.brokers),
-        plan_table(cluster.status.iter().flat_map(|status| &status.plan)),
+        plan_table(status.iter().flat_map(|status| &status.plan)),
     ]);
     let is_yes = diagnosis.health == Health::Healthy;
-    Answer { text, json: document(evidence, &diagnosis, gaps), is_yes }
-}
-
-fn document(evidence: &Evidence, diagnosis: &Diagnosis, gaps: &Gaps) -> Value {
-    let brokers =
-        evidence.brokers.iter().map(|one| json!({"name": one.name, "status": one.status()}));
-    let backups =
-        backups(evidence).map(|one| json!({"name": one.name_any(), "status": one.status}));
-    json!({
-        "namespace": evidence.cluster.namespace(),
-        "name": evidence.cluster.name_any(),
-        "health": diagnosis.health,
-        "symptoms": diagnosis.symptoms,
-        "status": evidence.cluster.status,
-        "brokers": brokers.collect::<Value>(),
-        "backups": backups.collect::<Value>(),
-        "gaps": gaps.0,
-    })
+    Answer { text, json: json!(overview), is_yes }
 }
 
 pub(super) fn numbered<'a>(symptoms: impl Iterator<Item = &'a Symptom>) -> String {
@@ -161,15 +144,11 @@ pub(super) fn summary(evidence: &Evidence) -> String {
     lines.extend(rotation.map(|it| ("Rotation", format!("{}: {}", it.phase, it.message))));
     let budget = status.operator_down_budget;
     lines.extend(budget.map(|budget| ("Unattended", budget.to_string())));
-    lines.extend(backups(evidence).map(|backup| ("Backup", backup_line(backup))));
-    if backups(evidence).next().is_none() {
+    lines.extend(evidence.backups().map(|backup| ("Backup", backup_line(backup))));
+    if evidence.backups().next().is_none() {
         lines.push(("Backup", "no MqttBackup was found".to_owned()));
     }
     facts(lines)
-}
-
-fn backups(evidence: &Evidence) -> impl Iterator<Item = &MqttBackup> {
-    evidence.dependents.iter().filter_map(|dependent| dependent.backup.as_deref())
 }
 
 pub(super) fn backup_line(backup: &MqttBackup) -> String {

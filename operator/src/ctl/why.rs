@@ -1,10 +1,10 @@
 //! `why`: the reasons why one object is not ready.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use broker_admin_api::{AccessAction, AccessRequest, OutsideIdentity};
+use broker_admin_api::{AccessRequest, LoginDiagnosis};
 use jiff::Timestamp;
-use operator_api::{Condition, MqttCluster, MqttUser, kinds};
-use operator_core::diagnosis::{Dependent, Evidence, Symptom, diagnose, why_broker, why_dependent};
+use operator_api::{MqttCluster, MqttUser, kinds};
+use operator_core::diagnosis::{Dependent, Evidence, Why};
 use serde_json::json;
 
 use super::args::WhyArgs;
@@ -49,7 +49,7 @@ enum Object {
     Cluster(MqttCluster),
     Broker(MqttCluster, String),
     Dependent(Dependent),
-    OutsideUser { name: String, identity: OutsideIdentity, refusal: Option<String> },
+    OutsideUser(String, LoginDiagnosis),
 }
 
 pub(super) async fn why(session: &Session, args: &WhyArgs) -> Result<Answer> {
@@ -58,7 +58,7 @@ pub(super) async fn why(session: &Session, args: &WhyArgs) -> Result<Answer> {
             let seen = look(session, cluster).await;
             let plan = seen.cluster.status.iter().flat_map(|status| &status.plan);
             let details = sections([summary(&seen), plan_table(plan)]);
-            Ok(answer(&seen.object(), &diagnose(&seen).symptoms, seen.conditions(), details))
+            Ok(answer(&Why::cluster(&seen), details))
         }
         Object::Broker(cluster, name) => {
             let seen = look(session, cluster).await;
@@ -67,31 +67,25 @@ pub(super) async fn why(session: &Session, args: &WhyArgs) -> Result<Answer> {
             let plan = seen.cluster.status.iter().flat_map(|status| &status.plan);
             let plan = plan_table(plan.filter(|step| step.broker.as_ref() == Some(&name)));
             let details = sections([broker_table(&seen, std::slice::from_ref(broker)), plan]);
-            Ok(answer(&broker.object(), &why_broker(&seen, broker), &[], details))
+            Ok(answer(&Why::broker(&seen, broker), details))
         }
         Object::Dependent(dependent) => {
             let seen = match session.get(&dependent.cluster).await? {
                 Some(cluster) => Some(look(session, cluster).await),
                 None => None,
             };
-            let symptoms = why_dependent(seen.as_ref(), &dependent, Timestamp::now());
             let user = dependent.user.iter().filter(|user| user.spec.suspended);
             let user =
                 user.map(|_| ("Suspended", "its clients are refused (spec.suspended)".into()));
             let backup = dependent.backup.iter().map(|backup| ("Backup", backup_line(backup)));
             let details = facts(user.chain(backup));
-            Ok(answer(&dependent.object(), &symptoms, &dependent.conditions, details))
+            Ok(answer(&Why::dependent(seen.as_ref(), &dependent, Timestamp::now()), details))
         }
-        Object::OutsideUser { name, identity, refusal } => {
-            let (object, waits) = (format!("user/{name}"), refusal.is_some());
-            let login =
-                refusal.as_ref().map_or("accepted".to_owned(), |why| format!("refused: {why}"));
-            let text = facts(
-                [("User", name), ("Login", login)].into_iter().chain(identity_facts(&identity)),
-            );
-            let json =
-                json!({"object": object, "waits": waits, "identity": identity, "refusal": refusal});
-            Ok(Answer { text, json, is_yes: !waits })
+        Object::OutsideUser(name, found) => {
+            let login = found.refusal.as_ref().map(|why| format!("refused: {why}"));
+            let lines = [("User", name), ("Login", login.unwrap_or("accepted".to_owned()))];
+            let text = facts(lines.into_iter().chain(identity_facts(&found.identity)));
+            Ok(Answer { text, json: json!(found), is_yes: !found.waits })
         }
     }
 }
@@ -102,21 +96,19 @@ async fn look(session: &Session, cluster: MqttCluster) -> Evidence {
     evidence
 }
 
-fn answer(object: &str, symptoms: &[Symptom], conditions: &[Condition], details: String) -> Answer {
-    let waits = symptoms.iter().any(Symptom::is_wait);
+fn answer(why: &Why<'_>, details: String) -> Answer {
+    let Why { object, waits, symptoms, conditions } = why;
     let rows = conditions.iter().cloned().map(|one| {
         let changed = relative(one.last_transition_time.0.as_second());
         [one.type_, one.status, one.reason, changed, one.message]
     });
     let text = sections([
-        format!("{object} waits{}\n", if waits { ", because:" } else { " for nothing" }),
+        format!("{object} waits{}\n", if *waits { ", because:" } else { " for nothing" }),
         numbered(symptoms.iter()),
         columns(["CONDITION", "STATUS", "REASON", "CHANGED", "MESSAGE"], rows),
         details,
     ]);
-    let json =
-        json!({"object": object, "waits": waits, "symptoms": symptoms, "conditions": conditions});
-    Answer { text, json, is_yes: !waits }
+    Answer { text, json: json!(why), is_yes: !waits }
 }
 
 async fn resolve(session: &Session, text: &str) -> Result<Object> {
@@ -166,17 +158,8 @@ async fn outside_user(session: &Session, name: &str) -> Result<Option<Object>> {
     let Some(cluster) = cluster.filter(|one| !one.spec.authentication.is_empty()) else {
         return Ok(None);
     };
-    // Only the identity in the answer matters, so any action does.
-    let request = AccessRequest {
-        username: Some(name.to_owned()),
-        client_id: name.to_owned(),
-        action: AccessAction::Subscribe,
-        topic: "#".to_owned(),
-        assume: None,
-    };
-    let decision = explain(session, &cluster, &request).await?;
-    let (name, refusal) = (name.to_owned(), decision.refusal);
-    Ok(decision.identity.map(|identity| Object::OutsideUser { name, identity, refusal }))
+    let decision = explain(session, &cluster, &AccessRequest::login_of(name)).await?;
+    Ok(decision.login(name).map(|found| Object::OutsideUser(name.to_owned(), found)))
 }
 
 async fn find(session: &Session, kind: Kind, name: &str) -> Result<Option<Object>> {

@@ -110,7 +110,7 @@ fn a_user_waits_for_its_cluster_and_never_degrades_it() {
     let spec = json!({"clusterRef": {"name": "fleet"}});
     let user = dependent("MqttUser", &spec, &[("Ready", "False", "NoBrokerServes")]);
     let down = evidence(&DOWN);
-    let symptoms = why_dependent(Some(&down), &user, down.now);
+    let symptoms = Why::dependent(Some(&down), &user, down.now).symptoms;
     assert_eq!(areas(&symptoms), [Area::Rights, Area::Quorum, Area::Readiness]);
     let found = diagnose(&Evidence { dependents: vec![user], ..evidence(&WELL) });
     assert_eq!((found.health, areas(&found.symptoms)), (Health::Healthy, vec![Area::Rights]));

@@ -1,11 +1,12 @@
-//! The observations that a diagnosis rests on. Any of them may be missing. Pure data.
+//! The observations that a diagnosis rests on. Any of them may be missing. Pure.
 
 use broker_admin_api::BrokerStatus;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
-use operator_api::{Condition, MqttCluster};
+use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
+use operator_api::{Condition, MqttBackup, MqttCluster};
 
 use super::Dependent;
+use crate::cluster::names::ClusterNames;
 
 /// Everything that was seen of one cluster.
 #[derive(Clone, Debug)]
@@ -66,6 +67,11 @@ impl Evidence {
     #[must_use]
     pub fn conditions(&self) -> &[Condition] {
         self.cluster.status.as_ref().map_or(&[], |status| &status.conditions)
+    }
+
+    /// The cluster's backups.
+    pub fn backups(&self) -> impl Iterator<Item = &MqttBackup> {
+        self.dependents.iter().filter_map(|dependent| dependent.backup.as_deref())
     }
 
     /// The quorum in words. The status speaks unless the brokers contradict it.
@@ -138,4 +144,57 @@ impl PodEvidence {
         let conditions = self.pod.as_ref().and_then(|pod| pod.status.as_ref()?.conditions.as_ref());
         conditions.into_iter().flatten().any(|one| one.type_ == "Ready" && one.status == "True")
     }
+}
+
+impl Evidence {
+    /// Adds what Kubernetes knows of each broker. `pod_failure` tells why a pod can't start.
+    pub fn add_pods(
+        &mut self,
+        pods: &[Pod],
+        mut claims: Vec<PersistentVolumeClaim>,
+        events: &[Event],
+        pod_failure: fn(&Pod) -> Option<String>,
+    ) {
+        let names = ClusterNames::new(self.cluster.metadata.name.clone().unwrap_or_default());
+        claims.retain(|claim| {
+            claim.status.as_ref().and_then(|status| status.phase.as_deref()) != Some("Bound")
+        });
+        for broker in &mut self.brokers {
+            let pod = pods.iter().find(|pod| pod.metadata.name.as_ref() == Some(&broker.name));
+            let failure = match pod {
+                Some(pod) => pod_failure(pod)
+                    .or_else(|| warning(events, |e| e.involved_object.uid == pod.metadata.uid)),
+                None => {
+                    warning(events, |event| is_about(event, "StatefulSet", &names.stateful_set()))
+                }
+            };
+            let claim = names.ordinal(&broker.name).map(|ordinal| names.volume_claim(ordinal));
+            let claim = claim.filter(|name| {
+                claims.iter().any(|claim| claim.metadata.name.as_ref() == Some(name))
+            });
+            let unbound_claim = claim.map(|name| {
+                let cause =
+                    warning(events, |event| is_about(event, "PersistentVolumeClaim", &name));
+                (name, cause)
+            });
+            broker.pod = Some(PodEvidence { pod: pod.cloned(), failure, unbound_claim });
+        }
+    }
+}
+
+fn is_about(event: &Event, kind: &str, name: &str) -> bool {
+    let object = &event.involved_object;
+    object.kind.as_deref() == Some(kind) && object.name.as_deref() == Some(name)
+}
+
+/// The latest Warning among these Events. A failed probe is an effect, and doesn't count.
+fn warning(events: &[Event], is_meant: impl Fn(&Event) -> bool) -> Option<String> {
+    let is_cause = |event: &Event| {
+        event.type_.as_deref() == Some("Warning") && event.reason.as_deref() != Some("Unhealthy")
+    };
+    let warnings = events.iter().filter(|event| is_cause(event) && is_meant(event));
+    let latest = warnings.max_by_key(|event| {
+        event.last_timestamp.clone().or(event.metadata.creation_timestamp.clone())
+    })?;
+    Some(format!("{}: {}", latest.reason.as_ref()?, latest.message.as_ref()?))
 }

@@ -1,6 +1,7 @@
 //! The decisions of `kubectl mqtt`: whether a cluster is well, which problem comes first, why an
 //! object waits, and which text must stay out of a report. Pure.
 
+mod answers;
 mod brokers;
 mod conditions;
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod redact;
 
 use serde::Serialize;
 
+pub use answers::{Named, Overview, Why};
 pub use evidence::{BrokerEvidence, Evidence, PodEvidence};
 pub use objects::Dependent;
 pub use redact::{Redactor, redact_object};
@@ -137,32 +139,4 @@ pub fn diagnose(evidence: &Evidence) -> Diagnosis {
         Health::Healthy
     };
     Diagnosis { health, symptoms }
-}
-
-/// The symptoms of one broker. If it does not serve, the cluster's problems are among them.
-#[must_use]
-pub fn why_broker(evidence: &Evidence, broker: &BrokerEvidence) -> Vec<Symptom> {
-    let (object, waits) = (broker.object(), broker.serves() != Some(true));
-    let mut symptoms = diagnose(evidence).symptoms;
-    symptoms.retain(|symptom| {
-        symptom.object == object || waits && symptom.is_problem() && symptom.area < Area::Readiness
-    });
-    symptoms
-}
-
-/// The symptoms of a user, an MqttAcl or a backup. If it is not ready, the problems of its cluster
-/// follow. `evidence` is `None` where the cluster does not exist.
-#[must_use]
-pub fn why_dependent(
-    evidence: Option<&Evidence>,
-    dependent: &Dependent,
-    now: jiff::Timestamp,
-) -> Vec<Symptom> {
-    let mut symptoms = dependent.symptoms(now);
-    if let Some(cluster) = evidence.map(diagnose)
-        && (cluster.health == Health::Down || symptoms.iter().any(Symptom::is_problem))
-    {
-        symptoms.extend(cluster.symptoms.into_iter().filter(Symptom::is_problem));
-    }
-    symptoms
 }
