@@ -84,7 +84,12 @@ mod tests {
     use tokio::time::{Instant, timeout};
 
     use super::*;
-    use crate::kubernetes::lease::RENEWAL_DEADLINE;
+    use crate::kubernetes::lease::LEASE_DURATION;
+
+    /// How long a leader goes on without a renewal.
+    fn grace() -> Duration {
+        LEASE_DURATION * 2 / 3
+    }
 
     /// A client whose requests are never answered.
     fn silent() -> Client {
@@ -107,9 +112,9 @@ mod tests {
         for client in [silent(), stopping()] {
             let started = Instant::now();
             let api: Api<ConfigMap> = Api::default_namespaced(in_time(client, silent()));
-            let listed = timeout(RENEWAL_DEADLINE * 9, api.list(&ListParams::default())).await;
+            let listed = timeout(grace() * 9, api.list(&ListParams::default())).await;
             let error = listed.expect("an end").unwrap_err();
-            assert!(started.elapsed() < RENEWAL_DEADLINE);
+            assert!(started.elapsed() < grace());
             assert!(error.to_string().contains("gave no answer within 8 s"), "{error}");
         }
     }
@@ -121,8 +126,8 @@ mod tests {
             let watched = api.watch(&WatchParams::default(), "0").await;
             watched.map(|events| events.into_stream().boxed())
         };
-        assert!(timeout(RENEWAL_DEADLINE, begun(silent())).await.expect("an end").is_err());
+        assert!(timeout(grace(), begun(silent())).await.expect("an end").is_err());
         let mut events = begun(stopping()).await.unwrap();
-        assert!(timeout(RENEWAL_DEADLINE * 3, events.next()).await.is_err(), "it is ended");
+        assert!(timeout(grace() * 3, events.next()).await.is_err(), "it is ended");
     }
 }

@@ -19,8 +19,6 @@ use super::error::told;
 
 /// How long a Lease is valid without being renewed.
 pub const LEASE_DURATION: Duration = Duration::from_secs(15);
-/// How long a leader goes on without a renewal: two thirds of [`LEASE_DURATION`].
-pub const RENEWAL_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The election of one leader among the operators that share a Lease.
 pub struct Election {
