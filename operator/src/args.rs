@@ -208,8 +208,15 @@ pub struct DownArgs {
 }
 
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    operator_api::measure::duration(text)
-        .ok_or_else(|| "must be whole hours, minutes and seconds, as in 60s or 2m".to_owned())
+    operator_api::measure::duration(text).ok_or_else(|| {
+        "write whole days, hours, minutes or seconds, as in 365d, 1h30m or 60s".to_owned()
+    })
+}
+
+/// A duration of an option that counts in seconds.
+pub(crate) fn seconds(text: &str) -> Result<u64, String> {
+    let whole = Some(duration(text)?).filter(|time| time.subsec_nanos() == 0);
+    whole.map(|time| time.as_secs()).ok_or_else(|| "write whole seconds, as in 1s".to_owned())
 }
 
 #[cfg(test)]

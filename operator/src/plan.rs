@@ -36,7 +36,7 @@ pub struct PlanArgs {
     #[arg(long, value_name = "PERCENT", default_value = "0%", value_parser = share, allow_hyphen_values = true)]
     offline: f64,
     /// How long those devices stay offline, as 30m or 8h.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = crate::args::seconds)]
     outage: u64,
     /// Subscribers that receive each message.
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
@@ -87,11 +87,6 @@ fn rate(text: &str) -> Result<f64, &'static str> {
 
 fn bytes(text: &str) -> Result<u64, &'static str> {
     measure::bytes(text).ok_or("write a whole number of bytes, as in 512, 4Ki or 16Gi")
-}
-
-fn seconds(text: &str) -> Result<u64, &'static str> {
-    let duration = measure::duration(text).map(|duration| duration.as_secs());
-    duration.ok_or("write whole hours, minutes or seconds, as in 48h or 1h30m")
 }
 
 /// The sign is required: 0.5 could mean a half, or half a percent.

@@ -2,27 +2,31 @@
 
 use std::time::Duration;
 
-/// Reads a duration such as `168h`, `1h30m` or `10s`.
+/// Reads a duration such as `168h`, `1h30m`, `365d` or `20ms`. The schema of a field may admit fewer
+/// units.
 ///
-/// Returns `None` unless it consists of whole hours, minutes and seconds and fits.
+/// Returns `None` unless it consists of whole days, hours, minutes, seconds and milliseconds and fits.
 #[must_use]
 pub fn duration(text: &str) -> Option<Duration> {
-    let mut seconds: u64 = 0;
-    let mut number: Option<u64> = None;
-    for character in text.chars() {
-        if let Some(digit) = character.to_digit(10) {
-            number = Some(number.unwrap_or(0).checked_mul(10)?.checked_add(u64::from(digit))?);
-            continue;
-        }
-        let unit = match character {
-            'h' => 3600,
-            'm' => 60,
-            's' => 1,
+    let mut rest = text.strip_prefix('+').unwrap_or(text);
+    let mut sum = Duration::ZERO;
+    loop {
+        let (number, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
+        let number: u64 = number.parse().ok()?;
+        let unit;
+        (unit, rest) = tail.split_at(tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len()));
+        sum = sum.checked_add(match unit {
+            "d" => Duration::from_secs(number.checked_mul(86_400)?),
+            "h" => Duration::from_secs(number.checked_mul(3_600)?),
+            "m" => Duration::from_secs(number.checked_mul(60)?),
+            "s" => Duration::from_secs(number),
+            "ms" => Duration::from_millis(number),
             _ => return None,
-        };
-        seconds = seconds.checked_add(number.take()?.checked_mul(unit)?)?;
+        })?;
+        if rest.is_empty() {
+            return Some(sum);
+        }
     }
-    (number.is_none() && !text.is_empty()).then(|| Duration::from_secs(seconds))
 }
 
 /// Reads an amount of bytes such as `65536`, `64Ki`, `10M` or `1Gi`.
@@ -94,7 +98,10 @@ mod tests {
     fn durations_are_sums_of_whole_units() {
         assert_eq!(duration("1h30m"), Some(Duration::from_secs(5400)));
         assert_eq!(duration("10s"), Some(Duration::from_secs(10)));
-        for bad in ["", "10", "h", "1.5h", "1d", "-1h", "99999999999999999999h"] {
+        assert_eq!(duration("+365d"), Some(Duration::from_hours(8760)));
+        assert_eq!(duration("1m20ms"), Some(Duration::from_millis(60_020)));
+        for bad in ["", "+", "10", "h", "1h5", "1.5h", "1y", "1sm", "-1h", "99999999999999999999h"]
+        {
             assert_eq!(duration(bad), None, "{bad}");
         }
     }

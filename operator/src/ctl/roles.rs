@@ -28,7 +28,7 @@ pub(super) enum TokenCommand {
         #[arg(long, value_parser = role())]
         role: AdminRole,
         /// The time until it expires, such as 12h or 365d [default: 90d].
-        #[arg(long, value_name = "DURATION", value_parser = seconds)]
+        #[arg(long, value_name = "DURATION", value_parser = crate::args::seconds)]
         lifetime: Option<u64>,
     },
     /// List the tokens, without their secrets.
@@ -65,14 +65,6 @@ pub(super) enum BindingCommand {
 fn role() -> impl TypedValueParser<Value = AdminRole> {
     let names = PossibleValuesParser::new(AdminRole::ALL.map(AdminRole::as_str));
     names.try_map(|name| name.parse::<AdminRole>())
-}
-
-fn seconds(text: &str) -> Result<u64, &'static str> {
-    let seconds = match text.strip_suffix('d') {
-        Some(days) => days.parse::<u32>().ok().map(|days| u64::from(days) * 86_400),
-        None => operator_api::measure::duration(text).map(|duration| duration.as_secs()),
-    };
-    seconds.ok_or("give whole days, or hours, minutes and seconds, as in 365d or 1h30m")
 }
 
 pub(super) async fn whoami(session: &Session) -> Result<Answer> {

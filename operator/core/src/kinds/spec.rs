@@ -36,10 +36,7 @@ fn bytes(text: &str) -> u32 {
 }
 
 fn milliseconds(text: &str) -> u32 {
-    match text.strip_suffix("ms") {
-        Some(number) => number.parse().unwrap_or(u32::MAX),
-        None => seconds(text).saturating_mul(1000),
-    }
+    measure::duration(text).and_then(|time| time.as_millis().try_into().ok()).unwrap_or(u32::MAX)
 }
 
 fn queue(spec: &Queue) -> config::QueueSpec {
