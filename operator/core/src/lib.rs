@@ -6,6 +6,7 @@
 
 pub mod access;
 pub mod acl_status;
+pub mod backoff;
 pub mod backup;
 pub mod capacity;
 pub mod cert_manager;

@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use operator_core::backoff::{delay, jittered};
+
 use crate::random;
 
 const FIRST: Duration = Duration::from_millis(500);
@@ -27,9 +29,8 @@ impl Backoff {
     pub(crate) fn next_within(&self, object: &str, longest: Duration) -> Duration {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         let count = failures.entry(object.to_owned()).or_default();
-        *count = count.saturating_add(1);
-        let delay = FIRST.saturating_mul(1 << (*count - 1).min(10)).min(longest);
-        delay.mul_f64(0.75 + 0.5 * random::fraction())
+        let earlier = std::mem::replace(count, count.saturating_add(1));
+        jittered(delay(FIRST, longest, earlier), 0.25, random::fraction())
     }
 
     /// Notes a success.

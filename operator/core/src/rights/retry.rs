@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::backoff;
+
 /// Why a push failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
@@ -46,7 +48,6 @@ impl RetrySchedule {
             FailureKind::Refused => self.refused_max,
             FailureKind::NoBroker | FailureKind::Contended => self.transient_max,
         };
-        let delay = self.first.saturating_mul(2_u32.saturating_pow(earlier)).min(longest);
-        delay.mul_f64(1.0 + self.jitter * (2.0 * random - 1.0))
+        backoff::jittered(backoff::delay(self.first, longest, earlier), self.jitter, random)
     }
 }

@@ -21,9 +21,9 @@ impl Crashes {
 
     /// It crashed; how long it is left alone.
     pub(super) fn add(&mut self) -> Duration {
-        let pause = PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(self.count.min(16)));
+        let pause = operator_core::backoff::delay(PAUSE_FIRST, PAUSE_MAX, self.count);
         self.count = self.count.saturating_add(1);
-        pause.min(PAUSE_MAX)
+        pause
     }
 
     /// How many there were.
