@@ -7,7 +7,7 @@ use operator_api::{Condition, measure};
 
 use super::USABLE_PERCENT;
 use super::amount::{Bytes, MIB};
-use crate::cluster::{ValidatedCluster, configuration};
+use crate::cluster::{Platform, ValidatedCluster, configuration};
 use crate::condition::Finding;
 
 /// The condition. It is a warning, and no part of `Ready`.
@@ -35,7 +35,7 @@ pub(super) const fn default_budget(limit: u64) -> u64 {
 pub fn queues_fit(cluster: &ValidatedCluster) -> Option<Finding> {
     let config = configuration::effective(cluster)?;
     // Without Kubernetes, `resources` and `storage.size` have no effect.
-    let is_kubernetes = !cluster.operator_namespace.is_empty();
+    let is_kubernetes = cluster.platform != Platform::Local;
     let limit = memory_limit(cluster).filter(|_| is_kubernetes);
     let configured = Some(config.limits.memory_bytes_max).filter(|bytes| *bytes > 0);
     let budget = configured.or(limit.map(default_budget));

@@ -68,6 +68,6 @@ fn the_memory_limit_of_the_pod_template_counts() {
 fn without_kubernetes_resources_and_volumes_do_not_count() {
     let mut cluster =
         validated(&format!("{{version: 0.1.0, {GIGABYTE}, retained: {{bytesMax: 20Gi}}}}"));
-    cluster.operator_namespace.clear();
+    cluster.platform = crate::cluster::Platform::Local;
     assert_eq!(queues_fit(&cluster).unwrap().verdict, Verdict::True);
 }

@@ -2,7 +2,7 @@
 
 use operator_api::MqttCluster;
 
-use super::{ClusterFacts, ValidatedCluster, validate};
+use super::{ClusterFacts, Platform, ValidatedCluster, validate};
 
 /// The object `iot/fleet` with a spec in YAML.
 pub(crate) fn cluster(spec: &str) -> MqttCluster {
@@ -17,7 +17,7 @@ pub(crate) fn cluster(spec: &str) -> MqttCluster {
 pub(crate) fn facts() -> ClusterFacts {
     ClusterFacts {
         cluster_id: "01KABCDEF".into(),
-        operator_namespace: "dunlin-system".into(),
+        platform: Platform::Kubernetes { operator_namespace: "dunlin-system".into() },
         cluster_domain: "cluster.local".into(),
         has_authority_secret: false,
     }

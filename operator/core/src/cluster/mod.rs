@@ -40,4 +40,4 @@ pub use problem::{Problem, ProblemReason};
 pub use revocation_checks::NeededList;
 pub use secret_files::{PkiContent, PkiEntry, SecretFiles};
 pub use server_certificates::ServerChain;
-pub use validate::{ClusterFacts, ValidatedCluster, validate};
+pub use validate::{ClusterFacts, Platform, ValidatedCluster, validate};

@@ -5,7 +5,7 @@ use operator_api::MqttCluster;
 use operator_api::cluster::authentication::IdentitySource;
 
 use super::secret_files::{Content, SecretFiles};
-use super::{ClusterFacts, Problem, ValidatedCluster};
+use super::{ClusterFacts, Platform, Problem, ValidatedCluster};
 use crate::cert_manager::cluster as cert_manager;
 use crate::rollout::History;
 use crate::user::SecretData;
@@ -62,7 +62,7 @@ impl ValidatedCluster {
 
 /// Whether there can be a cert-manager. Without Kubernetes the fields that name issuers are ignored.
 fn has_issuers(facts: &ClusterFacts) -> bool {
-    !facts.operator_namespace.is_empty()
+    facts.platform != Platform::Local
 }
 
 /// The Secret in which cert-manager keeps the cluster's CA, if it does.

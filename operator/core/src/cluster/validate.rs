@@ -21,13 +21,26 @@ use crate::cert_manager::cluster::{AUTHORITY_FIELD, pending};
 use crate::policy::Editor;
 use crate::rollout::ValidatedRollout;
 
+/// Where a cluster runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Platform {
+    /// As processes on one machine. Fields about pods, volumes and cert-manager have no effect.
+    #[default]
+    Local,
+    /// As pods.
+    Kubernetes {
+        /// The namespace that the operator runs in.
+        operator_namespace: String,
+    },
+}
+
 /// What the operator knows beside the spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterFacts {
     /// The identity that was issued to the cluster.
     pub cluster_id: String,
-    /// The namespace that the operator runs in; empty outside Kubernetes.
-    pub operator_namespace: String,
+    /// Where it runs.
+    pub platform: Platform,
     /// The DNS domain of the Kubernetes cluster, such as `cluster.local`; empty for none.
     pub cluster_domain: String,
     /// Whether the Secret of `tls.authority.secretName` or `issuerRef` is there.
@@ -49,8 +62,8 @@ pub struct ValidatedCluster {
     pub editor: Editor,
     /// The identity that was issued to it.
     pub cluster_id: String,
-    /// The namespace that the operator runs in; empty outside Kubernetes.
-    pub operator_namespace: String,
+    /// Where it runs.
+    pub platform: Platform,
     /// The names of its objects.
     pub names: ClusterNames,
     /// The wanted version.
@@ -223,7 +236,7 @@ fn typed(
         generation: cluster.metadata.generation,
         editor: Editor::of(&cluster.metadata),
         cluster_id: facts.cluster_id.clone(),
-        operator_namespace: facts.operator_namespace.clone(),
+        platform: facts.platform.clone(),
         version: spec.version.clone(),
         replicas: read.replicas(spec.replicas),
         voters: read.voters(spec.effective_voters(), spec.replicas),

@@ -6,7 +6,7 @@ use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttCluster;
 use operator_core::cert_manager::cluster::given_authority_secret;
 use operator_core::cluster::volumes::brokers_of;
-use operator_core::cluster::{ClusterFacts, ValidatedCluster};
+use operator_core::cluster::{ClusterFacts, Platform, ValidatedCluster};
 use operator_core::membership::brokers_now;
 use operator_core::rollout::Observed;
 use operator_pki::SecretData;
@@ -20,7 +20,9 @@ pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) ->
     let secret = given_authority_secret(cluster);
     ClusterFacts {
         cluster_id,
-        operator_namespace: scope.settings.operator_namespace.clone(),
+        platform: Platform::Kubernetes {
+            operator_namespace: scope.settings.operator_namespace.clone(),
+        },
         cluster_domain: scope.settings.cluster_domain.clone(),
         has_authority_secret: secret.is_some_and(|name| {
             scope.caches.given_secrets.get(&ObjectRef::new(&name).within(&namespace)).is_some()

@@ -10,8 +10,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::metadata;
-use crate::cluster::ValidatedCluster;
 use crate::cluster::names::{ADMIN_PORT, PEER_PORT};
+use crate::cluster::{Platform, ValidatedCluster};
 
 /// The label that Kubernetes puts on each namespace.
 pub(crate) const NAMESPACE_NAME_LABEL: &str = "kubernetes.io/metadata.name";
@@ -24,10 +24,14 @@ pub(super) fn build(cluster: &ValidatedCluster) -> NetworkPolicy {
         pod_selector: Some(selector(cluster.names.selector_labels())),
         ..NetworkPolicyPeer::default()
     };
+    let operator_namespace = match &cluster.platform {
+        Platform::Kubernetes { operator_namespace } => operator_namespace,
+        Platform::Local => &cluster.namespace,
+    };
     let operator = NetworkPolicyPeer {
         namespace_selector: Some(selector(BTreeMap::from([(
             NAMESPACE_NAME_LABEL.to_owned(),
-            cluster.operator_namespace.clone(),
+            operator_namespace.clone(),
         )]))),
         ..NetworkPolicyPeer::default()
     };
