@@ -242,7 +242,7 @@ impl Metrics {
             // A cluster without backups reports 0.
             failing.with_label_values(&[namespace, name]);
             let authority = cluster.status.as_ref().and_then(|status| status.authority.as_ref());
-            let is_waiting = authority.is_some_and(crate::rotation::is_waiting);
+            let is_waiting = authority.is_some_and(crate::pass::rotation::is_waiting);
             rotations.with_label_values(&[namespace, name]).set(is_waiting.into());
             for found in cluster.status.iter().flat_map(|status| &status.conditions) {
                 let labels = [namespace, name, &found.type_, &found.status, &found.reason];

@@ -14,7 +14,7 @@ use operator_core::user::{SecretData, x509_secret};
 use operator_pki::{CertificateFacts, DeviceRequest, check_client_chain, public_key_of};
 
 use crate::error_chain::chain;
-use crate::user_credentials::{IssueRequest, Issued, lifetime_of, missing, read_request, report};
+use crate::pass::credentials::{IssueRequest, Issued, lifetime_of, missing, read_request, report};
 
 /// The entry that says which issuer was asked for `tls.crt`, and for which lifetime.
 const ISSUER: &str = "issuer";

@@ -20,7 +20,7 @@ use super::brokers::Brokers;
 use super::certificate;
 use super::output::{Answer, columns, or_dash, relative};
 use super::session::Session;
-use crate::revocation::{BATCH, certificates_of};
+use crate::pass::revocation::{BATCH, certificates_of};
 
 /// Longest file of certificates: more than 100,000 of them.
 const FILE_BYTES_MAX: u64 = 256 << 20;

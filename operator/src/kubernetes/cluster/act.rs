@@ -12,7 +12,7 @@ use super::super::scope::Scope;
 use super::brokers::{Prepared, endpoint};
 use super::plan::Plan;
 use crate::broker_admin::BrokerEndpoint;
-use crate::membership_change::{self, Changed};
+use crate::pass::membership_change::{self, Changed};
 
 /// What came of acting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

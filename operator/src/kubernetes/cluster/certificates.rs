@@ -75,7 +75,7 @@ pub(super) async fn ensure(
     let bundle = SecretData::from([("ca.crt".into(), authority.root_bundle_pem().into_bytes())]);
     let name = cluster.names.ca_bundle_secret();
     problems.extend(store(scope, key, cluster, name, "Opaque", &bundle).await.err());
-    let leaves = stored.iter().chain(&admin).map(crate::rotation::leaf_pem);
+    let leaves = stored.iter().chain(&admin).map(crate::pass::rotation::leaf_pem);
     let leaves = problems.is_empty().then(|| leaves.collect());
     problems.splice(0..0, of_given);
     problems.extend(forget_peers(scope, key, cluster, brokers).await.err());

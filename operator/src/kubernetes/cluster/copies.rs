@@ -15,7 +15,7 @@ use super::super::error::Error;
 use super::super::scope::{ClusterKey, Scope};
 use super::certificates::{data_of, existing, store};
 use super::dereference::given_secret;
-use crate::given_certificates::GivenCertificates;
+use crate::pass::given_certificates::GivenCertificates;
 
 /// The annotation of a pod with the version of the integrations' copies.
 const COPIES_ANNOTATION: &str = "mqtt.dunlin.io/integration-copies";

@@ -58,7 +58,7 @@ fn own(scope: &Scope, cluster: &ValidatedCluster, name: &str) -> Option<std::syn
 
 /// The Secret of the cluster's authority, as an owner.
 fn keeper(scope: &Scope, cluster: &ValidatedCluster) -> Option<OwnerReference> {
-    let name = crate::rotation::secret_name(cluster);
+    let name = crate::pass::rotation::secret_name(cluster);
     let uid = own(scope, cluster, &name)?.uid()?;
     let (api_version, kind) = ("v1".into(), "Secret".into());
     Some(OwnerReference { api_version, kind, name, uid, ..OwnerReference::default() })

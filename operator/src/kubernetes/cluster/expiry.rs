@@ -11,7 +11,7 @@ use super::super::error::Error;
 use super::super::scope::{ClusterKey, Scope};
 use super::super::{events, fleet, rights};
 use super::{data_of, given_secret, report};
-use crate::inventory::{Holders, add_revocation_lists, gather};
+use crate::pass::inventory::{Holders, add_revocation_lists, gather};
 
 /// Writes the status `after` with what the certificates add to it, and tells of each threshold that
 /// was passed since the last one.

@@ -79,7 +79,7 @@ impl KeptAuthority {
             self.owners.clear();
         }
         volumes::announce_root(scope, cluster, &self.owners, authority).await?;
-        let name = crate::rotation::secret_name(cluster);
+        let name = crate::pass::rotation::secret_name(cluster);
         self.store(scope, cluster, &name, &authority.secret_data()).await
     }
 

@@ -20,7 +20,7 @@ use super::certificates::{self, Certificates, data_of};
 use super::copies::refresh_pods;
 use super::dereference::given_secret;
 use super::kept_authority::KeptAuthority;
-use crate::rotation::{Situation, report, secret_name, wish};
+use crate::pass::rotation::{Situation, report, secret_name, wish};
 
 /// The annotation by which a pod that is behind makes the kubelet refresh its files.
 const REFRESH_ANNOTATION: &str = "mqtt.dunlin.io/certificates-refreshed";

@@ -26,8 +26,8 @@ use super::super::cluster::data_of;
 use super::super::scope::Scope;
 use super::finalizer::has_finalizer;
 use super::order::issuer_of;
-use crate::revocation::is_listed;
-use crate::user_credentials::kept;
+use crate::pass::credentials::kept;
+use crate::pass::revocation::is_listed;
 
 /// How long the cache may be behind what was written.
 const CACHE_LAG: Duration = Duration::from_secs(10);

@@ -18,7 +18,7 @@ use operator_pki::Crls;
 use super::super::apply::{apply, delete, ensure_controlled_by};
 use super::super::error::{Error, kubernetes};
 use super::super::scope::Scope;
-use crate::revocation::CrlInput;
+use crate::pass::revocation::CrlInput;
 
 const KEY: &str = "crl.pem";
 const PART_BYTES: usize = 1_000_000;

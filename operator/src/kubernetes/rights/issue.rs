@@ -26,10 +26,10 @@ use super::super::scope::Scope;
 use super::credentials::{Credentials, Due, own_secret};
 use super::finalizer;
 use super::order::{Ordering, issuer_of, wake_at};
-use crate::revocation::{note_earlier, without_revoked_key};
-use crate::user_credentials::{
+use crate::pass::credentials::{
     IssueRequest, Issued, given_key, issue_certificate, issue_password, kept, missing, unchanged,
 };
+use crate::pass::revocation::{note_earlier, without_revoked_key};
 
 /// How many users are worked on at the same time.
 const USERS_AT_ONCE: usize = 32;

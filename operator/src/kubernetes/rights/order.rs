@@ -22,7 +22,7 @@ use super::super::cluster::given_secret;
 use super::super::error::{Error, kubernetes};
 use super::super::scope::{ClusterKey, Scope};
 use crate::ordered_certificate::{Need, Order, need};
-use crate::user_credentials::{IssueRequest, Issued, unchanged};
+use crate::pass::credentials::{IssueRequest, Issued, unchanged};
 
 /// The annotation of a request with [`Order::identity`].
 const ORDER_ANNOTATION: &str = "mqtt.dunlin.io/order";

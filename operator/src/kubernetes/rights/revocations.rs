@@ -19,7 +19,7 @@ use super::crl;
 use super::statuses::Objects;
 use super::worker::Worker;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
-use crate::revocation::{CrlInput, CrlSchedule, Follower, certificates_of, revoke_deleted};
+use crate::pass::revocation::{CrlInput, CrlSchedule, Follower, certificates_of, revoke_deleted};
 
 /// What a worker knows of revoked certificates.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use super::super::store::Store;
 use super::desired::GivenSecret;
 use super::rotation;
 use crate::error_chain::chain;
-use crate::rotation::leaf_pem;
+use crate::pass::rotation::leaf_pem;
 
 /// Names by which brokers on this machine are reached.
 const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];

@@ -9,7 +9,7 @@ use operator_pki::ensure_enrolment_ca;
 use super::super::state::StateError;
 use super::ClusterTask;
 use crate::error_chain::chain;
-use crate::given_certificates::GivenCertificates;
+use crate::pass::given_certificates::GivenCertificates;
 
 impl ClusterTask {
     /// The entries of a Secret among the manifests.

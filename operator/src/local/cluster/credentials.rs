@@ -15,10 +15,10 @@ use operator_pki::Authority;
 use super::super::store::Store;
 use super::desired::GivenSecret;
 use crate::error_chain::chain;
-use crate::revocation::{is_listed, note_earlier, without_revoked_key};
-use crate::user_credentials::{
+use crate::pass::credentials::{
     IssueRequest, given_key, issue_certificate, issue_password, kept, missing,
 };
+use crate::pass::revocation::{is_listed, note_earlier, without_revoked_key};
 
 /// What is known of one user's credentials.
 #[derive(Debug, Clone)]

@@ -10,7 +10,7 @@ use operator_core::expiry::Outlook;
 use operator_core::user::SecretData;
 
 use super::ClusterTask;
-use crate::inventory::{Holders, add_revocation_lists, gather};
+use crate::pass::inventory::{Holders, add_revocation_lists, gather};
 
 /// How often the files are read. Passes come far more often.
 const LOOK_EVERY: Duration = Duration::from_secs(2);

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::broker_admin::{AdminIdentity, BrokerEndpoint, HttpsAdmin};
 use crate::error_chain::chain;
-use crate::membership_change::{self, Changed};
+use crate::pass::membership_change::{self, Changed};
 use crate::policy_sync;
 
 /// What brokers are started from is told apart by their configuration alone.

@@ -10,7 +10,7 @@ use super::super::state::write_private;
 use super::{ClusterTask, now};
 use crate::broker_admin::BrokerAdmin;
 use crate::error_chain::chain;
-use crate::revocation::{CrlInput, CrlSchedule, Follower, certificates_in, revoke_deleted};
+use crate::pass::revocation::{CrlInput, CrlSchedule, Follower, certificates_in, revoke_deleted};
 
 /// The certificates of deleted users that the brokers don't list yet. The file stands in for a finalizer.
 const PENDING: &str = "revoking.json";

@@ -16,7 +16,7 @@ use super::certificates::Request;
 use super::report::Found;
 use super::{ClusterTask, now};
 use crate::error_chain::chain;
-use crate::rotation::{Situation, report, secret_name, wish};
+use crate::pass::rotation::{Situation, report, secret_name, wish};
 
 /// The Secret of an authority. Its entries are files, and a step changes several of them. So the
 /// whole is written to one file first, from which an interrupted write is finished.

@@ -18,8 +18,8 @@ use operator_pki::{
 
 use crate::error_chain::chain;
 use crate::ordered_certificate::pinned_key;
+use crate::pass::revocation::is_revoked_key;
 use crate::random;
-use crate::revocation::is_revoked_key;
 
 /// What credentials are issued from.
 #[derive(Clone, Copy)]
