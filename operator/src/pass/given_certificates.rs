@@ -14,7 +14,7 @@ use operator_pki::{
 };
 
 /// Those of a cluster at one moment.
-pub(crate) struct GivenCertificates<'a, F> {
+pub(super) struct GivenCertificates<'a, F> {
     cluster: &'a ValidatedCluster,
     files: SecretFiles,
     secret: F,
@@ -24,7 +24,7 @@ pub(crate) struct GivenCertificates<'a, F> {
 
 impl<'a, F: Fn(&str) -> Option<SecretData>> GivenCertificates<'a, F> {
     /// `secret` finds a user's Secret by its name. `copies` is what the brokers have.
-    pub(crate) fn new(
+    pub(super) fn new(
         cluster: &'a ValidatedCluster,
         secret: F,
         copies: SecretData,
@@ -34,7 +34,7 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> GivenCertificates<'a, F> {
     }
 
     /// A Secret as it may be copied; `None` if a part of it can't be used.
-    pub(crate) fn usable(&self, name: &str) -> Option<SecretData> {
+    pub(super) fn usable(&self, name: &str) -> Option<SecretData> {
         let mut data = (self.secret)(name)?;
         let mut entries = self.files.pki_entries().filter(|entry| entry.secret == name);
         entries.try_for_each(|entry| self.check_entry(&entry, &data)).ok()?;
@@ -49,14 +49,14 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> GivenCertificates<'a, F> {
     ///
     /// # Errors
     /// The problems of the others. The spec must wait for them.
-    pub(crate) fn check(&self) -> Result<(), Vec<Problem>> {
+    pub(super) fn check(&self) -> Result<(), Vec<Problem>> {
         let lacking = self.refused().into_iter().filter(|(secret, _)| !self.is_copied(secret));
         let problems: Vec<Problem> = lacking.map(|(_, problem)| problem).collect();
         if problems.is_empty() { Ok(()) } else { Err(problems) }
     }
 
     /// Why copies are not brought up to date, in words.
-    pub(crate) fn problems(&self) -> Vec<String> {
+    pub(super) fn problems(&self) -> Vec<String> {
         let problems = self.refused().into_iter();
         problems.map(|(_, problem)| format!("{problem}. The brokers keep the last copy")).collect()
     }

@@ -1,11 +1,10 @@
-//! Rotation of CAs, the same on both platforms: from the spec and the brokers' reports to the
-//! planner of `operator-pki`, and from its answer to the status. Pure.
+//! Rotation of CAs: from the spec and the brokers' reports to the planner of `operator-pki`, and from
+//! its answer to the authority's Secret and the status.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_revocation::Revocation;
-use jiff::Timestamp;
+use broker_revocation::{Reason, Revocation};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::cluster::{AuthorityReport, CaReport};
 use operator_api::{MqttUser, measure};
@@ -16,16 +15,11 @@ use operator_pki::{
     Standing, Wish, advance_rotation,
 };
 
-/// The Secret that holds a cluster's authority.
-pub(crate) fn secret_name(cluster: &ValidatedCluster) -> String {
-    match cluster.authority_secret {
-        None => cluster.names.ca_secret(),
-        Some(_) => cluster.names.ca_in_force_secret(),
-    }
-}
+use super::certificates::holds;
+use super::{Age, Backend, Certificates, Content, Event, Pass, authority_secret};
 
 /// What the spec asks for. `given` is the Secret of an authority from outside, if it is there.
-pub(crate) fn wish<'a>(
+pub(super) fn wish<'a>(
     cluster: &'a ValidatedCluster,
     given: Option<&'a SecretData>,
     is_founded: bool,
@@ -57,54 +51,105 @@ fn counters(cluster: &ValidatedCluster) -> Counters {
     }
 }
 
-/// The certificate in the Secret of a leaf.
-pub(crate) fn leaf_pem(data: &SecretData) -> String {
-    data.get("tls.crt").map(|pem| String::from_utf8_lossy(pem).into_owned()).unwrap_or_default()
+/// What a pass says of a rotation.
+pub(crate) struct Rotation<E> {
+    /// `status.authority`.
+    pub(crate) report: Option<AuthorityReport>,
+    /// The brokers that answer, and have yet to read their new files.
+    pub(crate) behind: Vec<String>,
+    /// Whether a step was due.
+    pub(crate) is_due: bool,
+    /// Whether it was taken.
+    pub(crate) is_taken: bool,
+    /// Why it could not be planned or stored.
+    pub(crate) problem: Option<E>,
 }
 
-/// What one pass has found.
-#[derive(Clone, Copy)]
-pub(crate) struct Situation<'a> {
-    pub(crate) cluster: &'a ValidatedCluster,
-    pub(crate) authority: &'a Authority,
-    /// As [`Facts::leaves`].
-    pub(crate) leaves: Option<&'a [String]>,
-    pub(crate) brokers: &'a [Observed],
-    /// The cluster's users. They matter only while the authority is rotating.
-    pub(crate) users: &'a [Arc<MqttUser>],
-    /// The present and earlier certificates of a user.
-    pub(crate) issued: &'a dyn Fn(&MqttUser) -> Vec<Revocation>,
-}
+impl<B: Backend> Pass<'_, B> {
+    /// Takes the next step of a rotation if the brokers' reports allow it.
+    ///
+    /// The `users` matter only while the authority is rotating. `issued` gives the present and
+    /// earlier certificates of one.
+    pub(crate) async fn rotate(
+        &self,
+        certificates: &Certificates<B::Error>,
+        brokers: &[Observed],
+        users: impl FnOnce() -> Vec<Arc<MqttUser>>,
+        issued: impl Fn(&MqttUser, Reason) -> Vec<Revocation>,
+    ) -> Rotation<B::Error> {
+        let behind = Vec::new();
+        let none = Rotation { report: None, behind, is_due: false, is_taken: false, problem: None };
+        let Some(authority) = &certificates.authority else { return none };
+        // What is recalled of a damaged authority has no counters, unless it was rotating.
+        let is_recalled = authority.client_authorities().is_empty();
+        if authority.is_plain() && (self.cluster.rotation.is_unset() || is_recalled) {
+            return none;
+        }
+        let users = if authority.is_rotating() { users() } else { Vec::new() };
+        let leaves = certificates.leaves.as_deref();
+        let progress = match self.plan(authority, leaves, brokers, &users, issued) {
+            Ok(progress) => progress,
+            Err(source) => return Rotation { problem: Some(self.authority_error(source)), ..none },
+        };
+        let taken = match &progress.step {
+            Some((after, news)) if self.is_founded => self.step(authority, after, news).await,
+            _ => Ok(false),
+        };
+        let answering = brokers.iter().filter(|broker| broker.status.is_ok());
+        let names = answering.map(|broker| broker.name.clone());
+        Rotation {
+            report: Some(report(authority, &progress)),
+            behind: names.filter(|name| progress.waiting_for.contains(name)).collect(),
+            is_due: progress.step.is_some(),
+            is_taken: matches!(taken, Ok(true)),
+            problem: taken.err(),
+        }
+    }
 
-impl Situation<'_> {
     /// Asks the planner.
-    pub(crate) fn advance(&self, now: Timestamp) -> Result<Progress, PkiError> {
-        let brokers: Vec<Broker> = self.brokers.iter().map(broker).collect();
+    fn plan(
+        &self,
+        authority: &Authority,
+        leaves: Option<&[String]>,
+        brokers: &[Observed],
+        users: &[Arc<MqttUser>],
+        issued: impl Fn(&MqttUser, Reason) -> Vec<Revocation>,
+    ) -> Result<Progress, PkiError> {
+        let brokers: Vec<Broker> = brokers.iter().map(broker).collect();
         let of_user = |user: &Arc<MqttUser>| -> Option<Duration> {
             measure::duration(&user.spec.authentication.x509.as_ref()?.lifetime)
         };
-        let of_users = self.users.iter().filter_map(of_user);
+        let of_users = users.iter().filter_map(of_user);
         let facts = Facts {
             brokers: &brokers,
-            leaves: self.leaves,
+            leaves,
             leaf_lifetime_max: of_users.fold(self.cluster.leaf_lifetime, Duration::max),
             trusted_root: self.cluster.rotation.trusted_root.as_deref(),
             counters: counters(self.cluster),
         };
-        let progress = advance_rotation(self.authority, &facts, now)?;
+        let progress = advance_rotation(authority, &facts, self.now)?;
         // Only this step sets the dates of old CAs, so only it reads the Secrets of all users.
         if !matches!(progress.step, Some((_, News::Served))) {
             return Ok(progress);
         }
-        let leaf_lifetime_max = facts.leaf_lifetime_max.max(self.longest_rest(now));
-        advance_rotation(self.authority, &Facts { leaf_lifetime_max, ..facts }, now)
+        // A certificate may outlast its user's present lifetime.
+        let all = users.iter().flat_map(|user| issued(user, Reason::Unspecified));
+        let last = all.filter_map(|certificate| certificate.expires_at).max().unwrap_or(0);
+        let rest = u64::try_from(last.saturating_sub(self.now.as_second())).unwrap_or(0);
+        let leaf_lifetime_max = facts.leaf_lifetime_max.max(Duration::from_secs(rest));
+        advance_rotation(authority, &Facts { leaf_lifetime_max, ..facts }, self.now)
     }
 
-    /// How long the last certificate of any user lasts. Its user's lifetime may be shorter by now.
-    fn longest_rest(&self, now: Timestamp) -> Duration {
-        let all = self.users.iter().flat_map(|user| (self.issued)(user));
-        let last = all.filter_map(|certificate| certificate.expires_at).max().unwrap_or(0);
-        Duration::from_secs(u64::try_from(last.saturating_sub(now.as_second())).unwrap_or(0))
+    /// Stores a step; returns whether it did.
+    async fn step(&self, from: &Authority, to: &Authority, news: &News) -> Result<bool, B::Error> {
+        let name = authority_secret(self.cluster);
+        // Somebody has changed it while the brokers were asked: a later pass starts from there.
+        if !self.backend.read(&name, Age::Fresh).await?.is_some_and(|found| holds(&found, from)) {
+            return Ok(false);
+        }
+        self.backend.write(&name, Content::Authority(to)).await?;
+        self.backend.tell(Event::Rotated(news)).await;
+        Ok(true)
     }
 }
 
@@ -128,7 +173,7 @@ pub(crate) fn is_waiting(report: &AuthorityReport) -> bool {
 }
 
 /// `status.authority`.
-pub(crate) fn report(authority: &Authority, progress: &Progress) -> AuthorityReport {
+fn report(authority: &Authority, progress: &Progress) -> AuthorityReport {
     let phase = match progress.phase {
         Phase::Stable => "Stable",
         Phase::Trusting => "Trusting",

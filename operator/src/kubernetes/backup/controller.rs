@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::super::apply::{apply, ensure_controlled_by, write_status};
 use super::super::cluster::brokers::{Prepared, endpoint};
-use super::super::cluster::data_of;
+use super::super::cluster::{cluster_secret, data_of};
 use super::super::error::{Error, kubernetes};
 use super::super::events;
 use super::super::rights::{objects, own_secret};
@@ -180,8 +180,9 @@ fn identities(scope: &Scope, key: &ClusterKey, prepared: &Prepared) -> Result<Id
     });
     let (id, authority) = (&prepared.cluster.cluster_id, prepared.authority.secret_data());
     let all = Identities::collect(key.to_string(), id, authority.clone(), users);
-    let all =
-        all.with_enrolment_ca(super::super::cluster::enrolment::stored(scope, &prepared.cluster));
+    let ca_name = prepared.cluster.names.enrolment_ca_secret();
+    let enrolment_ca = cluster_secret(scope, &prepared.cluster, &ca_name);
+    let all = all.with_enrolment_ca(enrolment_ca.as_deref().map(data_of));
     // While its Secret is damaged, the authority has no keys.
     all.has_authority(&authority).then_some(all).ok_or_else(status::no_authority)
 }

@@ -15,7 +15,6 @@ use operator_core::backup::{Failure, Handover, Reason};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::build::owner_reference;
 use operator_core::cluster::names::{INSTANCE_LABEL, MANAGER};
-use operator_core::user::SecretData;
 
 use super::super::apply::{delete, ensure_controlled_by};
 use super::super::cluster::brokers::Prepared;
@@ -98,7 +97,7 @@ pub(crate) async fn write(
 }
 
 /// The handover of a cluster, or its receipt.
-pub(super) fn find(scope: &Scope, cluster: &ValidatedCluster) -> Option<Arc<Handover>> {
+pub(in super::super) fn find(scope: &Scope, cluster: &ValidatedCluster) -> Option<Arc<Handover>> {
     let first = ObjectRef::new(&handover_secret(&cluster.name, 0)).within(&cluster.namespace);
     let version = format!("{} {}", cluster.uid, scope.caches.own_secrets.version(&first)?);
     let mut known = scope.caches.backups.handovers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -114,43 +113,6 @@ pub(super) fn find(scope: &Scope, cluster: &ValidatedCluster) -> Option<Arc<Hand
     known.retain(|at, _| scope.caches.own_secrets.version(at).is_some());
     known.insert(first, (version, handover.clone()));
     handover
-}
-
-/// The CA of a cluster: the archived one replaces the `existing` one until the cluster is founded.
-pub(in super::super) fn authority(
-    scope: &Scope,
-    cluster: &ValidatedCluster,
-    existing: Option<SecretData>,
-) -> Option<SecretData> {
-    let object =
-        scope.caches.clusters.get(&ObjectRef::new(&cluster.name).within(&cluster.namespace));
-    let is_founded = object.is_none_or(|object| object.status.as_ref().is_some_and(|s| s.founded));
-    match find(scope, cluster) {
-        Some(handover) if handover.is_open() && cluster.awaits_backup && !is_founded => {
-            let archived = &handover.identities;
-            existing
-                .filter(|own| archived.has_authority(own))
-                .or_else(|| Some(archived.authority()))
-        }
-        _ => existing,
-    }
-}
-
-/// The same for the enrolment CA.
-pub(in super::super) fn enrolment_ca(
-    scope: &Scope,
-    cluster: &ValidatedCluster,
-    existing: Option<SecretData>,
-) -> Option<SecretData> {
-    let object =
-        scope.caches.clusters.get(&ObjectRef::new(&cluster.name).within(&cluster.namespace));
-    let is_founded = object.is_none_or(|object| object.status.as_ref().is_some_and(|s| s.founded));
-    match find(scope, cluster) {
-        Some(handover) if cluster.awaits_backup && !is_founded => {
-            handover.identities.enrolment_ca(existing)
-        }
-        _ => existing,
-    }
 }
 
 /// The handover that users take their credentials from. It counts once its CA is in use. So

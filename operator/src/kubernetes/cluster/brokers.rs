@@ -12,8 +12,8 @@ use operator_pki::{Authority, SecretData};
 
 use super::super::error::Error;
 use super::super::scope::{AdminFactory, ClusterKey, Scope};
-use super::certificates::Certificates;
 use crate::broker_admin::{AdminIdentity, BrokerAdmin, BrokerEndpoint};
+use crate::pass::Certificates;
 
 /// A cluster whose spec makes sense and whose certificates are there.
 #[derive(Clone)]
@@ -66,7 +66,7 @@ impl Brokers {
         &self,
         key: &ClusterKey,
         cluster: &Arc<ValidatedCluster>,
-        certificates: &Certificates,
+        certificates: &Certificates<Error>,
     ) -> Result<Prepared, Error> {
         let missing = || Error::NotPrepared { cluster: cluster.name.clone() };
         let authority = certificates.authority.clone().ok_or_else(missing)?;
@@ -84,8 +84,7 @@ impl Brokers {
             (None, Some(before)) => before.client(),
             (None, None) => return Err(missing()),
         };
-        let (cluster, authority) = (Arc::clone(cluster), Arc::new(authority));
-        let prepared = Prepared { cluster, authority, admin, certificate };
+        let prepared = Prepared { cluster: Arc::clone(cluster), authority, admin, certificate };
         all.insert(key.clone(), prepared.clone());
         Ok(prepared)
     }
@@ -152,14 +151,14 @@ mod tests {
         Arc::new(validate(&cluster(uid), &facts).unwrap())
     }
 
-    fn certificates() -> Certificates {
+    fn certificates() -> Certificates<Error> {
         let now = jiff::Timestamp::now();
         let wanted = AuthorityRequest { cluster_name: "fleet".into() };
         let authority = ensure_authority(None, &wanted, now).unwrap().into_value();
         let wanted = LeafRequest::admin("mqtt-operator", std::time::Duration::from_hours(24));
         let leaf = ensure_leaf(None, &authority, &wanted, now).unwrap();
         let admin = Some(leaf.value().secret_data());
-        Certificates { authority: Some(authority), admin, leaves: None, problems: Vec::new() }
+        Certificates { authority: Some(Arc::new(authority)), admin, ..Certificates::default() }
     }
 
     #[test]

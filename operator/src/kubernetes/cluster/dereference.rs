@@ -7,12 +7,15 @@ use operator_api::MqttCluster;
 use operator_core::cert_manager::cluster::given_authority_secret;
 use operator_core::cluster::volumes::brokers_of;
 use operator_core::cluster::{ClusterFacts, Platform, ValidatedCluster};
+use operator_core::expiry::Outlook;
 use operator_core::membership::brokers_now;
 use operator_core::rollout::Observed;
 use operator_pki::SecretData;
 
 use super::super::scope::{ClusterKey, Scope};
+use super::super::{fleet, rights};
 use super::{data_of, volumes};
+use crate::pass::expiry::Holders;
 
 /// What the operator knows beside the spec.
 pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) -> ClusterFacts {
@@ -34,6 +37,35 @@ pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) ->
 pub(crate) fn given_secret(scope: &Scope, key: &ClusterKey, name: &str) -> Option<SecretData> {
     let secret = scope.caches.given_secrets.get(&ObjectRef::new(name).within(&key.namespace))?;
     Some(data_of(&secret))
+}
+
+/// How near the cluster's certificates are to their end.
+pub(super) fn outlook(
+    scope: &Scope,
+    key: &ClusterKey,
+    object: &MqttCluster,
+    cluster: &ValidatedCluster,
+    now: Timestamp,
+) -> Outlook {
+    let own = |name: &str| {
+        let secret = scope.caches.own_secrets.get(&ObjectRef::new(name).within(&key.namespace))?;
+        Some(data_of(&secret))
+    };
+    let texts = fleet::config_map(&scope.caches, key).and_then(|found| found.data.clone());
+    let users = scope.caches.users.state_filter(|user| {
+        user.spec.authentication.x509.is_some()
+            && user.spec.cluster_ref.name == key.name
+            && user.metadata.namespace.as_ref() == Some(&key.namespace)
+    });
+    let crl = rights::published_crl(scope, object);
+    let holders = Holders {
+        own: &own,
+        given: &|name| given_secret(scope, key, name),
+        config_map: texts.into_iter().flatten().map(|(key, text)| (key, text.into())).collect(),
+        users: users.iter().map(|user| (&**user, user.status.as_ref())).collect(),
+        crl: crl.iter().flat_map(|part| &part.data).flat_map(|data| data.values()).collect(),
+    };
+    holders.outlook(cluster, now)
 }
 
 /// The volume size in the StatefulSet that is there.

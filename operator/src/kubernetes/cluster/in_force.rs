@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use operator_api::MqttCluster;
-use operator_core::cluster::{ClusterFacts, Problem, SecretFiles, ValidatedCluster};
+use operator_core::cluster::{ClusterFacts, Problem, ValidatedCluster};
 use operator_core::cluster::{accepted, validate};
 use operator_core::rollout::{History, Others};
 
 use super::super::fleet;
 use super::super::scope::{ClusterKey, Scope};
-use super::dereference;
+use super::{backend, dereference};
 
 /// The spec that is acted upon.
 pub(super) struct InForce {
@@ -35,8 +35,7 @@ pub(super) fn find(
     let facts = dereference::facts(scope, cluster, cluster_id);
     let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
     let newest = validate(cluster, &facts).and_then(|validated| {
-        SecretFiles::of(&validated).check(|name| dereference::given_secret(scope, key, name))?;
-        super::copies::check_certificates(scope, key, &validated)?;
+        backend::begin(scope, key, cluster, &validated).check_secrets()?;
         Ok(validated)
     });
     scope.settings.fleet.with(key, uid, |history, others| {

@@ -1,5 +1,7 @@
-//! The Secret with a cluster's authority. Where volumes are retained it stays with them, so that a cluster that is made
-//! again keeps the certificates of its devices; it goes with the last of them. IO.
+//! The Secrets with a cluster's CAs outlive it, so that a cluster that is made again keeps the certificates of its devices. IO.
+//!
+//! Where volumes are retained, they own the authority's Secret too, and it goes with the last of them. That Secret owns the one
+//! of the enrolment CA.
 
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -8,145 +10,127 @@ use kube::api::{Patch, PatchParams};
 use operator_api::cluster::WhenDeleted;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::volumes::{Claim, is_authority_of};
-use operator_pki::{Authority, SecretData, is_authority_entry};
+use operator_pki::{Authority, is_authority_entry};
 use serde_json::{Value, json};
 
 use super::super::apply::{apply, ensure_controlled_by};
 use super::super::error::{Error, kubernetes};
 use super::super::scope::{ClusterKey, Scope};
-use super::{certificates, volumes};
+use super::{cluster_secret, volumes};
+use crate::pass::authority_secret;
 
-/// The Secret, and the volumes that it stays with.
-pub(super) struct KeptAuthority {
-    /// As it is found; `None`: there is none.
-    pub(super) secret: Option<Secret>,
-    owners: Vec<OwnerReference>,
-}
-
-impl KeptAuthority {
-    /// Finds the cluster's own, or the one that an earlier cluster has left with its volumes.
-    ///
-    /// # Errors
-    /// [`Error::NameTaken`] when it is neither: whoever made it would be trusted by every broker.
-    pub(super) async fn find(
-        scope: &Scope,
-        key: &ClusterKey,
-        cluster: &ValidatedCluster,
-        name: &str,
-    ) -> Result<Self, Error> {
-        Self::of(scope, key, cluster, certificates::find(scope, key, name).await?)
+/// Whether an earlier cluster has left this Secret for the next one.
+pub(super) fn is_left(
+    scope: &Scope,
+    key: &ClusterKey,
+    cluster: &ValidatedCluster,
+    secret: &Secret,
+) -> bool {
+    let (name, owners) = (secret.name_any(), secret.owner_references());
+    if name == cluster.names.enrolment_ca_secret() {
+        // It is left with the authority that this cluster has taken up.
+        let keeper = keeper_of(scope, cluster, None);
+        return keeper.is_some_and(|keeper| owners.iter().any(|owner| owner.uid == keeper.uid));
     }
-
-    /// As [`Self::find`], of a Secret that was read already.
-    pub(super) fn of(
-        scope: &Scope,
-        key: &ClusterKey,
-        cluster: &ValidatedCluster,
-        secret: Option<Secret>,
-    ) -> Result<Self, Error> {
-        let claims = volumes::claims(scope, key);
-        if let Some(secret) = &secret
-            && !is_left(secret, &claims)
-        {
-            ensure_controlled_by(secret, &cluster.uid)?;
-        }
-        let is_noted = |claim: &&Claim| {
-            claim.cluster_id.as_ref() == Some(&cluster.cluster_id) && claim.authority.is_some()
-        };
-        let owners = match cluster.storage.when_deleted {
-            WhenDeleted::Retain => {
-                claims.iter().filter(is_noted).map(Claim::owner_reference).collect()
-            }
-            WhenDeleted::Delete => Vec::new(),
-        };
-        Ok(Self { secret, owners })
-    }
-
-    /// Another Secret that outlives its cluster by further `owners`.
-    pub(super) fn owned_by(secret: Option<Secret>, owners: Vec<OwnerReference>) -> Self {
-        Self { secret, owners }
-    }
-
-    /// As [`Self::store`]. Intermediates that were brought along go with the cluster: no volume names
-    /// their root, so the next cluster could not take the Secret up.
-    pub(super) async fn store_authority(
-        mut self,
-        scope: &Scope,
-        cluster: &ValidatedCluster,
-        authority: &Authority,
-    ) -> Result<(), Error> {
-        if cluster.authority_secret.is_some() && authority.has_foreign_intermediates() {
-            self.owners.clear();
-        }
-        volumes::announce_root(scope, cluster, &self.owners, authority).await?;
-        let name = crate::pass::rotation::secret_name(cluster);
-        self.store(scope, cluster, &name, &authority.secret_data()).await
-    }
-
-    /// Writes it where it differs.
-    ///
-    /// # Errors
-    /// [`Error::Kubernetes`].
-    pub(super) async fn store(
-        mut self,
-        scope: &Scope,
-        cluster: &ValidatedCluster,
-        name: &str,
-        data: &SecretData,
-    ) -> Result<(), Error> {
-        let mut wanted = certificates::secret(cluster, name.to_owned(), "Opaque", data);
-        self.remove_entries(scope, &wanted, data).await?;
-        let owners = wanted.owner_references_mut();
-        owners.append(&mut self.owners);
-        // In the order in which Kubernetes keeps them: any other would be written again and again.
-        let kept = self.secret.as_ref().map_or(&[][..], |live| live.owner_references());
-        owners.sort_by_key(|owner| {
-            kept.iter().position(|kept| kept.uid == owner.uid).unwrap_or(kept.len())
-        });
-        if let Some(live) = &mut self.secret
-            && ensure_controlled_by(live, &cluster.uid).is_err()
-        {
-            // Taken up: from here on it is this cluster's.
-            live.metadata.owner_references.clone_from(&wanted.metadata.owner_references);
-        }
-        apply(scope, &wanted, self.secret.as_ref()).await.map(drop)
-    }
-
-    /// Removes what a rotation is done with, and writes the rest in the same request. Applying
-    /// would leave the entries of a Secret that somebody has restored from a copy.
-    async fn remove_entries(
-        &self,
-        scope: &Scope,
-        wanted: &Secret,
-        data: &SecretData,
-    ) -> Result<(), Error> {
-        let found = self.secret.iter().flat_map(|live| live.data.iter().flatten());
-        let mut gone: Vec<String> = found.map(|(entry, _)| entry.clone()).collect();
-        gone.retain(|entry| is_authority_entry(entry) && !data.contains_key(entry));
-        if gone.is_empty() {
-            return Ok(());
-        }
-        let mut change = json!({"data": wanted.data});
-        for entry in gone {
-            change["data"][entry] = Value::Null;
-        }
-        let (namespace, name) = (wanted.namespace().unwrap_or_default(), wanted.name_any());
-        let api = scope.api::<Secret>(&namespace);
-        let patched = api.patch(&name, &PatchParams::default(), &Patch::Merge(change)).await;
-        patched.map_err(kubernetes::<Secret>("patch", &namespace, &name))?;
-        scope.metrics.writes.with_label_values(&["Secret"]).inc();
-        Ok(())
-    }
-}
-
-/// Whether an earlier cluster has left it: a volume says which authority went with it. Nothing else controls it but that
-/// cluster, until Kubernetes has noticed that it is gone.
-fn is_left(secret: &Secret, claims: &[Claim]) -> bool {
-    let mut controllers =
-        secret.owner_references().iter().filter(|owner| owner.controller == Some(true));
+    // A volume says which authority went with it. Nothing else controls that but the earlier cluster, until Kubernetes has
+    // noticed that it is gone.
+    let mut controllers = owners.iter().filter(|owner| owner.controller == Some(true));
     let root = secret.data.as_ref().and_then(|data| data.get("root.crt"));
-    controllers.all(|owner| owner.kind == "MqttCluster")
+    name == authority_secret(cluster)
+        && controllers.all(|owner| owner.kind == "MqttCluster")
         && root
             .and_then(|root| volumes::fingerprint(&root.0))
-            .is_some_and(|fingerprint| is_authority_of(claims, &fingerprint))
+            .is_some_and(|root| is_authority_of(&volumes::claims(scope, key), &root))
+}
+
+/// The volumes that an authority stays with. Its root is named on them first.
+pub(super) async fn volumes_of(
+    scope: &Scope,
+    key: &ClusterKey,
+    cluster: &ValidatedCluster,
+    authority: &Authority,
+) -> Result<Vec<OwnerReference>, Error> {
+    // Intermediates that were brought along go with the cluster: no volume names their root, so the next cluster could not
+    // take the Secret up.
+    let is_foreign = cluster.authority_secret.is_some() && authority.has_foreign_intermediates();
+    if is_foreign || cluster.storage.when_deleted == WhenDeleted::Delete {
+        return Ok(Vec::new());
+    }
+    let is_noted = |claim: &&Claim| {
+        claim.cluster_id.as_ref() == Some(&cluster.cluster_id) && claim.authority.is_some()
+    };
+    let claims = volumes::claims(scope, key);
+    let owners: Vec<_> = claims.iter().filter(is_noted).map(Claim::owner_reference).collect();
+    volumes::announce_root(scope, cluster, &owners, authority).await?;
+    Ok(owners)
+}
+
+/// The authority's Secret, as an owner. The cache may be behind, and an owner that is left out would be removed; so that of the
+/// `live` Secret stands in.
+pub(super) fn keeper_of(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    live: Option<&Secret>,
+) -> Option<OwnerReference> {
+    let name = authority_secret(cluster);
+    let Some(uid) = cluster_secret(scope, cluster, &name).and_then(|secret| secret.uid()) else {
+        return live?.owner_references().iter().find(|owner| owner.kind == "Secret").cloned();
+    };
+    let (api_version, kind) = ("v1".into(), "Secret".into());
+    Some(OwnerReference { api_version, kind, name, uid, ..OwnerReference::default() })
+}
+
+/// Writes a Secret with further owners, where it differs from the `live` one.
+///
+/// # Errors
+/// [`Error::Kubernetes`].
+pub(super) async fn store(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    mut wanted: Secret,
+    further: Vec<OwnerReference>,
+    live: Option<&Secret>,
+) -> Result<(), Error> {
+    remove_entries(scope, &wanted, live).await?;
+    let owners = wanted.owner_references_mut();
+    owners.extend(further);
+    // In the order in which Kubernetes keeps them: any other would be written again and again.
+    let kept = live.map_or(&[][..], |live| live.owner_references());
+    owners.sort_by_key(|owner| {
+        kept.iter().position(|kept| kept.uid == owner.uid).unwrap_or(kept.len())
+    });
+    let mut live = live.cloned();
+    if let Some(live) = &mut live
+        && ensure_controlled_by(live, &cluster.uid).is_err()
+    {
+        // Taken up: from here on it is this cluster's.
+        live.metadata.owner_references.clone_from(&wanted.metadata.owner_references);
+    }
+    apply(scope, &wanted, live.as_ref()).await.map(drop)
+}
+
+/// Removes what a rotation is done with, and writes the rest in the same request. Applying
+/// would leave the entries of a Secret that somebody has restored from a copy.
+async fn remove_entries(
+    scope: &Scope,
+    wanted: &Secret,
+    live: Option<&Secret>,
+) -> Result<(), Error> {
+    let found = live.iter().flat_map(|live| live.data.iter().flatten());
+    let mut gone: Vec<String> = found.map(|(entry, _)| entry.clone()).collect();
+    let is_wanted = |entry: &str| wanted.data.as_ref().is_some_and(|data| data.contains_key(entry));
+    gone.retain(|entry| is_authority_entry(entry) && !is_wanted(entry));
+    if gone.is_empty() {
+        return Ok(());
+    }
+    let mut change = json!({"data": wanted.data});
+    for entry in gone {
+        change["data"][entry] = Value::Null;
+    }
+    let (namespace, name) = (wanted.namespace().unwrap_or_default(), wanted.name_any());
+    let api = scope.api::<Secret>(&namespace);
+    let patched = api.patch(&name, &PatchParams::default(), &Patch::Merge(change)).await;
+    patched.map_err(kubernetes::<Secret>("patch", &namespace, &name))?;
+    scope.metrics.writes.with_label_values(&["Secret"]).inc();
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! The controller of MqttClusters: dereference, validate, build, apply, act, status. IO.
+//! The controller of MqttClusters: the steps of [`crate::pass`], with pods as brokers. IO.
 //!
 //! Every pass derives all anew from what is found and takes at most one step that disturbs a
 //! broker.
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
-use operator_api::{MqttCluster, MqttClusterStatus};
+use operator_api::{MqttCluster, MqttClusterStatus, MqttUser};
 use operator_core::cluster::build::{self, BuildFacts};
 use operator_core::cluster::configuration::{Placement, render};
 use operator_core::cluster::refused;
@@ -17,29 +17,29 @@ use operator_core::membership;
 use super::apply::Applied;
 use super::backup::founding::Founding;
 use super::error::Error;
+use super::rights;
 use super::scope::{ClusterKey, Scope};
+use crate::pass::{Certificates, Copied, Pass};
 
 mod act;
 mod apply;
+mod backend;
 pub(super) mod brokers;
-mod certificates;
 mod cluster_id;
-mod copies;
 mod dereference;
-pub(super) mod enrolment;
-mod expiry;
 mod in_force;
 mod kept_authority;
+mod mounted;
 pub(super) mod observe;
 pub(super) mod orders;
 mod plan;
 mod report;
-mod rotation;
 mod volumes;
 
 use act::Acted;
+use backend::ApiServer;
+pub(crate) use backend::{cluster_secret, data_of};
 use brokers::Prepared;
-pub(crate) use certificates::data_of;
 pub(super) use dereference::given_secret;
 use in_force::InForce;
 use plan::Plan;
@@ -62,7 +62,7 @@ pub(super) async fn reconcile(
     scope: Arc<Scope>,
 ) -> Result<Action, Error> {
     let started = Instant::now();
-    let outcome = pass(&cluster, &scope).await;
+    let outcome = accept(&cluster, &scope).await;
     if let Err(error) = &outcome {
         report::failed(&scope, &cluster, error).await;
     }
@@ -71,7 +71,8 @@ pub(super) async fn reconcile(
     outcome
 }
 
-async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
+/// Finds the spec in force and the archive to restore, and then runs the pass.
+async fn accept(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
     let Some(key) = ClusterKey::of(cluster) else {
         let name = cluster.name_any();
         return Err(Error::NoNamespace { kind: "MqttCluster".into(), name });
@@ -102,48 +103,87 @@ async fn pass(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
             .await?;
         return Ok(Action::requeue(BUSY));
     }
-    let mut certificates = certificates::ensure(scope, &key, &in_force.cluster, now).await;
-    certificates.problems.extend(alarms);
-    let prepared = match scope.brokers.prepare(&key, &in_force.cluster, &certificates) {
+    run(scope, &key, cluster, in_force, alarms, &founding).await
+}
+
+/// The pass. `alarms` tell of certificates that cert-manager does not renew.
+async fn run(
+    scope: &Scope,
+    key: &ClusterKey,
+    object: &MqttCluster,
+    in_force: InForce,
+    alarms: Vec<String>,
+    founding: &Founding,
+) -> Result<Action, Error> {
+    let cluster = Arc::clone(&in_force.cluster);
+    let pass = backend::begin(scope, key, object, &cluster);
+    let before = object.status.clone().unwrap_or_default();
+    let (generation, now) = (object.metadata.generation, pass.now);
+
+    let mut certificates = issue(&pass, alarms).await;
+    let prepared = match scope.brokers.prepare(key, &cluster, &certificates) {
         Ok(prepared) => prepared,
         Err(problem) => {
             let mut after = before.clone();
             let problems = report::messages(&certificates.problems, Some(&problem));
-            let generation = cluster.metadata.generation;
             refused::refuse_certificates(&mut after, &problems, generation, now);
-            report::write(scope, cluster, &before, &after).await?;
+            report::write(scope, object, &before, &after).await?;
             return Ok(Action::requeue(scope.backoff.next(&key.to_string())));
         }
     };
-    let brokers = observe::observe(scope, &key, &prepared).await;
-    let applied = apply_objects(scope, &key, cluster, &prepared, &in_force, &brokers).await;
-    let rotation = rotation::advance(scope, &key, &prepared, &mut certificates, &brokers).await;
-    scope.rights.wake_if_new(&key, &in_force.cluster);
-    let plan = Plan::make(scope, &key, &in_force.cluster, &before, brokers, applied.is_set_applied);
+    let copied = pass.copy().await;
+
+    let brokers = observe::observe(scope, key, &prepared).await;
+    let applied = apply_objects(&pass, &prepared, &in_force, &brokers, copied).await;
+
+    let users = || rights::objects(scope, key).users;
+    let issued = |user: &MqttUser, reason| rights::certificates(scope, user, reason);
+    let rotation = pass.rotate(&certificates, &brokers, users, issued).await;
+    certificates.problems.extend(rotation.problem);
+    let is_rotating = rotation.is_due || !rotation.behind.is_empty();
+    mounted::refresh_certificates(scope, &cluster, rotation.behind).await;
+    scope.rights.wake_if_new(key, &cluster);
+
+    let plan = Plan::make(scope, key, &cluster, &before, brokers, applied.is_set_applied);
     let Some(plan) = plan else { return Ok(Action::requeue(Duration::ZERO)) };
     let founded = before.founded || plan.membership == membership::Step::RecordFounded;
-    let acted = act::act(scope, cluster, &prepared, &plan).await;
+    let acted = act::act(scope, object, &prepared, &plan).await;
+
     let problems = report::Problems { in_force, certificates: certificates.problems, applied };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };
-    let after = founding.explain(problems.status(&plan, cluster, &base, now), cluster, now);
-    let is_ready =
-        operator_core::condition::is_true(&after.conditions, "Ready", cluster.metadata.generation);
-    let outlook = expiry::write_status(scope, &key, cluster, &prepared.cluster, after, now).await?;
-    let is_written = problems.applied.applied == Applied::Written || founded != before.founded;
+    let mut after = founding.explain(problems.status(&plan, object, &base, now), object, now);
+    let outlook = dereference::outlook(scope, key, object, &cluster, now);
+    scope.metrics.note_certificates(&key.namespace, &key.name, &outlook);
+    pass.report(&mut after, &outlook).await?;
+
+    let is_ready = operator_core::condition::is_true(&after.conditions, "Ready", generation);
     let is_at_rest = is_ready || plan.is_held() || plan.is_settled() && problems.are_any();
-    let pass = Pass {
+    let ended = Ended {
         acted,
         is_refused: problems.are_of_api_server(),
         is_settled: plan.is_settled(),
-        is_written,
-        is_at_rest: is_at_rest && !rotation.is_busy,
+        is_written: problems.applied.applied == Applied::Written || founded != before.founded,
+        is_at_rest: is_at_rest && !is_rotating,
     };
-    Ok(Action::requeue(outlook.shorten(pass.pause(scope, &key.to_string()), now)))
+    Ok(Action::requeue(outlook.shorten(ended.pause(scope, &key.to_string()), now)))
+}
+
+/// The certificates of all brokers that are wanted or run; those of others go.
+async fn issue(pass: &Pass<'_, ApiServer<'_>>, alarms: Vec<String>) -> Certificates<Error> {
+    let (scope, key, cluster) = (pass.backend.scope, pass.backend.key, pass.cluster);
+    let brokers = dereference::running(scope, key, cluster).max(cluster.replicas);
+    let mut made = pass.issue(brokers, || mounted::authority_in_force(scope, cluster)).await;
+    if made.authority.is_some() {
+        made.problems.extend(mounted::forget_peers(scope, key, cluster, brokers).await.err());
+    }
+    let outside = alarms.into_iter().chain(pass.refused_copies());
+    made.problems.extend(outside.map(|problem| Error::OutsideCertificate { problem }));
+    made
 }
 
 /// What a pass came to, as far as it decides about the next one.
 #[derive(Clone, Copy)]
-struct Pass {
+struct Ended {
     acted: Acted,
     /// The API server refused something.
     is_refused: bool,
@@ -155,7 +195,7 @@ struct Pass {
     is_at_rest: bool,
 }
 
-impl Pass {
+impl Ended {
     /// How soon the cluster is looked at again.
     fn pause(self, scope: &Scope, key: &str) -> Duration {
         if self.acted != Acted::Failed && !self.is_refused {
@@ -174,22 +214,17 @@ impl Pass {
 }
 
 async fn apply_objects(
-    scope: &Scope,
-    key: &ClusterKey,
-    object: &MqttCluster,
+    pass: &Pass<'_, ApiServer<'_>>,
     prepared: &Prepared,
     in_force: &InForce,
     brokers: &[operator_core::rollout::Observed],
+    copied: Copied<Error>,
 ) -> apply::Outcome {
-    let cluster = &prepared.cluster;
+    let (scope, key, cluster) = (pass.backend.scope, pass.backend.key, pass.cluster);
     let rendered = render(cluster, &Placement::kubernetes(cluster)).map_err(|problem| {
         Error::Configuration { cluster: cluster.name.clone(), problem: problem.message }
     });
-    let enrolment_ca = enrolment::ensure(scope, key, cluster).await;
-    let made = enrolment_ca.as_ref().ok().and_then(Option::as_ref);
-    // The copies come before the configuration that names them.
-    let copied = copies::ensure(scope, key, object, cluster, made).await;
-    let configuration = match copied.and(rendered) {
+    let configuration = match copied.secret.and(rendered) {
         Ok(configuration) => configuration,
         Err(error) => {
             let mut outcome = apply::Outcome::new();
@@ -198,17 +233,20 @@ async fn apply_objects(
         }
     };
     let authority = &prepared.authority;
-    let is_founded = object.status.as_ref().is_some_and(|status| status.founded);
+    let is_founded = pass.object.status.as_ref().is_some_and(|status| status.founded);
     let facts = BuildFacts {
         replicas: dereference::replicas(scope, key, cluster, is_founded, brokers),
         configuration,
-        trust: certificates::trust(authority),
+        trust: mounted::trust(authority),
         accepted: in_force.record.clone(),
         existing_volume_size: dereference::volume_size(scope, cluster),
     };
     let mut outcome = apply::apply(scope, cluster, build::build(cluster, &facts)).await;
-    outcome.problems.extend(enrolment_ca.err());
-    outcome.problems.extend(copies::ensure_for_integrations(scope, key, cluster).await.err());
+    outcome.problems.extend(copied.enrolment_ca.err());
+    match pass.copy_for_integrations(&scope.rights.copies(key)).await {
+        Ok(()) => mounted::refresh_copies(scope, cluster).await,
+        Err(problem) => outcome.problems.push(problem),
+    }
     volumes::bring_up_to_date(scope, key, cluster, authority, brokers, &mut outcome).await;
     outcome
 }

@@ -22,7 +22,6 @@ use super::super::apply::{Applied, apply, delete, ensure_controlled_by};
 use super::super::cert_manager::{self, Certificate, CertificateSpec, told};
 use super::super::error::{Error, kubernetes};
 use super::super::scope::{ClusterKey, Scope};
-use super::copies;
 use super::in_force::{self, InForce};
 
 /// How soon orders that are not filled are read again.
@@ -73,14 +72,12 @@ pub(super) async fn find_in_force(
     key: &ClusterKey,
     cluster: &MqttCluster,
     cluster_id: String,
-) -> Result<(InForce, Vec<Error>), Vec<Problem>> {
+) -> Result<(InForce, Vec<String>), Vec<Problem>> {
     let delays = place(scope, key, cluster).await;
     let mut found = in_force::find(scope, key, cluster, cluster_id);
     let (Ok(InForce { problems, .. }) | Err(problems)) = &mut found;
     let alarms = explain(problems, delays).into_iter().map(|alarm| alarm.message);
-    let found = found?;
-    let alarms = alarms.chain(copies::problems(scope, key, &found.cluster));
-    Ok((found, alarms.map(|problem| Error::OutsideCertificate { problem }).collect()))
+    Ok((found?, alarms.collect()))
 }
 
 /// How soon a spec with these problems is looked at again, if they may end without a change of an object that is watched.

@@ -110,7 +110,7 @@ impl ClusterTask {
         cluster: &ValidatedCluster,
         backup: &MqttBackup,
     ) -> Result<Work<ArchiveReport>, Failure> {
-        let (Some(certificates), Some(admin)) = (&self.certificates, &self.admin) else {
+        let (Some(authority), Some(admin)) = (&self.certificates.authority, &self.admin) else {
             return Err(status::no_authority());
         };
         let (store, admin, series) =
@@ -118,10 +118,11 @@ impl ClusterTask {
         let users = self.desired.users.iter().filter_map(|user| {
             Some((&**user, self.platform.store.secret(&self.namespace, &user.secret_name())?))
         });
-        let authority = certificates.authority.secret_data();
+        let (authority, enrolment_ca) =
+            (authority.secret_data(), cluster.names.enrolment_ca_secret());
         let identities =
             Identities::collect(series.cluster.clone(), &cluster.cluster_id, authority, users)
-                .with_enrolment_ca(self.stored_enrolment_ca(cluster));
+                .with_enrolment_ca(self.platform.store.secret(&self.namespace, &enrolment_ca));
         let predecessor =
             self.founding.handover.as_ref().map(|from| from.identities.cluster_id.clone());
         let task = BackUp {
@@ -140,7 +141,7 @@ impl ClusterTask {
             folder.push(scoped(&self.namespace, &claim.name));
             make_private_dir(&folder)?;
         }
-        let secret = |name: &str| self.desired.secrets.get(name).map(|secret| secret.1.clone());
+        let secret = |name: &str| self.given_secret(name);
         ArchiveStore::open(&backup.spec.destination, folder, secret)
     }
 }

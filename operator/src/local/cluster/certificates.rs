@@ -1,134 +1,139 @@
-//! The certificates of a cluster in the state folder: kept while they serve, issued where they don't. IO.
+//! The pass's steps for certificates on this machine. Passes come far more often than files change, so their results are
+//! kept. IO.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
+use kube::ResourceExt as _;
+use operator_api::MqttUser;
 use operator_core::cluster::ValidatedCluster;
-use operator_pki::{Authority, LeafRequest, Purpose, SecretData, ensure_leaf};
+use operator_core::expiry::Outlook;
+use operator_core::rollout::Observed;
+use operator_pki::{Authority, Purpose, SecretData};
 
 use super::super::address::ClientAddress;
-use super::super::state::{StateDir, StateError, write_private};
-use super::super::store::Store;
-use super::desired::GivenSecret;
-use super::rotation;
+use super::super::state::{StateError, write_private};
+use super::{ClusterTask, now};
+use crate::broker_admin::{AdminIdentity, HttpsAdmin};
 use crate::error_chain::chain;
-use crate::pass::rotation::leaf_pem;
+use crate::pass::expiry::Holders;
+use crate::pass::rotation::{Rotation, is_waiting};
 
 /// Names by which brokers on this machine are reached.
 const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+/// How often the files are read for their dates.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// The certificates of a cluster.
-#[derive(Debug, Clone)]
-pub(super) struct Certificates {
-    /// Who issues them.
-    pub(super) authority: Authority,
-    /// The operator's own certificate for the admin API.
-    pub(super) admin: SecretData,
-    /// What was issued, in words.
-    pub(super) issued: Vec<String>,
-    /// The certificates of the brokers and the operator, PEM.
-    pub(super) leaves: Vec<String>,
-    /// The steps of a rotation that were taken, in words.
-    pub(super) steps: Vec<String>,
-    /// Why the user's Secret was not taken into use.
-    pub(super) problem: Option<String>,
-}
-
-/// What the certificates are made for.
-pub(super) struct Request<'a> {
-    pub(super) store: &'a Store,
-    pub(super) state: &'a StateDir,
-    pub(super) cluster: &'a ValidatedCluster,
-    /// The cluster's name as folders have it.
-    pub(super) scoped_name: &'a str,
-    /// `tls.subjectAltNames`.
-    pub(super) names: &'a [String],
-    /// Where clients connect.
-    pub(super) client_address: ClientAddress,
-    /// The authority that the user brings.
-    pub(super) given_authority: Option<&'a GivenSecret>,
-    pub(super) brokers: u16,
-    pub(super) is_founded: bool,
-}
-
-/// Brings all certificates up to date; what is issued replaces what is there, which brokers notice by themselves.
-///
-/// # Errors
-/// In words, with what to change. What is there already stays in use.
-pub(super) fn ensure(request: &Request<'_>, now: Timestamp) -> Result<Certificates, String> {
-    let mut issued = Vec::new();
-    let (names, lifetime) = (&request.cluster.names, request.cluster.leaf_lifetime);
-    let mut server_names: Vec<String> = LOCAL_NAMES.map(str::to_owned).to_vec();
-    let client_host = request.client_address.host();
-    if !server_names.contains(&client_host) {
-        server_names.push(client_host);
-    }
-    server_names.extend_from_slice(request.names);
-    let (kept, problem) = rotation::keep(request, &server_names, now)?;
-    let authority = kept.authority;
-    issued.extend(kept.issued.map(|reason| format!("certificate authority: {reason}")));
-    let server = LeafRequest::server(&request.cluster.name, server_names, lifetime);
-    let server = leaf(request, &authority, &names.server_secret(), &server, now, &mut issued)?;
-    let mut leaves = vec![leaf_pem(&server)];
-    for ordinal in 0..request.brokers {
-        let wanted = LeafRequest::peer(
-            &names.broker(ordinal),
-            &request.cluster.cluster_id,
-            Vec::new(),
-            lifetime,
-        );
-        let secret = names.peer_secret(ordinal);
-        leaves.push(leaf_pem(&leaf(request, &authority, &secret, &wanted, now, &mut issued)?));
-    }
-    let wanted = LeafRequest::admin("mqtt-operator", lifetime.max(Duration::from_secs(3_600)));
-    let admin = leaf(request, &authority, &names.admin_secret(), &wanted, now, &mut issued)?;
-    leaves.push(leaf_pem(&admin));
-    let root = authority.root_bundle_pem().into_bytes();
-    let bundle = SecretData::from([("ca.crt".to_owned(), root)]);
-    let namespace = &request.cluster.namespace;
-    request
-        .store
-        .write_secret(namespace, &names.ca_bundle_secret(), &bundle)
-        .map_err(|error| chain(&error))?;
-    trust(request, &authority).map_err(|error| chain(&error))?;
-    let steps = kept.news.iter().map(ToString::to_string).collect();
-    Ok(Certificates { authority, admin, issued, leaves, steps, problem })
-}
-
-fn leaf(
-    request: &Request<'_>,
-    authority: &Authority,
-    secret: &str,
-    wanted: &LeafRequest,
-    now: Timestamp,
-    issued: &mut Vec<String>,
-) -> Result<SecretData, String> {
-    let namespace = &request.cluster.namespace;
-    let existing = request.store.secret(namespace, secret);
-    let ensured = ensure_leaf(existing.as_ref(), authority, wanted, now)
-        .map_err(|error| format!("{secret}: {}", chain(&error)))?;
-    let data = ensured.value().secret_data();
-    if let Some(reason) = ensured.reason() {
-        request.store.write_secret(namespace, secret, &data).map_err(|error| chain(&error))?;
-        issued.push(format!("{secret}: {reason}"));
-    }
-    Ok(data)
-}
-
-/// What the brokers trust, beside their configuration.
-fn trust(request: &Request<'_>, authority: &Authority) -> Result<(), StateError> {
-    let folder = request.state.path(trust_dir(request.scoped_name));
-    for (file, purpose) in [("client-ca.crt", Purpose::Client), ("admin-ca.crt", Purpose::Admin)] {
-        let path = folder.join(file);
-        let content = authority.trust_bundle_pem(purpose).into_bytes();
-        if std::fs::read(&path).ok().as_ref() != Some(&content) {
-            write_private(&path, &content)?;
-        }
-    }
-    Ok(())
+/// The names in the brokers' certificate for clients. `further` is `tls.subjectAltNames`.
+pub(super) fn server_names(clients: ClientAddress, further: &[String]) -> Vec<String> {
+    let mut names = LOCAL_NAMES.map(str::to_owned).to_vec();
+    names.extend(Some(clients.host()).filter(|host| !LOCAL_NAMES.contains(&host.as_str())));
+    names.extend_from_slice(further);
+    names
 }
 
 /// The folder with what the brokers of a cluster trust, below the state folder.
 pub(super) fn trust_dir(scoped_name: &str) -> String {
     format!("clusters/{scoped_name}/trust")
+}
+
+impl ClusterTask {
+    /// Brings certificates and copies up to date. Brokers notice new files by themselves.
+    pub(super) async fn issue_and_copy(&mut self, cluster: &ValidatedCluster) {
+        let (pass, before) = (self.begin(cluster), &self.certificates);
+        let brokers = self.record.as_ref().map_or(0, |record| record.replicas);
+        let mut made = pass.issue(brokers, || before.authority.clone()).await;
+        self.tell_issued(&pass.backend.issued());
+        if let Some(Err(error)) = made.authority.as_ref().map(|it| self.write_trust(it)) {
+            made.problems.push(chain(&error));
+            made.leaves = None;
+        }
+        let copied = pass.copy().await;
+        let lines = pass.backend.issued().into_iter().chain(copied.enrolment_ca.err());
+        lines.for_each(|line| self.say(&line));
+        self.tell_copied(copied.secret);
+        made.problems.extend(pass.refused_copies());
+        if let Some(admin) = &made.admin
+            && (self.admin.is_none() || made.admin != before.admin)
+        {
+            match AdminIdentity::from_secret_data(admin) {
+                Ok(identity) => self.admin = Some(Arc::new(HttpsAdmin::new(identity))),
+                Err(error) => made.problems.push(chain(&error)),
+            }
+        }
+        let new = made.problems.iter().filter(|new| !self.certificates.problems.contains(new));
+        new.for_each(|problem| self.say(&format!("certificates: {problem}")));
+        self.certificates = made;
+    }
+
+    pub(super) fn tell_copied(&self, copied: Result<(), String>) {
+        if let Err(problem) = copied {
+            self.say(&format!("Secrets were not copied for the brokers: {problem}"));
+        }
+    }
+
+    /// What the brokers trust, beside their configuration.
+    fn write_trust(&self, authority: &Authority) -> Result<(), StateError> {
+        let folder = self.platform.state.path(trust_dir(&self.scoped_name));
+        for (file, purpose) in
+            [("client-ca.crt", Purpose::Client), ("admin-ca.crt", Purpose::Admin)]
+        {
+            let path = folder.join(file);
+            let content = authority.trust_bundle_pem(purpose).into_bytes();
+            if std::fs::read(&path).ok().as_ref() != Some(&content) {
+                write_private(&path, &content)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Advances a rotation, and notes in the status where it stands. Returns whether a step was taken.
+    pub(super) async fn rotate(
+        &mut self,
+        cluster: &ValidatedCluster,
+        brokers: &[Observed],
+    ) -> bool {
+        let (pass, users) = (self.begin(cluster), || self.desired.users.clone());
+        let issued = |user: &MqttUser, reason| self.certificates_of_user(&user.name_any(), reason);
+        let rotation = pass.rotate(&self.certificates, brokers, users, issued).await;
+        let Rotation { report, is_taken, problem, .. } = rotation;
+        let problem = problem.filter(|new| !self.certificates.problems.contains(new));
+        self.certificates.problems.extend(problem);
+        if is_taken {
+            self.certificates_at = None;
+        }
+        let status = self.statuses.cluster.get_or_insert_default();
+        let before = std::mem::replace(&mut status.authority, report.clone());
+        // What waits for no broker waits for the user.
+        if let Some(after) =
+            report.filter(|it| !is_taken && is_waiting(it) && it.waiting_for.is_empty())
+            && before.is_none_or(|before| before.message != after.message)
+        {
+            self.say(&format!("certificates: {}", after.message));
+        }
+        is_taken
+    }
+
+    /// How near the certificates are to their end.
+    pub(super) fn outlook(&mut self, cluster: &ValidatedCluster) -> Outlook {
+        if let Some((_, known)) = self.outlook.as_ref().filter(|(at, _)| at.elapsed() < LOOK_EVERY)
+        {
+            return known.clone();
+        }
+        let (crl, users) = (self.published_crl(), self.desired.users.iter());
+        let outlook = Holders {
+            own: &|name| self.platform.store.secret(&self.namespace, name),
+            given: &|name| self.given_secret(name),
+            config_map: SecretData::new(),
+            users: users.map(|user| (&**user, self.statuses.users.get(&user.name_any()))).collect(),
+            crl: vec![&crl],
+        }
+        .outlook(cluster, now());
+        let last = self.outlook.replace((Instant::now(), outlook.clone()));
+        if last.is_some_and(|(_, last)| last.warnings != outlook.warnings) {
+            self.rights.forget_written();
+        }
+        self.platform.metrics.note_certificates(&self.namespace, &cluster.name, &outlook);
+        outlook
+    }
 }

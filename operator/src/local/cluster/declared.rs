@@ -21,10 +21,11 @@ impl ClusterTask {
     }
 
     /// Brings the copies of their Secrets up to date.
-    pub(super) fn copy_integration_secrets(&mut self, cluster: &ValidatedCluster) {
+    pub(super) async fn copy_integration_secrets(&mut self, cluster: &ValidatedCluster) {
         let copies = self.rights.driver().copies();
         if self.integration_copies.as_ref() != Some(&copies) {
-            self.update_copies(&cluster.names.integration_secret(), |before| copies.update(before));
+            let copied = self.begin(cluster).copy_for_integrations(&copies).await;
+            self.tell_copied(copied);
             self.integration_copies = Some(copies);
         }
     }

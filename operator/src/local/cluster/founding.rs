@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kube::ResourceExt as _;
+use operator_api::MqttClusterStatus;
 use operator_api::cluster::BackupSource;
-use operator_api::{MqttCluster, MqttClusterStatus};
 use operator_core::backup::founding::{self, Step};
 use operator_core::backup::{Failure, Handover};
 use operator_core::cluster::ValidatedCluster;
@@ -40,8 +40,9 @@ impl ClusterTask {
     /// Takes the next step of a restore. `true`: the pass must wait, because the CA is not known.
     pub(super) fn waits_for_archive(&mut self, cluster: &ValidatedCluster) -> bool {
         let mut status = self.statuses.cluster.clone().unwrap_or_default();
-        status.founded = self.record.as_ref().is_some_and(|record| record.founded);
-        let is_new = self.read_handover(cluster, status.founded);
+        status.founded = self.is_founded();
+        // With a new handover the pass first issues certificates of its CA.
+        let is_issued = !self.read_handover() && self.certificates.leaves.is_some();
         let (object, handover) =
             (Arc::clone(&self.desired.cluster), self.founding.handover.clone());
         let step =
@@ -49,16 +50,17 @@ impl ClusterTask {
         let is_blocking = matches!(step, Step::Fetch(_) | Step::Refuse(_));
         match step {
             Step::Fetch(source) => self.work(cluster, source, None),
-            // With a new handover this pass first issues certificates of its CA.
-            Step::Restore(source, archive) if !is_new => self.work(cluster, source, Some(archive)),
+            Step::Restore(source, archive) if is_issued => {
+                self.work(cluster, source, Some(archive))
+            }
             Step::Refuse(failure) => self.tell_restore(failure),
             Step::Discard => drop(std::fs::remove_file(self.handover_path())),
             Step::Restore(..) | Step::Nothing => self.founding.report = None,
         }
         if is_blocking {
             self.explain_restore(&mut status);
-            self.statuses.cluster = Some(status.clone());
-            self.put_cluster(&MqttCluster { status: Some(status), ..MqttCluster::clone(&object) });
+            self.put_cluster(&status);
+            self.statuses.cluster = Some(status);
             self.back_up(cluster);
         }
         is_blocking
@@ -71,7 +73,7 @@ impl ClusterTask {
 
     /// Once the manifests are enforced, users with their credentials leave the handover.
     pub(super) fn close_restore(&self, is_enforced: bool) {
-        let is_founded = self.record.as_ref().is_some_and(|record| record.founded);
+        let is_founded = self.is_founded();
         let credentials = &self.rights.credentials;
         let open = credentials.handover.as_ref().filter(|_| is_founded && is_enforced);
         let Some((open, cluster)) = open.zip(self.cluster.as_ref()) else { return };
@@ -90,37 +92,13 @@ impl ClusterTask {
     }
 
     /// Takes up a handover that has changed; returns whether it has.
-    fn read_handover(&mut self, cluster: &ValidatedCluster, is_founded: bool) -> bool {
+    fn read_handover(&mut self) -> bool {
         let packed = std::fs::read(self.handover_path()).unwrap_or_default();
         if packed == self.founding.packed {
             return false;
         }
         let handover: Option<Arc<Handover>> = unpack(&packed).map(Arc::new);
         let open = handover.clone().filter(|handover| handover.is_open());
-        if let Some(open) = open.as_ref().filter(|_| !is_founded && cluster.awaits_backup) {
-            let authority = open.identities.authority();
-            let name = match &cluster.authority_secret {
-                None => Some(cluster.names.ca_secret()),
-                Some(given) => self
-                    .given_secret(given)
-                    .filter(|given| operator_pki::have_one_source(given, &authority))
-                    .map(|_| cluster.names.ca_in_force_secret()),
-            };
-            if let Some(name) = name
-                && let Err(error) =
-                    self.platform.store.write_secret(&self.namespace, &name, &authority)
-            {
-                self.tell_restore(error.into());
-                return false;
-            }
-        }
-        if let Some(open) = open.as_ref().filter(|_| !is_founded && cluster.awaits_backup)
-            && let Some(ca) = open.identities.enrolment_ca(None)
-            && let Err(error) = self.store_enrolment_ca(cluster, &ca)
-        {
-            self.tell_restore(error.into());
-            return false;
-        }
         self.rights.credentials.restore(open);
         self.certificates_at = None;
         self.founding = Founding { handover, packed, ..Founding::default() };

@@ -3,16 +3,15 @@
 //! A pass derives everything from what is there: certificates, configurations, processes, rights, then what the brokers report and the one
 //! step that the planners choose from it. What it needs to remember is in the state folder.
 
+mod backend;
 mod backups;
 mod brokers;
 mod certificates;
 mod configuration;
-mod copies;
 mod crashes;
 mod credentials;
 mod declared;
 pub(crate) mod desired;
-mod expiry;
 mod founding;
 mod pass;
 pub(crate) mod record;
@@ -20,7 +19,6 @@ mod report;
 mod revocations;
 mod rights;
 mod rollout;
-mod rotation;
 mod summary;
 #[cfg(test)]
 mod summary_test;
@@ -38,7 +36,6 @@ use operator_core::kinds::Copies;
 use tokio::sync::{mpsc, watch};
 
 use self::brokers::{Brokers, Program};
-use self::certificates::Certificates;
 use self::desired::{Desired, Edit, Statuses};
 use self::record::ClusterRecord;
 use self::rights::Rights;
@@ -50,6 +47,7 @@ use super::state::StateDir;
 use super::store::Store;
 use crate::broker_admin::HttpsAdmin;
 use crate::metrics::Metrics;
+use crate::pass::Certificates;
 
 /// Brokers that ended and were not looked at yet.
 const EXITS_MAX: usize = 16;
@@ -119,9 +117,8 @@ pub(crate) struct ClusterTask {
     cluster: Option<ValidatedCluster>,
     /// Why that is not the whole of the newest spec.
     problems: Vec<Problem>,
-    certificates: Option<Certificates>,
+    certificates: Certificates<String>,
     certificates_at: Option<Instant>,
-    certificate_problems: Vec<String>,
     /// How near the certificates are to their end, and when that was found.
     outlook: Option<(Instant, Outlook)>,
     admin: Option<Arc<HttpsAdmin>>,
@@ -166,9 +163,8 @@ impl ClusterTask {
             record: None,
             cluster: None,
             problems: Vec::new(),
-            certificates: None,
+            certificates: Certificates::default(),
             certificates_at: None,
-            certificate_problems: Vec::new(),
             outlook: None,
             admin: None,
             brokers: Brokers::new(exit),
@@ -251,6 +247,10 @@ impl ClusterTask {
         tracing::debug!(broker = exited.name, pid = exited.pid, how = exited.how, "a broker ended");
         let program = program(&self.platform, &self.namespace);
         self.brokers.exited(exited, &program);
+    }
+
+    fn is_founded(&self) -> bool {
+        self.record.as_ref().is_some_and(|record| record.founded)
     }
 
     /// Something about the whole cluster.

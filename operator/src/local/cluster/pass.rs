@@ -1,14 +1,11 @@
-//! One pass of a cluster's task. IO.
+//! One pass of a cluster's task: the steps of [`crate::pass`], with processes as brokers. IO.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kube::ResourceExt as _;
-use operator_api::MqttCluster;
 use operator_api::cluster::AuthenticationMethod;
-use operator_core::cluster::{
-    ClusterFacts, Problem, ProblemReason, SecretFiles, ValidatedCluster, validate,
-};
+use operator_core::cluster::{ClusterFacts, Problem, ProblemReason, ValidatedCluster, validate};
 use operator_core::membership::{self, Step};
 use operator_core::rollout::{NextStep, Wanted};
 use operator_core::user::credentials::client_listener;
@@ -20,7 +17,7 @@ use super::{
     AT_REST, CERTIFICATES_EVERY, ClusterTask, EDIT_FRESH, EDIT_UNDER_WAY, UNDER_WAY, certificates,
     credentials, now, program,
 };
-use crate::broker_admin::{AdminIdentity, BrokerEndpoint, HttpsAdmin};
+use crate::broker_admin::{BrokerEndpoint, HttpsAdmin};
 use crate::error_chain::chain;
 use crate::pass::membership_change::{self, Changed};
 use crate::policy_sync;
@@ -45,8 +42,8 @@ impl ClusterTask {
         if self.waits_for_archive(&cluster) {
             return UNDER_WAY;
         }
-        self.prepare(&cluster);
-        self.copy_integration_secrets(&cluster);
+        self.prepare(&cluster).await;
+        self.copy_integration_secrets(&cluster).await;
         self.brokers.start(&program(&self.platform, &self.namespace));
         let Some(admin) = self.admin.clone() else { return AT_REST };
         let pushed = self.rights.push(&cluster, &self.desired, &*admin, &self.brokers).await;
@@ -59,11 +56,12 @@ impl ClusterTask {
             return Duration::ZERO;
         }
         self.shrink(&cluster, &found);
-        let acted = self.rotate(&cluster, &found) | self.act(&admin, &cluster, &found).await;
+        let is_rotated = self.rotate(&cluster, &found.observed).await;
+        let acted = self.act(&admin, &cluster, &found).await;
         self.close_restore(is_enforced);
         self.back_up(&cluster);
-        self.report(&cluster, &found, is_enforced);
-        if acted {
+        self.report(&cluster, &found, is_enforced).await;
+        if is_rotated || acted {
             return Duration::ZERO;
         }
         self.pause(&found, is_enforced)
@@ -104,11 +102,12 @@ impl ClusterTask {
             ..ClusterFacts::default()
         };
         let mut cluster = validate(&manifest, &facts)?;
-        SecretFiles::of(&cluster).check(|name| self.given_secret(name))?;
-        self.check_certificates(&cluster)?;
+        self.begin(&cluster).check_secrets()?;
         if let Some(reverted) = self.reverted(&manifest) {
             cluster = validate(&reverted, &facts)?;
         }
+        let further = &manifest.spec.tls.subject_alt_names;
+        cluster.server_names = certificates::server_names(self.platform.client_address, further);
         let held_back = cluster.hold_back(&self.history());
         let replicas = self.brokers_now(&cluster);
         self.configure(&cluster, replicas)
@@ -164,12 +163,10 @@ impl ClusterTask {
 
     /// A spec that can't be acted upon: said; what runs goes on as it was.
     fn refuse(&mut self, problems: &[Problem]) {
-        let mut object = MqttCluster::clone(&self.desired.cluster);
-        object.status.clone_from(&self.statuses.cluster);
+        let object = self.with_status(self.statuses.cluster.clone());
         let status = operator_core::cluster::refused::invalid(&object, problems, now());
-        self.statuses.cluster = Some(status.clone());
-        object.status = Some(status);
-        self.put_cluster(&object);
+        self.put_cluster(&status);
+        self.statuses.cluster = Some(status);
         for problem in problems {
             self.say(&format!("not in force: {}: {}", problem.reason.as_str(), problem.message));
         }
@@ -177,25 +174,22 @@ impl ClusterTask {
     }
 
     /// Certificates and credentials, where they are due, and rights, where they changed.
-    fn prepare(&mut self, cluster: &ValidatedCluster) {
+    async fn prepare(&mut self, cluster: &ValidatedCluster) {
         let is_due = self.certificates_at.is_none_or(|at| at.elapsed() >= CERTIFICATES_EVERY);
         if !is_due {
             return;
         }
         let is_new = self.certificates_at.replace(Instant::now()).is_none();
-        self.copy_secrets(cluster);
+        self.issue_and_copy(cluster).await;
         self.integrate(cluster);
-        let told = self.certificate_problems.clone();
-        self.ensure_certificates(cluster);
-        self.note_refused_copies(cluster, &told);
-        let Some(made) = &self.certificates else { return };
+        let Some(authority) = &self.certificates.authority else { return };
         let uris = (
             self.uri(cluster, AuthenticationMethod::Password),
             self.uri(cluster, AuthenticationMethod::X509),
         );
         let request = credentials::Request {
             store: &self.platform.store,
-            authority: &made.authority,
+            authority,
             cluster_id: &cluster.cluster_id,
             namespace: &self.namespace,
             secrets: &self.desired.secrets,
@@ -206,60 +200,6 @@ impl ClusterTask {
         if is_new || is_changed || self.rights.driver().compiled().is_none() {
             self.rights.compile(cluster, &self.desired);
         }
-    }
-
-    fn ensure_certificates(&mut self, cluster: &ValidatedCluster) {
-        let Some(record) = &self.record else { return };
-        let spec = &self.desired.cluster.spec;
-        let given = cluster.authority_secret.as_ref();
-        let request = certificates::Request {
-            store: &self.platform.store,
-            state: &self.platform.state,
-            cluster,
-            scoped_name: &self.scoped_name,
-            names: &spec.tls.subject_alt_names,
-            client_address: self.platform.client_address,
-            given_authority: given.and_then(|name| self.desired.secrets.get(name)),
-            brokers: record.replicas,
-            is_founded: record.founded,
-        };
-        match certificates::ensure(&request, now()) {
-            Ok(made) => {
-                let problems = Vec::from_iter(made.problem.clone());
-                let new = problems.iter().filter(|new| !self.certificate_problems.contains(new));
-                new.chain(&made.steps).for_each(|line| self.say(&format!("certificates: {line}")));
-                self.certificate_problems = problems;
-                self.tell_issued(&made.issued);
-                let is_admin_new =
-                    self.certificates.as_ref().is_none_or(|before| before.admin != made.admin);
-                if is_admin_new || self.admin.is_none() {
-                    match AdminIdentity::from_secret_data(&made.admin) {
-                        Ok(identity) => self.admin = Some(Arc::new(HttpsAdmin::new(identity))),
-                        Err(error) => self.certificate_problems.push(chain(&error)),
-                    }
-                }
-                self.certificates = Some(made);
-            }
-            Err(problem) => {
-                if !self.certificate_problems.contains(&problem) {
-                    self.say(&format!("certificates: {problem}"));
-                }
-                self.certificate_problems = vec![problem];
-                // No rotation goes on while the Secrets are in doubt.
-                self.certificates.iter_mut().for_each(|made| made.leaves.clear());
-                self.keep_admin(cluster);
-            }
-        }
-    }
-
-    /// The operator's certificate that is there already serves while no new one can be made.
-    fn keep_admin(&mut self, cluster: &ValidatedCluster) {
-        if self.admin.is_some() {
-            return;
-        }
-        let data = self.platform.store.secret(&self.namespace, &cluster.names.admin_secret());
-        let identity = data.and_then(|data| AdminIdentity::from_secret_data(&data).ok());
-        self.admin = identity.map(|identity| Arc::new(HttpsAdmin::new(identity)));
     }
 
     /// Where clients of a way of authentication connect on this machine.
@@ -285,7 +225,7 @@ impl ClusterTask {
             cluster_id: cluster.cluster_id.clone(),
             brokers: (0..cluster.replicas).map(|ordinal| cluster.names.broker(ordinal)).collect(),
             voters: cluster.voters,
-            is_founded: self.record.as_ref().is_some_and(|record| record.founded),
+            is_founded: self.is_founded(),
             awaits_backup: cluster.awaits_backup,
         };
         let membership = membership::next_step(&desired, &asked);

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use operator_api::MqttClusterStatus;
 use operator_api::cluster::Endpoint;
-use operator_api::{MqttCluster, MqttClusterStatus};
 use operator_core::capacity::queue_warning;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::refused::refuse_spec;
@@ -51,7 +51,12 @@ pub(super) struct Told {
 
 impl ClusterTask {
     /// Writes what differs and says what is new.
-    pub(super) fn report(&mut self, cluster: &ValidatedCluster, found: &Found, is_enforced: bool) {
+    pub(super) async fn report(
+        &mut self,
+        cluster: &ValidatedCluster,
+        found: &Found,
+        is_enforced: bool,
+    ) {
         self.tell_brokers(found);
         self.tell_edits(found, is_enforced);
         let store = self.platform.store.clone();
@@ -70,20 +75,19 @@ impl ClusterTask {
             rollout: &found.rollout.step,
             plan: &found.rollout.plan,
             policy: &policy,
-            certificate_problems: &self.certificate_problems,
+            certificate_problems: &self.certificates.problems,
             endpoints: &endpoints,
             now,
         });
         self.tell_queues(queue_warning(&status.conditions));
         self.tell_sources(&before, &status);
-        self.report_expiry(cluster, &before, &mut status, now);
         found.rollout.report(&mut status, now);
         let generation = self.desired.cluster.metadata.generation;
         if !self.problems.is_empty() {
             refuse_spec(&mut status, &self.problems, generation, now);
         }
         keep_transition_times(&mut status.conditions, &before.conditions);
-        status.founded = self.record.as_ref().is_some_and(|record| record.founded);
+        status.founded = self.is_founded();
         self.explain_restore(&mut status);
         let is_ready = is_true(&status.conditions, "Ready", generation);
         let problem = status
@@ -91,17 +95,17 @@ impl ClusterTask {
             .iter()
             .find(|condition| condition.type_ == "Ready")
             .map(|condition| condition.message.clone());
-        let mut object = MqttCluster::clone(&self.desired.cluster);
-        object.status = Some(status.clone());
+        let outlook = self.outlook(cluster);
+        // `put_cluster` tells of a failure itself.
+        let _ = self.begin(cluster).report(&mut status, &outlook).await;
         self.statuses.cluster = Some(status);
-        self.put_cluster(&object);
         self.tell_readiness(cluster, is_ready, problem.as_deref());
     }
 
-    pub(super) fn put_cluster(&self, object: &MqttCluster) {
+    pub(super) fn put_cluster(&self, status: &MqttClusterStatus) {
         let namespace = self.namespace.clone();
         let identity = Identity { kind: Kind::Cluster, namespace, name: self.name() };
-        match self.platform.store.write(&identity, object) {
+        match self.platform.store.write(&identity, &self.with_status(Some(status.clone()))) {
             Ok(true) => self.platform.metrics.writes.with_label_values(&["MqttCluster"]).inc(),
             Ok(false) => {}
             Err(error) => tracing::error!(%error, "the cluster's status was not written"),
@@ -124,7 +128,7 @@ impl ClusterTask {
 
     /// The first certificates are one line; later each has its own.
     pub(super) fn tell_issued(&self, issued: &[String]) {
-        if self.certificates.is_none() && issued.len() > 1 {
+        if self.certificates.authority.is_none() && issued.len() > 1 {
             let count = issued.len();
             // A restored authority, or one that the user brings, is not among them.
             self.say(&match issued[0].starts_with("certificate authority") {
@@ -224,7 +228,7 @@ impl ClusterTask {
         }
         let mentions = [format!("Secret {}:", edit.name), format!("Secret {:?}", edit.name)];
         let names_it = |problem: &str| mentions.iter().any(|mention| problem.contains(mention));
-        if self.certificate_problems.iter().any(|problem| names_it(problem)) {
+        if self.certificates.problems.iter().any(|problem| names_it(problem)) {
             return true;
         }
         let Some(compiled) = self.rights.driver().compiled() else { return false };

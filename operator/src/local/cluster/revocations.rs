@@ -100,8 +100,7 @@ impl ClusterTask {
             self.revocations.schedule = CrlSchedule::default();
             return;
         };
-        let Some(made) = &self.certificates else { return };
-        let authority = Arc::new(made.authority.clone());
+        let Some(authority) = self.certificates.authority.clone() else { return };
         let list = Arc::clone(self.revocations.follower.list());
         let input = CrlInput { spec, authority, list, holds: self.holds() };
         if !self.revocations.follower.is_read() || !self.revocations.schedule.is_due(&input, now())

@@ -1,16 +1,20 @@
-//! Finds the certificates that a cluster uses, the same on both platforms. Pure.
+//! How near the certificates of a cluster are to their end.
 //!
 //! Every entry of the Secrets that brokers read is searched, so a new kind of certificate needs no
 //! change here.
 
+use jiff::Timestamp;
+use operator_api::{MqttClusterStatus, MqttUser, MqttUserStatus};
 use operator_core::cluster::{SecretFiles, ValidatedCluster};
-use operator_core::expiry::{Certificate, Inventory, Place, Role, Validity};
+use operator_core::expiry::{Certificate, Inventory, Outlook, Place, Role, Validity};
 use operator_pki::{
     CertificateDates, SecretData, certificate_dates, next_updates, revocation_list_dates,
 };
 
+use super::{Backend, Event, Pass};
+
 /// Finds a Secret by its name.
-pub(crate) type FindSecret<'a> = &'a dyn Fn(&str) -> Option<SecretData>;
+type FindSecret<'a> = &'a dyn Fn(&str) -> Option<SecretData>;
 
 /// Where certificates are looked for.
 pub(crate) struct Holders<'a> {
@@ -20,10 +24,46 @@ pub(crate) struct Holders<'a> {
     pub(crate) given: FindSecret<'a>,
     /// The cluster's ConfigMap. Its trust anchors stay in use when the authority's Secret is lost.
     pub(crate) config_map: SecretData,
+    /// The users. Only the dates in their statuses are read.
+    pub(crate) users: Vec<(&'a MqttUser, Option<&'a MqttUserStatus>)>,
+    /// The parts of the CRL that the operator publishes.
+    pub(crate) crl: Vec<&'a String>,
+}
+
+impl Holders<'_> {
+    /// Judges all certificates and revocation lists.
+    pub(crate) fn outlook(&self, cluster: &ValidatedCluster, now: Timestamp) -> Outlook {
+        let mut inventory = gather(cluster, self);
+        for (user, status) in &self.users {
+            inventory.add_user(user, *status);
+        }
+        for (not_before, not_after) in self.crl.iter().flat_map(|it| revocation_list_dates(it)) {
+            inventory.add_revocation_list(Validity { not_before, not_after });
+        }
+        inventory.outlook(now)
+    }
+}
+
+impl<B: Backend> Pass<'_, B> {
+    /// Writes a status with what the outlook adds to it, and tells of each threshold that was passed
+    /// since the last one.
+    pub(crate) async fn report(
+        &self,
+        status: &mut MqttClusterStatus,
+        outlook: &Outlook,
+    ) -> Result<(), B::Error> {
+        outlook.report(status, self.object.metadata.generation, self.now);
+        self.backend.write_status(status).await?;
+        let before = self.object.status.clone().unwrap_or_default();
+        for warning in outlook.news(&before).collect::<Vec<_>>() {
+            self.backend.tell(Event::Expiring(warning)).await;
+        }
+        Ok(())
+    }
 }
 
 /// All certificates but those of MqttUsers, and the revocation lists that brokers need.
-pub(crate) fn gather(cluster: &ValidatedCluster, holders: &Holders<'_>) -> Inventory {
+fn gather(cluster: &ValidatedCluster, holders: &Holders<'_>) -> Inventory {
     let names = &cluster.names;
     let (name, authority) = match &cluster.authority_secret {
         Some(given) => (given.clone(), (holders.given)(given)),
@@ -64,13 +104,6 @@ pub(crate) fn gather(cluster: &ValidatedCluster, holders: &Holders<'_>) -> Inven
         }
     }
     search.inventory
-}
-
-/// Adds the CRLs that begin in a part of the text that the operator publishes.
-pub(crate) fn add_revocation_lists(inventory: &mut Inventory, text: &str) {
-    for (not_before, not_after) in revocation_list_dates(text) {
-        inventory.add_revocation_list(Validity { not_before, not_after });
-    }
 }
 
 struct Search<'a> {

@@ -1,0 +1,170 @@
+//! The pass's Secrets, status and Events in the API server. IO.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::{ObjectReference, Secret};
+use kube::runtime::reflector::ObjectRef;
+use operator_api::{MqttCluster, MqttClusterStatus};
+use operator_core::cluster::ValidatedCluster;
+use operator_core::cluster::build::metadata;
+use operator_pki::{PkiError, SecretData};
+
+use super::super::apply::{apply, delete, ensure_controlled_by};
+use super::super::backup::handover;
+use super::super::error::{Error, kubernetes};
+use super::super::events;
+use super::super::scope::{ClusterKey, Scope};
+use super::{given_secret, kept_authority, report};
+use crate::pass::{Age, Backend, Content, Event, Pass};
+
+/// The API server, for one pass over one cluster.
+pub(super) struct ApiServer<'a> {
+    pub(super) scope: &'a Scope,
+    pub(super) key: &'a ClusterKey,
+    object: &'a MqttCluster,
+    cluster: &'a ValidatedCluster,
+    /// The Secrets as they were read. A write is compared with that, because the cache may be behind.
+    read: Mutex<HashMap<String, Option<Arc<Secret>>>>,
+}
+
+/// Begins a pass. This reads only caches.
+pub(super) fn begin<'a>(
+    scope: &'a Scope,
+    key: &'a ClusterKey,
+    object: &'a MqttCluster,
+    cluster: &'a ValidatedCluster,
+) -> Pass<'a, ApiServer<'a>> {
+    let newest = scope.caches.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
+    Pass {
+        backend: ApiServer { scope, key, object, cluster, read: Mutex::default() },
+        object: Cow::Borrowed(object),
+        cluster,
+        is_founded: newest.is_none_or(|it| it.status.as_ref().is_some_and(|it| it.founded)),
+        handover: handover::find(scope, cluster),
+        now: scope.now(),
+    }
+}
+
+impl ApiServer<'_> {
+    fn cached(&self, name: &str) -> Option<Arc<Secret>> {
+        self.scope.caches.own_secrets.get(&ObjectRef::new(name).within(&self.key.namespace))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Option<Arc<Secret>>>> {
+        self.read.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Backend for ApiServer<'_> {
+    type Error = Error;
+
+    fn given(&self, name: &str) -> Option<SecretData> {
+        given_secret(self.scope, self.key, name)
+    }
+
+    fn seen(&self, name: &str) -> Option<SecretData> {
+        cluster_secret(self.scope, self.cluster, name).as_deref().map(data_of)
+    }
+
+    async fn read(&self, name: &str, age: Age) -> Result<Option<SecretData>, Error> {
+        let namespace = &self.key.namespace;
+        let mut found = self.cached(name);
+        // The cache may lack a Secret that was just written.
+        if found.is_none() || age == Age::Fresh {
+            let live = self.scope.api::<Secret>(namespace).get_opt(name).await;
+            found = live.map_err(kubernetes::<Secret>("read", namespace, name))?.map(Arc::new);
+        }
+        if let Some(found) = &found
+            && !kept_authority::is_left(self.scope, self.key, self.cluster, found)
+        {
+            ensure_controlled_by(&**found, &self.cluster.uid)?;
+        }
+        let data = found.as_deref().map(data_of);
+        self.lock().insert(name.to_owned(), found);
+        Ok(data)
+    }
+
+    async fn write(&self, name: &str, content: Content<'_>) -> Result<(), Error> {
+        let Self { scope, key, cluster, .. } = *self;
+        let live = self.lock().remove(name).unwrap_or_else(|| self.cached(name));
+        let secret = |type_: &str, data: &SecretData| Secret {
+            metadata: metadata(cluster, name.to_owned()),
+            type_: Some(type_.to_owned()),
+            data: Some(data.iter().map(|(k, v)| (k.clone(), ByteString(v.clone()))).collect()),
+            ..Secret::default()
+        };
+        let live = live.as_deref();
+        let wanted = match content {
+            Content::Leaf(data) => secret("kubernetes.io/tls", data),
+            Content::Copies(data) => secret("Opaque", data),
+            Content::Authority(authority) => {
+                let owners = kept_authority::volumes_of(scope, key, cluster, authority).await?;
+                let wanted = secret("Opaque", &authority.secret_data());
+                return kept_authority::store(scope, cluster, wanted, owners, live).await;
+            }
+            Content::EnrolmentCa(data) => {
+                let owners = kept_authority::keeper_of(scope, cluster, live).into_iter().collect();
+                let wanted = secret("Opaque", data);
+                return kept_authority::store(scope, cluster, wanted, owners, live).await;
+            }
+        };
+        apply(scope, &wanted, live).await.map(drop)
+    }
+
+    async fn remove(&self, name: &str) -> Result<(), Error> {
+        let Some(secret) = cluster_secret(self.scope, self.cluster, name) else { return Ok(()) };
+        delete(self.scope, &*secret).await
+    }
+
+    async fn write_status(&self, status: &MqttClusterStatus) -> Result<(), Error> {
+        let before = self.object.status.clone().unwrap_or_default();
+        report::write(self.scope, self.object, &before, status).await
+    }
+
+    async fn tell(&self, event: Event<'_>) {
+        let Self { scope, object, cluster, .. } = *self;
+        match event {
+            Event::Issued(secret, reason) => {
+                events::certificate_issued(scope, cluster, secret, reason).await;
+            }
+            Event::Rotated(news) => events::rotation(scope, cluster, news).await,
+            Event::Expiring(warning) => {
+                // Events that differ in their note alone would be merged.
+                let related = warning.place.as_ref().map(|place| ObjectReference {
+                    kind: Some(place.kind.to_owned()),
+                    field_path: Some(format!("data[{}]", place.entry)),
+                    ..events::reference::<Secret>(&cluster.namespace, &place.name)
+                });
+                let reason = warning.stage.as_str();
+                events::warning(scope, object, related, reason, &warning.message).await;
+            }
+        }
+    }
+
+    fn unusable(&self, secret: &str, source: PkiError) -> Error {
+        let is_given = self.cluster.authority_secret.as_deref() == Some(secret);
+        match is_given && self.given(secret).is_none() {
+            true => Error::AuthorityMissing { secret: secret.to_owned() },
+            false => Error::Certificate { secret: secret.to_owned(), source },
+        }
+    }
+}
+
+/// A Secret that the cluster controls, as the cache has it.
+pub(crate) fn cluster_secret(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    name: &str,
+) -> Option<Arc<Secret>> {
+    let secret = scope.caches.own_secrets.get(&ObjectRef::new(name).within(&cluster.namespace))?;
+    ensure_controlled_by(&*secret, &cluster.uid).is_ok().then_some(secret)
+}
+
+/// The entries of a Secret.
+pub(crate) fn data_of(secret: &Secret) -> SecretData {
+    let data: Option<&BTreeMap<String, ByteString>> = secret.data.as_ref();
+    data.into_iter().flatten().map(|(key, value)| (key.clone(), value.0.clone())).collect()
+}

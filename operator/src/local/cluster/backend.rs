@@ -1,0 +1,148 @@
+//! The pass's Secrets and status in the state folder, and its events at the terminal. IO.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+
+use operator_api::{MqttCluster, MqttClusterStatus};
+use operator_core::cluster::ValidatedCluster;
+use operator_pki::{Authority, PkiError, SecretData};
+
+use super::super::state::write_private;
+use super::{ClusterTask, now};
+use crate::error_chain::chain;
+use crate::pass::{Age, Backend, Content, Event, Pass, authority_secret};
+
+/// The state folder and the terminal, for one pass over one cluster.
+pub(super) struct Laptop<'a> {
+    task: &'a ClusterTask,
+    cluster: &'a ValidatedCluster,
+    /// What was issued, in words. The first certificates are told in one line.
+    issued: Mutex<Vec<String>>,
+}
+
+impl ClusterTask {
+    /// Begins a pass.
+    pub(super) fn begin<'a>(&'a self, cluster: &'a ValidatedCluster) -> Pass<'a, Laptop<'a>> {
+        Pass {
+            backend: Laptop { task: self, cluster, issued: Mutex::default() },
+            object: Cow::Owned(self.with_status(self.statuses.cluster.clone())),
+            cluster,
+            is_founded: self.is_founded(),
+            handover: self.founding.handover.clone(),
+            now: now(),
+        }
+    }
+
+    /// The entries of a Secret among the manifests.
+    pub(super) fn given_secret(&self, name: &str) -> Option<SecretData> {
+        self.desired.secrets.get(name).map(|secret| secret.1.clone())
+    }
+
+    /// The cluster's manifest with a status.
+    pub(super) fn with_status(&self, status: Option<MqttClusterStatus>) -> MqttCluster {
+        MqttCluster { status, ..MqttCluster::clone(&self.desired.cluster) }
+    }
+}
+
+impl Laptop<'_> {
+    /// Takes the lines about what was issued.
+    pub(super) fn issued(&self) -> Vec<String> {
+        std::mem::take(&mut self.issued.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn put(&self, name: &str, data: &SecretData) -> Result<(), String> {
+        let written = self.task.platform.store.write_secret(&self.task.namespace, name, data);
+        written.map(drop).map_err(|error| chain(&error))
+    }
+
+    fn journal(&self) -> PathBuf {
+        self.task.platform.state.path(format!("clusters/{}/authority.json", self.task.scoped_name))
+    }
+
+    /// The entries of a Secret are files, and a step changes several of them. So the whole is
+    /// written to a journal first, from which an interrupted write is finished.
+    fn put_authority(&self, name: &str, authority: &Authority) -> Result<(), String> {
+        let data = authority.secret_data();
+        if self.seen(name).as_ref() == Some(&data) {
+            return Ok(());
+        }
+        let texts = data.iter().map(|(entry, content)| (entry, String::from_utf8_lossy(content)));
+        let journal = serde_json::json!([name, texts.collect::<BTreeMap<_, _>>()]).to_string();
+        write_private(&self.journal(), journal.as_bytes()).map_err(|error| chain(&error))?;
+        self.finish()
+    }
+
+    fn finish(&self) -> Result<(), String> {
+        let path = self.journal();
+        let Ok(journal) = std::fs::read(&path) else { return Ok(()) };
+        if let Ok((name, texts)) =
+            serde_json::from_slice::<(String, BTreeMap<String, String>)>(&journal)
+        {
+            let data = texts.into_iter().map(|(entry, text)| (entry, text.into_bytes())).collect();
+            self.put(&name, &data)?;
+        }
+        std::fs::remove_file(&path)
+            .map_err(|error| format!("can't remove {}: {error}", path.display()))
+    }
+}
+
+impl Backend for Laptop<'_> {
+    type Error = String;
+
+    fn given(&self, name: &str) -> Option<SecretData> {
+        self.task.given_secret(name)
+    }
+
+    fn seen(&self, name: &str) -> Option<SecretData> {
+        self.task.platform.store.secret(&self.task.namespace, name)
+    }
+
+    async fn read(&self, name: &str, _: Age) -> Result<Option<SecretData>, String> {
+        if name == authority_secret(self.cluster) {
+            self.finish()?;
+        }
+        Ok(self.seen(name))
+    }
+
+    async fn write(&self, name: &str, content: Content<'_>) -> Result<(), String> {
+        match content {
+            Content::Authority(authority) => self.put_authority(name, authority),
+            Content::EnrolmentCa(data) | Content::Leaf(data) | Content::Copies(data) => {
+                self.put(name, data)
+            }
+        }
+    }
+
+    async fn remove(&self, name: &str) -> Result<(), String> {
+        self.task.platform.store.remove_secret(&self.task.namespace, name);
+        Ok(())
+    }
+
+    async fn write_status(&self, status: &MqttClusterStatus) -> Result<(), String> {
+        self.task.put_cluster(status);
+        Ok(())
+    }
+
+    async fn tell(&self, event: Event<'_>) {
+        match event {
+            Event::Issued(secret, reason) => {
+                let is_authority = secret == authority_secret(self.cluster);
+                let what = if is_authority { "certificate authority" } else { secret };
+                let mut issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
+                issued.push(format!("{what}: {reason}"));
+            }
+            Event::Rotated(news) => self.task.say(&format!("certificates: {news}")),
+            Event::Expiring(warning) => self.task.say(&format!("warning: {}", warning.message)),
+        }
+    }
+
+    fn unusable(&self, secret: &str, source: PkiError) -> String {
+        if self.cluster.authority_secret.as_deref() == Some(secret) {
+            return format!("Secret {secret}: {source}");
+        }
+        let folder = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
+        format!("{folder}: {}", chain(&source))
+    }
+}

@@ -1,0 +1,181 @@
+//! The certificates of a cluster: kept while they serve, issued where they don't.
+
+use std::sync::Arc;
+
+use operator_core::cluster::ValidatedCluster;
+use operator_pki::{
+    Authority, Kept, LeafRequest, PkiError, SecretData, Stored, ensure_leaf, have_one_source,
+    keep_authority,
+};
+
+use super::rotation::wish;
+use super::{Age, Backend, Content, Event, Pass};
+
+/// The certificates of a cluster.
+pub(crate) struct Certificates<E> {
+    /// Who issues them; perhaps without its keys. `None` when nothing is known of it.
+    pub(crate) authority: Option<Arc<Authority>>,
+    /// The operator's own certificate for the admin API; `None` when there is none.
+    pub(crate) admin: Option<SecretData>,
+    /// The certificates of the brokers and the operator, PEM; `None` unless every Secret is up to
+    /// date, and the authority can be written.
+    pub(crate) leaves: Option<Vec<String>>,
+    /// What is wrong; what is there already stays in use.
+    pub(crate) problems: Vec<E>,
+}
+
+impl<E> Default for Certificates<E> {
+    fn default() -> Self {
+        Self { authority: None, admin: None, leaves: None, problems: Vec::new() }
+    }
+}
+
+/// The Secret that holds a cluster's authority.
+pub(crate) fn authority_secret(cluster: &ValidatedCluster) -> String {
+    match cluster.authority_secret {
+        None => cluster.names.ca_secret(),
+        Some(_) => cluster.names.ca_in_force_secret(),
+    }
+}
+
+impl<B: Backend> Pass<'_, B> {
+    /// Brings the certificates for so many brokers up to date, as far as that can be done. `recall`
+    /// gives the authority that the brokers know, for when its Secret can't be used.
+    pub(crate) async fn issue(
+        &self,
+        brokers: u16,
+        recall: impl FnOnce() -> Option<Arc<Authority>>,
+    ) -> Certificates<B::Error> {
+        let (names, lifetime) = (&self.cluster.names, self.cluster.leaf_lifetime);
+        let (authority, of_given, mut problems) = match self.keep_authority().await {
+            Ok(kept) => (Some(Arc::new(kept.authority)), kept.problem, Vec::new()),
+            Err(problem) => (recall(), None, vec![problem]),
+        };
+        let secret = names.admin_secret();
+        let Some(authority) = authority else {
+            let admin = self.backend.seen(&secret);
+            return Certificates { admin, problems, ..Certificates::default() };
+        };
+        let mut leaves = Vec::new();
+        for (secret, request) in of_brokers(self.cluster, brokers) {
+            match self.leaf(&authority, &secret, &request).await {
+                Ok(data) => leaves.push(certificate_in(&data)),
+                Err(problem) => problems.push(problem),
+            }
+        }
+        let request = LeafRequest::admin("mqtt-operator", lifetime);
+        let admin = match self.leaf(&authority, &secret, &request).await {
+            Ok(admin) => Some(admin),
+            Err(problem) => {
+                problems.push(problem);
+                self.backend.read(&secret, Age::Cached).await.ok().flatten()
+            }
+        };
+        leaves.extend(admin.as_ref().map(certificate_in));
+        let roots = SecretData::from([("ca.crt".into(), authority.root_bundle_pem().into_bytes())]);
+        let written = self.backend.write(&names.ca_bundle_secret(), Content::Copies(&roots)).await;
+        problems.extend(written.err());
+        let leaves = problems.is_empty().then_some(leaves);
+        problems.splice(0..0, of_given.map(|problem| self.authority_error(problem)));
+        Certificates { authority: Some(authority), admin, leaves, problems }
+    }
+
+    /// Brings the authority's Secret up to date.
+    async fn keep_authority(&self) -> Result<Kept, B::Error> {
+        let (backend, name) = (&self.backend, authority_secret(self.cluster));
+        let found = backend.read(&name, Age::Cached).await?;
+        let mut kept = self.decide(found.as_ref()).await?;
+        // The cache may be behind the last step, and a step from there would undo it.
+        if found.is_some_and(|it| kept.authority.is_rotating() || !holds(&it, &kept.authority)) {
+            kept = self.decide(backend.read(&name, Age::Fresh).await?.as_ref()).await?;
+        }
+        backend.write(&name, Content::Authority(&kept.authority)).await?;
+        if let Some(reason) = &kept.issued {
+            backend.tell(Event::Issued(&name, reason)).await;
+        }
+        for news in &kept.news {
+            backend.tell(Event::Rotated(news)).await;
+        }
+        if self.cluster.authority_secret.is_none() {
+            backend.remove(&self.cluster.names.ca_in_force_secret()).await?;
+        }
+        Ok(kept)
+    }
+
+    /// Which authority is in force, if its Secret holds `found`.
+    async fn decide(&self, found: Option<&SecretData>) -> Result<Kept, B::Error> {
+        let (backend, names) = (&self.backend, &self.cluster.names);
+        let given = self.cluster.authority_secret.as_ref().and_then(|name| backend.given(name));
+        let archived = self.archive().map(|archive| &archive.identities);
+        let archived = archived.filter(|it| found.is_none_or(|found| !it.has_authority(found)));
+        let archived = archived.map(|identities| identities.authority());
+        let (other, mut admin) = (self.other_authority(), None);
+        let (own, in_force) = if self.cluster.authority_secret.is_none() {
+            (archived.as_ref().or(found), other.as_ref())
+        } else {
+            if found.is_none() {
+                admin = backend.read(&names.admin_secret(), Age::Cached).await?;
+            }
+            // An archive brings back the intermediates below the same CA, and replaces no other CA.
+            let both = archived.as_ref().zip(given.as_ref());
+            let fitting = both.filter(|(archived, given)| have_one_source(archived, given));
+            (other.as_ref(), fitting.map(|(archived, _)| archived).or(found))
+        };
+        let stored = Stored { own, in_force, admin: admin.as_ref() };
+        let wish = wish(self.cluster, given.as_ref(), self.is_founded);
+        keep_authority(stored, &wish, self.now).map_err(|source| self.authority_error(source))
+    }
+
+    /// What is left from before the spec named an authority, or stopped naming one.
+    fn other_authority(&self) -> Option<SecretData> {
+        self.backend.seen(&match self.cluster.authority_secret {
+            None => self.cluster.names.ca_in_force_secret(),
+            Some(_) => self.cluster.names.ca_secret(),
+        })
+    }
+
+    /// Names the Secret that a problem of the authority is about.
+    pub(super) fn authority_error(&self, source: PkiError) -> B::Error {
+        let given =
+            self.cluster.authority_secret.clone().filter(|_| source.is_of_given_authority());
+        self.backend.unusable(&given.unwrap_or_else(|| authority_secret(self.cluster)), source)
+    }
+
+    async fn leaf(
+        &self,
+        authority: &Authority,
+        secret: &str,
+        request: &LeafRequest,
+    ) -> Result<SecretData, B::Error> {
+        let existing = self.backend.read(secret, Age::Cached).await?;
+        let ensured = ensure_leaf(existing.as_ref(), authority, request, self.now)
+            .map_err(|source| self.backend.unusable(secret, source))?;
+        let data = ensured.value().secret_data();
+        if let Some(reason) = ensured.reason() {
+            self.backend.write(secret, Content::Leaf(&data)).await?;
+            self.backend.tell(Event::Issued(secret, reason)).await;
+        }
+        Ok(data)
+    }
+}
+
+/// Whether a Secret holds this authority. People may have added entries.
+pub(super) fn holds(found: &SecretData, authority: &Authority) -> bool {
+    authority.secret_data().iter().all(|(entry, content)| found.get(entry) == Some(content))
+}
+
+/// The certificates that brokers show, with the Secrets that hold them.
+fn of_brokers(cluster: &ValidatedCluster, brokers: u16) -> Vec<(String, LeafRequest)> {
+    let (names, lifetime) = (&cluster.names, cluster.leaf_lifetime);
+    let server = LeafRequest::server(&cluster.name, cluster.server_names.clone(), lifetime);
+    let peers = (0..brokers).map(|ordinal| {
+        let broker = names.broker(ordinal);
+        let request = LeafRequest::peer(&broker, &cluster.cluster_id, Vec::new(), lifetime);
+        (names.peer_secret(ordinal), request)
+    });
+    std::iter::once((names.server_secret(), server)).chain(peers).collect()
+}
+
+fn certificate_in(leaf: &SecretData) -> String {
+    leaf.get("tls.crt").map(|pem| String::from_utf8_lossy(pem).into_owned()).unwrap_or_default()
+}
