@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
+use broker_revocation::List;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::user::CertificateReport;
 use operator_api::{MqttUser, measure};
+use operator_core::backup::Handover;
 use operator_core::policy::{Problem, ProblemReason, UserCredential};
 use operator_core::user::credentials::{
     certificates_since, stored_certificates_since, stored_password,
@@ -16,10 +18,13 @@ use operator_pki::{
     Authority, CertificateFacts, DeviceRequest, LeafRequest, ensure_leaf, ensure_requested_leaf,
 };
 
+use super::revocation::{is_revoked_key, note_earlier, without_revoked_key};
 use crate::error_chain::chain;
 use crate::ordered_certificate::pinned_key;
-use crate::pass::revocation::is_revoked_key;
 use crate::random;
+
+/// How soon a Secret that a person has to mend is looked at again, though nothing was seen to happen to it.
+pub(crate) const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
 /// What credentials are issued from.
 #[derive(Clone, Copy)]
@@ -47,11 +52,64 @@ pub(crate) struct Issued {
     pub(crate) problem: Option<Problem>,
 }
 
+/// What a user's credentials start from: its `stored` Secret or that of an archive, without a revoked key.
+pub(crate) fn existing(
+    user: &MqttUser,
+    stored: Option<SecretData>,
+    handover: Option<&Handover>,
+    revoked: &List,
+) -> Option<SecretData> {
+    let existing = match handover {
+        Some(handover) => handover.identities.secret_of(user, stored),
+        None => stored,
+    };
+    existing.map(|data| without_revoked_key(data, revoked))
+}
+
+/// The password or the signing request in the Secret `name`, which the user names.
+pub(crate) fn given_entry(
+    user: &MqttUser,
+    name: &str,
+    data: &SecretData,
+) -> Result<Vec<u8>, Problem> {
+    let key = given_key(user);
+    data.get(key)
+        .cloned()
+        .ok_or_else(|| missing(format!("the Secret {name} has no key {key}: add it")))
+}
+
+impl IssueRequest<'_> {
+    /// A password, or a certificate of the cluster's own CA. `given` is from [`given_entry`].
+    pub(crate) fn issue(&self, given: Option<&[u8]>, now: Timestamp) -> Result<Issued, Problem> {
+        match self.user.spec.authentication.x509 {
+            Some(_) => issue_certificate(self, given, now),
+            None => issue_password(self, given),
+        }
+    }
+
+    /// What the Secret shall hold after an attempt to issue. A certificate that depends on others stays when they fail.
+    pub(crate) fn conclude(
+        &self,
+        made: Result<Issued, Problem>,
+        now: Timestamp,
+    ) -> Result<Issued, Problem> {
+        let x509 = self.user.spec.authentication.x509.as_ref();
+        let depends_on_others = x509
+            .is_some_and(|spec| spec.issuer_ref.is_some() || self.user.given_secret().is_some());
+        let mut issued = match (made, self.existing.filter(|_| depends_on_others)) {
+            (Err(problem), Some(existing)) => {
+                let again = now.checked_add(LOOK_AGAIN).unwrap_or(now);
+                unchanged(self, existing.clone(), Some(problem), again)
+            }
+            (made, _) => made?,
+        };
+        note_earlier(self.existing, &mut issued.data, now);
+        Ok(issued)
+    }
+}
+
 /// A password: the `chosen` one, the one that is there, or a new one.
-pub(crate) fn issue_password(
-    request: &IssueRequest<'_>,
-    chosen: Option<&[u8]>,
-) -> Result<Issued, Problem> {
+fn issue_password(request: &IssueRequest<'_>, chosen: Option<&[u8]>) -> Result<Issued, Problem> {
     let data = password_secret(&PasswordRequest {
         user: request.user,
         cluster_id: request.cluster_id,
@@ -66,7 +124,7 @@ pub(crate) fn issue_password(
 
 /// A certificate of the cluster's own CA: the one that is there while it is right and young enough, or a new one. `given` is
 /// the content of `csrSecretRef`.
-pub(crate) fn issue_certificate(
+fn issue_certificate(
     request: &IssueRequest<'_>,
     given: Option<&[u8]>,
     now: Timestamp,
@@ -97,7 +155,7 @@ pub(crate) fn lifetime_of(user: &MqttUser) -> Duration {
 }
 
 /// The entry of a Secret that [`MqttUser::given_secret`] names.
-pub(crate) fn given_key(user: &MqttUser) -> &str {
+fn given_key(user: &MqttUser) -> &str {
     let default = if user.spec.authentication.x509.is_some() { "tls.csr" } else { "password" };
     user.given_secret().and_then(|given| given.key.as_deref()).unwrap_or(default)
 }

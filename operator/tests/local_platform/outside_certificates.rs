@@ -68,4 +68,10 @@ fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
     desk.write("other.yaml", &secret("tls.key").replace("\"files\"", "\"other\""));
     desk.until_printed("Secret other created (other.yaml): enforced");
     assert!(!desk.printed().contains("Secret files changed"), "{}", desk.printed());
+
+    // A user whose request is broken still learns whom to trust.
+    std::fs::remove_file(desk.state("secrets/valve-mqtt/ca.crt")).unwrap();
+    desk.write("files.yaml", &secret("tls.key").replace("CERTIFICATE REQUEST", "BROKEN"));
+    desk.until_printed("x509.csrSecretRef: tls.csr of the Secret files");
+    shell(&both_work);
 }

@@ -27,17 +27,13 @@ use super::credentials::{Credentials, Due, own_secret};
 use super::finalizer;
 use super::order::{Ordering, issuer_of, wake_at};
 use crate::pass::credentials::{
-    IssueRequest, Issued, given_key, issue_certificate, issue_password, kept, missing, unchanged,
+    IssueRequest, Issued, LOOK_AGAIN, existing, given_entry, kept, missing,
 };
-use crate::pass::revocation::{note_earlier, without_revoked_key};
 
 /// How many users are worked on at the same time.
 const USERS_AT_ONCE: usize = 32;
 /// How soon a Secret that could not be written is tried again.
 const RETRY: Duration = Duration::from_secs(5);
-
-/// How soon a Secret that a person has to mend is looked at again, though nothing was seen to happen to it.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
 /// A version that no object has: to write it says that there must be no object yet.
 const NO_VERSION: &str = "1";
 
@@ -115,11 +111,7 @@ async fn issue_from(
         let known = kept(user, None, None);
         return Ok(Credentials { credential: known, ..failed(scope, due, error.chain(), None) });
     }
-    let existing = match &due.handover {
-        Some(handover) => handover.identities.secret_of(user, live.map(data_of)),
-        None => live.map(data_of),
-    };
-    let existing = existing.map(|data| without_revoked_key(data, &due.revoked));
+    let existing = existing(user, live.map(data_of), due.handover.as_deref(), &due.revoked);
     let request = IssueRequest {
         user,
         cluster_id: &prepared.cluster.cluster_id,
@@ -127,7 +119,8 @@ async fn issue_from(
         uri: &due.inputs.uri,
         existing: existing.as_ref(),
     };
-    let mut issued = match make(scope, prepared, &request, live).await {
+    let made = make(scope, prepared, &request, live).await;
+    let issued = match request.conclude(made, scope.now()) {
         Ok(issued) => issued,
         Err(problem) => {
             let failed = failed(scope, due, String::new(), existing.as_ref());
@@ -135,7 +128,6 @@ async fn issue_from(
             return Ok(Credentials { problem: Some(problem), renew_at, ..failed });
         }
     };
-    note_earlier(existing.as_ref(), &mut issued.data, scope.now());
     let secret = secret(user, &issued.data);
     let mut inputs = due.inputs.clone();
     let written = match own {
@@ -164,28 +156,11 @@ async fn make(
     of: &IssueRequest<'_>,
     live: Option<&Secret>,
 ) -> Result<Issued, Problem> {
-    let (given, now) = (given(scope, of.user).await, scope.now());
-    if of.user.spec.authentication.x509.is_none() {
-        return issue_password(of, given?.as_deref());
-    }
-    let made = match (given, issuer_of(of.user)) {
-        (Err(problem), _) => Err(problem),
-        (Ok(given), None) => issue_certificate(of, given.as_deref(), now),
-        (Ok(given), Some(issuer)) => {
-            let secret_uid = live.and_then(|live| live.metadata.uid.as_deref()).unwrap_or_default();
-            let ordering =
-                Ordering { scope, cluster: &prepared.cluster, of: *of, issuer, secret_uid, now };
-            ordering.step(given.as_deref()).await
-        }
-    };
-    let depends_on_others = of.user.given_secret().is_some() || issuer_of(of.user).is_some();
-    match (made, of.existing.filter(|_| depends_on_others)) {
-        (Err(problem), Some(existing)) => {
-            let again = now.checked_add(LOOK_AGAIN).unwrap_or(now);
-            Ok(unchanged(of, existing.clone(), Some(problem), again))
-        }
-        (made, _) => made,
-    }
+    let (given, now) = (given(scope, of.user).await?, scope.now());
+    let Some(issuer) = issuer_of(of.user) else { return of.issue(given.as_deref(), now) };
+    let secret_uid = live.and_then(|live| live.metadata.uid.as_deref()).unwrap_or_default();
+    let ordering = Ordering { scope, cluster: &prepared.cluster, of: *of, issuer, secret_uid, now };
+    ordering.step(given.as_deref()).await
 }
 
 fn failed(scope: &Scope, due: &Due, message: String, existing: Option<&SecretData>) -> Credentials {
@@ -237,11 +212,7 @@ async fn given(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Proble
         };
         return Err(missing(format!("the Secret {} {what} {WATCH_LABEL}=true", reference.name)));
     };
-    let key = given_key(user);
-    match data_of(&secret).remove(key) {
-        Some(content) => Ok(Some(content)),
-        None => Err(missing(format!("the Secret {} has no key {key}: add it", reference.name))),
-    }
+    given_entry(user, &reference.name, &data_of(&secret)).map(Some)
 }
 
 fn secret(user: &MqttUser, data: &SecretData) -> Secret {

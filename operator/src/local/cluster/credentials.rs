@@ -15,10 +15,8 @@ use operator_pki::Authority;
 use super::super::store::Store;
 use super::desired::GivenSecret;
 use crate::error_chain::chain;
-use crate::pass::credentials::{
-    IssueRequest, given_key, issue_certificate, issue_password, kept, missing,
-};
-use crate::pass::revocation::{is_listed, note_earlier, without_revoked_key};
+use crate::pass::credentials::{IssueRequest, existing, given_entry, kept, missing};
+use crate::pass::revocation::is_listed;
 
 /// What is known of one user's credentials.
 #[derive(Debug, Clone)]
@@ -137,11 +135,7 @@ fn make(
     now: Timestamp,
 ) -> Credentials {
     let stored = request.store.secret(request.namespace, &user.secret_name());
-    let existing = match handover {
-        Some(handover) => handover.identities.secret_of(user, stored.clone()),
-        None => stored.clone(),
-    };
-    let existing = existing.map(|data| without_revoked_key(data, request.revoked));
+    let existing = existing(user, stored.clone(), handover, request.revoked);
     let wanted = IssueRequest {
         user,
         cluster_id: request.cluster_id,
@@ -149,13 +143,15 @@ fn make(
         uri,
         existing: existing.as_ref(),
     };
-    let issued =
-        given_entry(user, given.as_ref()).and_then(|given| match user.spec.authentication.x509 {
-            Some(_) => issue_certificate(&wanted, given, now),
-            None => issue_password(&wanted, given),
-        });
-    let issued = issued.and_then(|mut issued| {
-        note_earlier(existing.as_ref(), &mut issued.data, now);
+    let entry = user.given_secret().map(|named| match &given {
+        Some(given) => given_entry(user, &named.name, &given.1),
+        None => Err(missing(format!(
+            "the Secret {} is not there: add it to the folder of manifests",
+            named.name
+        ))),
+    });
+    let made = entry.transpose().and_then(|entry| wanted.issue(entry.as_deref(), now));
+    let issued = wanted.conclude(made, now).and_then(|issued| {
         if stored.as_ref() != Some(&issued.data) {
             let name = user.secret_name();
             let written = request.store.write_secret(request.namespace, &name, &issued.data);
@@ -164,26 +160,13 @@ fn make(
         Ok(issued)
     });
     let (credential, problem, certificate, renew_at) = match issued {
-        Ok(issued) => (issued.credential, None, issued.certificate, issued.renew_at),
+        // Only an edit ends a problem here, and that is noticed.
+        Ok(made) if made.problem.is_some() => {
+            (made.credential, made.problem, made.certificate, None)
+        }
+        Ok(made) => (made.credential, None, made.certificate, made.renew_at),
         Err(problem) => (kept(user, None, existing.as_ref()), Some(problem), None, None),
     };
     let (user, uri) = (Arc::clone(user), uri.to_owned());
     Credentials { credential, problem, certificate, renew_at, user, given, uri }
-}
-
-/// The password or the signing request in the Secret that the user names; `None` when it names none.
-fn given_entry<'a>(
-    user: &MqttUser,
-    given: Option<&'a GivenSecret>,
-) -> Result<Option<&'a [u8]>, Problem> {
-    let Some(reference) = user.given_secret() else { return Ok(None) };
-    let Some(given) = given else {
-        return Err(missing(format!(
-            "the Secret {} is not there: add it to the folder of manifests",
-            reference.name
-        )));
-    };
-    let key = given_key(user);
-    let no_key = || missing(format!("the Secret {} has no key {key}: add it", reference.name));
-    Ok(Some(given.1.get(key).ok_or_else(no_key)?))
 }

@@ -12,9 +12,8 @@ use broker_revocation::{Revocation, RevokeRequest};
 
 pub(crate) use crl::{CrlInput, CrlSchedule};
 pub(crate) use follower::Follower;
-pub(crate) use secret::{
-    certificates_in, certificates_of, is_listed, is_revoked_key, note_earlier, without_revoked_key,
-};
+pub(crate) use secret::{certificates_in, certificates_of, is_listed};
+pub(super) use secret::{is_revoked_key, note_earlier, without_revoked_key};
 
 use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
 
