@@ -1,7 +1,6 @@
 //! A worker's part in revocation: it follows the list, publishes the CRL, and lists the certificates
 //! of deleted users. IO, all of it beside the passes.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_revocation::{List, Reason, Revocation};
@@ -19,53 +18,38 @@ use super::crl;
 use super::statuses::Objects;
 use super::worker::Worker;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
-use crate::pass::revocation::{CrlInput, CrlSchedule, Follower, certificates_of, revoke_deleted};
+use crate::pass::revocation::{
+    self, CrlInput, CrlSchedule, Follower, certificates_of, revoke_deleted,
+};
 
 /// What a worker knows of revoked certificates.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
-    follower: Follower,
+    known: revocation::Revocations,
     following: Beside<Follower>,
     /// The mark of the list that the users' certificates were last compared with.
     compared: u64,
-    schedule: CrlSchedule,
     publishing: Beside<CrlSchedule>,
     /// When a CRL that is no longer wanted may be deleted next, in Unix seconds.
     withdraw_at: i64,
-    /// The certificates of suspended users, by the user's name and behind the version of its Secret.
-    holds: HashMap<String, (Option<String>, Vec<Revocation>)>,
 }
 
 impl Revocations {
     /// The newest list, and whether it has changed since the last call.
     pub(super) fn take_list(&mut self) -> (Arc<List>, bool) {
         self.take_outcomes();
-        let list = Arc::clone(self.follower.list());
+        let list = Arc::clone(self.known.follower.list());
         let is_news = std::mem::replace(&mut self.compared, list.mark()) != self.compared;
         (list, is_news)
     }
 
     fn take_outcomes(&mut self) {
         if let Some(follower) = self.following.ended() {
-            self.follower = follower;
+            self.known.follower = follower;
         }
         if let Some(schedule) = self.publishing.ended() {
-            self.schedule = schedule;
+            self.known.schedule = schedule;
         }
-    }
-
-    fn holds(&mut self, scope: &Scope, objects: &Objects) -> Vec<Revocation> {
-        let mut before = std::mem::take(&mut self.holds);
-        for user in objects.users.iter().filter(|user| user.spec.suspended) {
-            let name = user.metadata.name.clone().unwrap_or_default();
-            let version = scope.caches.own_secrets.version(&own_secret(user));
-            let known = before.remove(&name).filter(|known| known.0 == version);
-            let read = || (version, certificates(scope, user, Reason::CertificateHold));
-            self.holds.insert(name, known.unwrap_or_else(read));
-        }
-        let mut all: Vec<_> = self.holds.values().flat_map(|held| held.1.iter().cloned()).collect();
-        all.sort_by(|one, other| one.serial.cmp(&other.serial));
-        all
     }
 }
 
@@ -96,9 +80,9 @@ impl Worker {
         state.take_outcomes();
         if state.following.is_free()
             && let Some((broker, mark)) = source(&self.scope, prepared, &self.driver)
-            && state.follower.is_due(mark, now)
+            && state.known.follower.is_due(mark, now)
         {
-            let (mut follower, admin) = (state.follower.clone(), Arc::clone(&prepared.admin));
+            let (mut follower, admin) = (state.known.follower.clone(), Arc::clone(&prepared.admin));
             state.following.begin(&self.permits.writes, &self.wake, async move {
                 follower.follow(&*admin, &broker, mark, now).await;
                 follower
@@ -116,10 +100,10 @@ impl Worker {
             }
             return;
         };
-        let (authority, list) =
-            (Arc::clone(&prepared.authority), Arc::clone(state.follower.list()));
-        let input = CrlInput { spec, authority, list, holds: state.holds(&scope, objects) };
-        if state.follower.is_read() && state.schedule.is_due(&input, now) {
+        let version = |user: &MqttUser| scope.caches.own_secrets.version(&own_secret(user));
+        let read = |user: &MqttUser, reason| certificates(&scope, user, reason);
+        state.known.hold(&objects.users, version, read);
+        if let Some(input) = state.known.due_crl(spec, Arc::clone(&prepared.authority), now) {
             state.publishing.begin(
                 &self.permits.writes,
                 &self.wake,

@@ -48,6 +48,7 @@ use super::store::Store;
 use crate::broker_admin::HttpsAdmin;
 use crate::metrics::Metrics;
 use crate::pass::Certificates;
+use crate::pass::revocation::Revocations;
 
 /// Brokers that ended and were not looked at yet.
 const EXITS_MAX: usize = 16;
@@ -125,7 +126,7 @@ pub(crate) struct ClusterTask {
     brokers: Brokers,
     exits: mpsc::Receiver<Exited>,
     rights: Rights,
-    revocations: revocations::Revocations,
+    revocations: Revocations,
     /// The copies for sinks and bridges that were written last.
     integration_copies: Option<Copies>,
     backups: backups::Backups,
@@ -170,7 +171,7 @@ impl ClusterTask {
             brokers: Brokers::new(exit),
             exits,
             rights: Rights::new(),
-            revocations: revocations::Revocations::default(),
+            revocations: Revocations::default(),
             integration_copies: None,
             backups: backups::Backups::new(),
             founding: founding::Founding::default(),

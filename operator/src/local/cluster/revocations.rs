@@ -1,29 +1,20 @@
 //! Revocation on this machine: deleted users' certificates, the copy of the list, and the CRL file. IO.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use broker_revocation::{Reason, Revocation};
+use kube::ResourceExt as _;
 use operator_api::MqttUser;
 
 use super::super::state::write_private;
 use super::{ClusterTask, now};
 use crate::broker_admin::BrokerAdmin;
 use crate::error_chain::chain;
-use crate::pass::revocation::{CrlInput, CrlSchedule, Follower, certificates_in, revoke_deleted};
+use crate::pass::revocation::{CrlSchedule, certificates_in, revoke_deleted};
 
 /// The certificates of deleted users that the brokers don't list yet. The file stands in for a finalizer.
 const PENDING: &str = "revoking.json";
 const CRL: &str = "crl.pem";
-
-/// What a cluster's task knows of revoked certificates.
-#[derive(Debug, Default)]
-pub(super) struct Revocations {
-    pub(super) follower: Follower,
-    schedule: CrlSchedule,
-    /// The certificates of suspended users, behind the compilation that they were read at.
-    holds: (u64, Vec<Revocation>),
-}
 
 impl ClusterTask {
     fn revocation_file(&self, name: &str) -> PathBuf {
@@ -101,12 +92,13 @@ impl ClusterTask {
             return;
         };
         let Some(authority) = self.certificates.authority.clone() else { return };
-        let list = Arc::clone(self.revocations.follower.list());
-        let input = CrlInput { spec, authority, list, holds: self.holds() };
-        if !self.revocations.follower.is_read() || !self.revocations.schedule.is_due(&input, now())
-        {
-            return;
-        }
+        let mut known = std::mem::take(&mut self.revocations);
+        // Users and their Secrets change only with a compilation.
+        let version = |_: &MqttUser| Some(self.rights.compilations().to_string());
+        let read = |user: &MqttUser, reason| self.certificates_of_user(&user.name_any(), reason);
+        known.hold(&self.desired.users, version, read);
+        self.revocations = known;
+        let Some(input) = self.revocations.due_crl(spec, authority, now()) else { return };
         let before = std::fs::read_to_string(&path).unwrap_or_default();
         let published = input.clone().sign(before.clone(), now()).await.and_then(|crls| {
             if crls.pem != before {
@@ -118,19 +110,5 @@ impl ClusterTask {
             self.say(&format!("the CRL was not published: {problem}"));
         }
         self.revocations.schedule.note(input, published.as_ref().ok(), now());
-    }
-
-    /// Users and their Secrets change only with a compilation.
-    fn holds(&mut self) -> Vec<Revocation> {
-        let compilations = self.rights.compilations();
-        if self.revocations.holds.0 != compilations {
-            let suspended = self.desired.users.iter().filter(|user| user.spec.suspended);
-            let names = suspended.filter_map(|user| user.metadata.name.as_deref());
-            let of = |name| self.certificates_of_user(name, Reason::CertificateHold);
-            let mut all: Vec<Revocation> = names.flat_map(of).collect();
-            all.sort_by(|one, other| one.serial.cmp(&other.serial));
-            self.revocations.holds = (compilations, all);
-        }
-        self.revocations.holds.1.clone()
     }
 }

@@ -1,14 +1,16 @@
 //! What goes onto the published CRL, and when it is looked at.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_revocation::{IssuerId, List, Revocation};
+use broker_revocation::{IssuerId, List, Reason, Revocation};
 use jiff::Timestamp;
 use operator_api::cluster::Crl;
-use operator_api::measure;
+use operator_api::{MqttUser, measure};
 use operator_pki::{Authority, CrlEntry, Crls, ensure_crls};
 
+use super::Follower;
 use crate::error_chain::chain;
 
 /// How often the published CRL is read, in case somebody has changed or deleted it.
@@ -18,14 +20,54 @@ const RETRY_SECONDS: i64 = 10;
 /// The pause after a publication is a second for so many bytes, because each one rewrites all of them.
 const BYTES_PER_SECOND: usize = 250_000;
 
+/// What a platform knows of a cluster's revoked certificates.
+#[derive(Debug, Default)]
+pub(crate) struct Revocations {
+    pub(crate) follower: Follower,
+    pub(crate) schedule: CrlSchedule,
+    /// The certificates of suspended users, by the user's name and behind the version of its Secret.
+    holds: HashMap<String, (Option<String>, Vec<Revocation>)>,
+}
+
+impl Revocations {
+    /// Notes the certificates of suspended users. Those of one are `read` again when its `version` changes.
+    pub(crate) fn hold(
+        &mut self,
+        users: &[Arc<MqttUser>],
+        version: impl Fn(&MqttUser) -> Option<String>,
+        read: impl Fn(&MqttUser, Reason) -> Vec<Revocation>,
+    ) {
+        let mut before = std::mem::take(&mut self.holds);
+        for user in users.iter().filter(|user| user.spec.suspended) {
+            let (name, version) = (user.metadata.name.clone().unwrap_or_default(), version(user));
+            let known = before.remove(&name).filter(|known| known.0 == version);
+            let read = || (version, read(user, Reason::CertificateHold));
+            self.holds.insert(name, known.unwrap_or_else(read));
+        }
+    }
+
+    /// The CRL to publish, if one is due.
+    pub(crate) fn due_crl(
+        &self,
+        spec: Crl,
+        authority: Arc<Authority>,
+        now: Timestamp,
+    ) -> Option<CrlInput> {
+        let mut holds: Vec<_> = self.holds.values().flat_map(|held| held.1.clone()).collect();
+        holds.sort_by(|one, other| one.serial.cmp(&other.serial));
+        let input = CrlInput { spec, authority, list: Arc::clone(self.follower.list()), holds };
+        (self.follower.is_read() && self.schedule.is_due(&input, now)).then_some(input)
+    }
+}
+
 /// All that a CRL depends on.
 #[derive(Debug, Clone)]
 pub(crate) struct CrlInput {
-    pub(crate) spec: Crl,
-    pub(crate) authority: Arc<Authority>,
-    pub(crate) list: Arc<List>,
+    spec: Crl,
+    authority: Arc<Authority>,
+    list: Arc<List>,
     /// The certificates of suspended users, sorted by serial number.
-    pub(crate) holds: Vec<Revocation>,
+    holds: Vec<Revocation>,
 }
 
 impl CrlInput {
@@ -73,7 +115,7 @@ pub(crate) struct CrlSchedule {
 
 impl CrlSchedule {
     /// Whether the published CRL may differ from this one.
-    pub(crate) fn is_due(&self, input: &CrlInput, now: Timestamp) -> bool {
+    fn is_due(&self, input: &CrlInput, now: Timestamp) -> bool {
         let is_same = self.published.as_ref().is_some_and(|published| published.is_like(input));
         now.as_second() >= self.not_before && (!is_same || now.as_second() >= self.look_at)
     }

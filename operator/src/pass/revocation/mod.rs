@@ -10,7 +10,7 @@ mod secret;
 use broker_admin_api::Reason;
 use broker_revocation::{Revocation, RevokeRequest};
 
-pub(crate) use crl::{CrlInput, CrlSchedule};
+pub(crate) use crl::{CrlInput, CrlSchedule, Revocations};
 pub(crate) use follower::Follower;
 pub(crate) use secret::{certificates_in, certificates_of, is_listed};
 pub(super) use secret::{is_revoked_key, note_earlier, without_revoked_key};
