@@ -2,6 +2,7 @@
 
 #![expect(clippy::duplicated_attributes, reason = "several printed columns have the same type")]
 
+mod any;
 pub mod bridge;
 pub mod rule;
 pub mod sink;
@@ -11,6 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::schema;
+pub use any::Integration;
 
 /// The limits of a queue in the whole cluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
