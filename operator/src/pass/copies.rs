@@ -1,7 +1,7 @@
 //! Copies the entries that brokers read from users' Secrets into Secrets of the cluster.
 
 use operator_core::cluster::{Problem, SecretFiles};
-use operator_core::integration::Copies;
+use operator_core::kinds::Copies;
 use operator_pki::{SecretData, ensure_enrolment_ca};
 
 use super::given_certificates::GivenCertificates;
