@@ -17,8 +17,8 @@ const LONG_FILES: [(&str, usize); 0] = [];
 /// Crates that know no socket, clock or runtime, and a package that their dependencies must not contain.
 const PURE: [(&str, &str); 14] = [
     ("broker-certificates", "tokio"),
-    ("broker-rules", "tokio"),
-    ("broker-integration", "tokio"),
+    ("broker-sql", "tokio"),
+    ("broker-pipeline", "tokio"),
     ("broker-records", "tokio"),
     ("broker-records", "broker-policy"),
     ("broker-control", "tokio"),
@@ -34,24 +34,24 @@ const PURE: [(&str, &str); 14] = [
 
 /// Folders of pure code, and words that must not stand in it.
 const LAYERS: [(&str, &[&str]); 18] = [
-    ("broker/certificates/src", PURE_FILE),
-    ("broker/revocation/src", PURE_FILE),
+    ("broker/shared/certificates/src", PURE_FILE),
+    ("broker/shared/revocation/src", PURE_FILE),
     ("broker/bridge/src/relay", PURE_FILE),
-    ("broker/rules/src", PURE_FILE),
-    ("broker/integration/src", PURE_FILE),
-    ("broker/records/src", PURE_FILE),
+    ("broker/shared/sql/src", PURE_FILE),
+    ("broker/shared/pipeline/src", PURE_FILE),
+    ("broker/shared/records/src", PURE_FILE),
     ("broker/control/src", PURE_FILE),
     ("broker/identity/src", PURE_FILE),
     ("operator/aws-iot/src", PURE_FILE),
     ("operator/mosquitto/src", &["tokio::", "Timestamp::now", "std::fs::"]),
-    ("broker/client/src/protocol", PURE_FILE),
+    ("broker/shared/client/src/protocol", PURE_FILE),
     (
         "broker/core/src",
         &["tokio::", "Instant::now", "SystemTime::now", "std::net::Tcp", "std::fs::"],
     ),
-    ("broker/policy/src", &["tokio::", "Instant::now", "SystemTime::now", "std::fs::"]),
-    ("broker/config/src", &["tokio::", "Instant::now", "SystemTime::now", "std::fs::"]),
-    ("broker/mosquitto/src", &["tokio::", "Instant::now", "SystemTime::now", "std::fs::"]),
+    ("broker/shared/policy/src", &["tokio::", "Instant::now", "SystemTime::now", "std::fs::"]),
+    ("broker/shared/config/src", &["tokio::", "Instant::now", "SystemTime::now", "std::fs::"]),
+    ("broker/shared/mosquitto/src", &["tokio::", "Instant::now", "SystemTime::now", "std::fs::"]),
     ("operator/core/src", &["kube::Client", "kube::Api", "tokio::", "Timestamp::now", "std::fs::"]),
     ("operator/api/src", &["kube::Client", "tokio::", "std::fs::"]),
     // Time and faults are the seed's.

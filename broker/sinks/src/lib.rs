@@ -25,7 +25,7 @@ macro_rules! requests {
         $items
             .iter()
             .map(|item| match item.request {
-                broker_integration::Request::$kind(request) => Ok(request),
+                broker_pipeline::Request::$kind(request) => Ok(request),
                 _ => Err(Failure::User("the action does not fit the type of the sink".into())),
             })
             .collect::<Result<Vec<_>>>()?

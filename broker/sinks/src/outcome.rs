@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_integration::Request;
+use broker_pipeline::Request;
 use broker_sources::remote::Failure;
 
 /// One rendered action for one row of a rule.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use broker_admin_api::IntegrationKind;
 use broker_config::{ActionSpec, BridgeSpec, Integrations, QueueSpec, RuleSpec, Secret, SinkSpec};
 use broker_core::feed::{FeedSpec, Stamp, WhenFull};
-use broker_integration::{BridgeRecord, Rule, RuleRecord, SinkRecord};
+use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord};
 use broker_policy::{Policy, Record};
 use broker_records::{Digest, InvalidOpaque, Opaque, RecordKey};
-use broker_rules::Query;
+use broker_sql::Query;
 
 /// Names an integration.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

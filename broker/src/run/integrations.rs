@@ -14,7 +14,7 @@ use crate::threads::{Clock, Gate};
 /// Checks a file's SQL and templates, and that this build has the drivers. It connects to nothing.
 pub(super) fn check(config: &Config, path: &Path) -> Result<(), LoadError> {
     let invalid = |reason| LoadError::Integration { path: path.to_owned(), reason };
-    broker_integration::check(&config.integrations).map_err(|error| invalid(error.to_string()))?;
+    broker_pipeline::check(&config.integrations).map_err(|error| invalid(error.to_string()))?;
     for spec in &config.integrations.sinks {
         let sink = broker_sinks::Sink::new(spec);
         sink.map_err(|fault| invalid(format!("sink {:?}: {fault}", spec.name)))?;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use broker_admin_api::IntegrationState::Running;
-use broker_integration::BridgeRecord;
+use broker_pipeline::BridgeRecord;
 use broker_policy::Record;
 use mqtt_client::QoS;
 use serde_json::json;

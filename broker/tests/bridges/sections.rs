@@ -72,8 +72,8 @@ fn the_queue_in_mosquittos_database_is_sent() {
     let Some(far) = RealMosquitto::start("") else { return };
     let (mut near, mut there) = (Mosquitto::new(), Watcher::new(far.address, "up/#"));
     // It holds two messages for the bridge `up`, and its log a retained one for the topic `17`.
-    let file = include_bytes!("../../mosquitto/tests/databases/plugin.sqlite3");
-    let log = include_bytes!("../../mosquitto/tests/databases/plugin.sqlite3-wal");
+    let file = include_bytes!("../../shared/mosquitto/tests/databases/plugin.sqlite3");
+    let log = include_bytes!("../../shared/mosquitto/tests/databases/plugin.sqlite3-wal");
     std::fs::write(near.path("mosquitto.sqlite3"), file).unwrap();
     std::fs::write(near.path("mosquitto.sqlite3-wal"), log).unwrap();
     let lines =

@@ -177,7 +177,7 @@ fn brokers_that_share_a_folder_keep_their_messages_apart() {
 #[test]
 fn mosquitto_db_is_taken_over_at_the_first_start_unless_it_is_damaged() {
     // It holds the session `c3` of the user `u`, with a subscription to `a/#`.
-    let whole = include_bytes!("../../mosquitto/tests/databases/2.0.11.db").as_slice();
+    let whole = include_bytes!("../../shared/mosquitto/tests/databases/2.0.11.db").as_slice();
     for (file, logged) in [(whole, "is taken over"), (&whole[..100], "cut short")] {
         let mut broker = Mosquitto::new();
         let port = broker.address.port();

@@ -122,7 +122,7 @@ fn a_user_of_home_assistant_resumes_its_session_of_mosquitto_db() {
     broker.stop();
     std::fs::remove_dir_all(broker.path("dunlin")).unwrap();
     // It holds the session `c3` of the user `u`, with a subscription to `a/#`.
-    let database = include_bytes!("../../mosquitto/tests/databases/2.0.11.db");
+    let database = include_bytes!("../../shared/mosquitto/tests/databases/2.0.11.db");
     std::fs::write(broker.path("mosquitto.db"), database).unwrap();
     broker.write("pw", &format!("u:{}\n", hash()));
     broker.start(&["-c", "m.conf"]);

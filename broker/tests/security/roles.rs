@@ -119,7 +119,7 @@ fn documented() -> Vec<(AdminRole, &'static str, &'static str)> {
 #[test]
 fn every_route_needs_the_role_that_the_manual_names() {
     let routes = documented();
-    let texts = include_str!("../../admin-api/src/path.rs").split('"');
+    let texts = include_str!("../../shared/admin-api/src/path.rs").split('"');
     for path in texts.filter(|text| text.starts_with("/v1/")) {
         let is_listed = routes.iter().any(|route| route.2.trim_end_matches("/N") == path);
         assert!(is_listed, "docs/admin-api.md lacks {path}");

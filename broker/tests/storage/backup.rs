@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use broker_admin_api::{BrokerState, ErrorBody, Reason, Restored, Role, path};
 use broker_core::durable_sessions::shard_of;
-use broker_integration::RuleRecord;
+use broker_pipeline::RuleRecord;
 use broker_policy::{Policy, Record};
 use serde_json::{Value, json};
 

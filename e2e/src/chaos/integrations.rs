@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use broker_integration::{BridgeRecord, RuleRecord, SinkRecord};
+use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord};
 use broker_policy::Record;
 use mqtt_bench::brokers::{Brokers, ClusterSettings, Place};
 use mqtt_bench::stamp::Stamp;

@@ -15,7 +15,8 @@ const NAME: &str = "mosquitto";
 /// Without TLS, at the port that [`Cluster::forward`] reaches.
 const CONF: &str = "listener 8883\npassword_file passwords\nacl_file acl\npersistence true\n";
 /// It holds the session `c3` of the user `u`, with a subscription to `a/#`.
-const DATABASE: &[u8] = include_bytes!("../../../broker/mosquitto/tests/databases/2.0.11.db");
+const DATABASE: &[u8] =
+    include_bytes!("../../../broker/shared/mosquitto/tests/databases/2.0.11.db");
 
 /// A device logs in with its old password, and finds its session and its subscription.
 pub(super) async fn from_mosquitto() -> Result<()> {

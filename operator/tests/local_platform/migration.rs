@@ -9,7 +9,8 @@ use broker_policy::PasswordHash;
 use serde_json::{Value, json};
 
 /// It holds the sessions of the user `u`.
-const DATABASE: &[u8] = include_bytes!("../../../broker/mosquitto/tests/databases/2.0.11.db");
+const DATABASE: &[u8] =
+    include_bytes!("../../../broker/shared/mosquitto/tests/databases/2.0.11.db");
 /// YAML takes most of these for something else.
 const USERS: [&str; 7] = ["007", "1e3", "null", "on", "u", "y", "~"];
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use broker_config::{KafkaSink, SinkSpec, TlsMode};
-use broker_integration::{KafkaRecord, Request};
+use broker_pipeline::{KafkaRecord, Request};
 use broker_sinks::{Item, Outcome, Sink};
 use serde::{Deserialize, Serialize};
 use test_servers::{DATABASE, KafkaAdmin, PASSWORD, USER};

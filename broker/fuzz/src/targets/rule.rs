@@ -7,7 +7,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use broker_rules::{
+use broker_sql::{
     Context, MESSAGE_BYTES_MAX, MESSAGE_STEPS_MAX, Message, Properties, Query, Reading, Template,
     function_names,
 };

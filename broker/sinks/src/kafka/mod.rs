@@ -12,7 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use broker_config::KafkaSink;
-use broker_integration::KafkaRecord;
+use broker_pipeline::KafkaRecord;
 use broker_sources::remote::Failure;
 use futures::future::{BoxFuture, join_all};
 

@@ -11,8 +11,8 @@ pub(crate) mod postgresql;
 use std::sync::Arc;
 
 use broker_config::SqlSink;
-use broker_rules::Value;
 use broker_sources::remote::{Failure, Login, Protocol};
+use broker_sql::Value;
 use futures::future::BoxFuture;
 
 use crate::{Driver, Item, Link, Outcome, Result, batch};

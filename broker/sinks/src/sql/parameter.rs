@@ -5,7 +5,7 @@
 use std::error::Error;
 use std::fmt::{self, Write as _};
 
-use broker_rules::Value;
+use broker_sql::Value;
 use bytes::{BufMut as _, BytesMut};
 use jiff::Timestamp;
 use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use broker_config::SqlSink;
-use broker_rules::Value;
 use broker_sources::remote::{Failure, PostgresConnection, Protocol};
+use broker_sql::Value;
 use futures::TryStreamExt as _;
 use futures::future::join;
 use futures::stream::FuturesOrdered;

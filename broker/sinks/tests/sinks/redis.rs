@@ -1,7 +1,7 @@
 //! The sink `redis`.
 
 use broker_config::{RedisSink, SinkSpec};
-use broker_integration::Request;
+use broker_pipeline::Request;
 use broker_sinks::Sink;
 use test_servers::{PASSWORD, Proxy, Redis, RedisCluster, RedisSentinels};
 

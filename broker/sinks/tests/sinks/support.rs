@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use broker_config::{Secret, SinkSpec, SqlSink};
-use broker_integration::{Request, SqlRequest};
-use broker_rules::Value;
+use broker_pipeline::{Request, SqlRequest};
 use broker_sinks::{Item, Outcome, Sink};
+use broker_sql::Value;
 use test_servers::{DATABASE, PASSWORD, Server, USER};
 
 pub(crate) const OK: &str = "Delivered";

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_admin_api::IntegrationCounts;
 use broker_core::feed::{Publication, Queued};
-use broker_integration::{Action, Request};
+use broker_pipeline::{Action, Request};
 
 use super::replay::{Replay, WHOLE_RULE};
 use crate::integration::letter::Cause;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::feed::{Accepted, FeedMember as _, Publication};
-use broker_integration::Request;
+use broker_pipeline::Request;
 use broker_records::Digest;
 use broker_sinks::{Doubt, Fault, Outcome};
 use futures::future::join_all;

@@ -9,8 +9,8 @@ use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
-use broker_integration::{Action, PublishTemplate, Rule};
-use broker_rules::{Context, Properties, Reading, Row};
+use broker_pipeline::{Action, PublishTemplate, Rule};
+use broker_sql::{Context, Properties, Reading, Row};
 
 use super::batch::{Batch, Origin, Outputs};
 use super::replay::Replay;
@@ -76,7 +76,7 @@ impl Evaluator {
             message.publish().ok_or("the queued message is damaged")?;
         let user: Vec<_> = properties.user_properties.iter().collect();
         let lifetime = message.expires_at().0.saturating_sub(stamp.received_at.0).div_ceil(1_000);
-        let message = broker_rules::Message {
+        let message = broker_sql::Message {
             id: stamp.id.cast_signed(),
             topic,
             payload,

@@ -18,7 +18,7 @@ use broker_admin_api::IntegrationKind;
 use broker_config::BatchSpec;
 use broker_core::feed::{FeedError, FeedMember as _, Queued};
 use broker_core::types::NodeId;
-use broker_integration::Action;
+use broker_pipeline::Action;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout_at};

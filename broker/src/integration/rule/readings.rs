@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use broker_rules::{MESSAGE_BYTES_MAX, Reading};
+use broker_sql::{MESSAGE_BYTES_MAX, Reading};
 
 use crate::sync::lock;
 

@@ -1,7 +1,7 @@
 //! The part of a rule that a replayed dead letter repeats. Pure.
 
 use broker_core::feed::Stamp;
-use broker_integration::Action;
+use broker_pipeline::Action;
 use serde::{Deserialize, Serialize};
 
 /// The note of a replayed message that no action has had.

@@ -1,7 +1,7 @@
 //! MqttSink, MqttBridge and MqttRule as declared kinds. Pure.
 
 use broker_config::{ActionSpec, IntegrationError, QueueSpec};
-use broker_integration::{BridgeRecord, Rule, RuleRecord, SinkRecord};
+use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord};
 use broker_policy::RecordKey;
 use operator_api::{MqttBridge, MqttRule, MqttSink};
 

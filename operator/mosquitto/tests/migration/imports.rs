@@ -17,7 +17,8 @@ use crate::{
 };
 
 /// It holds a retained message, and the sessions `c3` and `c5` of the user `u`.
-const DATABASE: &[u8] = include_bytes!("../../../../broker/mosquitto/tests/databases/2.0.11.db");
+const DATABASE: &[u8] =
+    include_bytes!("../../../../broker/shared/mosquitto/tests/databases/2.0.11.db");
 
 #[test]
 fn usernames_stay_and_get_distinct_objects() {

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow};
-use broker_integration::{Outcome, Rule, SampleError, Trial, TriedAction};
-use broker_rules::{Context, Message, Properties};
+use broker_pipeline::{Outcome, Rule, SampleError, Trial, TriedAction};
+use broker_sql::{Context, Message, Properties};
 use jiff::Timestamp;
 use serde_json::json;
 

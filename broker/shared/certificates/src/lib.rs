@@ -1,0 +1,36 @@
+//! What the broker and the operator know about certificates, so that both judge them alike.
+//!
+//! [`pem`] reads files, and [`Facts`] and [`name`] read one certificate. [`Trust`] decides whether a
+//! chain is accepted, and a [`Fault`] says why not. [`chain`] looks at the chain that this side
+//! shows. Times are Unix seconds, and are passed in. Pure.
+
+pub mod chain;
+mod client;
+pub mod der;
+pub mod expiry;
+mod facts;
+mod fault;
+pub mod hosts;
+mod key;
+pub mod name;
+mod path;
+pub mod pem;
+mod signature;
+mod trust;
+mod words;
+
+pub use client::{Identity, ServerCheck, client_config};
+pub use facts::{Facts, Purpose, date};
+pub use fault::Fault;
+pub use key::{PairFault, USABLE, certified_key, unusable_key};
+pub use signature::{is_signature, is_signed_by, provider, unknown_algorithm, verify_handshake};
+pub use trust::{Trust, is_anchor};
+pub use words::{alert_in_words, explained, in_words, tls_error};
+
+#[cfg(test)]
+mod name_test;
+#[cfg(test)]
+#[path = "../../../tests/support/openssl.rs"]
+mod openssl;
+#[cfg(test)]
+mod trust_test;

@@ -1,0 +1,86 @@
+//! `[[rule]]`, `[[sink]]` and `[[bridge]]`. The same types are the bodies of their records. Pure.
+//!
+//! The checks here need no SQL. `broker-pipeline` checks queries, templates and references.
+
+mod bridge;
+mod rule;
+mod sink;
+mod validate;
+mod validate_bridge;
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+pub use bridge::{
+    AwsLogin, AzureLogin, BridgeAddress, BridgeProfile, BridgeRemote, BridgeSpec, BridgeTopic,
+    BridgeWill, Direction, Notifications,
+};
+pub use rule::{
+    ActionSpec, BridgeAction, HttpMethod, RepublishAction, RuleSpec, Setting, SinkAction,
+};
+pub use sink::{
+    BatchSpec, HttpSink, KafkaCompression, KafkaSink, RedisSentinel, RedisSink, SaslMechanism,
+    SinkKind, SinkSpec, SinkTarget, SqlSink,
+};
+pub use validate::{INTEGRATIONS_MAX, IntegrationError};
+
+/// The integrations of a stand-alone broker's file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Integrations {
+    /// `[[rule]]`.
+    pub rules: Vec<RuleSpec>,
+    /// `[[sink]]`.
+    pub sinks: Vec<SinkSpec>,
+    /// `[[bridge]]`.
+    pub bridges: Vec<BridgeSpec>,
+}
+
+/// The limits of the queue of a rule or a bridge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct QueueSpec {
+    /// Most bytes, at least 1,024; default: 1 GiB.
+    pub bytes_max: u64,
+    /// Most messages, 1 to 100,000,000; default: 1,000,000.
+    pub messages_max: u64,
+    /// Which message a full queue drops.
+    pub when_full: WhenFull,
+}
+
+impl Default for QueueSpec {
+    fn default() -> Self {
+        Self { bytes_max: 1 << 30, messages_max: 1_000_000, when_full: WhenFull::DropOldest }
+    }
+}
+
+/// Which message a full queue drops.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WhenFull {
+    /// The one that has waited longest.
+    #[default]
+    #[serde(alias = "DropOldest")]
+    DropOldest,
+    /// The one that arrives.
+    #[serde(alias = "DropNewest")]
+    DropNewest,
+}
+
+fn dead_letter_topic(given: Option<&str>, name: &str) -> String {
+    given.map_or_else(|| format!("dead-letter/{name}"), str::to_owned)
+}
+
+/// Reads a list, or a text whose words are the items.
+fn words<'de, D: Deserializer<'de>>(source: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a text or a list of texts")]
+    enum Words {
+        Text(String),
+        List(Vec<String>),
+    }
+    Ok(match Words::deserialize(source)? {
+        Words::Text(text) => {
+            text.split([' ', ',']).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+        }
+        Words::List(list) => list,
+    })
+}

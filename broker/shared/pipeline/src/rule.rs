@@ -1,0 +1,125 @@
+//! A rule, checked as a whole.
+
+use std::fmt;
+
+use broker_config::{
+    ActionSpec, BridgeAction, IntegrationError, Integrations, RepublishAction, RuleSpec,
+    SinkAction, SinkKind,
+};
+use broker_sql::Query;
+
+use crate::publish::PublishTemplate;
+use crate::request::RequestTemplate;
+use crate::templates::{Mistake, need};
+
+/// A compiled rule.
+#[derive(Clone, Debug)]
+pub struct Rule {
+    /// Turns a message into rows.
+    pub query: Query,
+    /// What is done with each row, in the order of the spec.
+    pub actions: Vec<Action>,
+}
+
+/// A compiled action.
+#[derive(Clone, Debug)]
+pub enum Action {
+    /// Publishes on this broker.
+    Republish(PublishTemplate),
+    /// Publishes on the far side of a bridge.
+    Bridge {
+        /// The bridge.
+        name: String,
+        /// The message.
+        template: PublishTemplate,
+    },
+    /// Writes to a sink.
+    Sink {
+        /// The sink.
+        name: String,
+        /// The request.
+        template: RequestTemplate,
+    },
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Republish(_) => f.write_str("republish"),
+            Self::Bridge { name, .. } => write!(f, "bridge {name}"),
+            Self::Sink { name, .. } => write!(f, "sink {name}"),
+        }
+    }
+}
+
+/// Compiles every rule of a file against its sinks and bridges.
+///
+/// # Errors
+/// The first key that must change.
+pub fn check(all: &Integrations) -> Result<(), IntegrationError> {
+    let sink = |name: &str| all.sinks.iter().find(|sink| sink.name == name)?.kind();
+    let has_bridge = |name: &str| all.bridges.iter().any(|bridge| bridge.name == name);
+    all.rules.iter().try_for_each(|rule| Rule::compile(rule, sink, has_bridge).map(drop))
+}
+
+impl Rule {
+    /// Checks the keys, the query, the templates, and that each action fits its target.
+    ///
+    /// # Errors
+    /// The first key that must change. It ends in `.name` if a sink or a bridge is missing.
+    pub fn compile(
+        spec: &RuleSpec,
+        sink: impl Fn(&str) -> Option<SinkKind>,
+        has_bridge: impl Fn(&str) -> bool,
+    ) -> Result<Self, IntegrationError> {
+        spec.validate()?;
+        Self::build(spec, &|action| sink(&action.name), &has_bridge)
+    }
+
+    pub(crate) fn build(
+        spec: &RuleSpec,
+        sink: &dyn Fn(&SinkAction) -> Option<SinkKind>,
+        has_bridge: &dyn Fn(&str) -> bool,
+    ) -> Result<Self, IntegrationError> {
+        let error =
+            |key, advice| IntegrationError { kind: "rule", name: spec.name.clone(), key, advice };
+        let query = Query::parse(&spec.sql).map_err(|e| error("sql".to_owned(), e.to_string()))?;
+        let actions = spec.actions.iter().enumerate().map(|(index, action)| {
+            let (table, compiled) = match action {
+                ActionSpec::Republish(action) => ("republish", republish(&query, action)),
+                ActionSpec::Bridge(action) => {
+                    ("bridge", to_bridge(&query, action, has_bridge(&action.name)))
+                }
+                ActionSpec::Sink(action) => ("sink", to_sink(&query, action, sink(action))),
+            };
+            compiled.map_err(|m| error(format!("actions[{index}].{table}.{}", m.key), m.advice))
+        });
+        let actions = actions.collect::<Result<_, _>>()?;
+        Ok(Self { query, actions })
+    }
+}
+
+fn republish(query: &Query, action: &RepublishAction) -> Result<Action, Mistake> {
+    let template = PublishTemplate::compile(query, action)?;
+    let advice = "start it without $: those topics are the broker's, and a rule can't use $delayed";
+    need(!template.is_reserved(), "topic", advice)?;
+    Ok(Action::Republish(template))
+}
+
+fn to_bridge(query: &Query, action: &BridgeAction, exists: bool) -> Result<Action, Mistake> {
+    let BridgeAction { name, topic, qos, retain, payload, user_properties } = action.clone();
+    need(exists, "name", format_args!("there is no bridge {name:?}: create it, or name another"))?;
+    let message = RepublishAction { topic, qos, retain, payload, user_properties };
+    Ok(Action::Bridge { name, template: PublishTemplate::compile(query, &message)? })
+}
+
+fn to_sink(query: &Query, action: &SinkAction, kind: Option<SinkKind>) -> Result<Action, Mistake> {
+    let name = action.name.clone();
+    let Some(kind) = kind else {
+        return Err(Mistake::new(
+            "name",
+            format_args!("there is no sink {name:?}: create it, or name another"),
+        ));
+    };
+    Ok(Action::Sink { name, template: RequestTemplate::compile(query, action, kind)? })
+}

@@ -1,0 +1,154 @@
+//! What `rule test` knows: a rule's result on a sample that a person gives, as data.
+
+use broker_sql::{Context, Event, Message};
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::rule::{Action, Rule};
+use crate::trial::TrialRow;
+
+const DEAD_LETTER: &str = "the message would be a dead letter";
+
+/// The result of a rule on a sample.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Trial {
+    /// The rows.
+    pub rows: Vec<TriedRow>,
+    /// Why there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// One row of a [`Trial`].
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct TriedRow {
+    /// Its fields. Numbers beyond 64 bits are rounded.
+    pub fields: Option<Value>,
+    /// The row as a target gets it.
+    pub text: String,
+    /// What each action does with it.
+    pub actions: Vec<TriedAction>,
+}
+
+/// One action on one row.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct TriedAction {
+    /// The action in words.
+    pub action: String,
+    /// Its outcome.
+    #[serde(flatten)]
+    pub outcome: Outcome,
+}
+
+/// The outcome of an action.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Outcome {
+    /// A few lines that show what it would send.
+    Request(String),
+    /// Why it refuses the row.
+    Error(String),
+}
+
+/// The reason why a sample is refused.
+#[derive(Debug, thiserror::Error)]
+pub enum SampleError {
+    /// No message has such a topic.
+    #[error("topic is the topic of one message: it can't be empty or have a wildcard")]
+    Topic,
+    /// The payload of an event is no JSON object.
+    #[error(r#"give an event's fields as a JSON object, such as {{"reason": "kicked"}}"#)]
+    Event(#[from] serde_json::Error),
+}
+
+impl Trial {
+    /// Whether there are rows, and every action takes them.
+    #[must_use]
+    pub fn passes(&self) -> bool {
+        let mut actions = self.rows.iter().flat_map(|row| &row.actions);
+        self.reason.is_none() && actions.all(|it| matches!(it.outcome, Outcome::Request(_)))
+    }
+}
+
+impl Rule {
+    /// The first topic of FROM, with `test` for each wildcard.
+    #[must_use]
+    pub fn sample_topic(&self) -> String {
+        let filter = self.query.filters().first().map(|filter| filter.replace(['+', '#'], "test"));
+        filter.or_else(|| Some(self.query.events().first()?.topic().to_owned())).unwrap_or_default()
+    }
+
+    /// Runs the rule on a sample. Nothing is sent.
+    ///
+    /// An event gets its client from the sample, and made-up values. The payload overrides both.
+    ///
+    /// # Errors
+    /// The sample can't be a message or an event.
+    pub fn try_sample(&self, sample: &Message, context: &Context) -> Result<Trial, SampleError> {
+        if sample.topic.is_empty() || sample.topic.contains(['+', '#']) {
+            return Err(SampleError::Topic);
+        }
+        let no_rows = |reason| Trial { rows: Vec::new(), reason: Some(reason) };
+        let event = Event::from_topic(sample.topic);
+        let topic = event.map_or(sample.topic, |event| event.topic());
+        if !self.query.reads(topic) {
+            return Ok(no_rows(format!("FROM does not match the topic {topic}")));
+        }
+        let fields = event.map(|event| event_fields(event, sample)).transpose()?;
+        let payload = fields.as_deref().unwrap_or(sample.payload);
+        Ok(match self.trial(&Message { topic, payload, ..*sample }, context) {
+            Err(error) => no_rows(format!("{DEAD_LETTER}: {error}")),
+            Ok(rows) if rows.is_empty() => no_rows("WHERE or FOREACH selects nothing".to_owned()),
+            Ok(rows) => {
+                let rows = rows.into_iter().map(|row| tried(&self.actions, row)).collect();
+                Trial { rows, reason: None }
+            }
+        })
+    }
+}
+
+fn tried(all: &[Action], TrialRow { row, actions }: TrialRow) -> TriedRow {
+    let actions = all.iter().zip(actions).map(|(action, rendered)| TriedAction {
+        action: action.to_string(),
+        outcome: rendered
+            .map_or_else(|why| Outcome::Error(format!("{DEAD_LETTER}: {why}")), Outcome::Request),
+    });
+    TriedRow { fields: serde_json::from_str(&row).ok(), text: row, actions: actions.collect() }
+}
+
+fn event_fields(event: Event, sample: &Message) -> serde_json::Result<Vec<u8>> {
+    let mut fields: Map<String, Value> = serde_json::from_slice(sample.payload)?;
+    let client = [
+        ("clientid", Some(sample.client_id.to_owned())),
+        ("peername", sample.peer.map(|peer| peer.to_string())),
+        ("peerhost", sample.peer.map(|peer| peer.ip().to_string())),
+        ("username", sample.username.map(str::to_owned)),
+    ];
+    for (name, value) in client.into_iter().filter(|(_, value)| value.is_some()) {
+        fields.entry(name).or_insert(value.into());
+    }
+    for (name, value) in further_fields(event, sample).as_object().into_iter().flatten() {
+        fields.entry(name).or_insert_with(|| value.clone());
+    }
+    serde_json::to_vec(&fields)
+}
+
+/// The further fields that a broker gives an event.
+fn further_fields(event: Event, sample: &Message) -> Value {
+    let now = sample.received_ms;
+    let dropped = |reason| {
+        json!({"reason": reason, "topic": "test", "qos": sample.qos, "payload": "{}",
+            "flags": {"retain": sample.retain}, "pub_props": {}})
+    };
+    match event {
+        Event::Connack => json!({"proto_name": "MQTT", "proto_ver": 5, "keepalive": 60,
+            "clean_start": true, "expiry_interval": 0, "reason_code": "success"}),
+        Event::Connected => json!({"proto_name": "MQTT", "proto_ver": 5, "keepalive": 60,
+            "clean_start": true, "expiry_interval": 0, "is_bridge": false, "connected_at": now}),
+        Event::Disconnected => json!({"proto_name": "MQTT", "proto_ver": 5,
+            "reason": "normal", "disconnected_at": now}),
+        Event::Subscribed | Event::Unsubscribed => json!({"topic": "test", "qos": sample.qos}),
+        Event::Dropped => dropped("no_subscribers"),
+        Event::DeliveryDropped => dropped("queue_full"),
+    }
+}

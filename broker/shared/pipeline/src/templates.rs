@@ -1,0 +1,72 @@
+//! What all actions do with their templates.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use broker_sql::{EvalError, Part, Query, Template};
+
+/// Most headers or user properties of one action.
+const NAMED_MAX: usize = 64;
+/// The template of the whole row as JSON.
+pub(crate) const WHOLE_ROW: &str = "${.}";
+
+/// A key of an action that must change.
+pub(crate) struct Mistake {
+    pub(crate) key: String,
+    pub(crate) advice: String,
+}
+
+impl Mistake {
+    pub(crate) fn new(key: &str, advice: impl Display) -> Self {
+        Self { key: key.to_owned(), advice: advice.to_string() }
+    }
+}
+
+pub(crate) fn need(holds: bool, key: &str, advice: impl Display) -> Result<(), Mistake> {
+    if holds { Ok(()) } else { Err(Mistake::new(key, advice)) }
+}
+
+/// Refuses the row unless the condition holds. The reason must not quote the message.
+pub(crate) fn refuse_unless(holds: bool, reason: impl Display) -> Result<(), EvalError> {
+    if holds { Ok(()) } else { Err(EvalError::new(reason.to_string())) }
+}
+
+/// A template that names only what the query selects.
+pub(crate) fn checked(query: &Query, key: &str, text: &str) -> Result<Template, Mistake> {
+    let template = Template::parse(text).and_then(|parsed| query.check(&parsed).map(|()| parsed));
+    template.map_err(|error| Mistake::new(key, error))
+}
+
+/// Headers or user properties.
+pub(crate) type Named<T> = Vec<(Arc<str>, T)>;
+
+pub(crate) fn named(
+    query: &Query,
+    key: &str,
+    texts: &BTreeMap<String, String>,
+) -> Result<Named<Template>, Mistake> {
+    need(texts.len() <= NAMED_MAX, key, format_args!("give at most {NAMED_MAX}"))?;
+    texts
+        .iter()
+        .map(|(name, text)| {
+            Ok((name.as_str().into(), checked(query, &format!("{key}.{name}"), text)?))
+        })
+        .collect()
+}
+
+pub(crate) fn render_named<T>(
+    templates: &Named<Template>,
+    render: impl Fn(&str, &Template) -> Result<T, EvalError>,
+) -> Result<Named<T>, EvalError> {
+    templates.iter().map(|(name, value)| Ok((name.clone(), render(name, value)?))).collect()
+}
+
+/// The template's text with a harmless value in each placeholder, to check its fixed parts.
+pub(crate) fn example(template: &Template) -> String {
+    let parts = template.parts().iter().map(|part| match part {
+        Part::Text(text) => text.as_str(),
+        Part::Field(_) => "1",
+    });
+    parts.collect()
+}
