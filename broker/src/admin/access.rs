@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use broker_admin_api::{AccessAction, AccessDecision, AccessRequest, OutsideIdentity, Reason};
 use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
-use broker_identity::{Identity, Question, User};
+use broker_logins::{Identity, Question, User};
 use broker_policy::outside::OutsideUser;
 use broker_policy::{Action, Explanation};
 

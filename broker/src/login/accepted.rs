@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::types::Millis;
-use broker_identity::{Finding, Key, Lease, Query, Reply, Rights, User};
+use broker_logins::{Finding, Key, Lease, Query, Reply, Rights, User};
 use broker_policy::outside::LoginEnd;
 use broker_policy::realm::name_of;
 use tokio::time::{sleep_until, timeout};

@@ -1,6 +1,6 @@
 //! Logins by sources of identity, and the threads that verify passwords.
 //!
-//! Layer: below the workers and the admin API. IO; `broker_identity` makes the decisions. A worker reads
+//! Layer: below the workers and the admin API. IO; `broker_logins` makes the decisions. A worker reads
 //! the cache itself. Requests run on the thread `login`, which exists only if a source needs it.
 
 mod accepted;
@@ -18,7 +18,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use broker_config::{SourceKind, TokenFrom};
 use broker_core::cluster_state::Feature;
-use broker_identity::{Chain, Identity, Question, Reply, User};
+use broker_logins::{Chain, Identity, Question, Reply, User};
 use broker_policy::RefusalReason;
 use tokio::sync::watch;
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use broker_config::Source;
-use broker_identity::{
+use broker_logins::{
     Answer, Finding, Key, Keys, Load, Proof, Query, Question, Reply, Scheduler, User, Waiter,
 };
 use broker_policy::{Action, RefusalReason};

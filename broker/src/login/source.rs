@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use broker_identity::{Finding, Load};
+use broker_logins::{Finding, Load};
 use broker_policy::realm::name_of;
 
 use super::remote::Remote;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_core::engine::TopicAnswer;
 use broker_core::types::Millis;
-use broker_identity::{Finding, Question, Reply};
+use broker_logins::{Finding, Question, Reply};
 use broker_policy::outside::LoginEnd;
 use broker_policy::{Action, RefusalReason};
 use tokio::time::{sleep, sleep_until, timeout};

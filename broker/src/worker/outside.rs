@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest};
-use broker_identity::Question;
+use broker_logins::Question;
 use broker_policy::outside::in_realm;
 use broker_policy::{RefusalReason, realm};
 use zeroize::Zeroizing;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use broker_core::engine::{AuthRequest, TopicAnswer};
 use broker_core::types::ConnectionId;
-use broker_identity::Rights;
+use broker_logins::Rights;
 use broker_policy::outside::{LoginEnd, in_realm, with_will};
 use broker_policy::realm::name_of;
 use broker_policy::{Action, Grants, RefusalReason};

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use broker_admin_api::{ClientDetail, Person, PersonRecord, PersonRequest, Reason};
-use broker_identity::Question;
+use broker_logins::Question;
 use broker_policy::outside::OutsideUser;
 use broker_policy::topic::validate_filter;
 use broker_policy::{Policy, RecordKey, RefusalReason};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_config::{LdapSource, TlsMode};
-use broker_identity::Refusal;
+use broker_logins::Refusal;
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, Scope, SearchEntry};
 use zeroize::Zeroizing;
 

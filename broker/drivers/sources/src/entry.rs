@@ -1,7 +1,7 @@
 //! A user's entry: the columns of a row, the fields of a Redis hash, or a JSON object. Pure.
 
 use broker_config::SaltEncoding;
-use broker_identity::{Answer, Identity, Refusal};
+use broker_logins::{Answer, Identity, Refusal};
 use broker_policy::outside::{Grant, has_placeholder};
 use broker_policy::{AclType, PasswordHash, Quotas};
 use serde_json::{Map, Value};

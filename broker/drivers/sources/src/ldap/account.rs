@@ -1,6 +1,6 @@
 //! The state of an account, as the various directories record it. Pure.
 
-use broker_identity::Refusal;
+use broker_logins::Refusal;
 use ldap3::SearchEntry;
 
 /// The attributes that this module reads.

@@ -1,7 +1,7 @@
 //! The source `redis`.
 
 use broker_config::{RedisLayout, RedisSource};
-use broker_identity::{Answer, Identity, Question};
+use broker_logins::{Answer, Identity, Question};
 use futures::future::BoxFuture;
 use redis::{Cmd, FromRedisValue, cmd};
 

@@ -8,7 +8,7 @@ mod groups;
 use std::time::Duration;
 
 use broker_config::{LdapFlavor, LdapSource};
-use broker_identity::{Answer, Identity, Question, Refusal};
+use broker_logins::{Answer, Identity, Question, Refusal};
 use futures::future::BoxFuture;
 use ldap3::{SearchEntry, ldap_escape};
 

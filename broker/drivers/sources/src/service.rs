@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_config::{HttpRequest, HttpResponse, HttpSource};
-use broker_identity::{Answer, Identity, Question, Refusal};
+use broker_logins::{Answer, Identity, Question, Refusal};
 use broker_policy::Action;
 use bytes::Bytes;
 use futures::future::BoxFuture;

@@ -6,7 +6,7 @@ mod keys;
 mod provider;
 
 use broker_config::{JwtSource, Source, TokenFrom};
-use broker_identity::{Answer, Identity, Question, Refusal};
+use broker_logins::{Answer, Identity, Question, Refusal};
 use futures::future::BoxFuture;
 use jsonwebtoken::dangerous::insecure_decode_claims;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! Clients of the servers that know identities.
 //!
 //! A [`Driver`] puts one question to one source. The order of the sources, the cache and the circuit
-//! breaker belong to `broker-identity`. A new kind of source implements `Ask`, and `Protocol` if it
+//! breaker belong to `broker-logins`. A new kind of source implements `Ask`, and `Protocol` if it
 //! keeps connections.
 
 // A build without some drivers leaves parts of the shared code unused.

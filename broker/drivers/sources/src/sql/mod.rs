@@ -8,7 +8,7 @@ pub(crate) mod postgresql;
 use std::time::Duration;
 
 use broker_config::SqlSource;
-use broker_identity::{Answer, Identity, Question};
+use broker_logins::{Answer, Identity, Question};
 use futures::future::BoxFuture;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::fmt::Display;
 
-use broker_identity::Answer;
+use broker_logins::Answer;
 
 /// Most characters of a failure's text. Servers write parts of it.
 const TEXT_CHARS_MAX: usize = 500;

@@ -1,7 +1,7 @@
 //! The meaning of a signed token's claims. Pure.
 
 use broker_config::JwtSource;
-use broker_identity::{Answer, Identity, Refusal};
+use broker_logins::{Answer, Identity, Refusal};
 use serde_json::Value;
 
 use super::INVALID;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::SystemTime;
 
 use broker_config::FileSource;
-use broker_identity::{Answer, Identity, Question};
+use broker_logins::{Answer, Identity, Question};
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::panic::AssertUnwindSafe;
 
 use broker_config::{Source, SourceKind};
-use broker_identity::{Answer, Proof, Question, Traits};
+use broker_logins::{Answer, Proof, Question, Traits};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 

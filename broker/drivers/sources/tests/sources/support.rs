@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use broker_config::{RawSource, RemoteTls, TlsMode};
-use broker_identity::{Answer, Identity, Question};
+use broker_logins::{Answer, Identity, Question};
 use broker_sources::Driver;
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);

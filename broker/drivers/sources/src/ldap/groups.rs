@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use broker_config::{GroupNames, LdapSource};
-use broker_identity::Identity;
+use broker_logins::Identity;
 use broker_policy::outside::Grant;
 use ldap3::SearchEntry;
 
