@@ -66,7 +66,7 @@ chaos: ## real brokers, partitions, kills and clients that count (FAULTS=300 SEE
 	$(BIN)/dunlin-e2e chaos --binaries $(BIN) --faults $(FAULTS) --seed $(SEED)
 
 fuzz: ## every fuzz target for a minute (SECONDS=600), two at a time
-	FUZZ_SECONDS=$(SECONDS) ./broker/fuzz/fuzz.sh
+	FUZZ_SECONDS=$(SECONDS) ./e2e/fuzz/fuzz.sh
 
 e2e: ## the tests on kind: images, chart, Debian package, upgrade under traffic, node loss
 	./e2e/kind.sh

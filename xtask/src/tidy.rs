@@ -55,7 +55,7 @@ const LAYERS: [(&str, &[&str]); 18] = [
     ("operator/core/src", &["kube::Client", "kube::Api", "tokio::", "Timestamp::now", "std::fs::"]),
     ("operator/api/src", &["kube::Client", "tokio::", "std::fs::"]),
     // Time and faults are the seed's.
-    ("broker/sim/src", &["Instant::now", "SystemTime", "tokio::time", "std::fs::"]),
+    ("e2e/sim/src", &["Instant::now", "SystemTime", "tokio::time", "std::fs::"]),
 ];
 
 /// What must not stand in a file that calls itself pure.
@@ -208,8 +208,8 @@ mod tests {
         assert_eq!(breaches("broker/src/frame.rs", pure), 1);
         assert_eq!(breaches("broker/src/frame_test.rs", pure), 0);
         assert_eq!(breaches("broker/src/frame.rs", &pure.replace("Pure.", "IO.")), 0);
-        assert_eq!(breaches("broker/sim/src/node.rs", "fn f() { SimInstant::now(); }\n"), 0);
-        assert_eq!(breaches("broker/sim/src/node.rs", "use tokio::time::sleep;\n"), 1);
+        assert_eq!(breaches("e2e/sim/src/node.rs", "fn f() { SimInstant::now(); }\n"), 0);
+        assert_eq!(breaches("e2e/sim/src/node.rs", "use tokio::time::sleep;\n"), 1);
     }
 
     #[test]

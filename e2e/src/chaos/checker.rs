@@ -1,4 +1,4 @@
-//! What must hold of a history. Pure. The same promises as those of `broker/sim`, seen from outside.
+//! What must hold of a history. Pure. The same promises as those of `e2e/sim`, seen from outside.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -22,19 +22,19 @@ const PARTING: &str = "%%\n";
 
 /// The examples of the reader's own tests.
 const EXAMPLES: &[&str] = &[
-    include_str!("../../../shared/mosquitto/tests/conf/bridge.conf"),
-    include_str!("../../../shared/mosquitto/tests/conf/debian.conf"),
-    include_str!("../../../shared/mosquitto/tests/conf/dynamic_security.conf"),
-    include_str!("../../../shared/mosquitto/tests/conf/home_assistant.conf"),
-    include_str!("../../../shared/mosquitto/tests/conf/mixed_acl.conf"),
-    include_str!("../../../shared/mosquitto/tests/conf/per_listener.conf"),
-    include_str!("../../../shared/mosquitto/tests/conf/transports.conf"),
+    include_str!("../../../../broker/shared/mosquitto/tests/conf/bridge.conf"),
+    include_str!("../../../../broker/shared/mosquitto/tests/conf/debian.conf"),
+    include_str!("../../../../broker/shared/mosquitto/tests/conf/dynamic_security.conf"),
+    include_str!("../../../../broker/shared/mosquitto/tests/conf/home_assistant.conf"),
+    include_str!("../../../../broker/shared/mosquitto/tests/conf/mixed_acl.conf"),
+    include_str!("../../../../broker/shared/mosquitto/tests/conf/per_listener.conf"),
+    include_str!("../../../../broker/shared/mosquitto/tests/conf/transports.conf"),
 ];
 
 const ACLS: &[&str] = &[
-    include_str!("../../../shared/mosquitto/tests/acl/order.acl"),
-    include_str!("../../../shared/mosquitto/tests/acl/patterns.acl"),
-    include_str!("../../../shared/mosquitto/tests/acl/users.acl"),
+    include_str!("../../../../broker/shared/mosquitto/tests/acl/order.acl"),
+    include_str!("../../../../broker/shared/mosquitto/tests/acl/patterns.acl"),
+    include_str!("../../../../broker/shared/mosquitto/tests/acl/users.acl"),
 ];
 
 const PASSWORDS: &str = "alice:$7$101$AAAAAAAAAAAAAAAA$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA==\n";
