@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use broker::args::{Args, CheckArgs, Command, ImportArgs, RunArgs, ScramArgs};
-use broker::telemetry::{self, Chain};
 use broker::{run, shutdown};
+use broker_process::telemetry::{self, Chain};
 use clap::Parser as _;
 
 /// Less memory and time for many small, long-lived pieces than the system's (docs/performance.md).

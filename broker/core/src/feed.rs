@@ -1,6 +1,6 @@
 //! Feeds: the durable queues of rules and bridges, as their members see them. Pure data.
 //!
-//! The replicated state keeps the queues (`durable_sessions/feeds`). See ADR 14.
+//! The replicated state keeps the queues (`feeds`). See ADR 14.
 
 use std::net::SocketAddr;
 use std::pin::Pin;

@@ -1,15 +1,15 @@
-//! The pure core of the broker: codec, topics, sessions, routing and the replicated state machine.
+//! The pure core of the broker: sessions, routing and the replicated state machine.
 //!
 //! Nothing here opens a socket, reads a clock, draws a random number or starts a thread: bytes and
 //! times come in as arguments, frames and effects go out as values.
 
 pub mod claim;
 pub mod cluster_state;
-pub mod codec;
 mod connection;
 pub mod durable_sessions;
 pub mod engine;
 pub mod feed;
+pub mod feeds;
 pub mod forward;
 pub mod interest;
 pub mod memory_budget;
@@ -19,5 +19,5 @@ pub mod router;
 pub mod session;
 pub mod stored;
 pub mod suspicion;
-pub mod topic;
-pub mod types;
+
+pub use mqtt_protocol::{codec, topic, types};

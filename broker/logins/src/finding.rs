@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use broker_config::Source;
 use broker_policy::outside::{OutsideUser, STORED_BYTES_MAX, is_open_group};
-use broker_policy::topic::validate_filter;
 use broker_policy::{Grants, PasswordHash, RefusalReason, realm};
+use mqtt_protocol::topic::validate_filter;
 
 use crate::question::Identity;
 

@@ -10,8 +10,8 @@ use tokio::task::spawn_blocking;
 use super::AdminContext;
 use super::refusal::Refusal;
 use super::routes::Answer;
-use crate::audit::line_of;
-use crate::records::{Records, RecordsError};
+use broker_cluster::records::line_of;
+use broker_cluster::records::{Records, RecordsError};
 
 pub(super) async fn list(
     State(context): State<AdminContext>,

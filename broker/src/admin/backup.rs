@@ -20,7 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use super::refusal::Refusal;
 use super::routes::Answer;
 use super::{AdminContext, status};
-use crate::cluster::meta::{CheckedState, MembershipError, MetaPhase, MetaStatus, StateCopy};
+use broker_cluster::meta::{CheckedState, MembershipError, MetaPhase, MetaStatus, StateCopy};
 
 /// Pieces of a backup that are written and not sent yet.
 const PIECES_MAX: usize = 4;

@@ -11,7 +11,7 @@ use x509_parser::x509::AttributeTypeAndValue;
 
 use super::binding::Binding;
 use super::token::Token;
-use crate::tls::{common_name, subject_name};
+use broker_tls::{common_name, subject_name};
 
 /// Begins the name of a caller with a token.
 pub(super) const TOKEN_PREFIX: &str = "token:";

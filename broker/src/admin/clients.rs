@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use super::AdminContext;
 use super::refusal::Refusal;
 use super::routes::{Answer, Body};
-use crate::threads::{Inspect, ToWorker, WorkerHandle};
+use broker_cluster::threads::{Inspect, ToWorker, WorkerHandle};
 
 /// Asks each worker for one portion at a time, so that its clients are served in between.
 pub(super) async fn list(

@@ -6,7 +6,7 @@ use broker_admin_api::{ClusterView, MemberView, NodeId, Role, ShardView, ShardsV
 
 use super::AdminContext;
 use super::routes::Answer;
-use crate::cluster::meta::{MetaMember, MetaRole, MetaStatus};
+use broker_cluster::meta::{MetaMember, MetaRole, MetaStatus};
 
 /// The group that carries all shards.
 const META: &str = "meta";

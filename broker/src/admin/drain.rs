@@ -12,7 +12,7 @@ use super::AdminContext;
 use super::refusal::Refusal;
 use super::routes::{Answer, Body};
 use crate::audit::acted;
-use crate::hub::Drain;
+use broker_cluster::hub::Drain;
 
 pub(super) async fn begin(
     State(context): State<AdminContext>,

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use super::caller::{Caller, Certificate, Claim};
 use super::refusal::Refusal;
 use crate::audit::{Attempt, Refused, refused};
-use crate::records::Records;
+use broker_cluster::records::Records;
 
 /// The other end of a connection.
 pub(super) struct Peer {

@@ -14,7 +14,7 @@ use super::refusal::Refusal;
 use super::routes::{Answer, Body};
 use super::{AdminContext, status};
 use crate::audit::acted;
-use crate::cluster::meta::MetaStatus;
+use broker_cluster::meta::MetaStatus;
 
 fn changed(status: &MetaStatus) -> Json<MembershipChanged> {
     Json(MembershipChanged {

@@ -39,17 +39,17 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-use crate::cluster::Links;
-use crate::cluster::meta::MetaGroup;
-use crate::hub::{Drain, Hub};
-use crate::identity::Identity;
 use crate::integration::Integrations;
 use crate::login::Logins;
 use crate::metrics::{Metrics, MetricsParts};
-use crate::records::Records;
-use crate::threads::{Admission, Gate, ListenerCounters, MemoryCounters, WorkerHandle};
-use crate::tls::TlsStore;
 use crate::totals::Totals;
+use broker_cluster::Links;
+use broker_cluster::hub::{Drain, Hub};
+use broker_cluster::meta::MetaGroup;
+use broker_cluster::node_identity::Identity;
+use broker_cluster::records::Records;
+use broker_cluster::threads::{Admission, Gate, ListenerCounters, MemoryCounters, WorkerHandle};
+use broker_tls::TlsStore;
 
 use serve::{serve, serve_open};
 

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use tokio::sync::oneshot;
 
-use crate::sync::lock;
+use broker_process::sync::lock;
 
 /// At most so many connections; where one more comes, the oldest has to go. So whoever opens many
 /// and leaves them can't keep others out.

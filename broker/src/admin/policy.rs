@@ -13,7 +13,7 @@ use super::caller::Caller;
 use super::refusal::Refusal;
 use super::routes::{Answer, Body};
 use crate::integration::records_in;
-use crate::records::SyncError;
+use broker_cluster::records::SyncError;
 
 pub(super) async fn digests(State(context): State<AdminContext>) -> Json<PolicyDigests> {
     Json(context.records.current().digests())

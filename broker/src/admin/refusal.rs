@@ -7,8 +7,8 @@ use axum::http::header::WWW_AUTHENTICATE;
 use axum::response::{IntoResponse, Response};
 use broker_admin_api::{ErrorBody, LeaderHint, NodeId, Reason};
 
-use crate::cluster::meta::{MembershipError, MetaMember, ProposeError};
-use crate::records::RecordsError;
+use broker_cluster::meta::{MembershipError, MetaMember, ProposeError};
+use broker_cluster::records::RecordsError;
 
 /// An answer with a status of 400 or more.
 #[derive(Debug)]

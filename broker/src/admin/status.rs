@@ -8,8 +8,8 @@ use broker_admin_api::{
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 
 use super::AdminContext;
-use crate::cluster::meta::{MetaMember, MetaPhase, MetaRole, MetaStatus};
-use crate::threads::GateState;
+use broker_cluster::meta::{MetaMember, MetaPhase, MetaRole, MetaStatus};
+use broker_cluster::threads::GateState;
 
 /// Reads everything that the operator plans by.
 pub(super) fn read(context: &AdminContext) -> BrokerStatus {

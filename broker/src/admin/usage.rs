@@ -6,7 +6,7 @@ use broker_admin_api::{Fill, Usage};
 use broker_config::Config;
 
 use super::{AdminContext, AdminParts};
-use crate::threads::{Admission, ListenerCounters, MemoryCounters};
+use broker_cluster::threads::{Admission, ListenerCounters, MemoryCounters};
 
 /// The limits in force, and the counters to compare with them.
 pub(super) struct Gauges {

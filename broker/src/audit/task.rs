@@ -10,12 +10,12 @@ use broker_records::audit::{AuditEntry, Erasure, Note, TrailChange};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use super::line::log;
 use super::tally::{Refused, Tally};
-use crate::cluster::meta::MetaGroup;
-use crate::records::{Records, RecordsError};
-use crate::sync::lock;
-use crate::threads::Clock;
+use broker_cluster::meta::MetaGroup;
+use broker_cluster::records::log;
+use broker_cluster::records::{Records, RecordsError};
+use broker_cluster::threads::Clock;
+use broker_process::sync::lock;
 
 /// Shortest time between two commits of either job.
 const TICK: Duration = Duration::from_secs(1);

@@ -11,9 +11,9 @@ use broker_policy::{Edit, Policy, Record};
 use broker_records::{Actor, Owner, Via};
 
 use super::{Store, unconfirmed};
-use crate::records::Records;
-use crate::telemetry::Chain;
-use crate::text_file::read_text;
+use broker_cluster::records::Records;
+use broker_process::telemetry::Chain;
+use broker_process::text_file::read_text;
 
 /// Between two looks whether the cluster is ready for the import.
 const READY_POLL: Duration = Duration::from_millis(100);

@@ -12,9 +12,9 @@ use broker_policy::Policy;
 use broker_policy::document::{DocumentForm, export_at, import};
 
 use super::random;
-use crate::storage::sync_parent;
-use crate::telemetry::Chain;
-use crate::text_file::read_text;
+use broker_process::atomic_file::sync_parent;
+use broker_process::telemetry::Chain;
+use broker_process::text_file::read_text;
 
 /// Holds the password of `admin` in a new document.
 const PASSWORD_VARIABLE: &str = "MOSQUITTO_DYNSEC_PASSWORD";

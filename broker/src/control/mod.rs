@@ -17,9 +17,9 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::mpsc;
 
 use crate::audit::{Attempt, Refused, refused};
-use crate::records::RecordsError;
-use crate::telemetry::Chain;
-use crate::threads::{ControlOrder, ControlRequest, ToWorker};
+use broker_cluster::records::RecordsError;
+use broker_cluster::threads::{ControlOrder, ControlRequest, ToWorker};
+use broker_process::telemetry::Chain;
 
 pub(crate) use cluster::import_once;
 pub(crate) use document::{Document, check_writable, create_document};

@@ -12,8 +12,8 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use crate::cluster::{FrameKind, LinkEvent, Links, PeerHandler, Replier};
-use crate::threads::{ControlOrder, ToWorker, UserAddresses, WorkerHandle};
+use broker_cluster::threads::{ControlOrder, ToWorker, UserAddresses, WorkerHandle};
+use broker_cluster::{FrameKind, LinkEvent, Links, PeerHandler, Replier};
 
 /// A broker that takes longer is left out. Its clients are held to the new rights all the same.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);

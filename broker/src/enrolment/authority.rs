@@ -12,7 +12,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, Signer};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::tls::enrolment::{Anchors, is_authority, out_of_date};
+use broker_tls::enrolment::{Anchors, is_authority, out_of_date};
 
 /// A certificate is valid from this many seconds before it is issued, for clocks that are behind.
 const BACKDATED_SECONDS: i64 = 300;

@@ -14,10 +14,10 @@ use super::registrar::{Applicant, Grant, Now, Operation, Registrar, Shown};
 use super::report;
 use super::request::Request;
 use super::tokens::Tokens;
-use crate::telemetry::LineLimit;
-use crate::threads::Gate;
-use crate::tls::enrolment::{Anchors, out_of_date};
-use crate::tls::{TlsStore, common_name};
+use broker_cluster::threads::Gate;
+use broker_process::telemetry::LineLimit;
+use broker_tls::enrolment::{Anchors, out_of_date};
+use broker_tls::{TlsStore, common_name};
 
 static REFUSALS: LineLimit = LineLimit::new("more enrolments were refused");
 

@@ -9,10 +9,10 @@ use zeroize::Zeroizing;
 
 use super::authority::Authority;
 use super::tokens::Tokens;
-use crate::telemetry::Chain;
-use crate::text_file::read_text;
-use crate::tls::enrolment::{Anchors, Mark, note_dates, read_pair};
-use crate::tls::{TlsError, TlsStore};
+use broker_process::telemetry::Chain;
+use broker_process::text_file::read_text;
+use broker_tls::enrolment::{Anchors, Mark, note_dates, read_pair};
+use broker_tls::{TlsError, TlsStore};
 
 /// A file of `[enrolment]` can't be used.
 #[derive(Debug, thiserror::Error)]

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use super::desk::{Desk, Peer, note_refusal};
 use super::refusal::Refusal;
 use super::registrar::Operation;
-use crate::sync::lock;
+use broker_process::sync::lock;
 
 /// Longest body. A request for an RSA key of 8,192 bits has 3 KiB.
 const BODY_BYTES_MAX: usize = 16 * 1024;

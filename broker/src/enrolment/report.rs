@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use broker_admin_api::ReloadError;
 
-use crate::sync::lock;
+use broker_process::sync::lock;
 
 static REPORT: Mutex<Option<Report>> = Mutex::new(None);
 

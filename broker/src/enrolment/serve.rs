@@ -23,10 +23,10 @@ use super::files::Files;
 use super::http::answer;
 use crate::listener::bind_tcp;
 use crate::run::StartError;
-use crate::sync::lock;
-use crate::threads::Gate;
-use crate::tls::enrolment::server_config;
-use crate::tls::{TlsClock, TlsStore, WATCH_INTERVAL};
+use broker_cluster::threads::Gate;
+use broker_process::sync::lock;
+use broker_tls::enrolment::server_config;
+use broker_tls::{TlsClock, TlsStore, WATCH_INTERVAL};
 
 /// Longest life of a connection, which carries one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);

@@ -10,7 +10,7 @@ use broker_core::feed::{FeedError, Queued};
 use super::health::{Health, Problem};
 use super::letter::{Cause, Letters};
 use super::thread::{Context, Work};
-use crate::cluster::feeds::Member;
+use broker_cluster::feeds::Member;
 
 /// How often the bridge's report is copied to the status.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);

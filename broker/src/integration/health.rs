@@ -8,7 +8,7 @@ use broker_admin_api::{IntegrationCounts, IntegrationError, IntegrationState, In
 use broker_bridge::Status;
 
 use super::plan::Key;
-use crate::sync::lock;
+use broker_process::sync::lock;
 
 /// The log repeats an integration's errors of one effect at most this often.
 const LOG_INTERVAL_SECONDS: i64 = 10;

@@ -25,8 +25,8 @@ use broker_core::types::{Millis, NodeId};
 use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::cluster::feeds::Feeds;
-use crate::cluster::meta::MetaGroup;
+use broker_cluster::feeds::Feeds;
+use broker_cluster::meta::MetaGroup;
 use health::Health;
 use rule::Readings;
 use supervisor::Supervisor;

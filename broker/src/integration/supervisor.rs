@@ -20,7 +20,7 @@ use super::sink::{SinkHandle, SinkWork};
 use super::thread::Thread;
 use super::warnings::Warnings;
 use super::{Entry, FileChange, Integrations};
-use crate::threads::Gate;
+use broker_cluster::threads::Gate;
 
 /// How often a failed declaration or a thread that did not start is tried again.
 const TICK: Duration = Duration::from_secs(1);

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Site;
 use super::health::Health;
-use crate::cluster::feeds::Member;
-use crate::vital::panic_message;
+use broker_cluster::feeds::Member;
+use broker_process::vital::panic_message;
 
 /// How long the work under way may go on after the request to stop.
 const FINISH_TIMEOUT: Duration = Duration::from_millis(3_200);

@@ -10,8 +10,10 @@ use super::rate::TokenBucket;
 use broker_config::Bind;
 
 use crate::shutdown::is_reload_due;
-use crate::threads::{AcceptedSocket, Admission, ConnectionSlot, Gate, ToWorker, WorkerHandle};
-use crate::vital;
+use broker_cluster::threads::{
+    AcceptedSocket, Admission, ConnectionSlot, Gate, ToWorker, WorkerHandle,
+};
+use broker_process::vital;
 
 /// Wait after an accept that failed: out of descriptors, mostly.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

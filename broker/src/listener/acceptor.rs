@@ -6,7 +6,7 @@ use std::net::{Shutdown, SocketAddr};
 use socket2::SockRef;
 use tokio::net::{TcpListener, UnixListener};
 
-use crate::threads::ClientSocket;
+use broker_cluster::threads::ClientSocket;
 
 /// A socket that listens.
 pub(super) enum Acceptor {

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::mpsc;
 
 use super::acceptor::Acceptor;
-use crate::threads::{ListenerCounters, ListenerId};
+use broker_cluster::threads::{ListenerCounters, ListenerId};
 
 /// Connections that the kernel keeps until they are accepted: a second's worth of a storm.
 const BACKLOG: i32 = 4_096;

@@ -13,7 +13,7 @@ use super::remote::Remote;
 use super::source::Source;
 use super::topics::TopicChecks;
 use super::unix_time;
-use crate::tls::OutsideCertificate;
+use broker_tls::OutsideCertificate;
 
 /// What a login rests on.
 pub(super) enum Evidence {

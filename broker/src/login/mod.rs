@@ -22,8 +22,8 @@ use broker_logins::{Chain, Identity, Question, Reply, User};
 use broker_policy::RefusalReason;
 use tokio::sync::watch;
 
-use crate::threads::ListenerId;
-use crate::tls::OutsideCertificate;
+use broker_cluster::threads::ListenerId;
+use broker_tls::OutsideCertificate;
 
 use accepted::Evidence;
 pub(crate) use accepted::Login;

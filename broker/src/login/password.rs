@@ -15,7 +15,7 @@ use ring::rand::SystemRandom;
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
 
-use crate::sync::lock;
+use broker_process::sync::lock;
 
 /// Verifications that wait for a thread; at some 50 ms each, this is what a client may wait for.
 pub const VERIFICATIONS_MAX: usize = 256;

@@ -13,10 +13,10 @@ use tokio::sync::oneshot;
 
 use super::hashes::Hashes;
 use super::unix_time;
-use crate::sync::lock;
-use crate::telemetry::LineLimit;
-use crate::threads::Clock;
-use crate::vital;
+use broker_cluster::threads::Clock;
+use broker_process::sync::lock;
+use broker_process::telemetry::LineLimit;
+use broker_process::vital;
 
 /// A cause may quote a server, and it goes into the status.
 const CAUSE_CHARS_MAX: usize = 400;

@@ -7,8 +7,8 @@ use broker_logins::{Finding, Load};
 use broker_policy::realm::name_of;
 
 use super::remote::Remote;
-use crate::sync::lock;
-use crate::threads::{Clock, ListenerId};
+use broker_cluster::threads::{Clock, ListenerId};
+use broker_process::sync::lock;
 
 /// The numbers of one source.
 #[derive(Debug, Clone, Copy, Default)]

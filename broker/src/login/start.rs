@@ -13,7 +13,7 @@ use super::hashes::Hashes;
 use super::remote::{Remote, Shared};
 use super::source::Source;
 use super::{Logins, PasswordPool};
-use crate::threads::Clock;
+use broker_cluster::threads::Clock;
 
 /// Why the sources of identity can't be used.
 #[derive(Debug, thiserror::Error)]

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Metrics;
 use super::page::{Kind, Page, Written};
-use crate::cluster::RefusalKind;
-use crate::cluster::meta::MetaRole;
+use broker_cluster::RefusalKind;
+use broker_cluster::meta::MetaRole;
 
 impl Metrics {
     pub(super) fn cluster(&self, page: &mut Page) -> Written {

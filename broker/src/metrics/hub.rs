@@ -2,7 +2,7 @@
 
 use super::Metrics;
 use super::page::{Kind, Page, Written};
-use crate::hub::HubReading;
+use broker_cluster::hub::HubReading;
 
 impl Metrics {
     pub(super) fn hub(&self, page: &mut Page) -> Written {

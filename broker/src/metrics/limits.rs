@@ -4,7 +4,7 @@ use broker_core::engine::Limits;
 
 use super::Metrics;
 use super::page::{Kind, Page, Written};
-use crate::threads::{AdmissionReading, WorkerReading};
+use broker_cluster::threads::{AdmissionReading, WorkerReading};
 
 impl Metrics {
     pub(super) fn limits(&self, page: &mut Page) -> Written {

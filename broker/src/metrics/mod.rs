@@ -18,14 +18,14 @@ mod workers;
 
 use std::sync::{Arc, Mutex};
 
-use crate::cluster::Links;
-use crate::cluster::meta::MetaGroup;
-use crate::hub::Hub;
 use crate::integration::Integrations;
 use crate::login::Logins;
-use crate::threads::{Admission, ListenerCounters, MemoryCounters, WorkerHandle};
-use crate::tls::TlsStore;
 use crate::totals::Totals;
+use broker_cluster::Links;
+use broker_cluster::hub::Hub;
+use broker_cluster::meta::MetaGroup;
+use broker_cluster::threads::{Admission, ListenerCounters, MemoryCounters, WorkerHandle};
+use broker_tls::TlsStore;
 use page::{Kind, Page, Written};
 
 /// Where the numbers come from.

@@ -6,7 +6,7 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::{Bucket, Histogram, Metric, MetricFamily, MetricType};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 
-use crate::latency::{BOUNDS_MICROS, LatencyCounts};
+use broker_process::latency::{BOUNDS_MICROS, LatencyCounts};
 
 /// What every name begins with.
 const PREFIX: &str = "mqtt_broker_";
@@ -151,7 +151,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::latency::Latency;
+    use broker_process::latency::Latency;
 
     #[test]
     fn a_page_has_help_types_and_labels() {

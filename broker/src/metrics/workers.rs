@@ -2,7 +2,7 @@
 
 use super::Metrics;
 use super::page::{Kind, Page, Written};
-use crate::threads::WorkerReading;
+use broker_cluster::threads::WorkerReading;
 
 impl Metrics {
     pub(super) fn readings(&self) -> Vec<WorkerReading> {

@@ -7,7 +7,7 @@ use broker_config::Config;
 
 use super::{Broker, Facts, StartError, Watch};
 use crate::admin::{self, AdminParts};
-use crate::threads::{Gate, ListenerCounters};
+use broker_cluster::threads::{Gate, ListenerCounters};
 
 /// Where the main thread answers HTTP.
 #[derive(Debug, Clone, Copy, Default)]

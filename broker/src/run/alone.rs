@@ -10,7 +10,7 @@ use broker_policy::RecordSet;
 
 use super::file_store::FileStore;
 use super::mosquitto_db::first_state;
-use crate::cluster::meta::{MembershipError, MetaGroup, MetaPhase, ProposeError};
+use broker_cluster::meta::{MembershipError, MetaGroup, MetaPhase, ProposeError};
 
 /// From the start until the broker leads its cluster of one; it takes milliseconds.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);

@@ -10,15 +10,15 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::StartError;
 use super::config::{command_bytes_max, discovery, durable_sessions, feature_level_max, retained};
-use crate::cluster::meta::{MetaConfig, MetaGroup, MetaTiming};
-use crate::cluster::{LinkTiming, Links, LinksConfig, Speaks};
-use crate::hub::{Hub, HubParts};
-use crate::identity::Identity;
-use crate::storage::DataDirectory;
-use crate::threads::{Clock, GateHandle, ToHub, WorkerHandle};
-use crate::tls::TlsStore;
 use crate::totals::Totals;
-use crate::vital;
+use broker_cluster::hub::{Hub, HubParts};
+use broker_cluster::meta::{MetaConfig, MetaGroup, MetaTiming};
+use broker_cluster::node_identity::Identity;
+use broker_cluster::storage::DataDirectory;
+use broker_cluster::threads::{Clock, GateHandle, ToHub, WorkerHandle};
+use broker_cluster::{LinkTiming, Links, LinksConfig, Speaks};
+use broker_process::vital;
+use broker_tls::TlsStore;
 
 /// What the thread needs.
 pub(super) struct ClusterParts {
@@ -198,7 +198,7 @@ async fn start_meta(
         Err(error) if is_alone && error.is_damage() => {
             let aside =
                 directory.set_aside().map_err(|source| StartError::DataDirectory { source })?;
-            let error = crate::telemetry::Chain(&error).to_string();
+            let error = broker_process::telemetry::Chain(&error).to_string();
             tracing::error!(
                 error,
                 set_aside = %aside.display(),

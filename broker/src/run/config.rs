@@ -23,9 +23,9 @@ use super::listeners;
 use super::mosquitto::{TransientFolder, translate_mosquitto};
 use super::rights;
 use crate::args::MosquittoArgs;
-use crate::cluster::Discovery;
-use crate::cluster::meta::COMMAND_BYTES_MAX;
-use crate::threads::WORKERS_MAX;
+use broker_cluster::Discovery;
+use broker_cluster::meta::COMMAND_BYTES_MAX;
+use broker_cluster::threads::WORKERS_MAX;
 
 /// A configuration and the digest of its text.
 #[derive(Debug)]

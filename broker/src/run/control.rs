@@ -6,10 +6,10 @@ use tokio::sync::mpsc;
 
 use super::{Broker, StartError};
 use crate::control::{Service, Users, import_once};
-use crate::records::Records;
-use crate::threads::{ControlQueue, ControlRequest};
-use crate::vital;
 use crate::worker::WorkerShared;
+use broker_cluster::records::Records;
+use broker_cluster::threads::{ControlQueue, ControlRequest};
+use broker_process::vital;
 
 type Requests = mpsc::Receiver<ControlRequest>;
 

@@ -8,8 +8,9 @@ use std::path::Path;
 
 use broker_mosquitto::DATA_FOLDER;
 
-use crate::identity::FILE_NAME;
-use crate::storage::{DataDirectory, DataDirectoryError, write_file_atomically};
+use broker_cluster::node_identity::FILE_NAME;
+use broker_cluster::storage::{DataDirectory, DataDirectoryError};
+use broker_process::atomic_file::write_file_atomically;
 
 /// An empty file. It says that the folder belongs to the broker that is configured with its name.
 const MARK: &str = "claimed";

@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::{AloneError, LoadError, RightsError};
-use crate::cluster::meta::MetaError;
-use crate::identity::IdentityError;
 use crate::listener::BindError;
 use crate::login::LoginError;
-use crate::storage::DataDirectoryError;
-use crate::tls::TlsError;
+use broker_cluster::meta::MetaError;
+use broker_cluster::node_identity::IdentityError;
+use broker_cluster::storage::DataDirectoryError;
+use broker_tls::TlsError;
 
 /// Why the broker did not start.
 #[derive(Debug, thiserror::Error)]

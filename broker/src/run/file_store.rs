@@ -14,11 +14,11 @@ use tokio::sync::Mutex;
 
 use super::AloneError;
 use super::policy_files::PolicyFiles;
-use crate::cluster::meta::MetaGroup;
 use crate::control::{Document, Store, unconfirmed};
 use crate::integration::Integrations;
-use crate::records::Records;
-use crate::telemetry::Chain;
+use broker_cluster::meta::MetaGroup;
+use broker_cluster::records::Records;
+use broker_process::telemetry::Chain;
 
 /// A clone shares the files.
 #[derive(Clone)]

@@ -6,10 +6,10 @@ use broker_config::Config;
 use tokio::task::JoinSet;
 
 use super::LoadError;
-use crate::cluster::feeds::Feeds;
-use crate::cluster::meta::MetaGroup;
 use crate::integration::{Integrations, Site};
-use crate::threads::{Clock, Gate};
+use broker_cluster::feeds::Feeds;
+use broker_cluster::meta::MetaGroup;
+use broker_cluster::threads::{Clock, Gate};
 
 /// Checks a file's SQL and templates, and that this build has the drivers. It connects to nothing.
 pub(super) fn check(config: &Config, path: &Path) -> Result<(), LoadError> {

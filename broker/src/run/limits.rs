@@ -1,6 +1,6 @@
 //! The process's limit of open files, which is also its limit of connections. IO: two calls.
 
-use crate::threads::AdmissionLimits;
+use broker_cluster::threads::AdmissionLimits;
 use broker_config::Config;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

@@ -12,8 +12,8 @@ use broker_core::durable_sessions::SessionStore;
 use broker_core::memory_budget::{MemoryBudget, MemoryUse, Pressure};
 use tokio::time::sleep;
 
-use crate::storage::SpillStats;
-use crate::threads::{Admission, MemoryCounters, ToWorker, WorkerHandle};
+use broker_cluster::storage::SpillStats;
+use broker_cluster::threads::{Admission, MemoryCounters, ToWorker, WorkerHandle};
 
 /// Between two looks when half of the budget is used, and so the shortest time between any two.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);

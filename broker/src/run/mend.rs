@@ -5,10 +5,10 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::StartError;
-use crate::cluster::meta::node_of_log;
-use crate::identity::{FILE_NAME, Identity};
-use crate::storage::DataDirectory;
-use crate::telemetry::Chain;
+use broker_cluster::meta::node_of_log;
+use broker_cluster::node_identity::{FILE_NAME, Identity};
+use broker_cluster::storage::DataDirectory;
+use broker_process::telemetry::Chain;
 
 /// Who the directory is, and whether its count of starts can be gone on with.
 pub(super) fn open(directory: &DataDirectory, name: &str) -> Result<Identity, StartError> {

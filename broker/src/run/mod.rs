@@ -43,14 +43,16 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::args::RunArgs;
-use crate::identity::Identity;
 use crate::integration::Integrations;
 use crate::listener::{self, BoundListener};
 use crate::shutdown::{Request, Signals};
-use crate::storage::count_set_aside;
-use crate::telemetry::{self, Chain};
-use crate::threads::{Admission, Clock, Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, MemoryCounters};
-use crate::tls::TlsStore;
+use broker_cluster::node_identity::Identity;
+use broker_cluster::storage::count_set_aside;
+use broker_cluster::threads::{
+    Admission, Clock, Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, MemoryCounters,
+};
+use broker_process::telemetry::{self, Chain};
+use broker_tls::TlsStore;
 
 use cluster_thread::{Cluster, ClusterParts};
 use daemon::Daemon;
@@ -276,8 +278,8 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
             return Err(StartError::Alone { source });
         }
     }
-    broker.tasks.spawn(crate::tls::watch(Arc::clone(&broker.tls)));
-    crate::tls::start_revocation_checks(&mut broker.tasks, &broker.tls, &config.data_dir);
+    broker.tasks.spawn(broker_tls::watch(Arc::clone(&broker.tls)));
+    broker_tls::start_revocation_checks(&mut broker.tasks, &broker.tls, &config.data_dir);
     broker.tasks.spawn(crate::audit::run(broker.cluster.meta.clone(), config.cluster.is_none()));
     control::start(&broker, &config, commands)?;
     prepared.enrolment.map(|it| it.start(&mut broker.tasks, &broker.tls, &gate)).transpose()?;

@@ -9,7 +9,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 
 use super::{LoadError, earlier_data};
 use crate::args::MosquittoArgs;
-use crate::text_file::read_text;
+use broker_process::text_file::read_text;
 
 /// A folder that goes with the process: for a broker that keeps nothing.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use broker_core::router::Message;
 use broker_mosquitto::{DatabaseFile, log_path, read_database};
 use broker_policy::RecordSet;
 
-use crate::cluster::meta::CheckedState;
-use crate::threads::Clock;
+use broker_cluster::meta::CheckedState;
+use broker_cluster::threads::Clock;
 
 /// What a broker begins with.
 pub(super) struct FirstState {

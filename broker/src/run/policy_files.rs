@@ -14,7 +14,7 @@ use broker_records::{Actor, Owner, Via};
 
 use crate::control::{check_writable, create_document};
 use crate::integration::records_of;
-use crate::text_file::read_text;
+use broker_process::text_file::read_text;
 
 /// Where the policy comes from.
 #[derive(Debug, Clone)]

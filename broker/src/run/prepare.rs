@@ -16,12 +16,12 @@ use super::policy_files::PolicyFiles;
 use super::rights::Rights;
 use super::{Facts, LoadedConfig, StartError, Watch, config, earlier_data, memory, mend};
 use crate::enrolment::Endpoint;
-use crate::identity::Identity;
 use crate::listener::{BindError, BoundListener};
-use crate::storage::{DataDirectory, DataDirectoryError};
-use crate::telemetry::Chain;
-use crate::threads::ListenerId;
-use crate::tls::{TlsFiles, TlsStore};
+use broker_cluster::node_identity::Identity;
+use broker_cluster::storage::{DataDirectory, DataDirectoryError};
+use broker_cluster::threads::ListenerId;
+use broker_process::telemetry::Chain;
+use broker_tls::{TlsFiles, TlsStore};
 
 /// How long a process that has just been ended may go on holding the data directory or a port.
 const PATIENCE: Duration = Duration::from_secs(5);

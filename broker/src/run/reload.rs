@@ -8,8 +8,8 @@ use broker_config::{Config, Integrations, Listener, PolicyPaths};
 use super::policy_files::PolicyFiles;
 use super::{Broker, load_for};
 use crate::args::RunArgs;
-use crate::telemetry::{self, Chain};
-use crate::threads::ToWorker;
+use broker_cluster::threads::ToWorker;
+use broker_process::telemetry::{self, Chain};
 
 /// Where the configuration comes from, and what it said at the start.
 pub(super) struct Reload<'a> {

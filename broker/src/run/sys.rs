@@ -7,8 +7,8 @@ use broker_config::Config;
 
 use super::Broker;
 use crate::sys::{SysParts, SysTree, run};
-use crate::threads::ListenerCounters;
 use crate::worker::WorkerShared;
+use broker_cluster::threads::ListenerCounters;
 
 /// Puts the values in front of the workers' retained messages; `None`: there are to be none.
 pub(super) fn place(config: &Config, shared: &mut WorkerShared) -> Option<Arc<SysTree>> {

@@ -9,12 +9,14 @@ use tokio::sync::mpsc;
 
 use super::StartError;
 use super::config::engine;
-use crate::cluster::meta::MetaGroup;
 use crate::login::{Logins, PasswordPool};
-use crate::threads::{Clock, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX, WorkerHandle, WorkerId};
-use crate::tls::TlsStore;
-use crate::vital::{self, panic_message};
 use crate::worker::{self, WorkerShared};
+use broker_cluster::meta::MetaGroup;
+use broker_cluster::threads::{
+    Clock, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX, WorkerHandle, WorkerId,
+};
+use broker_process::vital::{self, panic_message};
+use broker_tls::TlsStore;
 
 /// Threads that verify costly passwords: two can't starve the workers of a small machine.
 const PASSWORD_THREADS_MAX: usize = 4;

@@ -15,9 +15,9 @@ use broker_core::types::NodeId;
 use bytes::Bytes;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::cluster::{FrameKind, LinkEvent, Links, PeerHandler, Replier};
-use crate::sync::lock;
-use crate::threads::WorkerHandle;
+use broker_cluster::threads::WorkerHandle;
+use broker_cluster::{FrameKind, LinkEvent, Links, PeerHandler, Replier};
+use broker_process::sync::lock;
 
 pub use wire::NodeTotals;
 

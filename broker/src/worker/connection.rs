@@ -14,8 +14,8 @@ use super::state::Worker;
 use super::tasks::contained;
 use super::transport::{Stream, Transport};
 use super::turns::{ClientTime, is_abandoned};
-use crate::threads::{AcceptedSocket, ConnectionPermit, ConnectionSlot, ListenerId};
-use crate::tls::tell_refused;
+use broker_cluster::threads::{AcceptedSocket, ConnectionPermit, ConnectionSlot, ListenerId};
+use broker_tls::tell_refused;
 
 /// How long a closed connection's socket is read on, so that the client gets what was written last:
 /// closing a socket with unread bytes makes the kernel throw away what it has not sent.

@@ -10,7 +10,7 @@ use broker_policy::Action;
 use broker_policy::realm::name_of;
 
 use crate::audit::{self, Attempt, Refused};
-use crate::telemetry::LineLimit;
+use broker_process::telemetry::LineLimit;
 
 static REFUSED: LineLimit = LineLimit::new("more clients were refused");
 static DENIED: LineLimit = LineLimit::new("more clients lacked a right");

@@ -4,7 +4,7 @@ use broker_control::{Failure, refusal, response_topic};
 use broker_core::engine::{ControlMessage, Engine};
 
 use super::state::Worker;
-use crate::threads::ControlOrder;
+use broker_cluster::threads::ControlOrder;
 
 impl Worker {
     /// Queues a client's commands, or tells the client why not.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use broker_policy::Policy;
 
 use super::state::Worker;
-use crate::threads::ToHub;
+use broker_cluster::threads::ToHub;
 
 /// Serials of policies whose rights hold already, and for which sessions are still looked at, oldest first.
 #[derive(Debug, Default)]

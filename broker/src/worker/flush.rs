@@ -19,7 +19,7 @@ use super::connection::{close_in_time, linger, write_when_there_is_room};
 use super::connection_log;
 use super::socket::{Phase, Socket};
 use super::state::Worker;
-use crate::threads::ToHub;
+use broker_cluster::threads::ToHub;
 
 /// Buffers that live as long as the task.
 #[derive(Default)]

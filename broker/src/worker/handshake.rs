@@ -12,8 +12,8 @@ use super::proxy_protocol::read_header;
 use super::state::Worker;
 use super::transport::{Stream, Transport, WebSocket};
 use super::turns::{ClientTime, Newcomer};
-use crate::threads::{ConnectionPermit, ListenerId};
-use crate::tls::{NothingCame, OutsideCertificate, username, valid_from};
+use broker_cluster::threads::{ConnectionPermit, ListenerId};
+use broker_tls::{NothingCame, OutsideCertificate, username, valid_from};
 
 /// The first byte of a TLS handshake. Source: RFC 8446 section 5.1.
 const HANDSHAKE_RECORD: u8 = 22;

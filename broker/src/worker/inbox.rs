@@ -11,7 +11,7 @@ use super::connection::accept;
 use super::drain::set_pace;
 use super::flush::tell_dropping;
 use super::state::Worker;
-use crate::threads::ToWorker;
+use broker_cluster::threads::ToWorker;
 
 /// Messages taken at a time, before the sockets get their turn.
 const MESSAGES_PER_TURN: usize = 64;

@@ -4,7 +4,7 @@ use broker_core::engine::{ConnectionNames, Engine};
 use broker_core::types::ConnectionId;
 
 use super::state::Worker;
-use crate::threads::Inspect;
+use broker_cluster::threads::Inspect;
 
 impl ConnectionNames for Worker {
     fn client_address(&self, connection: ConnectionId) -> Option<String> {

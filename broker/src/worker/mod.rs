@@ -49,8 +49,8 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc;
 
 use crate::login::{Logins, PasswordPool};
-use crate::threads::{Clock, ControlQueue, ToHub, ToWorker, WorkerHandle};
-use crate::tls::TlsStore;
+use broker_cluster::threads::{Clock, ControlQueue, ToHub, ToWorker, WorkerHandle};
+use broker_tls::TlsStore;
 
 use state::Worker;
 
@@ -64,7 +64,7 @@ pub struct WorkerShared {
     pub clock: Clock,
     /// Limits of the engine; the seed and the number are each worker's own.
     pub engine: EngineConfig,
-    /// The listeners, in the order of their [`crate::threads::ListenerId`].
+    /// The listeners, in the order of their [`broker_cluster::threads::ListenerId`].
     pub listeners: Arc<[Listener]>,
     /// TLS configurations in use.
     pub tls: Arc<TlsStore>,

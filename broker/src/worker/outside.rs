@@ -13,7 +13,7 @@ use super::outside_topics::Topics;
 use super::socket::{Phase, Socket};
 use super::state::Worker;
 use crate::login::Login;
-use crate::telemetry::LineLimit;
+use broker_process::telemetry::LineLimit;
 
 static ENDED: LineLimit = LineLimit::new("more logins have ended");
 

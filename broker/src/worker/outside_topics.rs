@@ -15,7 +15,7 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 use super::socket::Socket;
 use super::state::Worker;
 use crate::login::{Login, TopicChecks};
-use crate::threads::ListenerId;
+use broker_cluster::threads::ListenerId;
 
 /// The engine has one open question for each direction of a connection, so the queue is never full.
 const QUESTIONS_MAX: usize = 2;

@@ -9,7 +9,7 @@ use broker_core::engine::AuthRequest;
 use broker_policy::RefusalReason;
 
 use super::authentication::user_of;
-use crate::tls::OutsideCertificate;
+use broker_tls::OutsideCertificate;
 
 /// Makes a certificate with a pinned key the own user's proof in `request`. Returns the certificate if it is left to its
 /// source.

@@ -14,7 +14,7 @@ use broker_core::types::ConnectionId;
 
 use super::socket::{Phase, ReadProgress, Socket};
 use super::state::Worker;
-use crate::sync::lock;
+use broker_process::sync::lock;
 
 /// Bytes that one pass reads, and one buffer more at most. Far below what may wait for a client that
 /// reads fast (`mqtt.output_bytes_max`), so that one pass alone never makes it a slow one.

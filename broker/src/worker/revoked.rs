@@ -12,8 +12,8 @@ use rustls::pki_types::CertificateDer;
 use super::socket::Phase;
 use super::state::Worker;
 use super::transport::Transport;
-use crate::telemetry::LineLimit;
-use crate::tls::common_name;
+use broker_process::telemetry::LineLimit;
+use broker_tls::common_name;
 
 /// Sockets looked at in one slice: about a millisecond if all have certificates.
 const SLICE: usize = 512;

@@ -14,8 +14,8 @@ use tokio::task::JoinHandle;
 use super::outside_topics::Questions;
 use super::scram::Exchange;
 use super::transport::{Side, Transport};
-use crate::threads::{ConnectionPermit, ConnectionSlot, ListenerId};
-use crate::tls::OutsideCertificate;
+use broker_cluster::threads::{ConnectionPermit, ConnectionSlot, ListenerId};
+use broker_tls::OutsideCertificate;
 
 /// Where a connection stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -21,7 +21,9 @@ use super::socket::{Phase, Scratch, Socket};
 use super::tasks::Failure;
 use super::timer::Timer;
 use super::turns::Handshakes;
-use crate::threads::{InterestUpdateId, ListenerId, ToHub, ToWorker, WorkerHandle, WorkerId};
+use broker_cluster::threads::{
+    InterestUpdateId, ListenerId, ToHub, ToWorker, WorkerHandle, WorkerId,
+};
 
 /// One worker.
 pub(super) struct Worker {

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use super::signal::Signal;
 use super::socket::Socket;
 use super::state::Worker;
-use crate::vital::panic_message;
+use broker_process::vital::panic_message;
 
 /// Why the worker can't go on.
 #[derive(Debug, Default)]

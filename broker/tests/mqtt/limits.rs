@@ -1,6 +1,6 @@
 //! Limits of connections, and clients that cost as much as they can.
 
-use broker::threads::AdmissionLimits;
+use broker_cluster::threads::AdmissionLimits;
 use broker_policy::{Client as ClientRecord, Policy, Quotas, Record};
 
 use crate::support::client::{
@@ -133,8 +133,9 @@ fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand_and_the_others_a
     // Numbers are published at the end of a pass, after its answers.
     eventually("the numbers of what was granted and refused", || {
         let readings = node.worker_readings();
-        let sum =
-            |get: fn(&broker::threads::WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
+        let sum = |get: fn(&broker_cluster::threads::WorkerReading) -> u64| {
+            readings.iter().map(get).sum::<u64>()
+        };
         let found = (sum(|r| r.engine.subscriptions), sum(|r| r.engine.limits.subscriptions));
         (found == (1_001, 99_000)).then_some(())
     });

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use broker::threads::{GateState, ToWorker};
+use broker_cluster::threads::{GateState, ToWorker};
 use broker_config::ClientCertificates;
 
 use crate::support::client::{

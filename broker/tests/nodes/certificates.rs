@@ -1,6 +1,6 @@
 //! Peer certificates for tests.
 
-use broker::tls::{PeerTls, peer_server_name};
+use broker_tls::{PeerTls, peer_server_name};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,

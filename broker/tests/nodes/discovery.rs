@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 
-use broker::cluster::{Discovery, NodeId};
+use broker_cluster::{Discovery, NodeId};
 use broker_config::{EtcdPeers, KubernetesPeers, Server};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;

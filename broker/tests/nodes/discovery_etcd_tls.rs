@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use broker::cluster::{Discovery, NodeId};
+use broker_cluster::{Discovery, NodeId};
 use broker_config::{EtcdPeers, Server};
 
 use super::certificates::PeerCa;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use broker::cluster::meta::{MetaGroup, MetaPhase, MetaRole, MetaTiming};
+use broker_cluster::meta::{MetaGroup, MetaPhase, MetaRole, MetaTiming};
 use broker_core::types::Millis;
 
 use super::meta::{propose, three};

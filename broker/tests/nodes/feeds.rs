@@ -1,8 +1,8 @@
 //! Feeds over the nodes of a cluster.
 
-use broker::cluster::Speaks;
-use broker::cluster::feeds::{Feeds, Member};
-use broker::threads::Clock;
+use broker_cluster::Speaks;
+use broker_cluster::feeds::{Feeds, Member};
+use broker_cluster::threads::Clock;
 use broker_core::cluster_state::Command;
 use broker_core::feed::{Accepted, FeedError, FeedMember, FeedSpec, Publication, Stamp};
 use broker_core::types::Millis;

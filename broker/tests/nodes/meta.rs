@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use broker::cluster::FrameKind;
-use broker::cluster::meta::{
+use broker_cluster::FrameKind;
+use broker_cluster::meta::{
     MembershipError, MetaPhase, MetaRole, MetaStatus, MetaTiming, ProposeError, Proposed,
 };
 use broker_core::cluster_state::{Command, Outcome};
@@ -277,7 +277,7 @@ async fn a_step_planned_on_another_membership_is_refused() {
     step(&a, async || a.meta.add_learner(b.id, "fleet-1", Some(planned)).await).await;
     let error = a.meta.remove(b.id, Some(planned)).await.unwrap_err();
     assert!(matches!(error, MembershipError::Changed { .. }), "{error}");
-    let stranger = broker::cluster::NodeId(7);
+    let stranger = broker_cluster::NodeId(7);
     let error = a.meta.promote(stranger, None).await.unwrap_err();
     assert!(matches!(error, MembershipError::NotMember { .. }), "{error}");
     let error = a.meta.add_learner(stranger, "fleet-9", None).await.unwrap_err();

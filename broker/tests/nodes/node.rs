@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use broker::cluster::meta::{COMMAND_BYTES_MAX, MetaConfig, MetaGroup, MetaStatus, MetaTiming};
-use broker::cluster::{Discovery, LinkTiming, Links, LinksConfig, NodeId, Speaks};
-use broker::identity::Identity;
-use broker::storage::DataDirectory;
-use broker::threads::Clock;
-use broker::tls::PeerTls;
+use broker_cluster::meta::{COMMAND_BYTES_MAX, MetaConfig, MetaGroup, MetaStatus, MetaTiming};
+use broker_cluster::node_identity::Identity;
+use broker_cluster::storage::DataDirectory;
+use broker_cluster::threads::Clock;
+use broker_cluster::{Discovery, LinkTiming, Links, LinksConfig, NodeId, Speaks};
 use broker_core::cluster_state::RetainedLimits;
 use broker_core::durable_sessions::SessionLimits;
+use broker_tls::PeerTls;
 
 use super::certificates::PeerCa;
 

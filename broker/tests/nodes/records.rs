@@ -1,8 +1,8 @@
 //! Records with owners over three nodes.
 
-use broker::cluster::Speaks;
-use broker::cluster::meta::{CheckedState, MetaTiming, ProposeError};
-use broker::records::{Records, RecordsError, SyncError};
+use broker_cluster::Speaks;
+use broker_cluster::meta::{CheckedState, MetaTiming, ProposeError};
+use broker_cluster::records::{Records, RecordsError, SyncError};
 use broker_policy::{Client, Edit, PasswordHash, Policy, Record, RecordKey, RecordSet};
 use broker_records::{Actor, Opaque, Owner, Provenance, Via};
 

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use broker::cluster::meta::{MetaTiming, ProposeError};
+use broker_cluster::meta::{MetaTiming, ProposeError};
 use broker_core::cluster_state::{Command, Outcome};
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::durable_sessions::{MessageForm, Operation, OperationOutcome};
@@ -116,7 +116,7 @@ async fn a_new_node_gets_a_snapshot_in_parts_and_a_restarted_one_reads_its_own()
     for topic in 0..60 {
         propose(&a, retain(&format!("t/{topic}"), &payload, Millis::NEVER)).await;
     }
-    let has_purged = |status: &broker::cluster::meta::MetaStatus| status.purged_index > Some(20);
+    let has_purged = |status: &broker_cluster::meta::MetaStatus| status.purged_index > Some(20);
     a.wait_for("purge", has_purged).await;
     let b = cluster.start(1).await;
     join(&a, &b).await;

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use broker::storage::{
+use broker_cluster::storage::{
     GroupId, LogError, LogRecord, LogWriter, RecordKind, RecoveredGroup, RecoveryReport,
 };
 use bytes::Bytes;

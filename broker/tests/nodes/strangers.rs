@@ -1,7 +1,7 @@
 //! Peers that are let in by their certificate and then misbehave: refused, named, and no harm to others.
 
-use broker::cluster::{FRAME_BODY_BYTES_MAX, NodeId, RefusalKind};
-use broker::tls::{PeerTls, peer_server_name};
+use broker_cluster::{FRAME_BODY_BYTES_MAX, NodeId, RefusalKind};
+use broker_tls::{PeerTls, peer_server_name};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use broker::cluster::meta::{MembershipError, MetaTiming};
-use broker::cluster::{Links, NodeId, RefusalKind, Speaks};
+use broker_cluster::meta::{MembershipError, MetaTiming};
+use broker_cluster::{Links, NodeId, RefusalKind, Speaks};
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 
 use super::certificates::PeerCa;

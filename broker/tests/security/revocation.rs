@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::tls::revoked::{CertificateId, RevokedSet};
 use broker_admin_api::{AuditPage, path};
 use broker_policy::{Policy, Record, RecordKey};
 use broker_revocation::{
     IssuerId, List, REVOCATION_LEVEL, Reason, Revocation, RevokeRequest, Revoked, Shard,
 };
+use broker_tls::revoked::{CertificateId, RevokedSet};
 use operator_pki::{LeafRequest, ensure_leaf};
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject as _;

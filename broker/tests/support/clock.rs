@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use broker::tls::TlsClock;
+use broker_tls::TlsClock;
 use futures::future::BoxFuture;
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;

@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use broker::listener::{self, BoundListener};
 use broker::login::PasswordPool;
-use broker::threads::{
+use broker::worker::{self, WorkerShared};
+use broker_cluster::threads::{
     Admission, AdmissionLimits, Clock, Gate, GateHandle, GateState, HUB_QUEUE_MESSAGES_MAX,
     ListenerCounters, ListenerId, ListenerReading, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX,
     WorkerHandle, WorkerId, WorkerReading,
 };
-use broker::tls::{TlsFiles, TlsStore};
-use broker::worker::{self, WorkerShared};
 use broker_config::{Authentication, Bind, ClientCertificates, Listener, ListenerLimits, Protocol};
 use broker_core::cluster_state::RetainedStore;
 use broker_core::engine::EngineConfig;
 use broker_core::retained::RetainedSource;
 use broker_policy::{Acl, AclType, Client, PasswordHash, Policy, Record, Role, RoleAssignment};
+use broker_tls::{TlsFiles, TlsStore};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 
@@ -180,7 +180,7 @@ impl Node {
             let (watcher, admission): (Gate, _) = (watcher.clone(), Arc::clone(&admission));
             runtime.spawn(listener::run(bound, Arc::clone(&workers), admission, watcher));
         }
-        runtime.spawn(broker::tls::watch(Arc::clone(&tls)));
+        runtime.spawn(broker_tls::watch(Arc::clone(&tls)));
         gate.set(GateState::Open);
         let mut node = Self {
             pki,

@@ -5,11 +5,11 @@ use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use broker::cluster::{GroupLog, SnapshotStorage};
-use broker::storage::{
+use broker_cluster::storage::{
     Completion, GroupId, LogRecord, NewSnapshot, RecordKind, RecoveredGroup, Replace,
     SnapshotContent, SnapshotError, SnapshotFile,
 };
+use broker_cluster::{GroupLog, SnapshotStorage};
 use broker_core::stored::{FileRange, MessageLost, MessageStore, StoredMessage};
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};

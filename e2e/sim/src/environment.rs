@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use broker::cluster::{Environment, WallClock};
+use broker_cluster::{Environment, WallClock};
 use broker_core::types::Millis;
 use openraft::{AsyncRuntime, Instant};
 use openraft_rt_sim::{SimInstant, SimRuntime};

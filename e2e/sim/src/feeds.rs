@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use broker::cluster::feeds::Feeds;
+use broker_cluster::feeds::Feeds;
 use broker_core::feed::{FeedMember, FeedSpec, Queued};
 use broker_core::types::QoS;
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use broker::cluster::meta::MetaPhase;
+use broker_cluster::meta::MetaPhase;
 use broker_core::types::QoS;
 
 use crate::client::{Numbers, probe};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::cluster::meta::{MetaRole, MetaStatus};
+use broker_cluster::meta::{MetaRole, MetaStatus};
 use broker_core::types::NodeId;
 
 use crate::cluster::Cluster;

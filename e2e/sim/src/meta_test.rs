@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::cluster::WallClock;
-use broker::cluster::meta::{MetaPhase, MetaRole, ProposeError};
+use broker_cluster::WallClock;
+use broker_cluster::meta::{MetaPhase, MetaRole, ProposeError};
 use broker_core::cluster_state::Command;
 use broker_core::engine::Reach;
 use broker_core::types::Millis;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::cluster::meta::{
+use broker_cluster::hub::{Hub, HubParts};
+use broker_cluster::meta::{
     COMMAND_BYTES_MAX, MetaConfig, MetaGroup, MetaParts, MetaRole, MetaTiming,
 };
-use broker::hub::{Hub, HubParts};
-use broker::threads::{
+use broker_cluster::threads::{
     Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, ToHub, WORKER_QUEUE_MESSAGES_MAX, WorkerHandle,
     WorkerId,
 };

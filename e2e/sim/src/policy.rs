@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::records::Records;
+use broker_cluster::records::Records;
 use broker_core::types::NodeId;
 use broker_policy::records::{Actor, Owner, Via};
 use broker_policy::{

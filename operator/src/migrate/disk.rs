@@ -5,7 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use broker_mosquitto::{Source, decode};
+use broker_config::text::decode;
+use broker_mosquitto::Source;
 use operator_mosquitto::Files;
 
 const CONF: &str = "mosquitto.conf";

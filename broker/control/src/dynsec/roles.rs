@@ -1,8 +1,8 @@
 //! The commands that change a role.
 
 use broker_policy::document::fields::{allows, field, flag, objects, priority, text};
-use broker_policy::topic::validate_filter;
 use broker_policy::{Acl, AclType, Record, RecordKey, Role};
+use mqtt_protocol::topic::validate_filter;
 use serde_json::{Map, Value};
 
 use super::Draft;

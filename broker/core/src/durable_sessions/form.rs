@@ -40,7 +40,7 @@ impl<'a> MessageForm<'a> {
     }
 
     /// The message with other bytes before its frame.
-    pub(super) fn behind(&self, prefix: &[u8]) -> Message {
+    pub(crate) fn behind(&self, prefix: &[u8]) -> Message {
         Message::from_frame(self.qos, self.retain, self.expires_at, [prefix, self.frame].concat())
     }
 

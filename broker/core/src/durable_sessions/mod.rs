@@ -19,7 +19,7 @@ mod batch;
 mod control;
 mod delayed;
 mod expire;
-mod feeds;
+mod feeding;
 mod form;
 mod index;
 mod inspect;
@@ -30,12 +30,14 @@ mod publish;
 mod record;
 mod sessions;
 mod snapshot;
-mod store;
+pub(crate) mod store;
 mod totals;
 mod undelivered;
 
 #[cfg(test)]
 mod claims_test;
+#[cfg(test)]
+mod feeding_test;
 #[cfg(test)]
 mod groups_test;
 #[cfg(test)]
@@ -47,7 +49,6 @@ pub use ages::{OldestQueued, QueueAges};
 pub use applied::{ApplyContext, Drops, LiveAudience, LiveMessage, Ready, SessionBatchResult};
 pub use batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 pub use control::{AwayTotals, SessionTotals};
-pub use feeds::{FeedCursor, FeedOperation, FeedStore, Standing};
 pub use form::{MessageForm, WillForm};
 pub use index::{DurableGroup, DurableRoute};
 pub use operation::{

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::feeds::FeedOperation;
 use super::form::{MessageForm, WillForm};
 #[cfg(doc)]
 use crate::cluster_state::Feature;
 use crate::feed::Stamp;
+use crate::feeds::FeedOperation;
 use crate::session::SubscriptionState;
 use crate::types::{Claim, NodeId, PacketId, QoS, SubscriptionId};
 

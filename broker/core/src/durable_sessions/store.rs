@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::control::{Control, SessionTotals};
-use super::feeds::FeedStore;
 use super::index::{DurableRoute, Index};
 use super::record::{Outbound, SessionRecord};
 use super::sessions::Shard;
 use super::{SHARDS, SessionHolder, SessionKey, shard_of};
 use crate::cluster_state::Feature;
+use crate::feeds::FeedStore;
 use crate::session::SubscriptionState;
 use crate::stored::{InMemory, MessageStore};
 use crate::topic::is_shared;
@@ -348,6 +348,6 @@ impl SessionStore {
 /// Who got a message of each group last.
 pub(super) type Turns = Vec<(Arc<str>, SessionKey)>;
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -45,7 +45,7 @@ mod webhook;
 use std::time::Duration;
 
 use broker_config::{SinkKind, SinkSpec, SinkTarget, TlsMode};
-use broker_sources::remote::{Failure, Pool, Protocol};
+use broker_remote::{Failure, Pool, Protocol};
 use futures::future::BoxFuture;
 
 pub use outcome::{Doubt, Fault, Item, Outcome};

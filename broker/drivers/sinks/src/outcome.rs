@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_pipeline::Request;
-use broker_sources::remote::Failure;
+use broker_remote::Failure;
 
 /// One rendered action for one row of a rule.
 #[derive(Clone, Copy)]

@@ -1,7 +1,8 @@
 //! The sink `redis`. A batch is one pipeline for each server.
 
 use broker_config::{RedisSink, SinkSpec};
-use broker_sources::remote::{Failure, RedisServers, redis_refusal};
+use broker_remote::Failure;
+use broker_sources::servers::{RedisServers, redis_refusal};
 use futures::future::BoxFuture;
 use redis::{Cmd, Value, cmd};
 

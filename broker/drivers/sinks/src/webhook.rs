@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_config::{HttpSink, SinkSpec};
 use broker_pipeline::HttpRequest;
-use broker_sources::remote::{Endpoint, Failure, Protocol, optional_secret, secret};
+use broker_remote::{Endpoint, Failure, Protocol, optional_secret, secret};
 use broker_sql::Value;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};

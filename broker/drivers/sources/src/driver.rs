@@ -8,11 +8,11 @@ use broker_logins::{Answer, Proof, Question, Traits};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use crate::failure::Result;
 use crate::jwt::Jwt;
 use crate::password_file::PasswordFile;
 use crate::service::Service;
 use crate::sql::Sql;
+use broker_remote::failure::{Failure, Result};
 
 /// Longest user name that a server is asked about. Servers hang up on very long ones.
 const USERNAME_BYTES_MAX: usize = 1_024;
@@ -111,7 +111,9 @@ impl Driver {
         // Some client libraries panic on a malformed reply. The pool never reuses that connection.
         let asked = AssertUnwindSafe(self.client.ask(question, now_unix_seconds)).catch_unwind();
         match asked.await {
-            Ok(outcome) => outcome.unwrap_or_else(Answer::from),
+            Ok(Ok(answer)) => answer,
+            Ok(Err(failure @ Failure::Source(_))) => Answer::Unavailable(failure.text()),
+            Ok(Err(failure @ Failure::User(_))) => Answer::Unusable(failure.text()),
             Err(_) => Answer::Unavailable("the server's reply is malformed".into()),
         }
     }

@@ -6,14 +6,12 @@ use broker_policy::outside::{Grant, has_placeholder};
 use broker_policy::{AclType, PasswordHash, Quotas};
 use serde_json::{Map, Value};
 
-use crate::failure::{Failure, Result};
+use broker_remote::failure::{Failure, Result};
 
 /// Most rows, set members or directory entries in one reply.
 pub(crate) const ITEMS_MAX: usize = 4_096;
 /// Most topics of one user for one access.
 pub(crate) const TOPICS_MAX: usize = 1_000_000;
-/// Longest HTTP body or MySQL packet.
-pub(crate) const REPLY_BYTES_MAX: usize = 1 << 20;
 
 /// The bits of an access in mosquitto-go-auth.
 pub(crate) const READ: u8 = 1;

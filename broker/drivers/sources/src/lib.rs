@@ -14,9 +14,9 @@
 macro_rules! if_built {
     ($feature:literal, $value:expr) => {{
         #[cfg(feature = $feature)]
-        let built = $crate::failure::Result::<_>::Ok($value);
+        let built = broker_remote::failure::Result::<_>::Ok($value);
         #[cfg(not(feature = $feature))]
-        let built = Err($crate::failure::Failure::Source(
+        let built = Err(broker_remote::failure::Failure::Source(
             concat!("build the broker with the Cargo feature ", $feature).into(),
         ));
         built
@@ -25,22 +25,16 @@ macro_rules! if_built {
 
 mod driver;
 mod entry;
-mod failure;
-mod files;
 mod jwt;
 #[cfg(feature = "ldap")]
 mod ldap;
-mod net;
 mod password_file;
-mod pool;
 #[cfg(feature = "redis")]
 mod redis;
 #[cfg(feature = "redis")]
 mod redis_servers;
-pub mod remote;
+pub mod servers;
 mod service;
 mod sql;
-mod tls;
-mod web;
 
 pub use driver::{Driver, SetupError};

@@ -10,9 +10,9 @@ use tokio::sync::Mutex;
 
 use crate::driver::Ask;
 use crate::entry::hash_answer;
-use crate::failure::{Failure, Result};
-use crate::files;
 use crate::service::{Service, Subject};
+use broker_remote::failure::{Failure, Result};
+use broker_remote::files;
 
 pub(crate) struct PasswordFile {
     config: FileSource,

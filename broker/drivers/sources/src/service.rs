@@ -14,10 +14,10 @@ use url::form_urlencoded;
 
 use crate::driver::{Ask, text_password};
 use crate::entry::{self, Entry, READ, SUBSCRIBE, WRITE};
-use crate::failure::{Failure, Result};
-use crate::files;
-use crate::pool::Pool;
-use crate::web::{Endpoint, unexpected};
+use broker_remote::failure::{Failure, Result};
+use broker_remote::files;
+use broker_remote::pool::Pool;
+use broker_remote::web::{Endpoint, unexpected};
 
 const DENIED: Answer = Answer::Refused(Refusal::Denied);
 

@@ -1,6 +1,6 @@
 //! The client's errors.
 
-use broker_core::codec::{DecodeError, EncodeError, Packet, PacketType, ReasonCode};
+use mqtt_protocol::codec::{DecodeError, EncodeError, Packet, PacketType, ReasonCode};
 
 /// The reason why a request or a connection failed.
 #[derive(Debug, thiserror::Error)]

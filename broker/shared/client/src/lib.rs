@@ -13,11 +13,11 @@ mod error;
 mod protocol;
 
 pub use blocking::BlockingConnection;
-pub use broker_core::codec::{Packet, ReasonCode};
-pub use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
-pub use broker_core::types::{PacketId, ProtocolVersion, QoS};
 pub use connection::Connection;
 pub use error::Error;
+pub use mqtt_protocol::codec::{Packet, ReasonCode};
+pub use mqtt_protocol::topic::{LEVELS_MAX, TopicFilter, TopicName};
+pub use mqtt_protocol::types::{PacketId, ProtocolVersion, QoS};
 pub use protocol::ack::{Ack, AckKind};
 pub use protocol::frame::{Accepted, Frame, Input};
 pub use protocol::options::{Options, Session};

@@ -196,7 +196,9 @@ impl PeerTlsPaths {
 }
 
 /// Whose habits the broker has where the specification leaves a choice.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Profile {
     /// Its own.
@@ -208,7 +210,9 @@ pub enum Profile {
 
 /// When an acknowledgement of QoS 1 and 2 may leave, where a session that outlives its connection
 /// is to get the message. The same on every broker of a cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
     /// Most replicas have it on disk.
@@ -222,7 +226,9 @@ pub enum Durability {
 }
 
 /// What a broker that is cut off from the quorum does.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum PartitionPolicy {
     /// Disconnects its clients and takes none.
@@ -234,7 +240,9 @@ pub enum PartitionPolicy {
 
 /// Which member of a group gets a message of a Shared Subscription; the same on every broker of a
 /// cluster. Connected members come first, whatever it is. Spec: MQTT 5.0 section 4.8.2.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum SharedSubscriptionStrategy {
     /// One after the other, over all brokers. The default: it needs no thought about publishers or
@@ -317,7 +325,9 @@ pub enum LogTime {
 }
 
 /// Shape of a log line.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
     /// One JSON object a line.
@@ -328,7 +338,9 @@ pub enum LogFormat {
 }
 
 /// Least severity that is written.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum LogLevel {
     /// A person must look.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::raw::RawConfig;
 
 /// `[control]`. A broker without the table refuses every PUBLISH below `$CONTROL`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Control {
     /// Whether `$CONTROL/dynamic-security/v1` is served.

@@ -36,7 +36,9 @@ pub struct Delayed {
 }
 
 /// Which packets a rewrite is for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum RewriteAction {
     /// PUBLISH, and wills.

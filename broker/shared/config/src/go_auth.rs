@@ -6,7 +6,9 @@ use crate::authentication::SaltEncoding;
 use crate::raw::is_default;
 
 /// How the files of a policy are read. The ACL file also gives rights to the users of sources.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(default, deny_unknown_fields)]
 pub struct GoAuthPolicy {
     /// How the salt of a `PBKDF2$` hash is written.

@@ -25,6 +25,7 @@ mod raw_listener;
 mod remote;
 mod revocation_checks;
 mod table;
+pub mod text;
 mod validate;
 mod validate_cluster;
 mod validate_discovery;

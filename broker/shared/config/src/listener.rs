@@ -100,7 +100,7 @@ impl Default for ListenerMqtt {
 }
 
 /// A version of the protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
 pub enum ProtocolVersion {
     /// MQTT 3.1, protocol name `MQIsdp`.
     #[serde(rename = "3.1")]
@@ -119,7 +119,9 @@ impl ProtocolVersion {
 }
 
 /// What in a client's certificate is its user name.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum CertificateUsername {
     /// The common name of the subject.
@@ -184,7 +186,9 @@ pub struct ListenerLimits {
 }
 
 /// Transport of a listener.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
     /// MQTT over TCP, readable by whoever is on the way.
@@ -221,7 +225,7 @@ impl Protocol {
 }
 
 /// A way by which a client proves who it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Authentication {
     /// User name and password in CONNECT.
@@ -236,7 +240,7 @@ pub enum Authentication {
 }
 
 /// Whether clients present certificates on a listener.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ClientCertificates {
     /// Not asked for.

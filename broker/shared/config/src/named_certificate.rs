@@ -14,7 +14,7 @@ const SERVER_NAME_BYTES_MAX: usize = 253;
 
 /// A chain that MQTT listeners show, in place of `server_certificate`, to clients that ask for one of
 /// its names.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NamedCertificate {
     /// The chain, as a PEM file.

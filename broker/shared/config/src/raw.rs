@@ -17,7 +17,7 @@ use crate::raw_features::{
 use crate::raw_listener::RawListener;
 
 /// `broker.toml` before its relations are checked.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawConfig {
     /// Folder for identity, Raft log and state; made when it is missing.
@@ -115,7 +115,7 @@ pub struct RawConfig {
 }
 
 /// `[cluster]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawCluster {
     /// The cluster's name, as users know it.
@@ -129,7 +129,7 @@ pub struct RawCluster {
 }
 
 /// `[peers]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawPeers {
     /// Address and port for links from other brokers.
@@ -139,7 +139,7 @@ pub struct RawPeers {
 }
 
 /// `[admin]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawAdmin {
     /// Address and port of the admin API.
@@ -151,7 +151,7 @@ pub struct RawAdmin {
 
 /// `[tls]`: PEM files. `{ordinal}` in the peer paths stands for the number that ends the
 /// broker's name, so that one file serves every broker of a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawTls {
     /// Certificate chain of MQTT listeners and of the admin API.
@@ -206,7 +206,7 @@ pub struct RawTls {
 }
 
 /// `[policy]` and `[listeners.policy]`: files that HUP reads again.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawPolicy {
     /// Anonymous clients may do everything, whatever the ACL file says; where a listener lets them
@@ -228,7 +228,7 @@ pub struct RawPolicy {
 }
 
 /// `[mqtt]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RawMqtt {
     /// Largest packet that is read, in bytes. Spec: MQTT 5.0 section 3.2.2.3.6.
@@ -313,7 +313,7 @@ impl Default for RawMqtt {
 }
 
 /// `[sessions]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RawSessions {
     /// Longest Session Expiry Interval, in seconds; a client that asks for more is given this.
@@ -380,7 +380,7 @@ impl Default for RawSessions {
 }
 
 /// `[retained]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RawRetained {
     /// Retained messages in the cluster.
@@ -405,7 +405,7 @@ impl Default for RawRetained {
 }
 
 /// `[limits]`: of the whole process.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RawLimits {
     /// Network Connections in all. 0 (default): as many as there may be open files, so that who is

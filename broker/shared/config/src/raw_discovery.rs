@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 /// `[peers.discovery]`: exactly one of them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
 pub enum RawDiscovery {
     /// `[[peers.discovery.static]]`: every broker by name; this broker's own entry is ignored.
@@ -19,7 +19,7 @@ pub enum RawDiscovery {
 }
 
 /// One entry of `[[peers.discovery.static]]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawStaticPeer {
     /// The broker's name, as in its certificate.
@@ -29,7 +29,7 @@ pub struct RawStaticPeer {
 }
 
 /// `[peers.discovery.dns]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawDnsPeers {
     /// Name that resolves to every broker, for example a headless Service.
@@ -39,7 +39,7 @@ pub struct RawDnsPeers {
 }
 
 /// `[peers.discovery.kubernetes]`. What a Pod has mounted need not be written.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawKubernetesPeers {
     /// Name of the Service.
@@ -61,7 +61,7 @@ pub struct RawKubernetesPeers {
 }
 
 /// `[peers.discovery.etcd]`: etcd's v3 API.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawEtcdPeers {
     /// URLs of its members, tried one after the other.

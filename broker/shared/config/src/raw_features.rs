@@ -11,7 +11,7 @@ use crate::config::{Durability, LogFormat, LogLevel};
 use crate::features::RewriteAction;
 
 /// `[metrics]`: `/metrics`, `/healthz` and `/readyz` of a broker that stands alone, over plain HTTP.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawMetrics {
     /// Address and port; port 0 takes a free one, which is then logged.
@@ -22,7 +22,7 @@ pub struct RawMetrics {
 }
 
 /// One of `[[durability_rules]]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawDurabilityRule {
     /// Topic Filter, without `$share`.
@@ -33,7 +33,7 @@ pub struct RawDurabilityRule {
 }
 
 /// `[sys]`: topics below `$SYS`, by Mosquitto's names. Each broker of a cluster has its own values.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RawSys {
     /// Between two times that changed values are told, in seconds; 0: there are no such topics.
@@ -48,7 +48,7 @@ impl Default for RawSys {
 }
 
 /// `[log]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RawLog {
     /// One JSON object a line, or text for people.
@@ -91,7 +91,7 @@ impl Default for RawLog {
 
 /// `[redirect]`: another server for clients that this one does not keep. MQTT 5.0 clients are told
 /// it with reason code 0x9C. Spec: MQTT 5.0 section 4.11.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RawRedirect {
     /// Server Reference: as the clients take it, for example `mqtt-b.example:8883`. Told at a drain
@@ -106,7 +106,7 @@ pub struct RawRedirect {
 /// `[delayed]`: `$delayed/<seconds>/<topic>`, what of it is held.
 ///
 /// QoS 1 and 2 are kept by the cluster, unless `durability` is `memory`; the rest by this broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RawDelayed {
     /// Messages held at one time by the cluster, and by this broker, there divided among the
@@ -128,7 +128,7 @@ impl Default for RawDelayed {
 
 /// One of `[[rewrites]]`: another topic in place of the one that a client names. The first whose
 /// source matches decides; rights are those to the other topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawRewrite {
     /// Which packets it is for.
@@ -142,7 +142,7 @@ pub struct RawRewrite {
 
 /// One of `[[auto_subscriptions]]`: every client is given it at CONNECT which has the right to it,
 /// and has not subscribed to the same filter itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawAutoSubscription {
     /// A topic filter, with `%c` for the client identifier and `%u` for the user name; a client

@@ -10,7 +10,7 @@ use crate::listener::{
 use crate::raw::{RawPolicy, is_default};
 
 /// One of `[[listeners]]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawListener {
     /// Unique name, a DNS label.
@@ -77,7 +77,7 @@ pub struct RawListener {
 }
 
 /// `[listeners.tls]`: PEM files.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawListenerTls {
     /// Certificate chain.
@@ -118,7 +118,7 @@ pub struct RawListenerTls {
 }
 
 /// `[listeners.mqtt]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RawListenerMqtt {
     /// Put before every topic that its clients name, and taken away again from what they get: they
@@ -175,7 +175,7 @@ impl Default for RawListenerMqtt {
 }
 
 /// `[listeners.limits]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RawListenerLimits {
     /// Network Connections at one time.

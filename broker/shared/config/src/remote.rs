@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::raw::is_default;
 
 /// A secret value: `"text"` or `{ file = "path" }`. `Debug` never shows the text.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(untagged, deny_unknown_fields, expecting = "expected \"text\" or { file = \"path\" }")]
 pub enum Secret {
     /// The value itself.
@@ -37,7 +37,7 @@ impl From<&str> for Secret {
 }
 
 /// TLS towards a server.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RemoteTls {
     /// How the server is verified.
@@ -52,7 +52,9 @@ pub struct RemoteTls {
 }
 
 /// How a server is verified. The names are those of PostgreSQL's `sslmode`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum TlsMode {
     /// TLS with a trusted certificate for the server's name.

@@ -11,7 +11,7 @@ const WEEK_SECONDS: u32 = 604_800;
 const URL_ADVICE: &str = "give an http:// or https:// URL without credentials";
 
 /// How a CA tells which of its clients' certificates are revoked, beside a file of lists.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RevocationChecks {
     /// Where revocation lists are fetched, up to 16.
@@ -26,7 +26,7 @@ pub struct RevocationChecks {
 }
 
 /// What a revocation list past its next update means.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum WhenStale {
     /// It stays in force, with an alarm.
@@ -36,7 +36,7 @@ pub enum WhenStale {
 }
 
 /// Asking an OCSP responder about clients' certificates.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClientOcsp {
     /// The responder.
@@ -53,7 +53,7 @@ pub struct ClientOcsp {
 }
 
 /// Where the OCSP responses come from that are stapled to the server's certificates.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct OcspStapling {
     /// The responder.

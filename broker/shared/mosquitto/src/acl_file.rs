@@ -9,12 +9,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_policy::topic::validate_filter;
+use mqtt_protocol::topic::validate_filter;
 
 use crate::conf::{LINE_BYTES_MAX, Position};
 use crate::fault::{Fault, Faults};
-use crate::text::{UNREADABLE, UNREADABLE_ADVICE};
 use crate::translate::Warning;
+use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
 
 /// What a line allows or denies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -20,7 +20,6 @@ mod go_auth;
 mod model;
 mod password_file;
 mod policy;
-mod text;
 mod translate;
 
 #[cfg(test)]
@@ -51,5 +50,4 @@ pub use go_auth::GoAuth;
 pub use model::{Bridge, Listener, MosquittoConfig, Plugin, Security, Setting, Settings};
 pub use password_file::{PasswordEntry, PasswordFile, StoredPassword, read_password_file};
 pub use policy::{EVERYTHING_ROLE, Named, PATTERN_ROLE, PolicyTexts, ReadPolicy, policy_records};
-pub use text::decode;
 pub use translate::{DATA_FOLDER, Options, Survey, Translation, Warning, survey, translate};

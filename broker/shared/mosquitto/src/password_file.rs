@@ -9,8 +9,8 @@ use std::sync::Arc;
 use broker_policy::{PasswordError, PasswordHash, ScramCredential, scram};
 
 use crate::conf::{LINE_BYTES_MAX, Position};
-use crate::text::{UNREADABLE, UNREADABLE_ADVICE};
 use crate::translate::Warning;
+use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
 
 /// A user of a password file.
 #[derive(Debug, Clone, PartialEq, Eq)]

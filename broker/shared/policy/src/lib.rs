@@ -23,7 +23,6 @@ pub mod renewal;
 mod rights;
 pub mod scram;
 pub mod snapshot;
-pub mod topic;
 
 #[cfg(test)]
 mod authentication_test;

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use broker_policy::topic;
+use mqtt_protocol::topic;
 
 use crate::error::{Result, fail};
 use crate::meter::{Buffer, Meter};

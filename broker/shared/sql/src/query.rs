@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use broker_policy::topic;
+use mqtt_protocol::topic;
 
 use crate::error::{Result, brief, fail};
 use crate::expression::{Expression, Place, Scope};

@@ -17,7 +17,7 @@ use futures::future::try_join_all;
 
 use super::{AdminContext, Answer, Body, Refusal, ask, checked, search};
 use crate::audit;
-use crate::threads::{Clock, Inspect};
+use broker_cluster::threads::{Clock, Inspect};
 
 pub(in crate::admin) async fn forget(
     State(context): State<AdminContext>,

@@ -15,8 +15,8 @@ use axum::extract::State;
 use broker_admin_api::{ClientDetail, Person, PersonRecord, PersonRequest, Reason};
 use broker_logins::Question;
 use broker_policy::outside::OutsideUser;
-use broker_policy::topic::validate_filter;
 use broker_policy::{Policy, RecordKey, RefusalReason};
+use mqtt_protocol::topic::validate_filter;
 use tokio::task::spawn_blocking;
 
 pub(super) use self::export::export;
@@ -26,8 +26,8 @@ use super::audit::audited_records;
 use super::clients::ask;
 use super::refusal::Refusal;
 use super::routes::{Answer, Body};
-use crate::audit::facts_of;
-use crate::threads::Inspect;
+use broker_cluster::records::facts_of;
+use broker_cluster::threads::Inspect;
 
 /// Most sessions of one user. With more, the description is refused.
 const SESSIONS_MAX: usize = 10_000;

@@ -12,7 +12,7 @@ use broker_core::types::Millis;
 use tokio::task::spawn_blocking;
 
 use super::{AdminContext, Refusal, ask};
-use crate::threads::Inspect;
+use broker_cluster::threads::Inspect;
 
 /// A request starts no further step after this time, and answers with a cursor.
 pub(super) const PAGE_TIME: Duration = Duration::from_secs(1);
@@ -95,7 +95,7 @@ fn retained(
         RetainedSearch::Stopped { after } => PersonStep::Retained(position, after.map(Into::into)),
     };
     let earlier = || request.topics.iter().take(position);
-    topics.retain(|topic| !earlier().any(|filter| broker_policy::topic::matches(filter, topic)));
+    topics.retain(|topic| !earlier().any(|filter| mqtt_protocol::topic::matches(filter, topic)));
     let found =
         topics.iter().filter_map(|topic| Some((MessagePlace::Retained, store.message(topic)?)));
     (found.collect(), Some(next))

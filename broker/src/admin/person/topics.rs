@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use broker_policy::outside::group_of_user;
 use broker_policy::record::Substitution;
-use broker_policy::topic::{covers, validate_filter};
 use broker_policy::{Acl, ClientIdPattern, Policy, RecordKey, Role};
+use mqtt_protocol::topic::{covers, validate_filter};
 
 /// Most Client Identifiers that `%c` is replaced with.
 const CLIENT_IDS_MAX: usize = 64;

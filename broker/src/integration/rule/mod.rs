@@ -27,9 +27,9 @@ use super::letter::Letters;
 use super::plan::RuleDefinition;
 use super::sink::{PROBE_INTERVAL, SinkHandle};
 use super::thread::{Backoff, Context, Work};
-use crate::cluster::feeds::Member;
-use crate::cluster::{Environment as _, Process};
 use batch::Batch;
+use broker_cluster::feeds::Member;
+use broker_cluster::{Environment as _, Process};
 use deliver::Target;
 use evaluate::{Evaluator, Occasion};
 use trail::{DEATHS_MAX, Trail};
@@ -211,7 +211,7 @@ impl Running<'_> {
         }
         let (declared, own) = (self.context.site.feeds.specs(), self.context.health.key.feed());
         let mut filters = declared.iter().filter(|it| it.name == own).flat_map(|it| &it.filters);
-        filters.any(|filter| broker_policy::topic::matches(filter, queued.message.topic()))
+        filters.any(|filter| mqtt_protocol::topic::matches(filter, queued.message.topic()))
     }
 
     /// Checks the sinks and statements, so that the status names a fault before a message meets it.

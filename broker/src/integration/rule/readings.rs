@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use broker_sql::{MESSAGE_BYTES_MAX, Reading};
 
-use crate::sync::lock;
+use broker_process::sync::lock;
 
 /// What waits for slower rules, and for those that run on other brokers. The oldest message leaves.
 const KEPT_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;

@@ -10,7 +10,7 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::threads::ClientSocket;
+use broker_cluster::threads::ClientSocket;
 
 /// A stream socket.
 pub(in crate::worker) enum Stream {

@@ -28,7 +28,7 @@ pub(super) use self::client_time::ClientTime;
 use self::queue::{Place, Queue, Site};
 use super::signal::Signal;
 use super::state::Worker;
-use crate::threads::Admission;
+use broker_cluster::threads::Admission;
 
 /// Handshake steps in one turn: what a message of a client who is in waits for at most.
 const STEPS_PER_TURN: u32 = 4;

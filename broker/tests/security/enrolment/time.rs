@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use broker::enrolment::Endpoint;
-use broker::threads::{GateHandle, GateState};
-use broker::tls::{TlsFiles, TlsStore};
+use broker_cluster::threads::{GateHandle, GateState};
 use broker_config::Config;
+use broker_tls::{TlsFiles, TlsStore};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};

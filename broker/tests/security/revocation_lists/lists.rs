@@ -1,7 +1,7 @@
 //! Lists by file and by URL.
 
-use broker::tls::revoked::{CertificateId, Revoked};
 use broker_config::{Config, RevocationChecks, WhenStale};
+use broker_tls::revoked::{CertificateId, Revoked};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 

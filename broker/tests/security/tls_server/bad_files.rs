@@ -1,7 +1,7 @@
 //! What was in use stays in use, and the message says which file and what to do.
 
-use broker::tls::{TlsClock as _, TlsStore};
 use broker_config::ClientCertificates;
+use broker_tls::{TlsClock as _, TlsStore};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rustls::version::TLS13;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use broker::tls::TlsFiles;
 use broker_config::NamedCertificate;
+use broker_tls::TlsFiles;
 use rustls::ServerConfig;
 use rustls::version::{TLS12, TLS13};
 

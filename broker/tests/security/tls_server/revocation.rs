@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use broker::tls::{TlsClock as _, TlsStore, start_revocation_checks};
 use broker_admin_api::RevocationCheck;
 use broker_config::ClientCertificates;
+use broker_tls::{TlsClock as _, TlsStore, start_revocation_checks};
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, date_time_ymd};
 use rustls::CertificateError::{self, ExpiredRevocationList, NotValidYet, Revoked};
 use rustls::version::TLS13;

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::tls::{TlsError, TlsFiles, TlsStore};
 use broker_config::{ClientCertificates, ClusterTlsPaths, Config, PeerTlsPaths, TlsPaths};
+use broker_tls::{TlsError, TlsFiles, TlsStore};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     date_time_ymd,

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use broker::tls::TlsStore;
 use broker_config::ClientCertificates::{self, Optional, Required};
 use broker_core::cluster_state::ClusterSecret;
+use broker_tls::TlsStore;
 use rustls::ClientConfig;
 use rustls::version::{TLS12, TLS13};
 

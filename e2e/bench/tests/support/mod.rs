@@ -6,9 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use broker_core::codec::packet::{ConnAck, Publish, ReasonCodes, SubAck, Subscribe};
-use broker_core::codec::{DecodeLimits, Decoded, UserProperties, decode};
 use mqtt_client::{Ack, Packet, ProtocolVersion, ReasonCode};
+use mqtt_protocol::codec::packet::{ConnAck, Publish, ReasonCodes, SubAck, Subscribe};
+use mqtt_protocol::codec::{DecodeLimits, Decoded, UserProperties, decode};
 
 /// How it behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -33,9 +33,9 @@ pub const TARGETS: &[Target] = &[
 ];
 
 /// What a client must not send.
-const MALFORMED: &str = include_str!("../../../../broker/core/tests/vectors/malformed.txt");
+const MALFORMED: &str = include_str!("../../../../broker/shared/mqtt/tests/vectors/malformed.txt");
 /// Well formed packets.
-const GOLDEN: &str = include_str!("../../../../broker/core/tests/vectors/golden.txt");
+const GOLDEN: &str = include_str!("../../../../broker/shared/mqtt/tests/vectors/golden.txt");
 
 /// The packets of the byte vectors: protocol level, bytes.
 fn packets() -> Vec<(u8, Vec<u8>)> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::cluster::{AnswerSink, FrameKind, LinkEvent, PeerHandler, Replier};
+use broker_cluster::{AnswerSink, FrameKind, LinkEvent, PeerHandler, Replier};
 use broker_core::types::NodeId;
 use bytes::Bytes;
 use openraft::AsyncRuntime;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::cluster::LinkEvent;
+use broker_cluster::LinkEvent;
 use broker_core::types::NodeId;
 
 use super::link::{End, Link};

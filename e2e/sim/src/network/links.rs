@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use broker::cluster::{LinkError, PeerHandler, PeerLinks};
+use broker_cluster::{LinkError, PeerHandler, PeerLinks};
 use broker_core::types::NodeId;
 use bytes::Bytes;
 use tokio::sync::oneshot;

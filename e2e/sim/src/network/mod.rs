@@ -14,7 +14,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use broker::cluster::PeerHandler;
+use broker_cluster::PeerHandler;
 use broker_core::types::NodeId;
 
 use crate::count::Tally;

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::cluster::WallClock;
-use broker::threads::{InterestUpdateId, ToHub, ToWorker, WorkerHandle, WorkerId};
+use broker_cluster::WallClock;
+use broker_cluster::threads::{InterestUpdateId, ToHub, ToWorker, WorkerHandle, WorkerId};
 use broker_core::durable_sessions::SessionStore;
 use broker_core::engine::{ConnectionOrigin, Engine, EngineConfig, Intake};
 use broker_core::retained::RetainedSource;

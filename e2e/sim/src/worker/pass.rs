@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker::threads::{ToHub, ToWorker, WorkerId};
+use broker_cluster::threads::{ToHub, ToWorker, WorkerId};
 use broker_core::codec::ReasonCode;
 use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest, Effect};
 use broker_core::interest::Destination;

@@ -12,8 +12,8 @@
 
 use std::collections::HashSet;
 
-use broker_policy::topic::{covers, has_wildcard};
 use broker_policy::{Acl, AclType};
+use mqtt_protocol::topic::{covers, has_wildcard};
 use operator_api::acl::{RuleAction, TopicMatch};
 
 use super::check::has_name_level;

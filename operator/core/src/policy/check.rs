@@ -1,7 +1,7 @@
 //! Checks of names and topics, each with the sentence that says what to change. They repeat what
 //! the schemas say, for objects that were stored before or beside them. Pure.
 
-use broker_policy::topic::{has_wildcard, validate_filter};
+use mqtt_protocol::topic::{has_wildcard, validate_filter};
 
 use super::ROLE_PREFIX;
 

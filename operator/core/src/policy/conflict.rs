@@ -108,7 +108,7 @@ impl<'a> Claims<'a> {
             for (position, rule) in contribution.rules.iter().enumerate() {
                 // A literal with wildcards decides over that one filter only.
                 let is_literal = rule.topic_match == TopicMatch::Literal;
-                let wide = |t: &&str| !is_literal || !broker_policy::topic::has_wildcard(t);
+                let wide = |t: &&str| !is_literal || !mqtt_protocol::topic::has_wildcard(t);
                 for topic in rule.topics.iter().copied().filter(wide) {
                     let claim = Claim { at: (acl, position), index: rule.index, topic };
                     claims.add(rule, claim);

@@ -1,7 +1,7 @@
 //! The compiled policy against the order of rules as the resources tell it.
 
-use broker_policy::topic::{covers, has_wildcard, matches};
 use broker_policy::{Action, Policy, Record};
+use mqtt_protocol::topic::{covers, has_wildcard, matches};
 use operator_api::acl::{
     AclRule, Effect, MqttAclSpec, RuleAction, Subject, TopicMatch, UserSelector,
 };

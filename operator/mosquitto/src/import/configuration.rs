@@ -3,10 +3,9 @@
 use std::net::IpAddr;
 use std::path::Path;
 
+use broker_config::text::decode;
 use broker_config::{Config, ConfigError};
-use broker_mosquitto::{
-    Fault, Faults, Line, Options, Source, Survey, decode, find, is_database, survey,
-};
+use broker_mosquitto::{Fault, Faults, Line, Options, Source, Survey, find, is_database, survey};
 
 use super::Files;
 use crate::Difference::{Gap, Note, Wider};

@@ -10,8 +10,8 @@ use anyhow::{Result, bail};
 use broker_admin_api::{
     AuditLine, AuditQuery, Person, PersonMessage, PersonMessages, PersonRequest, path,
 };
-use broker_policy::topic::covers;
 use kube::ResourceExt as _;
+use mqtt_protocol::topic::covers;
 
 pub(super) use self::export::{ExportArgs, export};
 pub(super) use self::forget::{ForgetArgs, forget};

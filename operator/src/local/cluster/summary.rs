@@ -207,7 +207,7 @@ impl Summary<'_> {
                 .iter()
                 .filter(|filter| can_be_filled(filter, user))
                 .map(|filter| filled(filter, user))
-                .filter(|filter| broker_policy::topic::matches(filter, topic))
+                .filter(|filter| mqtt_protocol::topic::matches(filter, topic))
                 .find(|filter| {
                     authorizer.allows(Action::Subscribe, filter)
                         && authorizer.allows(Action::Receive, topic)

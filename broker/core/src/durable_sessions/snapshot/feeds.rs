@@ -8,7 +8,7 @@ use std::io;
 
 use super::read::take_message;
 use super::write::Places;
-use crate::durable_sessions::feeds::{Feed, FeedsState, Head};
+use crate::feeds::{Feed, FeedsState, Head};
 use crate::stored::{RangeReader, Sections, Sink};
 
 pub(super) fn write(state: &FeedsState, sink: &mut Sink<'_>) -> io::Result<()> {

@@ -20,9 +20,9 @@ use std::sync::Arc;
 use super::SHARDS;
 use super::control::Control;
 use super::delayed::Delayed;
-use super::feeds::FeedsState;
 use super::record::SessionRecord;
 use super::store::SessionStore;
+use crate::feeds::FeedsState;
 use crate::stored::StoredMessage;
 
 use form::ControlForm;

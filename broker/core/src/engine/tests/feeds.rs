@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use super::rig::*;
 use crate::codec::packet::{Connect, Packet, Publish};
-use crate::durable_sessions::{DelayLimits, FeedOperation, MessageForm, Operation};
+use crate::durable_sessions::{DelayLimits, MessageForm, Operation};
 use crate::engine::{DelayedLimits, Engine, EngineConfig, SessionsOutcome, SysValue};
 use crate::feed::{FeedSpec, Queued};
+use crate::feeds::FeedOperation;
 
 fn declare(rig: &mut Rig, filters: &[&str]) {
     let (name, filters) = ("f".into(), filters.iter().map(|&filter| filter.into()).collect());

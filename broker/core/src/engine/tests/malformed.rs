@@ -9,7 +9,7 @@ use crate::codec::packet::*;
 use crate::engine::EngineConfig;
 use crate::types::ProtocolVersion;
 
-const TABLE: &str = include_str!("../../../tests/vectors/malformed.txt");
+const TABLE: &str = include_str!("../../../../shared/mqtt/tests/vectors/malformed.txt");
 
 /// What may be wrong with a packet.
 const MALFORMATIONS: [&str; 16] = [

@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker_config::{BridgeProfile, BridgeWill};
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{SITE_PROPERTY, Will, WillProperties};
-use broker_sources::remote::{Failure, optional_secret, secret};
+use broker_remote::{Failure, optional_secret, secret};
 use jiff::Timestamp;
 use mqtt_client::{Options, QoS, Session};
 

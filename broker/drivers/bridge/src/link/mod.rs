@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use broker_config::{BridgeAddress, BridgeProfile};
 use broker_core::codec::packet::{ConnAck, SITE_PROPERTY};
-use broker_sources::remote::{Failure, Stream, within};
+use broker_remote::{Failure, Stream, within};
 use mqtt_client::{Connection, Error, Frame, Packet, ReasonCode};
 use tokio::time::sleep;
 

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use broker_config::{AwsLogin, BridgeAddress, BridgeProfile, BridgeRemote};
-use broker_sources::remote::{Failure, Stream, client_config_with, optional_secret, secret};
+use broker_remote::{Failure, Stream, client_config_with, optional_secret, secret};
 use jiff::Timestamp;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;

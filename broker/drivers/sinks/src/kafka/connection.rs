@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use broker_config::{KafkaSink, SaslMechanism, TlsMode};
-use broker_sources::remote::{Failure, Protocol, Stream, connect, host_and_port, optional_secret};
+use broker_remote::{Failure, Protocol, Stream, connect, host_and_port, optional_secret};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{self as m, ApiKey, RequestHeader, ResponseHeader};

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use broker_config::KafkaSink;
 use broker_pipeline::KafkaRecord;
-use broker_sources::remote::Failure;
+use broker_remote::Failure;
 use futures::future::{BoxFuture, join_all};
 
 use self::ledger::Key;

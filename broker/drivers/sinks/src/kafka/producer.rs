@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use broker_config::{KafkaCompression, KafkaSink};
-use broker_sources::remote::Failure;
+use broker_remote::Failure;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};

@@ -11,7 +11,7 @@ pub(crate) mod postgresql;
 use std::sync::Arc;
 
 use broker_config::SqlSink;
-use broker_sources::remote::{Failure, Login, Protocol};
+use broker_remote::{Failure, Login, Protocol};
 use broker_sql::Value;
 use futures::future::BoxFuture;
 

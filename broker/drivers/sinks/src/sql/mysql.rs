@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use broker_config::SqlSink;
-use broker_sources::remote::{Failure, Protocol, mysql_options, set_if_known};
+use broker_remote::{Failure, Protocol};
+use broker_sources::servers::{mysql_options, set_if_known};
 use broker_sql::Value;
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error, ServerError, Statement, Value as Cell};

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::INVALID;
 use crate::entry::{self, Entry};
-use crate::failure::{Failure, Result};
+use broker_remote::failure::{Failure, Result};
 
 const LEEWAY_SECONDS_DEFAULT: u32 = 30;
 

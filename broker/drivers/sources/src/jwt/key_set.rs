@@ -7,7 +7,7 @@ use x509_parser::oid_registry::{
 };
 use x509_parser::prelude::{FromDer as _, Pem, SubjectPublicKeyInfo};
 
-use crate::failure::{Failure, Result};
+use broker_remote::failure::{Failure, Result};
 
 /// Most keys of one issuer. A token without `kid` is tried with each.
 const KEYS_MAX: usize = 100;

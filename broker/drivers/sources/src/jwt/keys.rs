@@ -8,8 +8,8 @@ use serde_json::Value;
 use tokio::sync::{Mutex, RwLock};
 
 use super::key_set::KeySet;
-use crate::failure::{Failure, Result};
-use crate::{files, web};
+use broker_remote::failure::{Failure, Result};
+use broker_remote::{files, web};
 
 const REFRESH_SECONDS_DEFAULT: u32 = 300;
 /// Least time between two loads. Forged tokens can't make the broker flood the issuer.

@@ -13,9 +13,9 @@ use serde_json::Value;
 
 use crate::driver::{Ask, text_password};
 use crate::entry::Entry;
-use crate::failure::Result;
 use crate::service::{Service, Subject};
 use crate::sql::Sql;
+use broker_remote::failure::Result;
 use keys::Keys;
 
 const INVALID: Answer = Answer::Refused(Refusal::TokenInvalid);

@@ -9,11 +9,11 @@ use zeroize::Zeroizing;
 
 use super::account;
 use crate::entry::{ITEMS_MAX, check_count};
-use crate::failure::{Failure, Result};
-use crate::files::secret;
-use crate::net::SocketTask;
-use crate::pool::Protocol;
-use crate::tls::client_config;
+use broker_remote::failure::{Failure, Result};
+use broker_remote::files::secret;
+use broker_remote::net::SocketTask;
+use broker_remote::pool::Protocol;
+use broker_remote::tls::client_config;
 
 const SIZE_LIMIT_EXCEEDED: u32 = 4;
 

@@ -11,7 +11,7 @@ use super::account::values;
 use super::dn::Dn;
 use super::{Directory, fill};
 use crate::entry;
-use crate::failure::{Failure, Result};
+use broker_remote::failure::{Failure, Result};
 
 /// Most groups whose parents one search asks for.
 const GROUPS_PER_SEARCH: usize = 100;

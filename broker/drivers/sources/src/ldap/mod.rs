@@ -13,8 +13,8 @@ use futures::future::BoxFuture;
 use ldap3::{SearchEntry, ldap_escape};
 
 use crate::driver::{Ask, text_password};
-use crate::failure::{Failure, Result};
-use crate::pool::Pool;
+use broker_remote::failure::{Failure, Result};
+use broker_remote::pool::Pool;
 use connection::{Binds, Search, Searches};
 use dn::Dn;
 

@@ -16,8 +16,8 @@ use redis::{Cmd, Value, cmd};
 use self::node::{Group, Node, Reply};
 pub use self::reply::redis_refusal;
 use self::reply::{Redirection, key_of, slot_of};
-use crate::failure::{Failure, Result};
-use crate::pool::Pool;
+use broker_remote::failure::{Failure, Result};
+use broker_remote::pool::Pool;
 
 /// Most rounds with a redirection, for one set of commands.
 const REDIRECTIONS_MAX: usize = 8;

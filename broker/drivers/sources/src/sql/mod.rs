@@ -14,9 +14,9 @@ use serde_json::Value;
 
 use crate::driver::Ask;
 use crate::entry::{self, Entry, ITEMS_MAX, READ, SUBSCRIBE, TOPICS_MAX, WRITE};
-use crate::failure::{Failure, Result};
-use crate::net::Login;
-use crate::pool::{Pool, Protocol};
+use broker_remote::failure::{Failure, Result};
+use broker_remote::net::Login;
+use broker_remote::pool::{Pool, Protocol};
 
 /// A statement and the values that are bound to it.
 struct Query {

@@ -10,12 +10,13 @@ use mysql_async::{ClientIdentity, Conn, Error, OptsBuilder, SslOpts, Value as Ce
 use serde_json::Value;
 
 use super::{Query, Row, login};
-use crate::entry::{self, REPLY_BYTES_MAX};
-use crate::failure::{Failure, Result};
-use crate::files::optional_secret;
-use crate::net::{Login, host_and_port};
-use crate::pool::Protocol;
-use crate::tls::anchors;
+use crate::entry;
+use broker_remote::failure::{Failure, Result};
+use broker_remote::files::optional_secret;
+use broker_remote::net::{Login, host_and_port};
+use broker_remote::pool::Protocol;
+use broker_remote::tls::anchors;
+use broker_remote::web::REPLY_BYTES_MAX;
 
 const PORT: u16 = 3306;
 /// The library closes an abandoned connection in the background, and waits for the server there.

@@ -16,11 +16,11 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::{Query, Row, login};
 use crate::entry;
-use crate::failure::{Failure, Result};
-use crate::files::optional_secret;
-use crate::net::{Login, SocketTask, host_and_port};
-use crate::pool::Protocol;
-use crate::tls::client_config;
+use broker_remote::failure::{Failure, Result};
+use broker_remote::files::optional_secret;
+use broker_remote::net::{Login, SocketTask, host_and_port};
+use broker_remote::pool::Protocol;
+use broker_remote::tls::client_config;
 
 const PORT: u16 = 5432;
 /// PostgreSQL counts time from the year 2000.

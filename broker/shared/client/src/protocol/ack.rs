@@ -1,7 +1,7 @@
 //! The four acknowledgements of QoS 1 and 2, and their order. Spec: MQTT 5.0 section 4.3.
 
-use broker_core::codec::{Packet, ReasonCode};
-use broker_core::types::{PacketId, QoS};
+use mqtt_protocol::codec::{Packet, ReasonCode};
+use mqtt_protocol::types::{PacketId, QoS};
 
 /// The packet type of an [`Ack`]. The value is the packet's first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

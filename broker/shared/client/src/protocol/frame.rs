@@ -1,8 +1,8 @@
 //! Framing: the broker's bytes are cut into packets, which are decoded on demand.
 
-use broker_core::codec::packet::ReasonCodes;
-use broker_core::codec::{DecodeLimits, Decoded, Packet, Sender, decode, packet_bytes};
-use broker_core::types::ProtocolVersion;
+use mqtt_protocol::codec::packet::ReasonCodes;
+use mqtt_protocol::codec::{DecodeLimits, Decoded, Packet, Sender, decode, packet_bytes};
+use mqtt_protocol::types::ProtocolVersion;
 
 use crate::{Ack, Error};
 

@@ -1,8 +1,8 @@
 //! The options of a connection, and their CONNECT packet.
 
-use broker_core::codec::packet::{Connect, ConnectProperties, Will};
-use broker_core::codec::{Sensitive, UserProperties};
-use broker_core::types::ProtocolVersion;
+use mqtt_protocol::codec::packet::{Connect, ConnectProperties, Will};
+use mqtt_protocol::codec::{Sensitive, UserProperties};
+use mqtt_protocol::types::ProtocolVersion;
 
 use crate::Error;
 

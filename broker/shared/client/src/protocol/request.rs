@@ -1,11 +1,11 @@
 //! The requests of a connected client. Each is appended to the caller's buffer.
 
-use broker_core::codec::UserProperties;
-use broker_core::codec::packet::{
+use mqtt_protocol::codec::UserProperties;
+use mqtt_protocol::codec::packet::{
     Publish, PublishProperties, Subscribe, SubscribeFilter, SubscribeFilters, SubscriptionOptions,
     Unsubscribe, UnsubscribeFilters,
 };
-use broker_core::types::{PacketId, ProtocolVersion, QoS};
+use mqtt_protocol::types::{PacketId, ProtocolVersion, QoS};
 
 use crate::Error;
 

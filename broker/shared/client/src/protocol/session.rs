@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use broker_core::types::{PacketId, QoS};
+use mqtt_protocol::types::{PacketId, QoS};
 
 use crate::{Ack, AckKind, Error};
 

@@ -7,7 +7,7 @@ use crate::remote::{RemoteTls, Secret};
 use crate::{RedisSentinel, RedisSink};
 
 /// `[authentication.postgresql]` and `[authentication.mysql]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SqlSource {
     /// `host`, `host:port`, or the absolute path of a Unix socket (PostgreSQL: also of its folder).
@@ -39,7 +39,7 @@ pub struct SqlSource {
 }
 
 /// `[authentication.redis]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedisSource {
     /// `host` or `host:port`. With `cluster` or `sentinel`, up to 16 with commas between them.
@@ -89,7 +89,9 @@ impl RedisSource {
 }
 
 /// How Redis stores a user.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum RedisLayout {
     /// A Redis hash with the fields `password_hash`, `groups` and so on.
@@ -100,7 +102,9 @@ pub enum RedisLayout {
 }
 
 /// How mosquitto-go-auth wrote the salt of a `PBKDF2$` hash.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum SaltEncoding {
     /// In base 64.

@@ -6,7 +6,7 @@ use crate::raw::is_default;
 use crate::remote::{RemoteTls, Secret};
 
 /// `[authentication.ldap]`. The broker searches for the user's entry, and then binds as that entry.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct LdapSource {
     /// `ldaps://host`, or `ldap://host`, which uses StartTLS unless `tls.mode` is `disable`.
@@ -51,7 +51,9 @@ pub struct LdapSource {
 }
 
 /// The kinds of directories.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum LdapFlavor {
     /// OpenLDAP, 389 Directory Server and the like.
@@ -62,7 +64,9 @@ pub enum LdapFlavor {
 }
 
 /// How a directory's group is named in the cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupNames {
     /// By the first value of its distinguished name: `pumps`.

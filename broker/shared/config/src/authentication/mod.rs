@@ -23,7 +23,7 @@ use crate::listener::CertificateUsername;
 use crate::raw::is_default;
 
 /// One `[[authentication]]` as it is written. It has exactly one of the tables.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RawSource {
     /// A DNS label, unique among the sources.
@@ -132,7 +132,7 @@ impl SourceKind {
 }
 
 /// `[authentication.certificates]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CertificateSource {
     /// The CA's certificates in PEM.
@@ -151,7 +151,7 @@ pub struct CertificateSource {
 }
 
 /// `[authentication.file]`: a password file of mosquitto-go-auth.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FileSource {
     /// The file, with one `name:hash` a line.

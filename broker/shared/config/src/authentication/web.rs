@@ -11,7 +11,7 @@ use crate::remote::{RemoteTls, Secret};
 
 /// `[authentication.jwt]`. The keys come from one of `jwks_url`, `keys_file` and `secret`, or else
 /// from the issuer by OpenID Connect discovery.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct JwtSource {
     /// The `iss` of the tokens. Required unless `keys_file` or `secret` is given.
@@ -63,7 +63,9 @@ impl JwtSource {
 }
 
 /// The field of CONNECT that holds a token.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum TokenFrom {
     /// The password.
@@ -74,7 +76,7 @@ pub enum TokenFrom {
 }
 
 /// `[authentication.http]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpSource {
     /// The URL that gets a POST for a login.
@@ -100,7 +102,9 @@ pub struct HttpSource {
 }
 
 /// How a request carries `username`, `password` and `clientid`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum HttpRequest {
     /// As a JSON object.
@@ -111,7 +115,9 @@ pub enum HttpRequest {
 }
 
 /// How a response accepts a user.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum HttpResponse {
     /// By `{"result": "allow"}`, optionally with groups, quotas and an expiry.

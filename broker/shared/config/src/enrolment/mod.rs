@@ -19,7 +19,7 @@ const LIFETIME_SECONDS_MAX: u32 = 87_600 * 3_600;
 const CONNECTIONS_MAX: u32 = 256;
 
 /// `[enrolment]`. A broker without the table issues no certificates.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Enrolment {
     /// Address and port of the HTTPS endpoint, which shows the certificate of `[tls]`.
@@ -59,7 +59,7 @@ fn default_lifetime_seconds() -> u32 {
 }
 
 /// `[enrolment.limits]`. Each broker counts for itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct EnrolmentLimits {
     /// Certificates for one name in an hour.

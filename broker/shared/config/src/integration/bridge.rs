@@ -11,7 +11,7 @@ use crate::raw::is_default;
 use crate::remote::{RemoteTls, Secret, host_and_port};
 
 /// A bridge.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a key of the file")]
 pub struct BridgeSpec {
@@ -65,7 +65,9 @@ impl BridgeSpec {
 }
 
 /// Where a bridge publishes the state of its link.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Notifications {
     /// Nowhere.
@@ -78,7 +80,7 @@ pub enum Notifications {
 }
 
 /// `[bridge.remote]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a key of the file")]
 pub struct BridgeRemote {
@@ -212,7 +214,9 @@ impl<'a> BridgeAddress<'a> {
 }
 
 /// The service on the far side.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum BridgeProfile {
     /// Any broker.
@@ -225,7 +229,7 @@ pub enum BridgeProfile {
 }
 
 /// `[bridge.remote.aws]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AwsLogin {
     /// The region; absent: the label after `.iot.` in the host's name.
@@ -239,7 +243,7 @@ pub struct AwsLogin {
 }
 
 /// `[bridge.remote.azure]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AzureLogin {
     /// The key of the device or of the policy, in base 64.
@@ -251,7 +255,7 @@ pub struct AzureLogin {
 }
 
 /// `[bridge.will]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BridgeWill {
     /// The topic on the far side.
@@ -265,7 +269,7 @@ pub struct BridgeWill {
 }
 
 /// `[[bridge.topics]]`. A message that crosses loses one side's prefix and gains the other's.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BridgeTopic {
     /// Which way messages go; default: out.
@@ -300,7 +304,7 @@ impl BridgeTopic {
 }
 
 /// Which way messages cross a bridge.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
     /// To the far side.

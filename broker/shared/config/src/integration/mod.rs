@@ -35,7 +35,7 @@ pub struct Integrations {
 }
 
 /// The limits of the queue of a rule or a bridge.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct QueueSpec {
     /// Most bytes, at least 1,024; default: 1 GiB.
@@ -53,7 +53,9 @@ impl Default for QueueSpec {
 }
 
 /// Which message a full queue drops.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum WhenFull {
     /// The one that has waited longest.

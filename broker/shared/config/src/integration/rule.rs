@@ -10,7 +10,7 @@ use super::QueueSpec;
 use crate::raw::is_default;
 
 /// A rule.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuleSpec {
     /// Unique among rules: 1 to 400 bytes without `+`, `#` and control characters.
@@ -35,7 +35,7 @@ impl RuleSpec {
 }
 
 /// What a rule does with a row.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ActionSpec {
     /// Publishes it on this broker.
@@ -47,7 +47,7 @@ pub enum ActionSpec {
 }
 
 /// A fixed value, or a template such as `"${qos}"`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(untagged, expecting = "expected a value, or a template such as \"${qos}\"")]
 pub enum Setting<T> {
     /// The same for every row.
@@ -57,7 +57,7 @@ pub enum Setting<T> {
 }
 
 /// The action `republish`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RepublishAction {
     /// The template of the topic.
@@ -74,7 +74,7 @@ pub struct RepublishAction {
 }
 
 /// The action `bridge`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BridgeAction {
     /// The bridge.
@@ -93,7 +93,7 @@ pub struct BridgeAction {
 }
 
 /// The action `sink`. The sink's type decides which keys apply. All texts but `name` are templates.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SinkAction {
     /// The sink.
@@ -121,7 +121,9 @@ pub struct SinkAction {
 }
 
 /// The method of an HTTP request.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum HttpMethod {
     /// POST.

@@ -8,7 +8,7 @@ use crate::raw::is_default;
 use crate::remote::{RemoteTls, Secret};
 
 /// A sink. It has exactly one target.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SinkSpec {
     /// Unique among sinks: 1 to 400 bytes without `+`, `#` and control characters.
@@ -135,7 +135,7 @@ impl SinkKind {
 }
 
 /// `[sink.batch]`. A batch is written when it reaches one of these limits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BatchSpec {
     /// Most messages, 1 to 10,000; default: 500.
@@ -153,7 +153,7 @@ impl Default for BatchSpec {
 }
 
 /// `[sink.postgresql]` and `[sink.mysql]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SqlSink {
     /// `host`, `host:port`, or the absolute path of a Unix socket (PostgreSQL: also of its folder).
@@ -170,7 +170,7 @@ pub struct SqlSink {
 }
 
 /// `[sink.redis]`: the way to Redis, which a source of identity takes too.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedisSink {
     /// `host` or `host:port`. With `cluster` or `sentinel`, up to 16 with commas between them.
@@ -200,7 +200,7 @@ impl RedisSink {
 }
 
 /// How Redis Sentinel is asked for the primary.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedisSentinel {
     /// The name under which the Sentinels monitor the primary.
@@ -212,7 +212,7 @@ pub struct RedisSentinel {
 }
 
 /// `[sink.kafka]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct KafkaSink {
     /// The bootstrap servers, each `host` or `host:port`; 1 to 16.
@@ -234,7 +234,9 @@ pub struct KafkaSink {
 }
 
 /// How Kafka's record batches are compressed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum KafkaCompression {
     /// Not at all.
@@ -247,7 +249,9 @@ pub enum KafkaCompression {
 }
 
 /// How a Kafka user logs in.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum SaslMechanism {
     /// PLAIN.
@@ -263,7 +267,7 @@ pub enum SaslMechanism {
 }
 
 /// `[sink.http]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpSink {
     /// The URL. An action's path follows it.

@@ -3,7 +3,7 @@
 use crate::conf::Line;
 use crate::directive::{Directive, Fate, Scope, Shape};
 use crate::fault::Fault;
-use crate::text::{UNREADABLE, UNREADABLE_ADVICE};
+use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
 
 /// The value in its one form: `true` for `1`, the first word where only that counts.
 pub(super) fn check(line: &Line, directive: &Directive) -> Result<String, Fault> {

@@ -6,7 +6,7 @@ use super::{Action, Because, Explanation};
 use crate::record::{
     Acl, AclType, Client, Group, Record, Role, RoleAssignment, Settings, Substitution,
 };
-use crate::topic::{covers, matches};
+use mqtt_protocol::topic::{covers, matches};
 
 pub(super) struct Naive<'a> {
     pub(super) records: &'a [Record],

@@ -11,7 +11,7 @@ use crate::digest::Digest;
 use crate::outside::SOURCE_ROLE;
 use crate::record::{AclType, DefaultAccess, Record, Role};
 use crate::record_set::Entry;
-use crate::topic::{has_wildcard, matches};
+use mqtt_protocol::topic::{has_wildcard, matches};
 
 /// The one topic below `$SYS` that clients publish to: bridges tell their state there.
 const BRIDGE_STATE: &str = "$SYS/broker/connection/+/state";

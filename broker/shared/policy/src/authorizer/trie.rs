@@ -259,5 +259,5 @@ fn strip_composed<'a>(
 /// Whether `%u` or `%c` may stand for the name: one that is empty, holds a wildcard or is nothing
 /// but separators would match more than itself.
 pub(super) fn is_substitutable(name: &str) -> bool {
-    !crate::topic::has_wildcard(name) && name.bytes().any(|byte| byte != b'/')
+    !mqtt_protocol::topic::has_wildcard(name) && name.bytes().any(|byte| byte != b'/')
 }

@@ -121,7 +121,7 @@ impl Reader {
                 continue;
             };
             let topic = text(entry, "topic").unwrap_or_default().to_owned();
-            if let Err(error) = crate::topic::validate_filter(&topic) {
+            if let Err(error) = mqtt_protocol::topic::validate_filter(&topic) {
                 self.skip(&path, what, error);
             } else if seen.insert((acl_type, topic.clone())) {
                 let priority = priority(entry, 0);

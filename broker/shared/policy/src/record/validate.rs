@@ -4,7 +4,7 @@ use broker_records::InvalidOpaque;
 
 use super::{Acl, Client, ClientIdPattern, Group, Record, Role, RoleAssignment};
 use crate::realm;
-use crate::topic::{InvalidFilter, validate_filter};
+use mqtt_protocol::topic::{InvalidFilter, validate_filter};
 
 /// Longest username, group name, role name or client identifier, in bytes.
 pub const NAME_BYTES_MAX: usize = 65_535;

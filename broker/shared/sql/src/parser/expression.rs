@@ -1,6 +1,6 @@
 //! Parses expressions by the binding power of their operators (Pratt's method).
 
-use broker_policy::topic;
+use mqtt_protocol::topic;
 
 use super::lexer::Kind;
 use super::{Parsed, Parser};

@@ -4,7 +4,7 @@ mod expression;
 mod lexer;
 mod name;
 
-use broker_policy::topic;
+use mqtt_protocol::topic;
 
 use crate::error::{brief, nearest};
 use crate::expression::{Access, Expression, Place};

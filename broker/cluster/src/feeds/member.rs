@@ -1,0 +1,193 @@
+//! This broker's membership in one feed.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Wake, Waker};
+use std::time::Duration;
+
+use broker_core::durable_sessions::OperationOutcome;
+use broker_core::engine::Reach;
+use broker_core::feed::{FeedError, FeedMember, Publication, Publishing, Queued};
+use broker_core::feeds::{FeedCursor, FeedOperation, Standing};
+use broker_core::types::Millis;
+use openraft::AsyncRuntime;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, mpsc, oneshot};
+
+use super::{Feeds, removals};
+use crate::{Environment, Process, WallClock, spawn};
+use broker_process::sync::lock;
+
+/// A member gives up when its copy of the state has been unconfirmed for this long. That outlasts an
+/// election, and ends before the leader gives the messages to another member.
+const CUT_OFF_MILLIS: u64 = 3_000;
+
+/// How often a waiting member of a cluster checks that.
+const CUT_OFF_CHECK: Duration = Duration::from_millis(500);
+
+/// Wait before a failed proposal is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// A membership. When it is dropped, its acknowledgements are committed and then it ends.
+pub struct Member<E: Environment = Process> {
+    feeds: Feeds<E>,
+    feed: String,
+    attachment: u64,
+    joined_at: Millis,
+    cursor: Mutex<FeedCursor>,
+    changes: Arc<Changes>,
+    /// Numbers that wait for their commit. They are still in the feed, whose limits bound them.
+    acknowledged: Arc<Mutex<Vec<u64>>>,
+    /// Wakes the task that commits them, and ends it when dropped.
+    commit: mpsc::Sender<()>,
+    /// Closed when that task has ended.
+    left: oneshot::Receiver<()>,
+}
+
+/// Passes the state's wake-up on to all futures of a member.
+#[derive(Default)]
+struct Changes(Notify);
+
+impl Wake for Changes {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_waiters();
+    }
+}
+
+impl<E: Environment> Feeds<E> {
+    /// Makes this broker a member, in place of its earlier membership. Cancel-safe.
+    ///
+    /// # Errors
+    /// `Lost` if the feed does not exist, `TooOld`, `Unavailable`. After the last one the caller must
+    /// try again, because messages may already wait for this broker.
+    pub async fn join(&self, feed: &str) -> Result<Member<E>, FeedError> {
+        let (answer, answered) = oneshot::channel();
+        let joined = self.propose(vec![FeedOperation::Join { feed }], Reach::AppliedHere);
+        let (feeds, feed) = (self.clone(), feed.to_owned());
+        self.spawn(async move {
+            let member = joined.await.and_then(|outcomes| match outcomes[..] {
+                [OperationOutcome::Attached { attachment, .. }] => {
+                    Ok(Member::start(feeds, feed, attachment))
+                }
+                _ => Err(FeedError::Lost),
+            });
+            // If nobody waits any more, the member is dropped and leaves.
+            let _ = answer.send(member);
+        });
+        answered.await.unwrap_or(Err(FeedError::Unavailable))
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let _entered = self.runtime.as_ref().map(Handle::enter);
+        spawn::<E>(task);
+    }
+
+    /// Proposes operations until they are committed.
+    async fn insist(&self, operations: Vec<FeedOperation<'_>>, reach: Reach) {
+        while self.propose(operations.clone(), reach).await.is_err() {
+            E::Runtime::sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+impl<E: Environment> Member<E> {
+    fn start(feeds: Feeds<E>, feed: String, attachment: u64) -> Self {
+        let ((commit, mut asked), (has_left, left)) = (mpsc::channel(1), oneshot::channel());
+        let acknowledged = Arc::<Mutex<Vec<u64>>>::default();
+        let member = Self {
+            feeds: feeds.clone(),
+            feed: feed.clone(),
+            attachment,
+            joined_at: feeds.clock.now(),
+            cursor: Mutex::default(),
+            changes: Arc::default(),
+            acknowledged: Arc::clone(&acknowledged),
+            commit,
+            left,
+        };
+        member.feeds.spawn(async move {
+            while asked.recv().await.is_some() {
+                let numbers = std::mem::take(&mut *lock(&acknowledged));
+                feeds.insist(removals(&feed, &numbers), Reach::Later).await;
+            }
+            let leave = FeedOperation::Leave { feed: &feed, attachment };
+            feeds.insist(vec![leave], Reach::AppliedHere).await;
+            drop(has_left);
+        });
+        member
+    }
+
+    /// Ends the membership, and waits until that is committed. Without a leader it waits on.
+    pub async fn leave(self) {
+        drop(self.commit);
+        let _ = self.left.await;
+    }
+
+    /// This member's first message with a number above `after`. [`FeedMember::read`] still gives it.
+    pub fn next_after(&self, after: u64) -> Option<Queued> {
+        self.feeds.store.feeds().next_after(&self.feed, self.attachment, after).ok().flatten()
+    }
+
+    fn is_cut_off(&self) -> bool {
+        let since = Millis(self.feeds.clock.now().0.saturating_sub(CUT_OFF_MILLIS));
+        since > self.joined_at && !self.feeds.store.is_confirmed_at(since)
+    }
+
+    /// Calls `look` after each change until it finds something, or the membership ends.
+    async fn wait<T>(&self, mut look: impl FnMut(Standing) -> Option<T>) -> Result<T, FeedError> {
+        let (store, waker) = (&self.feeds.store, Waker::from(Arc::clone(&self.changes)));
+        loop {
+            let mut changed = pin!(self.changes.0.notified());
+            // Registered before the look, so that no wake-up is missed.
+            changed.as_mut().enable();
+            let standing = store.feeds().watch(&self.feed, self.attachment, &waker);
+            if standing == Standing::Gone || self.is_cut_off() {
+                return Err(FeedError::Lost);
+            }
+            if let Some(found) = look(standing) {
+                return Ok(found);
+            }
+            if store.is_alone() {
+                changed.await;
+            } else {
+                let _ = E::Runtime::timeout(CUT_OFF_CHECK, changed).await;
+            }
+        }
+    }
+}
+
+impl<E: Environment> FeedMember for Member<E> {
+    async fn turn(&self) -> Result<(), FeedError> {
+        self.wait(|standing| (standing == Standing::First).then_some(())).await?;
+        self.feeds.queue_newly_retained(&self.feed).await
+    }
+
+    async fn queue_retained(&self) -> Result<(), FeedError> {
+        self.feeds.queue_retained(&self.feed).await
+    }
+
+    async fn lost(&self) {
+        let _ = self.wait(|_| None::<()>).await;
+    }
+
+    async fn read(&self, count_max: usize, bytes_max: usize) -> Result<Vec<Queued>, FeedError> {
+        let store = self.feeds.store.feeds();
+        let read = self.wait(|_| {
+            let cursor = &mut lock(&self.cursor);
+            let read = store.read(&self.feed, self.attachment, cursor, count_max, bytes_max);
+            (!read.as_ref().is_ok_and(Vec::is_empty)).then_some(read)
+        });
+        read.await?.map_err(|lost| self.feeds.unreadable(&lost))
+    }
+
+    fn acknowledge(&self, numbers: &[u64]) {
+        self.feeds.refill_reserve();
+        lock(&self.acknowledged).extend_from_slice(numbers);
+        // If the channel is full, the task is about to look anyway.
+        let _ = self.commit.try_send(());
+    }
+
+    fn publish(&self, publications: &[Publication]) -> Publishing {
+        self.feeds.publish(publications)
+    }
+}

@@ -1,0 +1,241 @@
+//! Feeds for the threads of rules and bridges: it reads this node's copy of the state, and proposes
+//! changes. IO. See ADR 14.
+
+mod member;
+mod retained;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use broker_core::cluster_state::Feature;
+use broker_core::durable_sessions::{MessageForm, Operation, OperationOutcome, SessionStore};
+use broker_core::engine::Reach;
+use broker_core::feed::{Accepted, FeedError, FeedLag, FeedSpec, Publication, Publishing, Queued};
+use broker_core::feeds::FeedOperation;
+use broker_core::stored::MessageLost;
+use futures::future::join_all;
+use tokio::runtime::Handle;
+
+pub use member::Member;
+
+use super::meta::{MetaGroup, ProposeError};
+use super::{Environment, Process, WallClock};
+
+/// Bytes of operations that are proposed together. A longer one is proposed alone.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Messages that one operation removes.
+const REMOVALS_MAX: usize = 16_384;
+
+/// Bytes that members may publish each time the disk is nearly full. Without them, one dead letter would
+/// stop the queue whose draining makes room. The log has four times as much left then.
+const RESERVE_BYTES: usize = 4 << 20;
+
+/// What a publication takes of the reserve beside its message and its note, about.
+const STAMP_BYTES: usize = 256;
+
+/// The feeds of the cluster. Cheap to clone, and usable from any thread with a runtime.
+#[derive(Clone)]
+pub struct Feeds<E: Environment = Process> {
+    meta: MetaGroup<E>,
+    store: Arc<SessionStore>,
+    clock: E::Clock,
+    /// Runs the members' commits, which must outlast a member's own thread.
+    runtime: Option<Handle>,
+    /// What is left of [`RESERVE_BYTES`].
+    reserve: Arc<AtomicUsize>,
+    /// Whether a new filter leaves out retained messages whose publishers have lost the right.
+    checks_retained_source: bool,
+}
+
+impl<E: Environment> Feeds<E> {
+    /// Starts nothing. The caller's runtime later commits the members' acknowledgements.
+    #[must_use]
+    pub fn new(meta: MetaGroup<E>, clock: E::Clock) -> Self {
+        let (runtime, reserve) = (Handle::try_current().ok(), Arc::new(RESERVE_BYTES.into()));
+        Self {
+            store: meta.sessions(),
+            meta,
+            clock,
+            runtime,
+            reserve,
+            checks_retained_source: false,
+        }
+    }
+
+    /// Applies `retained.check_source`.
+    #[must_use]
+    pub const fn checking_retained_source(mut self, is_checked: bool) -> Self {
+        self.checks_retained_source = is_checked;
+        self
+    }
+
+    /// Replaces the set of feeds by that of the records with this serial, unless a newer one is in
+    /// force. It writes nothing if nothing differs. Afterwards this broker queues by the new set.
+    ///
+    /// # Errors
+    /// `TooOld`, `Unavailable`, `TooLarge`.
+    pub async fn declare(&self, serial: u64, mut feeds: Vec<FeedSpec>) -> Result<(), FeedError> {
+        feeds.sort_by(|a, b| a.name.cmp(&b.name));
+        if feeds == self.specs() {
+            return Ok(());
+        }
+        let declaration = FeedOperation::Declare { serial, feeds };
+        match self.propose(vec![declaration], Reach::AppliedHere).await?[..] {
+            [OperationOutcome::Malformed] => Err(FeedError::TooLarge),
+            _ => Ok(()),
+        }
+    }
+
+    /// This cluster's number in a ring of bridges; 0 before the first feed is declared.
+    #[must_use]
+    pub fn site(&self) -> u64 {
+        self.store.feeds().site()
+    }
+
+    /// The declared feeds, sorted by name.
+    #[must_use]
+    pub fn specs(&self) -> Vec<FeedSpec> {
+        self.store.feeds().specs()
+    }
+
+    /// How many feeds whose names start with `prefix` want messages of the topic.
+    #[must_use]
+    pub fn count_wanting(&self, prefix: &str, topic: &str) -> usize {
+        self.store.feeds().count_wanting(prefix, topic)
+    }
+
+    /// How far a feed is behind in the whole cluster; `None` if it does not exist.
+    #[must_use]
+    pub fn lag(&self, feed: &str) -> Option<FeedLag> {
+        self.store.feeds().lag(feed)
+    }
+
+    /// The oldest messages with a number above `after`, up to about 4 MiB. It may read files.
+    ///
+    /// # Errors
+    /// `Unreadable`.
+    pub fn peek(&self, feed: &str, after: u64, count_max: usize) -> Result<Vec<Queued>, FeedError> {
+        self.store.feeds().peek(feed, after, count_max).map_err(|lost| self.unreadable(&lost))
+    }
+
+    /// Removes messages by their numbers, and waits until this broker has applied that.
+    ///
+    /// # Errors
+    /// `TooOld`, `Unavailable`.
+    pub async fn remove(&self, feed: &str, numbers: &[u64]) -> Result<(), FeedError> {
+        self.propose(removals(feed, numbers), Reach::AppliedHere).await.map(drop)
+    }
+
+    /// Proposes messages at once, in the order of the calls. The answer waits until they are routed, so
+    /// a member can't outrun the workers.
+    #[must_use]
+    pub fn publish(&self, publications: &[Publication]) -> Publishing {
+        if !self.take_room(publications) {
+            return Box::pin(std::future::ready(Err(FeedError::DiskFull)));
+        }
+        let operations = publications.iter().map(|publication| FeedOperation::Publish {
+            feed: publication.feed.as_deref(),
+            stamp: Cow::Borrowed(&publication.stamp),
+            message: MessageForm::of(&publication.message),
+        });
+        let proposed = self.propose(operations.collect(), Reach::AppliedHere);
+        let is_routed = publications.iter().any(|publication| publication.feed.is_none());
+        let events = self.meta.session_events();
+        Box::pin(async move {
+            let outcomes = proposed.await?;
+            if is_routed {
+                events.routed().await;
+            }
+            Ok(outcomes.into_iter().map(accepted).collect())
+        })
+    }
+
+    /// Whether the disk has room for these messages, if need be in the reserve.
+    fn take_room(&self, publications: &[Publication]) -> bool {
+        if self.refill_reserve() {
+            return true;
+        }
+        let take = |left: usize, Publication { feed, stamp, message }: &Publication| {
+            // It drains no queue here, and can wait at the far side.
+            let is_arrival = feed.is_none() && stamp.from_bridge;
+            let bytes = message.bytes() + stamp.note.as_ref().map_or(0, String::len) + STAMP_BYTES;
+            left.checked_sub(bytes).filter(|_| !is_arrival)
+        };
+        let take_all = |left| publications.iter().try_fold(left, take);
+        self.reserve.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_all).is_ok()
+    }
+
+    /// False while the disk is nearly full.
+    fn refill_reserve(&self) -> bool {
+        let has_room = !self.store.is_disk_low();
+        if has_room {
+            self.reserve.store(RESERVE_BYTES, Ordering::Relaxed);
+        }
+        has_room
+    }
+
+    /// Queues operations at once. One that is too long for the log has the outcome `Malformed`.
+    fn propose(
+        &self,
+        operations: Vec<FeedOperation<'_>>,
+        reach: Reach,
+    ) -> impl Future<Output = Result<Vec<OperationOutcome>, FeedError>> + Send + use<E> {
+        let (meta, now) = (self.meta.clone(), self.clock.now());
+        let proposed = self.store.has_feature(Feature::Feeds).then(|| {
+            let batches = batches(operations).into_iter();
+            join_all(batches.map(|batch| meta.propose_operations(now, batch.into(), reach)))
+        });
+        async move {
+            let mut outcomes = Vec::new();
+            for answer in proposed.ok_or(FeedError::TooOld)?.await {
+                match answer {
+                    // A batch is stale if a later one of this process has overtaken it.
+                    Ok(proposed) if !proposed.outcomes.contains(&OperationOutcome::Stale) => {
+                        meta.applied_here(proposed.log_index).await;
+                        outcomes.extend(proposed.outcomes);
+                    }
+                    Err(ProposeError::TooLong { .. }) => outcomes.push(OperationOutcome::Malformed),
+                    _ => return Err(FeedError::Unavailable),
+                }
+            }
+            Ok(outcomes)
+        }
+    }
+
+    /// Reports a damaged file. The broker then stops, and finds the message again at its next start.
+    fn unreadable(&self, lost: &MessageLost) -> FeedError {
+        self.store.messages().lost(lost);
+        FeedError::Unreadable
+    }
+}
+
+fn removals<'a>(feed: &'a str, numbers: &'a [u64]) -> Vec<FeedOperation<'a>> {
+    let parts = numbers.chunks(REMOVALS_MAX);
+    parts.map(|numbers| FeedOperation::Remove { feed, numbers: numbers.into() }).collect()
+}
+
+fn batches(operations: Vec<FeedOperation<'_>>) -> Vec<Vec<u8>> {
+    let (mut batches, mut open) = (Vec::new(), Vec::new());
+    for operation in operations {
+        let start = open.len();
+        let is_encoded = Operation::Feed(operation).encode(&mut open);
+        debug_assert!(is_encoded, "every operation has an encoding");
+        if start > 0 && open.len() > BATCH_BYTES {
+            let next = open.split_off(start);
+            batches.push(std::mem::replace(&mut open, next));
+        }
+    }
+    batches.extend((!open.is_empty()).then_some(open));
+    batches
+}
+
+const fn accepted(outcome: OperationOutcome) -> Accepted {
+    match outcome {
+        OperationOutcome::Done => Accepted::Yes,
+        OperationOutcome::Full => Accepted::Full,
+        OperationOutcome::NoFeed => Accepted::NoFeed,
+        _ => Accepted::Invalid,
+    }
+}

@@ -1,0 +1,85 @@
+//! Retained messages for the filters of a feed.
+
+use std::ops::ControlFlow;
+
+use broker_core::durable_sessions::MessageForm;
+use broker_core::engine::Reach;
+use broker_core::feed::{EVENTS_PREFIX, FeedError};
+use broker_core::feeds::FeedOperation;
+use broker_core::retained::{RetainedSearch, RetainedSource as _};
+use broker_core::router::Message;
+use broker_core::topic::matches;
+
+use super::{BATCH_BYTES, Feeds};
+use crate::{Environment, WallClock};
+
+/// Topics that one step looks at, under the lock of the retained messages.
+const STEP_TOPICS: usize = 1_024;
+
+impl<E: Environment> Feeds<E> {
+    /// Queues the retained messages of each new filter. An interrupted filter starts again.
+    pub(super) async fn queue_newly_retained(&self, feed: &str) -> Result<(), FeedError> {
+        let filters = self.store.feeds().new_filters(feed);
+        for (position, filter) in filters.iter().enumerate() {
+            self.queue_matches(feed, filter, &filters[..position]).await?;
+            let done = FeedOperation::RetainedDone { feed, filter };
+            self.propose(vec![done], Reach::AppliedHere).await?;
+        }
+        Ok(())
+    }
+
+    /// Queues the retained messages of all filters.
+    pub(super) async fn queue_retained(&self, feed: &str) -> Result<(), FeedError> {
+        let spec = self.specs().into_iter().find(|spec| spec.name == feed);
+        let filters = spec.ok_or(FeedError::Lost)?.filters;
+        for (position, filter) in filters.iter().enumerate() {
+            self.queue_matches(feed, filter, &filters[..position]).await?;
+        }
+        Ok(())
+    }
+
+    /// Queues the retained messages that match `filter` and none of the `earlier` ones.
+    async fn queue_matches(
+        &self,
+        feed: &str,
+        filter: &str,
+        earlier: &[String],
+    ) -> Result<(), FeedError> {
+        let mut search = RetainedSearch::Stopped { after: None };
+        while let RetainedSearch::Stopped { after } = search {
+            let mut found = Vec::new();
+            search = self.find_retained(filter, after.as_deref(), &mut found);
+            if self.checks_retained_source {
+                let policy = self.meta.policy().borrow().policy.clone();
+                found.retain(|message| !message.has_outlived_right(&policy));
+            }
+            found.retain(|message| {
+                let topic = message.topic();
+                !topic.starts_with(EVENTS_PREFIX)
+                    && !earlier.iter().any(|filter| matches(filter, topic))
+            });
+            let forms = found.iter().map(MessageForm::of);
+            let operations = forms.map(|message| FeedOperation::Retained { feed, message });
+            let proposed = self.propose(operations.collect(), Reach::AppliedHere);
+            proposed.await?;
+        }
+        Ok(())
+    }
+
+    fn find_retained(
+        &self,
+        filter: &str,
+        after: Option<&str>,
+        into: &mut Vec<Message>,
+    ) -> RetainedSearch {
+        let (mut budget, mut bytes, now) = (STEP_TOPICS, 0, self.clock.now());
+        self.meta.retained().for_each_match(filter, after, now, &mut budget, &mut |message| {
+            if bytes >= BATCH_BYTES {
+                return ControlFlow::Break(());
+            }
+            bytes += message.bytes();
+            into.push(message.clone());
+            ControlFlow::Continue(())
+        })
+    }
+}

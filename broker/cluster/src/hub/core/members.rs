@@ -1,0 +1,66 @@
+//! Which nodes there are, and which of them this one reaches.
+
+use std::collections::BTreeSet;
+
+use broker_core::types::NodeId;
+
+use super::Core;
+use crate::{Environment, WallClock};
+
+impl<E: Environment> Core<E> {
+    /// The link that this node dialled came up.
+    pub(in crate::hub) fn link_up(&mut self, node: NodeId) {
+        let now = self.clock.now();
+        self.linked.insert(node);
+        self.claims.link_up(node);
+        if let Some(arbiter) = &mut self.arbiter {
+            arbiter.node_up(node);
+        }
+        if !self.interest.link_up(node) {
+            tracing::error!(node_id = %node, "too many peers: messages for it are not forwarded");
+        }
+        self.leader_changed(now);
+        self.carry_out(now);
+    }
+
+    /// The link that this node dialled broke.
+    pub(in crate::hub) fn link_down(&mut self, node: NodeId) {
+        let now = self.clock.now();
+        self.linked.remove(&node);
+        self.claims.link_down(node);
+        self.give_up_rests_of(node);
+        if let Some(arbiter) = &mut self.arbiter {
+            arbiter.node_down(now, node);
+        }
+        self.interest.link_down(node);
+        self.untold.remove(&node);
+        self.leader_changed(now);
+        self.carry_out(now);
+    }
+
+    /// The node has a new link to here; the parts of a message that broke off with the old one are
+    /// none of the next.
+    pub(in crate::hub) fn begins_anew(&mut self, node: NodeId) {
+        self.parts.remove(&node);
+    }
+
+    /// The node has no link to here any more.
+    pub(in crate::hub) fn silent(&mut self, node: NodeId) {
+        let now = self.clock.now();
+        self.parts.remove(&node);
+        self.give_up_rests_of(node);
+        self.interest.silent(now, node);
+        self.carry_out(now);
+    }
+
+    /// The members of the group: what a node that is no longer one held is forgotten.
+    pub(in crate::hub) fn set_members(&mut self, members: BTreeSet<NodeId>) {
+        let now = self.clock.now();
+        for node in self.departures.gone(members, &self.linked) {
+            if let Some(arbiter) = &mut self.arbiter {
+                arbiter.node_removed(now, node);
+            }
+        }
+        self.carry_out(now);
+    }
+}

@@ -1,0 +1,101 @@
+//! The hub's side of its peers: how frames get to them and come from them, and which of them have left.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+use broker_core::types::NodeId;
+use bytes::Bytes;
+
+use super::core::Core;
+use crate::{Environment, LinkEvent, PeerHandler, PeerLinks, Replier};
+use broker_process::sync::lock;
+
+/// Carries frames to peers. What one call after another hands over for the same node arrives in
+/// that order, or the link breaks.
+pub(super) trait Carrier: Send {
+    /// Whether the node can read what this feature level adds.
+    fn knows(&self, node: NodeId, level: u16) -> bool;
+
+    /// Queues a frame; false when there is no way to the node.
+    fn send(&self, node: NodeId, kind: u8, body: &[u8]) -> bool;
+
+    /// Whether more may be queued for the node without the risk of closing its link.
+    fn has_room(&self, node: NodeId) -> bool;
+
+    /// Queues a frame unless the node is behind.
+    fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> Carried;
+}
+
+/// What became of a frame that may be dropped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Carried {
+    Queued,
+    /// The node reads too slowly.
+    Behind,
+    NoLink,
+}
+
+impl<L: PeerLinks> Carrier for L {
+    fn knows(&self, node: NodeId, level: u16) -> bool {
+        self.feature_level_max(node).is_some_and(|known| known >= level)
+    }
+
+    fn send(&self, node: NodeId, kind: u8, body: &[u8]) -> bool {
+        PeerLinks::send(self, node, kind, body).is_ok()
+    }
+
+    fn has_room(&self, node: NodeId) -> bool {
+        PeerLinks::has_room(self, node)
+    }
+
+    fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> Carried {
+        match self.send_droppable(node, kind, body) {
+            Ok(true) => Carried::Queued,
+            Ok(false) => Carried::Behind,
+            Err(_) => Carried::NoLink,
+        }
+    }
+}
+
+/// Hands frames and events of the links to the core.
+pub(super) struct HubService<E: Environment> {
+    pub(super) core: Arc<Mutex<Core<E>>>,
+}
+
+impl<E: Environment> PeerHandler for HubService<E> {
+    fn peer_frame(&self, from: NodeId, kind: u8, body: Bytes, _replier: Replier) {
+        lock(&self.core).peer_frame(from, kind, body);
+    }
+
+    fn link_event(&self, event: &LinkEvent) {
+        let mut core = lock(&self.core);
+        match event {
+            LinkEvent::Up { node, .. } => core.link_up(*node),
+            LinkEvent::Down { node, .. } => core.link_down(*node),
+            LinkEvent::Accepted { node, .. } => core.begins_anew(*node),
+            LinkEvent::AcceptedClosed { node, .. } => core.silent(*node),
+        }
+    }
+}
+
+/// The members as they were last seen, and who is on the way out.
+#[derive(Debug, Default)]
+pub(super) struct Departures {
+    members: BTreeSet<NodeId>,
+    /// No members any more, but still linked: they may have clients, which are to be taken over.
+    leaving: BTreeSet<NodeId>,
+}
+
+impl Departures {
+    /// Takes the members in; returns who has left and has no link to here any more, each once.
+    pub(super) fn gone(
+        &mut self,
+        members: BTreeSet<NodeId>,
+        linked: &BTreeSet<NodeId>,
+    ) -> Vec<NodeId> {
+        self.leaving.extend(&self.members);
+        self.leaving.retain(|node| !members.contains(node));
+        self.members = members;
+        self.leaving.extract_if(.., |node| !linked.contains(node)).collect()
+    }
+}

@@ -1,0 +1,39 @@
+//! The cluster side of a broker: peer links and the meta group's consensus.
+//!
+//! Layer: above storage, below the hub and the admin API. IO; runs on the `cluster` thread. It
+//! knows no MQTT rules: those are `broker_core`'s.
+
+mod accept;
+mod closings;
+mod connection;
+mod dial;
+mod discovery;
+mod environment;
+pub mod feeds;
+mod frame;
+mod handshake;
+mod hello;
+pub mod hub;
+mod link_types;
+mod links;
+pub mod meta;
+pub mod node_identity;
+pub mod records;
+mod refusals;
+mod replier;
+pub mod storage;
+pub mod threads;
+mod version;
+
+pub use broker_core::types::NodeId;
+pub use discovery::{Discovery, Found};
+pub use environment::spawn;
+pub use environment::{Environment, GroupLog, PeerLinks, Process, SnapshotStorage, WallClock};
+pub use frame::{FRAME_BODY_BYTES_MAX, FrameKind};
+pub use link_types::{
+    LinkError, LinkEvent, LinkTiming, LinksConfig, LinksStatus, LiveNode, PeerHandler, Refusal,
+    RefusalKind,
+};
+pub use links::Links;
+pub use replier::{AnswerSink, Replier};
+pub use version::Speaks;

@@ -1,0 +1,52 @@
+//! What a node does while its disk is nearly full. Layer: beside the group's handle.
+
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::{AsyncRuntime, Instant};
+
+use super::proposals::InstantOf;
+use super::{MetaGroup, MetaRole};
+use crate::environment::{Environment, GroupLog};
+
+/// How often it is looked whether the lead can be offered, while the disk is nearly full.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Wait before the lead is offered to another node again.
+const HAND_OVER_PAUSE: Duration = Duration::from_secs(30);
+
+/// Tells this node's engines when its disk is nearly full, and leaves the lead to a node that has room:
+/// what can't be written here is not to hold up the others.
+pub(super) async fn follow_disk<E: Environment>(meta: MetaGroup<E>) {
+    let sessions = meta.machine.sessions();
+    let (mut is_low, mut consensus) = (meta.writer.is_disk_low(), meta.raft.server_metrics());
+    let mut offered_at: Option<InstantOf<E>> = None;
+    loop {
+        let low = *is_low.borrow_and_update();
+        sessions.set_disk_low(low);
+        if low && offered_at.is_none_or(|at| at.elapsed() >= HAND_OVER_PAUSE) {
+            offered_at = Some(InstantOf::<E>::now());
+            hand_over(&meta).await;
+        }
+        let has_ended = tokio::select! {
+            // The log is closed.
+            changed = is_low.changed() => changed.is_err(),
+            changed = consensus.changed() => changed.is_err(),
+            () = E::Runtime::sleep(LOOK_INTERVAL), if low => false,
+        };
+        if has_ended {
+            return;
+        }
+    }
+}
+
+async fn hand_over<E: Environment>(meta: &MetaGroup<E>) {
+    let status = meta.status();
+    if status.role != MetaRole::Leader || meta.best_successor(&status).is_none() {
+        return;
+    }
+    match meta.transfer_leader(None).await {
+        Ok(to) => tracing::warn!(node_id = %to, "the disk is nearly full: another broker leads"),
+        Err(error) => tracing::warn!(%error, "leadership can't be handed over"),
+    }
+}

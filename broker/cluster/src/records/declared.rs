@@ -1,0 +1,123 @@
+//! Changes of the share that mirrors the operator's objects or a broker's files.
+
+use std::collections::BTreeMap;
+
+use broker_core::cluster_state::{Command, Outcome};
+use broker_policy::{ChangeError, Edit, Policy, PolicyChange, Record, RecordSet, Revision};
+use broker_records::{Actor, CHANGE_BYTES_MAX, Owner, RecordKind};
+
+use super::notes::Author;
+use super::{Edited, Records, RecordsError};
+use crate::Environment;
+
+/// The reason why a change of the operator's is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SyncError {
+    /// The operator's share is not as the change expects.
+    #[error("the change leads from revision {from}, the policy is at {current}: compare again")]
+    Moved {
+        /// The expected revision.
+        from: Revision,
+        /// The revision in force.
+        current: Revision,
+    },
+    /// Any other reason.
+    #[error(transparent)]
+    Records(#[from] RecordsError),
+}
+
+impl<E: Environment> Records<E> {
+    /// Makes the files' share equal to `wanted`. The actor's name is the origin of changed records.
+    ///
+    /// # Errors
+    /// As [`Self::edit`].
+    pub async fn replace(
+        &self,
+        actor: &Actor,
+        wanted: &RecordSet,
+    ) -> Result<Edited<()>, RecordsError> {
+        let is_first = self.current().declared().is_empty();
+        let author = if is_first { Author::Nobody } else { Author::Actor(actor) };
+        let plan = |policy: &Policy| {
+            let mut edit = Edit::new(Owner::File);
+            for key in wanted.keys_changed_since(policy.declared()) {
+                if let Some(record) = wanted.get(&key) {
+                    edit.upserts.push(Record::clone(record));
+                    edit.origins.insert(key, actor.name.clone());
+                } else {
+                    edit.removals.push(key);
+                }
+            }
+            (edit, ())
+        };
+        self.edit_as(author, CHANGE_BYTES_MAX, plan).await
+    }
+
+    /// Commits a change of the operator's share, whole and at any feature level. Gives a log index that
+    /// includes it. The audit believes the change's provenance.
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn sync(&self, sender: &Actor, change: &PolicyChange) -> Result<u64, SyncError> {
+        let author = Author::Objects(sender, &change.provenance);
+        if self.current().declared().is_empty() {
+            // A new cluster gets its first records at once, and they belong in the trail.
+            self.meta.raise_level_if_due().await;
+        }
+        if !self.is_writable() {
+            return self.sync_without_owners(author, change).await;
+        }
+        let plan = |policy: &Policy| match edit_of(policy, change) {
+            Ok(edit) => (edit, Ok(())),
+            Err(error) => (Edit::new(Owner::Operator), Err(error)),
+        };
+        let Edited { value, serial, .. } = self.edit_as(author, usize::MAX, plan).await?;
+        value.map(|()| serial)
+    }
+
+    /// Writes the command that brokers below feature level 4 read. They have no trail.
+    async fn sync_without_owners(
+        &self,
+        author: Author<'_>,
+        change: &PolicyChange,
+    ) -> Result<u64, SyncError> {
+        if !change.upserts.iter().all(Record::is_known_to_older_brokers)
+            || change.removals.iter().any(|key| key.kind() == RecordKind::Other)
+        {
+            return Err(RecordsError::FeatureLevel { level: self.level() }.into());
+        }
+        let before = self.current();
+        let plain = PolicyChange { provenance: BTreeMap::new(), ..change.clone() };
+        let proposed = self.meta.propose(&Command::ApplyPolicy(plain)).await;
+        let proposed = proposed.map_err(RecordsError::from)?;
+        match proposed.outcome {
+            Outcome::PolicyApplied { .. } => {
+                let PolicyChange { upserts, removals, .. } = change.clone();
+                let edit = Edit { upserts, removals, ..Edit::new(Owner::Operator) };
+                if let Ok(after) = before.edited(&edit) {
+                    self.log_only(author.notes(&before, &after, &edit));
+                }
+                Ok(proposed.log_index)
+            }
+            Outcome::PolicyConflict { current } => {
+                Err(SyncError::Moved { from: change.from, current })
+            }
+            outcome => Err(RecordsError::from(outcome).into()),
+        }
+    }
+}
+
+fn edit_of(policy: &Policy, change: &PolicyChange) -> Result<Edit, SyncError> {
+    let invalid = |reason| Err(RecordsError::Invalid { reason }.into());
+    match policy.apply(change) {
+        Ok(after) => Ok(after.edit_since(policy, Owner::Operator)),
+        // The change was sent twice.
+        Err(ChangeError::WrongBase { current, .. }) if current == change.to => {
+            Ok(Edit::new(Owner::Operator))
+        }
+        Err(ChangeError::WrongBase { current, from }) => Err(SyncError::Moved { from, current }),
+        Err(ChangeError::Owned(ownership)) => Err(RecordsError::Owned(ownership).into()),
+        Err(ChangeError::Invalid { source }) => invalid(source.to_string()),
+        Err(error @ ChangeError::WrongResult { .. }) => invalid(error.to_string()),
+    }
+}

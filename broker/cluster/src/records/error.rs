@@ -1,0 +1,56 @@
+//! The reasons why records are not read or changed.
+
+use broker_core::cluster_state::{Feature, Outcome};
+use broker_policy::EditError;
+use broker_records::Ownership;
+
+use crate::meta::ProposeError;
+
+/// A failed read or edit.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RecordsError {
+    /// Some member may not know the command.
+    #[error(
+        "this needs feature level {}, and the cluster is at {level}: finish the upgrade of all \
+         brokers, and remove cluster.feature_level_max if it is set",
+        Feature::OwnedRecords.level()
+    )]
+    FeatureLevel {
+        /// The cluster's level.
+        level: u16,
+    },
+    /// A record has another owner.
+    #[error(transparent)]
+    Owned(Ownership),
+    /// A record is invalid.
+    #[error("{reason}")]
+    Invalid {
+        /// A sentence that says what to change.
+        reason: String,
+    },
+    /// Other changes came first at every attempt.
+    #[error("other writers keep changing the records; try again")]
+    Contended,
+    /// The cluster didn't commit or confirm in time.
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+}
+
+impl From<EditError> for RecordsError {
+    fn from(error: EditError) -> Self {
+        match error {
+            EditError::Owned(ownership) => Self::Owned(ownership),
+            EditError::Invalid(invalid) => Self::Invalid { reason: invalid.to_string() },
+        }
+    }
+}
+
+impl From<Outcome> for RecordsError {
+    /// An outcome that is neither a success nor a conflict.
+    fn from(outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::PolicyInvalid { reason } => Self::Invalid { reason },
+            outcome => Self::Invalid { reason: format!("unexpected outcome {outcome:?}") },
+        }
+    }
+}

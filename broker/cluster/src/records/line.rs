@@ -1,0 +1,60 @@
+//! An entry as the admin API and the log show it.
+
+use broker_admin_api::AuditLine;
+use broker_records::Via;
+use broker_records::audit::AuditEntry;
+
+use broker_process::telemetry::{self, AUDIT_TARGET};
+
+/// The entry in the admin API.
+pub fn line_of(entry: &AuditEntry) -> AuditLine {
+    let note = entry.note.clone();
+    let via = match note.actor.via {
+        Via::Object => "object",
+        Via::Control => "control",
+        Via::File => "file",
+        Via::AdminApi => "admin-api",
+        Via::Mqtt => "mqtt",
+        Via::Broker => "broker",
+    };
+    AuditLine {
+        number: entry.number,
+        time: (entry.time_millis / 1_000).cast_signed(),
+        event: note.event.as_str().to_owned(),
+        via: via.to_owned(),
+        actor: note.actor.name,
+        address: note.actor.address.map(|address| address.to_canonical().to_string()),
+        client_id: note.actor.client_id,
+        kind: note.kind,
+        subject: note.subject,
+        origin: note.origin,
+        detail: note.detail,
+        count: note.count,
+    }
+}
+
+/// Logs an entry. The number 0 stands for an entry that is not in the trail.
+pub fn log(entry: &AuditEntry) {
+    // A restart applies the Raft log again. That must not bring erased names back.
+    if telemetry::is_before_start(entry.time_millis) {
+        return;
+    }
+    let line = line_of(entry);
+    let given = |text: String| Some(text).filter(|text| !text.is_empty());
+    tracing::info!(
+        target: AUDIT_TARGET,
+        number = Some(line.number).filter(|number| *number > 0),
+        time = line.time,
+        event = line.event,
+        via = line.via,
+        actor = given(line.actor),
+        address = line.address,
+        client_id = line.client_id,
+        kind = given(line.kind),
+        subject = given(line.subject),
+        origin = given(line.origin),
+        detail = given(line.detail),
+        count = line.count,
+        "audit"
+    );
+}

@@ -1,0 +1,143 @@
+//! One feed: its queue, its limits, and which member has which message. Pure.
+//!
+//! A message belongs to the member on the broker that received it. Without such a member, and in an
+//! ordered feed, it belongs to the first member. Members join at the end, so a new member takes no
+//! message away from another.
+
+use std::collections::BTreeMap;
+use std::task::Waker;
+
+use serde::{Deserialize, Serialize};
+
+use crate::feed::{FeedSpec, WhenFull};
+use crate::stored::StoredMessage;
+use crate::types::NodeId;
+
+/// The lane of messages that were given to no particular member. No attachment has this number.
+const COMMON_LANE: u64 = 0;
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Feed {
+    pub(crate) head: Head,
+    /// By number.
+    pub(crate) items: BTreeMap<u64, Item>,
+    pub(crate) bytes: u64,
+}
+
+/// A feed without its messages. Snapshots hold this form.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Head {
+    pub(crate) spec: FeedSpec,
+    /// In the order of joining; one for each node at most.
+    pub(crate) members: Vec<Member>,
+    /// Rises whenever messages may have moved to another member.
+    pub(crate) moves: u64,
+    pub(crate) dropped: u64,
+    /// Filters that still wait for their retained messages.
+    pub(crate) new_filters: Vec<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Member {
+    pub(crate) attachment: u64,
+    pub(crate) node: NodeId,
+    /// The node's process.
+    pub(crate) start: u64,
+    /// Set on the member's own node while it waits for a change.
+    #[serde(skip)]
+    pub(crate) waker: Option<Waker>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Item {
+    /// The attachment of the member that it was given to, or [`COMMON_LANE`].
+    pub(crate) lane: u64,
+    pub(crate) message: StoredMessage,
+}
+
+impl Feed {
+    /// Takes a new declaration. Lower limits take effect with the next message.
+    pub(crate) fn redeclare(&mut self, spec: FeedSpec) {
+        let head = &mut self.head;
+        let is_new = |filter: &&String| {
+            spec.wants_retained
+                && (head.new_filters.contains(filter) || !head.spec.filters.contains(filter))
+        };
+        head.new_filters = spec.filters.iter().filter(is_new).cloned().collect();
+        head.moves += u64::from(head.spec.is_ordered != spec.is_ordered);
+        head.spec = spec;
+    }
+
+    /// The position of the member that has a lane's messages.
+    pub(crate) fn owner(&self, lane: u64) -> usize {
+        let position = self.head.members.iter().position(|member| member.attachment == lane);
+        position.filter(|_| !self.head.spec.is_ordered).unwrap_or(0)
+    }
+
+    /// Queues a message that `node` received. False if it is dropped instead.
+    pub(crate) fn push(
+        &mut self,
+        number: u64,
+        node: NodeId,
+        message: &StoredMessage,
+        woken: &mut Vec<Waker>,
+    ) -> bool {
+        if !self.make_room(message.bytes() as u64) {
+            self.head.dropped += 1;
+            return false;
+        }
+        let local = self.head.members.iter().find(|member| member.node == node);
+        let local = local.filter(|_| !self.head.spec.is_ordered);
+        let lane = local.map_or(COMMON_LANE, |member| member.attachment);
+        self.insert(number, lane, message.clone());
+        let owner = self.owner(lane);
+        woken.extend(self.head.members.get_mut(owner).and_then(|member| member.waker.take()));
+        true
+    }
+
+    fn make_room(&mut self, bytes: u64) -> bool {
+        let FeedSpec { messages_max, bytes_max, when_full, .. } = self.head.spec;
+        while (self.items.len() as u64 >= messages_max || self.bytes + bytes > bytes_max)
+            && let Some(&oldest) = self.items.keys().next()
+        {
+            // One oversized message must not empty the whole queue.
+            if when_full == WhenFull::DropNewest || bytes > bytes_max {
+                return false;
+            }
+            self.remove(oldest);
+            self.head.dropped += 1;
+        }
+        true
+    }
+
+    /// Adds a message, whatever the limits say.
+    pub(crate) fn insert(&mut self, number: u64, lane: u64, message: StoredMessage) {
+        self.bytes += message.bytes() as u64;
+        self.items.insert(number, Item { lane, message });
+    }
+
+    pub(crate) fn remove(&mut self, number: u64) {
+        if let Some(item) = self.items.remove(&number) {
+            self.bytes -= item.message.bytes() as u64;
+        }
+    }
+
+    /// Ends memberships.
+    pub(crate) fn dismiss(&mut self, is_gone: impl Fn(&Member) -> bool, woken: &mut Vec<Waker>) {
+        if self.head.members.iter().any(&is_gone) {
+            woken.extend(self.take_wakers());
+            self.head.members.retain(|member| !is_gone(member));
+            self.head.moves += 1;
+        }
+    }
+
+    pub(crate) fn take_wakers(&mut self) -> impl Iterator<Item = Waker> {
+        self.head.members.iter_mut().filter_map(|member| member.waker.take())
+    }
+}
+
+impl From<Head> for Feed {
+    fn from(head: Head) -> Self {
+        Self { head, ..Self::default() }
+    }
+}

@@ -1,0 +1,92 @@
+//! TLS towards a source.
+
+use std::path::Path;
+use std::sync::{Arc, LazyLock};
+
+use broker_certificates::{Identity, ServerCheck, Trust, is_anchor, pem};
+use broker_config::{RemoteTls, TlsMode};
+use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
+use zeroize::Zeroizing;
+
+use crate::failure::{Failure, Result};
+use crate::files;
+
+type Certificates = Vec<CertificateDer<'static>>;
+
+static SYSTEM: LazyLock<Certificates> = LazyLock::new(|| {
+    let mut found = rustls_native_certs::load_native_certs().certs;
+    found.retain(is_anchor);
+    found
+});
+
+/// Public CAs name every host in subjectAltName, and nobody's own certificate is among them.
+static PUBLIC: LazyLock<Arc<Trust>> = LazyLock::new(|| {
+    Arc::new(match Trust::strict(&SYSTEM) {
+        Ok(trust) if !SYSTEM.is_empty() => trust,
+        _ => Trust::of_anchors(webpki_roots::TLS_SERVER_ROOTS.to_vec()),
+    })
+});
+
+/// The certificates that the server's own must lead to. The list is empty on a system without any,
+/// such as the broker's image. Mozilla's list applies then.
+pub async fn anchors(tls: &RemoteTls) -> Result<Certificates> {
+    match &tls.ca_file {
+        Some(path) => authorities(path).await,
+        None => Ok(SYSTEM.clone()),
+    }
+}
+
+/// The certificates of `ca_file` and of the files in `folder`. The folder may hold other files too.
+async fn anchors_with(tls: &RemoteTls, folder: &Path) -> Result<Certificates> {
+    let located = |error| Failure::from(error).at(folder.display());
+    let mut found = if tls.ca_file.is_some() { anchors(tls).await? } else { Vec::new() };
+    let mut entries = tokio::fs::read_dir(folder).await.map_err(located)?;
+    while let Some(entry) = entries.next_entry().await.map_err(located)? {
+        found.extend(authorities(&entry.path()).await.unwrap_or_default());
+    }
+    let none = || Failure::Source(format!("{} must hold certificates in PEM", folder.display()));
+    if found.is_empty() { Err(none()) } else { Ok(found) }
+}
+
+async fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
+    Ok(pem::plain(files::bytes(path).await?.into()))
+}
+
+async fn authorities(path: &Path) -> Result<Certificates> {
+    Ok(pem::authorities(path, &read(path).await?)?)
+}
+
+async fn identity(tls: &RemoteTls) -> Result<Option<Identity>> {
+    let (Some(chain), Some(key)) = (&tls.certificate_file, &tls.key_file) else { return Ok(None) };
+    let chain = pem::certificates(chain, &read(chain).await?)?;
+    Ok(Some((chain, pem::private_key(key, &read(key).await?)?)))
+}
+
+async fn trust(tls: &RemoteTls, ca_dir: Option<&Path>) -> Result<Arc<Trust>> {
+    let anchors = match (ca_dir, &tls.ca_file) {
+        (Some(folder), _) => anchors_with(tls, folder).await?,
+        (None, Some(file)) => authorities(file).await?,
+        (None, None) => return Ok(Arc::clone(&PUBLIC)),
+    };
+    Ok(Arc::new(Trust::of_servers(&anchors)))
+}
+
+/// The settings of one connection. [`TlsMode::Disable`] verifies fully, for URLs that demand TLS.
+pub async fn client_config(tls: &RemoteTls) -> Result<ClientConfig> {
+    client_config_with(tls, None).await
+}
+
+/// Like [`client_config`]. The certificates in `ca_dir` take the place of the system's.
+pub async fn client_config_with(tls: &RemoteTls, ca_dir: Option<&Path>) -> Result<ClientConfig> {
+    let check = match tls.mode {
+        TlsMode::Require => ServerCheck::Nothing,
+        TlsMode::VerifyCa => ServerCheck::Chain(trust(tls, ca_dir).await?),
+        TlsMode::VerifyFull | TlsMode::Disable => {
+            ServerCheck::ChainAndHost(trust(tls, ca_dir).await?)
+        }
+    };
+    broker_certificates::client_config(check, identity(tls).await?).map_err(|fault| {
+        Failure::from(fault).at(tls.key_file.clone().unwrap_or_default().display())
+    })
+}

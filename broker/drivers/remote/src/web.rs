@@ -1,0 +1,106 @@
+//! HTTP/1.1 requests to one URL. Redirects are not followed, so a password goes nowhere else.
+
+use broker_config::RemoteTls;
+use bytes::Bytes;
+use http::header::{HOST, USER_AGENT};
+use http::{HeaderValue, Request, Response, StatusCode, Uri};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+
+use crate::failure::{Failure, Result};
+use crate::net::{self, SocketTask};
+use crate::pool::Protocol;
+
+/// Longest HTTP body or MySQL packet.
+pub const REPLY_BYTES_MAX: usize = 1 << 20;
+
+/// The server and the path of a URL.
+pub struct Endpoint {
+    authority: String,
+    target: Uri,
+    tls: Option<RemoteTls>,
+}
+
+impl Endpoint {
+    /// Fails if the URL is malformed, or if `tls` does not allow it.
+    pub fn new(url: &str, tls: &RemoteTls) -> Result<Self> {
+        let uri: Uri = url.parse()?;
+        let authority = uri.authority().filter(|_| tls.allows_url(url));
+        let authority =
+            authority.ok_or_else(|| Failure::Source("the URL must use https".into()))?;
+        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        Ok(Self {
+            authority: authority.to_string(),
+            target: format!("{}{query}", uri.path()).parse()?,
+            tls: (uri.scheme_str() == Some("https")).then(|| tls.clone()),
+        })
+    }
+
+    /// The path and the query of the URL.
+    pub fn target(&self) -> &Uri {
+        &self.target
+    }
+
+    /// Sends a request with a path of its own, and leaves the response's body to the caller.
+    pub async fn send(
+        &self,
+        (sender, _): &mut <Self as Protocol>::Connection,
+        mut request: Request<Bytes>,
+    ) -> Result<Response<Incoming>> {
+        request.headers_mut().entry(HOST).or_insert(self.authority.parse()?);
+        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("dunlin"));
+        sender.ready().await?;
+        Ok(sender.send_request(request.map(Full::new)).await?)
+    }
+}
+
+/// Fetches a document over a connection of its own.
+pub async fn get(url: &str, tls: &RemoteTls) -> Result<Bytes> {
+    let fetch = async {
+        let endpoint = Endpoint::new(url, tls)?;
+        let mut connection = endpoint.connect().await?;
+        match endpoint.exchange(&mut connection, &Request::default()).await? {
+            (StatusCode::OK, body) => Ok(body),
+            (status, _) => Err(unexpected(status)),
+        }
+    };
+    // The query may hold a key.
+    fetch.await.map_err(|failure| failure.at(url.split('?').next().unwrap_or_default()))
+}
+
+/// The failure for a status that the caller has no use for.
+pub fn unexpected(status: StatusCode) -> Failure {
+    Failure::Source(format!("the server answered with status {}", status.as_u16()))
+}
+
+impl Protocol for Endpoint {
+    type Connection = (SendRequest<Full<Bytes>>, SocketTask);
+    type Request = Request<Bytes>;
+    type Reply = (StatusCode, Bytes);
+
+    fn address(&self) -> &str {
+        &self.authority
+    }
+
+    async fn connect(&self) -> Result<Self::Connection> {
+        let address =
+            net::host_and_port(&self.authority, if self.tls.is_some() { 443 } else { 80 })?;
+        let stream = net::connect(address, self.tls.as_ref()).await?;
+        let (sender, socket) = handshake(TokioIo::new(stream)).await?;
+        Ok((sender, SocketTask::spawn(socket)))
+    }
+
+    async fn exchange(
+        &self,
+        connection: &mut Self::Connection,
+        request: &Self::Request,
+    ) -> Result<Self::Reply> {
+        let mut request = request.clone();
+        *request.uri_mut() = self.target.clone();
+        let (head, body) = self.send(connection, request).await?.into_parts();
+        let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
+        Ok((head.status, body.map_err(|error| Failure::of(&*error).at("the body"))?.to_bytes()))
+    }
+}

@@ -1,0 +1,63 @@
+//! What is logged: the broker's own events by their level, a library's only where it is named. Pure.
+
+use broker_config::LogLevel;
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::LevelFilter;
+
+/// What the names of the broker's own crates begin with.
+const OWN: [&str; 2] = ["broker", "mqtt_broker"];
+
+/// The filter for a level and for what `RUST_LOG` holds, which wins; and what is wrong with the latter.
+pub(super) fn of(level: LogLevel, variable: Option<&str>) -> (EnvFilter, Option<String>) {
+    let configured = own(level.as_str());
+    let Some(text) = variable.filter(|text| !text.trim().is_empty()) else {
+        return (EnvFilter::new(configured), None);
+    };
+    match EnvFilter::builder().parse(directives(text)) {
+        Ok(filter) => (filter, None),
+        Err(error) => (EnvFilter::new(configured), Some(error.to_string())),
+    }
+}
+
+/// Lets audit lines pass at every level.
+pub(super) fn with_audit(filter: EnvFilter) -> EnvFilter {
+    let directive = format!("{}=info", super::AUDIT_TARGET).parse();
+    directive.into_iter().fold(filter, EnvFilter::add_directive)
+}
+
+/// `RUST_LOG` as it is meant here: a level that stands alone is that of the broker's own events.
+fn directives(text: &str) -> String {
+    let meant = text.split(',').map(str::trim).map(|part| match part.parse::<LevelFilter>() {
+        Ok(_) if !part.is_empty() => own(part),
+        _ => with_crate(part),
+    });
+    meant.collect::<Vec<_>>().join(",")
+}
+
+/// The directive, and its twin for a module that is in a crate of its own: `broker::tls` means `broker_tls`.
+fn with_crate(directive: &str) -> String {
+    let Some(module) = directive.strip_prefix("broker::") else { return directive.to_owned() };
+    format!("{directive},broker_{module},broker_cluster::{module},broker_process::{module}")
+}
+
+fn own(level: &str) -> String {
+    OWN.map(|name| format!("{name}={level}")).join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_level_without_a_name_is_for_the_brokers_own_events_alone() {
+        let own = "broker=debug,mqtt_broker=debug";
+        assert_eq!(directives("debug"), own);
+        assert_eq!(directives("debug, openraft=info"), format!("{own},openraft=info"));
+        assert_eq!(directives("openraft"), "openraft");
+        assert!(directives("broker::tls::crl=debug").contains(",broker_tls::crl=debug,"));
+        assert_eq!(of(LogLevel::Debug, None).0.to_string().matches("debug").count(), 2);
+        assert_eq!(of(LogLevel::Debug, Some("")).0.to_string().matches("debug").count(), 2);
+        let (filter, misspelt) = of(LogLevel::Debug, Some("openraft=loud"));
+        assert!(misspelt.is_some() && filter.to_string().contains("broker=debug"), "{filter}");
+    }
+}

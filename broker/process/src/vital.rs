@@ -1,0 +1,90 @@
+//! What the process can't do without: a panic in it ends the process. Layer: bottom.
+//!
+//! A runtime keeps a panic to its task, and the system keeps one to its thread. Whoever needs what was
+//! done there would wait for ever, behind ports that are open.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::LazyLock;
+
+use futures::FutureExt as _;
+use tokio::sync::watch;
+
+/// What has panicked first.
+static FAILURE: LazyLock<watch::Sender<Option<String>>> = LazyLock::new(watch::Sender::default);
+
+/// Runs a task; a panic in it ends the process, and the task.
+pub async fn task<T>(name: &str, task: impl Future<Output = T>) -> T {
+    let ended = AssertUnwindSafe(task).catch_unwind().await;
+    ended.unwrap_or_else(|panic| fail(name, panic))
+}
+
+/// The same for what a thread does.
+pub fn thread<T>(name: &str, work: impl FnOnce() -> T) -> T {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| fail(name, panic))
+}
+
+/// Waits until something vital has panicked; says what, and its message. Cancel-safe.
+pub async fn failure() -> String {
+    let mut failure = FAILURE.subscribe();
+    match failure.wait_for(Option::is_some).await {
+        Ok(reason) => reason.clone().unwrap_or_default(),
+        // The sender lives as long as the process.
+        Err(_) => std::future::pending().await,
+    }
+}
+
+/// What a panic said.
+pub fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    match (panic.downcast_ref::<String>(), panic.downcast_ref::<&str>()) {
+        (Some(text), _) => text,
+        (None, Some(text)) => text,
+        (None, None) => "without a message",
+    }
+}
+
+fn fail(name: &str, panic: Box<dyn Any + Send>) -> ! {
+    let message = panic_message(&*panic);
+    tracing::error!(name, panic = message, "this broker must stop: a part of it has panicked");
+    let reason = format!("{name} has panicked: {message}");
+    FAILURE.send_if_modified(|first| {
+        let is_first = first.is_none();
+        first.get_or_insert(reason);
+        is_first
+    });
+    resume_unwind(panic)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    /// Set in the process that may fail.
+    const MAY_FAIL: &str = "DUNLIN_TEST_VITAL";
+
+    /// What has failed is known to the whole process: others' tests are in this one.
+    #[test]
+    fn a_panic_in_a_vital_task_or_thread_is_reported_with_its_name() {
+        if std::env::var_os(MAY_FAIL).is_some() {
+            return fail_twice();
+        }
+        let (_, module) = module_path!().split_once("::").unwrap();
+        let name = format!("{module}::a_panic_in_a_vital_task_or_thread_is_reported_with_its_name");
+        let mut itself = Command::new(std::env::current_exe().unwrap());
+        let output = itself.args(["--exact", &name]).env(MAY_FAIL, "1").output().unwrap();
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && said.contains("1 passed"), "{said}");
+    }
+
+    fn fail_twice() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let writer = std::thread::spawn(|| thread::<()>("the writer", || panic!("odd {}", 1)));
+        assert!(writer.join().is_err());
+        runtime.block_on(async {
+            assert!(tokio::spawn(task::<()>("a task", async { panic!("later") })).await.is_err());
+            assert_eq!(failure().await, "the writer has panicked: odd 1");
+        });
+    }
+}

@@ -1,0 +1,125 @@
+//! Certificates of authorities, from files and from folders of them. IO: files only.
+
+use std::collections::HashSet;
+use std::path::{Path, PathBuf};
+
+use broker_certificates::pem::authorities;
+use broker_certificates::{Fault, is_anchor};
+use rustls::pki_types::CertificateDer;
+use zeroize::Zeroizing;
+
+use super::error::TlsError;
+use super::expiry::Expiry;
+use super::files::read;
+use super::intake::Intake;
+
+/// Certificates, each once.
+#[derive(Default)]
+pub(super) struct Authorities {
+    /// What the files hold, to be compared with a later reading.
+    pub(super) text: Zeroizing<Vec<u8>>,
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+    /// Those of each file or folder that was added.
+    by_path: Vec<(PathBuf, Vec<CertificateDer<'static>>)>,
+    known: HashSet<CertificateDer<'static>>,
+    intake: Intake,
+}
+
+impl Authorities {
+    /// Adds those of a file, or of all files of a folder, whatever their names.
+    ///
+    /// # Errors
+    /// The file is no PEM file with certificates, or the folder has none. A file of a folder that can't be
+    /// used is left out, with a warning.
+    pub(super) fn add(&mut self, path: &Path) -> Result<(), TlsError> {
+        self.by_path.push((path.to_owned(), Vec::new()));
+        if !path.is_dir() {
+            let text = read(path)?;
+            self.take(authorities(path, &text)?);
+            self.intake.note_text(path, &text);
+            self.text.extend_from_slice(&text);
+            return Ok(());
+        }
+        let mut has_any = false;
+        for file in files_of(path)? {
+            let Ok(text) = read(&file).inspect_err(|error| left_out(&file, error)) else {
+                continue;
+            };
+            // Folders of OpenSSL hold revocation lists too, and others a README.
+            if !text.windows(LABEL_END.len()).any(|part| part == LABEL_END) {
+                continue;
+            }
+            match authorities(&file, &text) {
+                Ok(mut found) => {
+                    found.retain(|der| is_readable(&file, der));
+                    has_any |= !found.is_empty();
+                    self.take(found);
+                }
+                Err(error) => left_out(&file, &error),
+            }
+            self.text.extend_from_slice(&text);
+        }
+        match has_any {
+            false => Err(TlsError::Pem {
+                path: path.to_owned(),
+                what: "trust anchor",
+                reason: "none of the folder's files is a PEM file with a certificate".to_owned(),
+            }),
+            true => Ok(()),
+        }
+    }
+
+    /// The faults of all that was added.
+    pub(super) fn intake(&self) -> Intake {
+        let mut intake = self.intake.clone();
+        if let Some((path, _)) = self.by_path.first() {
+            intake.note_trusted(path, &self.certificates);
+        }
+        intake
+    }
+
+    /// They are in use from now on, so their dates count.
+    pub(super) fn note_in(&self, expiry: &Expiry) {
+        for (path, certificates) in &self.by_path {
+            expiry.note(path, certificates);
+        }
+    }
+
+    /// A folder of OpenSSL names most certificates twice.
+    fn take(&mut self, found: impl IntoIterator<Item = CertificateDer<'static>>) {
+        for certificate in found {
+            if let Some((_, of_path)) = self.by_path.last_mut() {
+                of_path.push(certificate.clone());
+            }
+            if self.known.insert(certificate.clone()) {
+                self.certificates.push(certificate);
+            }
+        }
+    }
+}
+
+const LABEL_END: &[u8] = b"CERTIFICATE-----";
+
+/// In the order of their names.
+fn files_of(folder: &Path) -> Result<Vec<PathBuf>, TlsError> {
+    let failed = |source| TlsError::Read { path: folder.to_owned(), source };
+    let entries = std::fs::read_dir(folder).map_err(failed)?;
+    let paths: Result<Vec<_>, _> = entries.map(|entry| entry.map(|entry| entry.path())).collect();
+    let mut paths = paths.map_err(failed)?;
+    paths.retain(|path| path.is_file());
+    paths.sort();
+    Ok(paths)
+}
+
+fn is_readable(file: &Path, certificate: &CertificateDer<'static>) -> bool {
+    let is_readable = is_anchor(certificate);
+    if !is_readable {
+        left_out(file, &TlsError::Anchor { path: file.to_owned(), reason: Fault::Unreadable });
+    }
+    is_readable
+}
+
+fn left_out(file: &Path, error: &dyn std::error::Error) {
+    let error = broker_process::telemetry::Chain(error).to_string();
+    tracing::warn!(file = %file.display(), error, "a file of a folder of authorities is left out");
+}

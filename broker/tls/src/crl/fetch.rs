@@ -1,0 +1,110 @@
+//! Fetches the lists of one URL again and again, and keeps them for a restart. IO: network, files.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_certificates::pem::plain;
+use broker_policy::Digest;
+use zeroize::Zeroizing;
+
+use super::held::merge;
+use super::{BYTES_MAX, read_lists};
+use crate::checks::{Checker, after_failure, after_success, fetch, shown};
+use crate::clock::TlsClock;
+use crate::intake::Intake;
+use broker_process::atomic_file::write_file_atomically;
+use broker_process::telemetry::Chain;
+
+/// Longest download.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const REFRESH_SECONDS: u32 = 3_600;
+
+/// Where the last good lists of a URL are kept.
+fn kept_at(data_dir: &Path, checker: &Checker, url: &str) -> PathBuf {
+    let name = Digest::of(format!("{} {url}", checker.scope).as_bytes());
+    data_dir.join("revocation-lists").join(format!("{name}.der"))
+}
+
+/// Takes the lists that were fetched before a restart. Their signatures are verified again.
+pub(crate) fn restore(checker: &Checker, data_dir: &Path) {
+    for (at, url) in checker.settings.crl_urls.iter().enumerate() {
+        let path = kept_at(data_dir, checker, url);
+        if !path.exists() {
+            continue;
+        }
+        match read_lists(Some(&path), &mut Intake::default()) {
+            Ok(lists) => {
+                let authorities = checker.authorities();
+                for list in &lists {
+                    let _ = authorities.iter().any(|one| list.is_of(one));
+                }
+                checker.change_lists(|held| held.set_url(at, Ok(lists.clone())));
+            }
+            Err(error) => {
+                let (url, error) = (shown(url), Chain(&error).to_string());
+                tracing::warn!(url, error, "a kept revocation list is left out, and fetched again");
+            }
+        }
+    }
+}
+
+/// Follows the URL with this number for as long as it is polled.
+pub(crate) async fn follow(
+    checker: Arc<Checker>,
+    at: usize,
+    data_dir: PathBuf,
+    clock: Arc<dyn TlsClock>,
+) {
+    let Some(url) = checker.settings.crl_urls.get(at).cloned() else { return };
+    let refresh = checker.settings.crl_refresh_seconds.unwrap_or(REFRESH_SECONDS);
+    let path = kept_at(&data_dir, &checker, &url);
+    let mut failures = 0u32;
+    loop {
+        let result = match fetch(&url, None, BYTES_MAX, TIMEOUT).await {
+            Err(failure) => Err(failure),
+            Ok(download) => {
+                let (checker, path, now) = (Arc::clone(&checker), path.clone(), clock.unix());
+                let work = move || take(&checker, at, download, &path, now);
+                let done = tokio::task::spawn_blocking(work).await;
+                done.unwrap_or_else(|error| Err(error.to_string()))
+            }
+        };
+        let wait = match result {
+            Ok(()) => {
+                failures = 0;
+                let end = checker.lists().and_then(|held| held.next_update(at));
+                after_success(end, refresh, clock.unix())
+            }
+            Err(failure) => {
+                failures = failures.saturating_add(1);
+                checker.change_lists(|held| held.set_url(at, Err(failure.clone())));
+                after_failure(failures).min(refresh)
+            }
+        };
+        clock.after(Duration::from_secs(wait.into())).await;
+    }
+}
+
+/// Verifies a download, keeps it and puts it in force. A disk that fails does not hold it up.
+fn take(
+    checker: &Checker,
+    at: usize,
+    download: Vec<u8>,
+    path: &Path,
+    now: i64,
+) -> Result<(), String> {
+    let old = checker.lists().map(|held| held.of_url(at).to_vec()).unwrap_or_default();
+    let download = plain(Zeroizing::new(download));
+    let lists = merge(&old, &download, &checker.authorities(), now)?;
+    let bytes: Vec<u8> = lists.iter().map(|list| &list.der[..]).collect::<Vec<_>>().concat();
+    if std::fs::read(path).ok().as_ref() != Some(&bytes) {
+        let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+        if let Err(error) = folder.and_then(|()| write_file_atomically(path, &bytes)) {
+            let file = path.display();
+            tracing::warn!(%file, %error, "a revocation list is in force, but not kept for a restart");
+        }
+    }
+    checker.change_lists(|held| held.set_url(at, Ok(lists.clone())));
+    Ok(())
+}

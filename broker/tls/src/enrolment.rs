@@ -1,0 +1,124 @@
+//! What enrolment needs of TLS: its endpoint's configuration, and readers of its files. IO: files only.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use broker_certificates::pem::{certificates, private_key};
+use broker_certificates::{Facts, Fault, certified_key, date, provider};
+use broker_config::ClientCertificates;
+use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::CertifiedKey;
+
+use super::authorities::Authorities;
+use super::checks::Checker;
+use super::clients::{Trusted, key_verifier};
+use super::crl::read_lists;
+use super::error::TlsError;
+use super::files::{FilesMark, read};
+use super::intake::Intake;
+use super::store::TlsStore;
+
+/// The configuration of the endpoint, with the certificate that the listeners show now.
+pub fn server_config(store: &TlsStore, is_tls13_only: bool) -> Option<Arc<ServerConfig>> {
+    let listeners = store.listeners();
+    let resolver = Arc::clone(&listeners.for_listener(ClientCertificates::None)?.cert_resolver);
+    let versions = match is_tls13_only {
+        true => &[&rustls::version::TLS13][..],
+        false => rustls::DEFAULT_VERSIONS,
+    };
+    let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(versions);
+    let builder = builder.ok()?.with_client_cert_verifier(key_verifier());
+    let mut config = builder.with_cert_resolver(resolver);
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Some(Arc::new(config))
+}
+
+/// CAs whose client certificates are trusted.
+pub struct Anchors(Trusted, Intake);
+
+impl Anchors {
+    /// The CAs of a file, with their revocation lists. A list with the wrong signature is an error,
+    /// because it would lock all devices of its CA out.
+    pub fn read(
+        ca_file: &Path,
+        crl_file: Option<&Path>,
+        store: &TlsStore,
+        in_use: Option<&Self>,
+    ) -> Result<Self, TlsError> {
+        let mut authorities = Authorities::default();
+        authorities.add(ca_file)?;
+        let trusted = Trusted::listed(&authorities.certificates)
+            .map_err(|reason| TlsError::Anchor { path: ca_file.to_owned(), reason })?;
+        let mut intake = authorities.intake();
+        let lists = read_lists(crl_file, &mut intake)?;
+        intake.check(in_use.map(|in_use| &in_use.1))?;
+        let Some(path) = crl_file else {
+            authorities.note_in(&store.surroundings.expiry);
+            return Ok(Self(trusted, intake));
+        };
+        let trial = Checker::of_factory(crl_file);
+        trial.trust(&authorities.certificates, &lists);
+        let mut checks = trial.report(store.clock().unix()).into_iter();
+        if let Some(reason) = checks.find_map(|check| check.failure) {
+            return Err(TlsError::Pem { path: path.to_owned(), what: "revocation list", reason });
+        }
+        // The store raises the alarm when one goes stale, or is missing from the file.
+        store.factory.trust(&authorities.certificates, &lists);
+        authorities.note_in(&store.surroundings.expiry);
+        Ok(Self(trusted.checked_by(&store.factory), intake))
+    }
+
+    /// One CA.
+    pub fn of(certificate: &CertificateDer<'static>) -> Result<Self, Fault> {
+        Trusted::strict(std::slice::from_ref(certificate))
+            .map(|trusted| Self(trusted, Intake::default()))
+    }
+
+    /// Whether a client's certificate, followed by its intermediates, is trusted at this Unix second.
+    pub fn accept(&self, chain: &[CertificateDer<'_>], now: i64) -> bool {
+        self.0.accepts(chain, now)
+    }
+}
+
+/// A chain and the key of its first certificate.
+pub fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
+    let chain = certificates(certificate, &read(certificate)?)?;
+    certified_key(chain, private_key(key, &read(key)?)?).map_err(|fault| TlsError::Pair {
+        certificate: certificate.to_owned(),
+        key: key.to_owned(),
+        reason: fault.to_string(),
+    })
+}
+
+/// These certificates of a file are in use from now on, so the store warns of their end.
+pub fn note_dates(store: &TlsStore, path: &Path, certificates: &[CertificateDer<'_>]) {
+    store.surroundings.expiry.note(path, certificates);
+}
+
+/// Why a certificate is not valid at this Unix second, in words that follow its name.
+pub fn out_of_date(certificate: &CertificateDer<'_>, now: i64) -> Option<String> {
+    let facts = Facts::of(certificate)?;
+    if facts.not_after < now {
+        return Some(format!("is out of date since {}", date(facts.not_after)));
+    }
+    (facts.not_before > now).then(|| format!("is valid from {} on", date(facts.not_before)))
+}
+
+/// Whether a certificate may sign others.
+pub fn is_authority(certificate: &CertificateDer<'_>) -> bool {
+    Facts::of(certificate).is_some_and(|facts| facts.is_authority())
+}
+
+/// The state of some files.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Mark(FilesMark);
+
+impl Mark {
+    /// Looks at the files now.
+    pub fn of(paths: &[PathBuf]) -> Self {
+        Self(FilesMark::of(paths))
+    }
+}

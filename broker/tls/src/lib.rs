@@ -1,0 +1,60 @@
+//! Certificates, keys and trust anchors in use: read from files, reloaded when the files change.
+//!
+//! Layer: below listeners, workers, peer links and the admin API, which take the configuration
+//! current at each new connection from here. A set of files that does not fit together is
+//! reported, and what was in use stays in use. IO: files only.
+
+mod authorities;
+mod checks;
+mod client;
+mod clients;
+mod clock;
+mod config;
+mod crl;
+pub mod enrolment;
+mod error;
+mod expiry;
+mod files;
+mod identity;
+mod intake;
+mod ocsp;
+mod outside;
+mod own;
+mod peer;
+mod read;
+mod refusal;
+mod resolver;
+pub mod revoked;
+mod shown;
+mod standing;
+mod store;
+mod surroundings;
+mod tickets;
+mod watch;
+
+#[cfg(test)]
+mod files_test;
+#[cfg(test)]
+#[path = "../../tests/support/openssl.rs"]
+mod openssl;
+#[cfg(test)]
+mod own_test;
+#[cfg(test)]
+mod store_test;
+
+pub use broker_certificates::name::{common_name, subject_name};
+pub use checks::start as start_revocation_checks;
+pub use client::client_config;
+pub use clock::TlsClock;
+pub use error::TlsError;
+pub use files::TlsFiles;
+pub use identity::username;
+pub use identity::valid_from;
+pub use ocsp::OcspCounts;
+pub use outside::OutsideCertificate;
+pub use peer::{CertificateNames, alert_received, certificate_names, refused_certificate};
+pub use peer::{PeerTls, PeerTlsError, peer_server_name};
+pub use read::ListenerTls;
+pub use refusal::{NothingCame, tell as tell_refused};
+pub use store::TlsStore;
+pub use watch::{WATCH_INTERVAL, watch};

@@ -1,0 +1,87 @@
+//! Asks responders about the certificates that clients have shown, at a set pace. IO: network.
+
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use broker_admin_api::RevocationCheck;
+use broker_certificates::Facts;
+use broker_config::ClientOcsp;
+use futures::StreamExt as _;
+
+use super::cache::{Cache, Question};
+use super::message::Responder;
+use crate::checks::shown;
+use crate::clock::TlsClock;
+use broker_process::sync::lock;
+
+const REFRESH_SECONDS: u32 = 86_400;
+const REQUESTS_PER_SECOND: u32 = 20;
+const ENTRIES_MAX: u32 = 100_000;
+/// Most questions under way. The others wait in the cache.
+const REQUESTS_MAX: usize = 8;
+/// Between two looks while no question is due.
+const IDLE: Duration = Duration::from_millis(200);
+
+/// The questions about the clients of one set of authorities.
+pub(crate) struct Asker {
+    settings: ClientOcsp,
+    cache: Mutex<Cache>,
+}
+
+impl Asker {
+    pub(crate) fn new(settings: &ClientOcsp) -> Self {
+        let entries_max = settings.cache_entries_max.unwrap_or(ENTRIES_MAX) as usize;
+        let cache = Cache::new(entries_max, settings.refresh_seconds.unwrap_or(REFRESH_SECONDS));
+        Self { settings: settings.clone(), cache: Mutex::new(cache) }
+    }
+
+    pub(crate) fn cache(&self) -> MutexGuard<'_, Cache> {
+        lock(&self.cache)
+    }
+
+    /// Notes a verified certificate, and says whether it is known to be revoked. It never waits for a
+    /// responder.
+    pub(crate) fn note(&self, certificate: &[u8], facts: &Facts, issuer: &Facts) -> bool {
+        let ClientOcsp { url, url_from_certificate, .. } = &self.settings;
+        Responder::of(certificate, issuer, url.as_deref(), *url_from_certificate)
+            .is_some_and(|responder| self.cache().note(responder, &facts.serial, facts.not_after))
+    }
+
+    pub(crate) fn report(&self) -> RevocationCheck {
+        let cache = self.cache();
+        let origin = self.settings.url.as_deref().map(shown);
+        RevocationCheck {
+            check: "ocsp".to_owned(),
+            origin: origin.unwrap_or_else(|| "the responders in the certificates".to_owned()),
+            revoked: cache.revoked().count() as u64,
+            failure: cache.failure(),
+            ..RevocationCheck::default()
+        }
+    }
+
+    /// Asks for as long as it is polled.
+    pub(crate) async fn run(&self, clock: &dyn TlsClock) {
+        let per_second = self.settings.requests_per_second.unwrap_or(REQUESTS_PER_SECOND);
+        let pause = Duration::from_secs(1) / per_second.max(1);
+        let questions = futures::stream::unfold((), |()| async move {
+            tokio::time::sleep(pause).await;
+            Some((self.next_question(clock).await, ()))
+        });
+        questions.for_each_concurrent(REQUESTS_MAX, |question| self.ask(question, clock)).await;
+    }
+
+    async fn next_question(&self, clock: &dyn TlsClock) -> Question {
+        loop {
+            let next = self.cache().next_question(clock.unix());
+            match next {
+                Some(question) => return question,
+                None => tokio::time::sleep(IDLE).await,
+            }
+        }
+    }
+
+    async fn ask(&self, question: Question, clock: &dyn TlsClock) {
+        let result = super::ask(&question.responder, &question.serial, clock).await;
+        self.cache().answer(&question, result.map(|(answer, _)| answer), clock.unix());
+    }
+}

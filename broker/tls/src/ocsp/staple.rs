@@ -1,0 +1,192 @@
+//! OCSP responses for the server's certificates, fetched in the background. IO: network.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use broker_admin_api::RevocationCheck;
+use broker_certificates::name::name_of;
+use broker_certificates::{Facts, is_signed_by};
+use broker_config::OcspStapling;
+use rustls::pki_types::CertificateDer;
+use rustls::sign::CertifiedKey;
+
+use super::message::{Answer, Responder, Status};
+use crate::checks::{after_failure, after_success};
+use crate::clock::TlsClock;
+use broker_process::sync::lock;
+
+/// Longest time between two questions, in seconds.
+const REFRESH_SECONDS: u32 = 86_400;
+/// Between two looks for a question that is due.
+const IDLE: Duration = Duration::from_millis(500);
+
+/// The response that is held for one certificate, and when the next is fetched. Pure.
+#[derive(Debug)]
+pub(super) struct State<T> {
+    held: Option<(Answer, T)>,
+    pub(super) due: i64,
+    failures: u32,
+    failure: Option<String>,
+}
+
+impl<T> State<T> {
+    pub(super) const fn new() -> Self {
+        Self { held: None, due: i64::MIN, failures: 0, failure: None }
+    }
+
+    /// What is stapled now: a response that says `good`, until it runs out.
+    pub(super) fn stapled(&self, now: i64) -> Option<&T> {
+        let (answer, stapled) = self.held.as_ref()?;
+        (answer.status == Status::Good && now <= answer.end).then_some(stapled)
+    }
+
+    /// Notes how a question has ended.
+    pub(super) fn answer(&mut self, result: Result<(Answer, T), String>, now: i64) {
+        let since = self.held.as_ref().map_or(i64::MIN, |(held, _)| held.this_update);
+        self.failure = match result {
+            Err(failure) => Some(failure),
+            Ok((answer, _)) if answer.this_update < since => {
+                Some("the response is older than the one before: check the responder".to_owned())
+            }
+            Ok((answer, _)) if answer.status == Status::Unknown => {
+                Some("the responder does not know the certificate: check the URL".to_owned())
+            }
+            Ok((answer, stapled)) => {
+                self.held = Some((answer, stapled));
+                let is_revoked = answer.status == Status::Revoked;
+                is_revoked.then(|| "the server's certificate is revoked: replace it".to_owned())
+            }
+        };
+        self.failures = if self.failure.is_some() { self.failures.saturating_add(1) } else { 0 };
+        let end = self.held.as_ref().map(|(answer, _)| answer.end);
+        let wait = match self.failures {
+            0 => after_success(end, REFRESH_SECONDS, now),
+            failures => after_failure(failures),
+        };
+        self.due = now.saturating_add(wait.into());
+    }
+}
+
+/// One certificate of the server.
+struct Staple {
+    identity: Arc<CertifiedKey>,
+    name: String,
+    /// The responder and the serial number, or why nobody can be asked.
+    question: Result<(Responder, Vec<u8>), &'static str>,
+    state: Mutex<State<Arc<CertifiedKey>>>,
+}
+
+/// The staples of one set of server certificates.
+pub(crate) struct Stapler {
+    settings: OcspStapling,
+    staples: ArcSwap<Vec<Arc<Staple>>>,
+}
+
+impl std::fmt::Debug for Stapler {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Stapler").finish_non_exhaustive()
+    }
+}
+
+const NO_ISSUER: &str = "the certificate of its issuer is not known: put that behind it in its file, \
+                         or name it in server_issuers";
+const NO_RESPONDER: &str = "the certificate names no responder: set the URL of one";
+
+impl Stapler {
+    pub(crate) fn new(settings: &OcspStapling) -> Self {
+        Self { settings: settings.clone(), staples: ArcSwap::default() }
+    }
+
+    /// Takes the certificates that are served from now on. Those that stay keep their staples. `known`:
+    /// where an issuer is looked for that a chain lacks.
+    pub(crate) fn serve(
+        &self,
+        identities: &[Arc<CertifiedKey>],
+        known: &[CertificateDer<'static>],
+    ) {
+        let before = self.staples.load();
+        let staples = identities.iter().filter_map(|identity| {
+            let leaf = identity.cert.first()?;
+            let question = self.question(leaf, identity.cert.iter().chain(known));
+            let is_same =
+                |old: &&Arc<Staple>| old.identity.cert == identity.cert && old.question == question;
+            let old = before.iter().find(is_same).cloned();
+            let (identity, state) = (Arc::clone(identity), Mutex::new(State::new()));
+            Some(old.unwrap_or_else(|| {
+                Arc::new(Staple { identity, name: name_of(leaf), question, state })
+            }))
+        });
+        let mut staples: Vec<_> = staples.collect();
+        // A certificate without a responder is a fault only if all are.
+        let has_none = |staple: &Arc<Staple>| staple.question == Err(NO_RESPONDER);
+        if !staples.iter().all(has_none) {
+            staples.retain(|staple| !has_none(staple));
+        }
+        self.staples.store(Arc::new(staples));
+    }
+
+    fn question<'a>(
+        &self,
+        leaf: &CertificateDer<'_>,
+        others: impl Iterator<Item = &'a CertificateDer<'static>>,
+    ) -> Result<(Responder, Vec<u8>), &'static str> {
+        let facts = Facts::of(leaf).ok_or("the certificate can't be read")?;
+        let mut others = others.filter_map(Facts::of);
+        let issuer = others.find(|one| one.subject == facts.issuer && is_signed_by(leaf, &one.key));
+        let OcspStapling { url, url_from_certificate } = &self.settings;
+        let named = issuer.as_ref().unwrap_or(&facts);
+        let responder = Responder::of(leaf, named, url.as_deref(), *url_from_certificate);
+        let responder = responder.ok_or(NO_RESPONDER)?;
+        issuer.map(|_| (responder, facts.serial)).ok_or(NO_ISSUER)
+    }
+
+    /// The same certificate and key with their staple, if there is a current one.
+    pub(crate) fn staple(&self, identity: Arc<CertifiedKey>, now: i64) -> Arc<CertifiedKey> {
+        let staples = self.staples.load();
+        let staple = staples.iter().find(|staple| staple.identity.cert == identity.cert);
+        let stapled = staple.and_then(|staple| lock(&staple.state).stapled(now).cloned());
+        stapled.unwrap_or(identity)
+    }
+
+    pub(crate) fn report(&self, now: i64) -> Vec<RevocationCheck> {
+        let report = |staple: &Arc<Staple>| {
+            let state = lock(&staple.state);
+            let failure = staple.question.as_ref().err().map(|reason| (*reason).to_owned());
+            let failure = failure.or_else(|| state.failure.clone());
+            let held = state.held.as_ref().map(|(answer, _)| *answer);
+            let is_stapled = state.stapled(now).is_some();
+            let stale = "no OCSP response is stapled: clients that demand one refuse the broker";
+            RevocationCheck {
+                check: "staple".to_owned(),
+                origin: staple.name.clone(),
+                revoked: held.is_some_and(|answer| answer.status == Status::Revoked).into(),
+                next_update: held.filter(|_| is_stapled).map(|answer| answer.end),
+                stale: (!is_stapled && failure.is_some()).then(|| stale.to_owned()),
+                failure,
+                ..RevocationCheck::default()
+            }
+        };
+        self.staples.load().iter().map(report).collect()
+    }
+
+    /// Refreshes the staples for as long as it is polled.
+    pub(crate) async fn run(&self, clock: &dyn TlsClock) {
+        loop {
+            let staples = self.staples.load_full();
+            for staple in staples.iter() {
+                let Ok((responder, serial)) = &staple.question else { continue };
+                let is_due = lock(&staple.state).due <= clock.unix();
+                if is_due {
+                    let asked = super::ask(responder, serial, clock).await;
+                    let result = asked.map(|(answer, response)| {
+                        let identity = CertifiedKey::clone(&staple.identity);
+                        (answer, Arc::new(CertifiedKey { ocsp: Some(response), ..identity }))
+                    });
+                    lock(&staple.state).answer(result, clock.unix());
+                }
+            }
+            tokio::time::sleep(IDLE).await;
+        }
+    }
+}

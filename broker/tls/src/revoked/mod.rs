@@ -1,0 +1,79 @@
+//! The revoked client certificates of this process, from the cluster's records and from other lists.
+//!
+//! A worker checks a connection as it takes it in, and all its connections again whenever the
+//! [version](Listed::version) rises. Both happen on its own thread, so no connection slips between them.
+
+mod listed;
+
+use std::sync::{Arc, Mutex};
+
+use arc_swap::{ArcSwap, Guard};
+use broker_policy::{Catalogue, Policy};
+use broker_records::Kind as _;
+use broker_revocation::{Shard, mark_of};
+use tokio::sync::watch;
+
+pub use broker_revocation::{CertificateId, IssuerId};
+pub use listed::{Listed, RevokedSet};
+
+use broker_process::sync::lock;
+
+/// The registry. [`TlsStore::revoked`](super::TlsStore::revoked) gives it.
+#[derive(Debug, Default)]
+pub struct Revoked {
+    listed: ArcSwap<Listed>,
+    /// The serial and the records of the last policy. Its lock orders all writers.
+    followed: Mutex<(u64, Catalogue)>,
+    changed: watch::Sender<()>,
+}
+
+impl Revoked {
+    /// Replaces all that one source lists; an empty set removes the source. The workers then close the
+    /// connections of its certificates with 0x98.
+    pub fn replace(&self, source: &str, set: RevokedSet) {
+        let _writer = lock(&self.followed);
+        let mut next = Listed::clone(&self.listed.load());
+        if next.set_source(source, set) {
+            self.store(next);
+        }
+    }
+
+    /// What is listed now. Don't hold it across an await.
+    #[must_use]
+    pub fn listed(&self) -> Guard<Arc<Listed>> {
+        self.listed.load()
+    }
+
+    /// Takes over the list in the records. Each worker calls this; the first one does the work.
+    pub fn follow(&self, policy: &Policy) {
+        let mut followed = lock(&self.followed);
+        if policy.serial() < followed.0 {
+            return;
+        }
+        let mut keys = policy.records().keys_changed_since(&followed.1);
+        keys.retain(|key| key.kind_name() == Shard::KIND);
+        *followed = (policy.serial(), policy.records().clone());
+        if keys.is_empty() {
+            return;
+        }
+        let mut next = Listed::clone(&self.listed.load());
+        for name in keys.iter().map(broker_policy::RecordKey::name) {
+            let Some(number) = Shard::number_of(name) else { continue };
+            let shard = policy.get::<Shard>(name);
+            let ids = shard.iter().flat_map(Shard::entries).map(|entry| entry.id());
+            next.set_shard(number, mark_of(policy, name).unwrap_or(0), ids.collect());
+        }
+        self.store(next);
+    }
+
+    /// Wakes its reader at each change.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+
+    fn store(&self, mut next: Listed) {
+        next.version += 1;
+        self.listed.store(Arc::new(next));
+        self.changed.send_replace(());
+    }
+}
