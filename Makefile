@@ -106,10 +106,11 @@ check-without-drivers:
 check-rustdoc:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --quiet --workspace --no-deps --lib --examples $(PROGRAMS) --bin dunlin-e2e --bin xtask --bin run-tests
 check-tree:
-	$(CARGO) build --quiet --workspace --examples --bin xtask
+	$(CARGO) build --quiet --workspace --examples --bin xtask $(PROGRAMS)
 	$(TARGET)/debug/xtask tidy
 	$(TARGET)/debug/xtask conformance
 	$(TARGET)/debug/xtask crds --check
+	$(TARGET)/debug/xtask reference --check
 check-licences:
 	$(CARGO) fetch --quiet --locked
 	$(CARGO) deny --offline check licenses bans sources $$(./xtask/verify-tools.sh advisories)
@@ -118,7 +119,9 @@ check-charts:
 
 fix: ## format, and write the generated files anew
 	$(CARGO) fmt --all
-	$(CARGO) xtask crds
+	$(CARGO) build --workspace --examples --bin xtask $(PROGRAMS)
+	$(TARGET)/debug/xtask crds
+	$(TARGET)/debug/xtask reference
 	@if command -v helm >/dev/null; then ./charts/golden.sh; fi
 
 crds: ## write the CRDs in crds/ and in the chart from the Rust types

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use anyhow::{Context, bail};
 use operator_api::each_declared;
 use operator_api::kinds::Kind;
 use serde_json::Value;
@@ -22,21 +21,7 @@ pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
         files.push((root.join("charts/mqtt-operator/monitoring").join(name), text));
     }
     files.push((root.join("charts/mqtt-operator/templates/_kinds.tpl"), chart_kinds()));
-    let mut stale = Vec::new();
-    for (path, wanted) in files {
-        if std::fs::read_to_string(&path).is_ok_and(|found| found == wanted) {
-            continue;
-        }
-        if check {
-            stale.push(path.display().to_string());
-            continue;
-        }
-        std::fs::write(&path, wanted).with_context(|| format!("write {}", path.display()))?;
-    }
-    if !stale.is_empty() {
-        bail!("run `cargo xtask crds`: not up to date: {}", stale.join(", "));
-    }
-    Ok(())
+    crate::generated::write(files, check)
 }
 
 /// The template by which the chart's roles name the declared kinds.

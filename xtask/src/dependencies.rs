@@ -1,4 +1,4 @@
-//! Which dependencies no source names: they cost compile time and stand for nothing.
+//! Checks dependencies: each is used, and each leads down the layers.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::tidy::{code_of, is_test, rust_files};
+use crate::tidy::{code_of, files_of_type, is_test};
 
 /// Dependencies that stand though no source names them, by package, each with its reason.
 const UNNAMED: [(&str, &str); 2] = [
@@ -17,6 +17,33 @@ const UNNAMED: [(&str, &str); 2] = [
     // Chooses the Kubernetes version where the crate is built alone.
     ("mock-api", "k8s-openapi"),
 ];
+
+/// The folders whose crates a crate's product may use. The first row that holds its folder counts.
+/// Tools and tests may use everything.
+const DIRECTIONS: [(&str, &[&str]); 12] = [
+    // These two convert the replicated state from and to `mosquitto.db`.
+    ("broker/shared/mosquitto", &["broker/shared", "broker/core"]),
+    ("operator/mosquitto", &["broker/shared", "broker/core", "operator"]),
+    ("broker/shared", &["broker/shared"]),
+    ("broker/core", &["broker/shared"]),
+    ("broker/control", &["broker/shared"]),
+    ("broker/logins", &["broker/shared"]),
+    ("broker/process", &["broker/shared"]),
+    ("broker/drivers", &["broker/shared", "broker/core", "broker/logins", "broker/drivers"]),
+    ("broker/tls", &["broker/shared", "broker/core", "broker/process", "broker/drivers/remote"]),
+    (
+        "broker/cluster",
+        &["broker/shared", "broker/core", "broker/control", "broker/process", "broker/tls"],
+    ),
+    ("broker", &["broker"]),
+    ("operator", &["broker/shared", "operator"]),
+];
+
+/// Whether a crate in the folder `from` may use one in `to`. Both are below the root.
+fn may_use(from: &Path, to: &Path) -> bool {
+    let row = DIRECTIONS.iter().find(|(folder, _)| from.starts_with(folder));
+    row.is_none_or(|(_, below)| below.iter().any(|folder| to.starts_with(folder)))
+}
 
 /// The package that asks for all features of the workspace's tests, and has no code.
 const FEATURES: &str = "workspace-features";
@@ -43,6 +70,12 @@ pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
             let wanted = dependency["name"].as_str().context("cargo metadata: dependency")?;
             taken.insert(wanted.to_owned());
             let is_dev = dependency["kind"] == "dev";
+            if let Some(to) = dependency["path"].as_str().filter(|_| !is_dev)
+                && !may_use(folder.strip_prefix(root)?, Path::new(to).strip_prefix(root)?)
+            {
+                breaches
+                    .push(format!("{name} depends on {wanted}, which is not in a layer below it"));
+            }
             let code = if is_dev { &sources.all } else { &sources.product };
             if !names(code, wanted) && !UNNAMED.contains(&(name, wanted)) && name != FEATURES {
                 let section = if is_dev { "dev-dependency" } else { "dependency" };
@@ -87,7 +120,7 @@ impl Sources {
             if !kind.is_dir() {
                 continue;
             }
-            for file in rust_files(&[kind])? {
+            for file in files_of_type("rs", &[kind])? {
                 let text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
                 if !is_test(&file.display().to_string()) {
                     product.push_str(code_of(&text));
@@ -140,6 +173,14 @@ mod tests {
         assert!(!names("tokio_tower::call()", "tower"));
         assert!(!names("use axum::tower::Service;", "tower"));
         assert!(!names("// see tower::Service", "tower"));
+    }
+
+    #[test]
+    fn a_crate_uses_only_the_layers_below_it() {
+        let may = |from: &str, to: &str| may_use(from.as_ref(), to.as_ref());
+        assert!(may("broker/cluster", "broker/shared/mqtt") && may("e2e/sim", "broker/cluster"));
+        assert!(!may("broker/tls", "broker/cluster") && !may("operator/core", "broker/core"));
+        assert!(!may("broker", "operator/pki") && !may("broker/shared/sql", "broker/logins"));
     }
 
     #[test]

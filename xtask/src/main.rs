@@ -9,6 +9,9 @@ mod conformance;
 mod crds;
 mod dependencies;
 mod docs;
+mod generated;
+mod links;
+mod reference;
 mod tidy;
 
 /// Tasks of the repository.
@@ -23,6 +26,12 @@ enum Task {
         #[arg(long)]
         check: bool,
     },
+    /// Writes the generated pages of the manual, or checks them. It needs the built programs.
+    Reference {
+        /// Fails when a page is stale instead of writing it.
+        #[arg(long)]
+        check: bool,
+    },
     /// Checks what the compiler doesn't: sizes of files, layers, dependencies, unfinished work, what docs/ explains.
     Tidy,
 }
@@ -31,6 +40,7 @@ fn main() -> anyhow::Result<()> {
     match Task::parse() {
         Task::Conformance => conformance::run(&root()?),
         Task::Crds { check } => crds::run(&root()?, check),
+        Task::Reference { check } => reference::run(&root()?, check),
         Task::Tidy => tidy::run(&root()?),
     }
 }

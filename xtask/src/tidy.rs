@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-use crate::dependencies;
+use crate::{dependencies, links};
 
 /// Lines that a file may have at most; the aim is 300.
 const FILE_LINES_MAX: usize = 500;
@@ -14,22 +14,18 @@ const FILE_LINES_MAX: usize = 500;
 /// Files that are longer, each with what it may have at most. The list only shrinks: a file that has been split leaves it.
 const LONG_FILES: [(&str, usize); 0] = [];
 
-/// Crates that know no socket, clock or runtime, and a package that their dependencies must not contain.
-const PURE: [(&str, &str); 14] = [
-    ("broker-certificates", "tokio"),
-    ("broker-sql", "tokio"),
-    ("broker-pipeline", "tokio"),
-    ("broker-records", "tokio"),
-    ("broker-records", "broker-policy"),
-    ("broker-control", "tokio"),
-    ("broker-logins", "tokio"),
-    ("broker-backup", "tokio"),
-    ("operator-mosquitto", "openraft"),
-    ("broker-core", "tokio"),
-    ("broker-core", "openraft"),
-    ("broker-policy", "tokio"),
-    ("broker-config", "tokio"),
-    ("broker-mosquitto", "tokio"),
+/// Crates that know no socket or runtime, not even through their dependencies.
+const PURE: [&str; 10] = [
+    "broker-backup",
+    "broker-certificates",
+    "broker-control",
+    "broker-logins",
+    "broker-mosquitto",
+    "broker-pipeline",
+    "broker-revocation",
+    "operator-aws-iot",
+    "operator-core",
+    "operator-mosquitto",
 ];
 
 /// Folders of pure code, and words that must not stand in it.
@@ -73,7 +69,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     let mut breaches = Vec::new();
     let mut sources = Vec::new();
     let folders = ["broker", "operator", "e2e", "xtask"].map(|name| root.join(name));
-    for file in rust_files(&folders)? {
+    for file in files_of_type("rs", &folders)? {
         let text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
         let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
         sizes(&name, &text, &mut breaches);
@@ -82,11 +78,17 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         sources.push((name, text));
     }
     breaches.extend(crate::docs::breaches(root, &sources)?);
-    for (package, forbidden) in PURE {
-        if depends_on(root, package, forbidden)? {
-            breaches
-                .push(format!("{package} depends on {forbidden}, which belongs to a higher layer"));
+    for package in PURE {
+        if depends_on(root, package, "tokio")? {
+            breaches.push(format!("{package} depends on tokio, so it is not pure"));
         }
+    }
+    for (name, text) in &sources {
+        breaches.extend(links::missing(root, name, text));
+    }
+    for page in files_of_type("md", &[root.to_owned()])? {
+        let name = page.strip_prefix(root).unwrap_or(&page).display().to_string();
+        breaches.extend(links::broken(root, &name, &fs::read_to_string(&page)?));
     }
     dependencies::check(root, &mut breaches)?;
     if breaches.is_empty() {
@@ -175,16 +177,17 @@ fn depends_on(root: &Path, package: &str, forbidden: &str) -> Result<bool> {
     Ok(tree.lines().any(|line| line.split(' ').next() == Some(forbidden)))
 }
 
-/// All Rust files below the folders, sorted.
-pub(crate) fn rust_files(folders: &[PathBuf]) -> Result<Vec<PathBuf>> {
+/// All files with this extension below the folders, sorted. Built and hidden folders are left out.
+pub(crate) fn files_of_type(wanted: &str, folders: &[PathBuf]) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut folders = folders.to_vec();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).with_context(|| folder.display().to_string())? {
             let path = entry?.path();
-            if path.is_dir() && path.file_name().is_some_and(|name| name != "target") {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            if path.is_dir() && name != "target" && !name.starts_with('.') {
                 folders.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
+            } else if path.extension().is_some_and(|extension| extension == wanted) {
                 found.push(path);
             }
         }

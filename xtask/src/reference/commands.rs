@@ -1,0 +1,52 @@
+//! The help of every command, as the programs print it. IO.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+
+/// The help of all programs in this folder.
+pub(super) fn all(folder: &Path) -> Result<String> {
+    let mut text = String::new();
+    for program in ["kubectl-mqtt", "mqtt-operator", "mqtt-broker"] {
+        add(folder, &[program], &mut text)?;
+    }
+    Ok(text)
+}
+
+fn add(folder: &Path, words: &[&str], text: &mut String) -> Result<()> {
+    let (program, name) = (folder.join(words[0]), words.join(" "));
+    // The help shows the values of variables.
+    let output = Command::new(&program).args(&words[1..]).arg("--help").env_clear().output();
+    let output = output.with_context(|| format!("run {}: build it first", program.display()))?;
+    ensure!(output.status.success(), "{name} --help fails");
+    let help = String::from_utf8(output.stdout)?;
+    let lines: Vec<_> = help.lines().map(str::trim_end).collect();
+    let depth = if words.len() == 1 { "##" } else { "###" };
+    let title = name.replace("kubectl-mqtt", "kubectl mqtt");
+    *text += &format!("{depth} {title}\n\n```text\n{}\n```\n\n", lines.join("\n").trim_end());
+    // `mqtt-operator ctl` has the commands of the plugin.
+    if words != ["mqtt-operator", "ctl"] {
+        for command in commands(&help) {
+            add(folder, &[words, &[command]].concat(), text)?;
+        }
+    }
+    Ok(())
+}
+
+/// The commands that a help lists.
+fn commands(help: &str) -> impl Iterator<Item = &str> {
+    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let rows = listed.take_while(|line| !line.is_empty()).filter(|line| !line.starts_with("   "));
+    rows.filter_map(|line| line.split_whitespace().next()).filter(|name| *name != "help")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn commands_are_the_first_words_of_their_list() {
+        let help =
+            "Usage: x\n\nCommands:\n  up    Starts\n        more\n  help  Helps\n\nOptions:\n  -h";
+        assert_eq!(Vec::from_iter(super::commands(help)), ["up"]);
+    }
+}
