@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make bench`: the figures of docs/figures.md, on loopback. The broker beside Mosquitto (load, devices that come back, an idle broker), a cluster of three, a million messages that wait, 100,000 filters, logins and $CONTROL, a storm of TLS clients, rules and bridges, revocation, then the operator.
+# `make bench`: the figures of docs/reference/figures.md, on loopback. The broker beside Mosquitto (load, devices that come back, an idle broker), a cluster of three, a million messages that wait, 100,000 filters, logins and $CONTROL, a storm of TLS clients, rules and bridges, revocation, then the operator.
 #   e2e/bench.sh [compare [ARGUMENTS of `mqtt-bench compare`] | cluster [ARGUMENTS of `mqtt-bench cluster`] | queued [ARGUMENTS of `mqtt-bench queued`] | interest [ARGUMENTS of `mqtt-bench interest`] | identity [ARGUMENTS of `mqtt-bench identity`] | storm [ARGUMENTS of `mqtt-bench storm`] | integrations [ARGUMENTS of `mqtt-bench integrations`] | revocation [ARGUMENTS of `mqtt-bench revocation`] | capacity [ARGUMENTS of `mqtt-bench capacity`] | operator [ARGUMENTS of `dunlin-e2e bench`]]
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -10,7 +10,7 @@ use broker::{run, shutdown};
 use broker_process::telemetry::{self, Chain};
 use clap::Parser as _;
 
-/// Less memory and time for many small, long-lived pieces than the system's (docs/performance.md).
+/// Less memory and time for many small, long-lived pieces than the system's (docs/develop/performance.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -54,7 +54,7 @@ metrics:
   labels: {}
   # The only namespace whose Prometheus may reach the brokers' metrics. Empty means any.
   prometheusNamespace: ""
-  # The address of your copy of docs/alerts.md, which alerts link to.
+  # The address of your copy of docs/reference/alerts.md, which alerts link to.
   runbookUrl: ""
 
 networkPolicy:

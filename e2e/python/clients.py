@@ -143,7 +143,7 @@ def session_is_kept():
         got = []
         while "4" not in got:
             got.append(control.receive().payload.decode())
-        # QoS 1 repeats a message whose commit meets an election: docs/durability.md.
+        # QoS 1 repeats a message whose commit meets an election: docs/concepts/durability.md.
         expect(got == sorted(got) and set(got) == set("01234"), f"{first} -> {second}: {got}")
         control.leave()
         Device(name, broker=second, who="control-room", clean=True).leave()

@@ -91,7 +91,7 @@ pub struct RunArgs {
     /// The only namespace whose Prometheus may reach the brokers' metrics. Default: any.
     #[arg(long, value_name = "NAMESPACE")]
     pub prometheus_namespace: Option<String>,
-    /// The address of your copy of docs/alerts.md, which alerts link to.
+    /// The address of your copy of docs/reference/alerts.md, which alerts link to.
     #[arg(long, value_name = "URL")]
     pub runbook_url: Option<String>,
     /// Sign personal certificates for the admin API, with the roles that RBAC grants.

@@ -24,7 +24,8 @@ const BROKER_METRIC_CALLS: [&str; 3] = ["page.family(", "page.single(", "page.se
 /// A file can't be read.
 pub(crate) fn breaches(root: &Path, sources: &[(String, String)]) -> Result<Vec<String>> {
     let read = |path: &str| fs::read_to_string(root.join(path)).with_context(|| path.to_owned());
-    let (runbook, metrics) = (read("docs/runbook.md")?, read("docs/metrics.md")?);
+    let (runbook, metrics) =
+        (read("docs/reference/runbook.md")?, read("docs/reference/metrics.md")?);
     let mut breaches = Vec::new();
     for (name, text) in sources {
         if is_test(name) {
@@ -34,7 +35,7 @@ pub(crate) fn breaches(root: &Path, sources: &[(String, String)]) -> Result<Vec<
         if name.starts_with("operator/core/src/") || REASON_FILES.contains(&name.as_str()) {
             let reasons = reasons(code);
             breaches.extend(unexplained(&reasons, &runbook).map(|reason| {
-                format!("docs/runbook.md: the reason {reason} of {name} is not explained")
+                format!("docs/reference/runbook.md: the reason {reason} of {name} is not explained")
             }));
         }
         let named = match name.as_str() {
@@ -44,10 +45,9 @@ pub(crate) fn breaches(root: &Path, sources: &[(String, String)]) -> Result<Vec<
             "operator/src/metrics.rs" => after(code, &[""], "mqtt_operator_"),
             _ => continue,
         };
-        breaches.extend(
-            unexplained(&named, &metrics)
-                .map(|metric| format!("docs/metrics.md: {metric} of {name} is not explained")),
-        );
+        breaches.extend(unexplained(&named, &metrics).map(|metric| {
+            format!("docs/reference/metrics.md: {metric} of {name} is not explained")
+        }));
     }
     Ok(breaches)
 }

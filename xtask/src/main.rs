@@ -18,7 +18,7 @@ mod tidy;
 #[derive(Parser)]
 #[command(name = "xtask")]
 enum Task {
-    /// Checks that docs/conformance.md names a module and a test for every statement of MQTT.
+    /// Checks that docs/reference/conformance.md names a module and a test for every statement of MQTT.
     Conformance,
     /// Writes the CustomResourceDefinitions to crds/ and the chart, or checks them.
     Crds {

@@ -107,7 +107,7 @@ fn audited(broker: &Broker, event: &str, actor: &str) -> AuditLine {
 
 /// The table of routes in the manual: role, method and path.
 fn documented() -> Vec<(AdminRole, &'static str, &'static str)> {
-    let rows = include_str!("../../../docs/admin-api.md").lines().filter_map(|line| {
+    let rows = include_str!("../../../docs/reference/admin-api.md").lines().filter_map(|line| {
         let mut cells = line.split('|').skip(1).map(str::trim);
         let (routes, role) = (cells.next()?, cells.next()?.parse().ok()?);
         let routes = routes.split(", ").filter_map(|route| route.trim_matches('`').split_once(' '));
@@ -122,7 +122,7 @@ fn every_route_needs_the_role_that_the_manual_names() {
     let texts = include_str!("../../shared/admin-api/src/path.rs").split('"');
     for path in texts.filter(|text| text.starts_with("/v1/")) {
         let is_listed = routes.iter().any(|route| route.2.trim_end_matches("/N") == path);
-        assert!(is_listed, "docs/admin-api.md lacks {path}");
+        assert!(is_listed, "docs/reference/admin-api.md lacks {path}");
     }
     let broker = &with_roles(Broker::cluster(1))[0];
     let tokens = AdminRole::ALL.map(|role| (role, token(broker, role.as_str(), role)));

@@ -1,5 +1,5 @@
 {{- if include "mqtt-operator.monitors" (dict "root" . "key" "alerts" "kind" "PrometheusRule") }}
-{{- $runbook := .Values.metrics.runbookUrl | default "docs/alerts.md" }}
+{{- $runbook := .Values.metrics.runbookUrl | default "docs/reference/alerts.md" }}
 {{- $rules := .Files.Get "monitoring/operator-alerts.json" | replace "RELEASE_NAMESPACE" .Release.Namespace | replace "RUNBOOK_URL" $runbook }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

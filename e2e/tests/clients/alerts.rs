@@ -108,7 +108,7 @@ fn every_alert_has_a_firing_case_a_quiet_case_and_a_runbook_section() {
     assert_eq!(names, cases.iter().flat_map(|case| &case.quiet).map(String::as_str).collect());
     for rule in &rules {
         let (page, anchor) = text(&rule["annotations"]["runbook_url"]).split_once('#').unwrap();
-        let page = std::fs::read_to_string(root().join("docs").join(page)).unwrap();
+        let page = std::fs::read_to_string(root().join("docs/reference").join(page)).unwrap();
         let mut headings = page.lines().filter_map(|line| line.strip_prefix("## "));
         assert!(headings.any(|heading| heading.to_lowercase() == anchor), "{anchor}");
     }

@@ -1,4 +1,4 @@
-//! The commands of docs/runbook.md and docs/backup.md, as they stand there: a cluster is looked at, drained and backed up, and another one is founded
+//! The commands of docs/reference/runbook.md and docs/guides/backup.md, as they stand there: a cluster is looked at, drained and backed up, and another one is founded
 //! from the backup.
 
 use std::path::Path;
@@ -14,11 +14,11 @@ use crate::rumqttc_checks::People;
 
 /// The lines of the runbook that define the command and use it.
 fn commands() -> Result<(String, Vec<String>)> {
-    let runbook = std::fs::read_to_string(root().join("docs/runbook.md"))?
-        + &std::fs::read_to_string(root().join("docs/backup.md"))?;
+    let runbook = std::fs::read_to_string(root().join("docs/reference/runbook.md"))?
+        + &std::fs::read_to_string(root().join("docs/guides/backup.md"))?;
     let define = runbook.lines().find(|line| line.starts_with("admin() {"));
     let uses = runbook.lines().filter(|line| line.starts_with("admin ")).map(str::to_owned);
-    Ok((define.context("no admin() in docs/runbook.md")?.to_owned(), uses.collect()))
+    Ok((define.context("no admin() in docs/reference/runbook.md")?.to_owned(), uses.collect()))
 }
 
 /// Runs commands against a cluster's first broker, in a folder; what they print, one after the other.

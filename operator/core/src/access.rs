@@ -33,7 +33,7 @@ pub enum Denial {
     /// RBAC grants no role.
     #[error(
         "RBAC gives you no role for this cluster: you need the verb `use` on mqttclusters/viewer, \
-         mqttclusters/operator or mqttclusters/administrator (docs/admin-api.md)"
+         mqttclusters/operator or mqttclusters/administrator (docs/reference/admin-api.md)"
     )]
     NoRole,
     /// Brokers could not read the name.

@@ -1,5 +1,5 @@
 //! The examples of README.md and docs/: manifests are admitted and make sense, configuration has no unknown key, and rights are
-//! decided as the tables of docs/rights.md say.
+//! decided as the tables of docs/start/rights.md say.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 use std::path::{Path, PathBuf};
@@ -20,9 +20,10 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// README.md and docs/*.md, each with its text.
+/// README.md and the pages in the folders of docs/, each with its text.
 fn pages() -> Vec<(PathBuf, String)> {
-    let docs = std::fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
+    let entries = |folder| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let docs = entries(root().join("docs")).filter(|path| path.is_dir()).flat_map(entries);
     let pages = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
     let read = |path: PathBuf| {
         let text = std::fs::read_to_string(&path).unwrap();
@@ -121,7 +122,7 @@ fn policy(acls: &[MqttAcl]) -> Policy {
 
 #[test]
 fn rights_are_decided_as_the_documentation_says() {
-    let page = std::fs::read_to_string(root().join("docs/rights.md")).unwrap();
+    let page = std::fs::read_to_string(root().join("docs/start/rights.md")).unwrap();
     let mut count = 0;
     for (yaml, after) in blocks(&page, "yaml") {
         let acls = manifests(yaml).into_iter().filter(|manifest| manifest["kind"] == "MqttAcl");

@@ -94,7 +94,7 @@ async fn a_user_who_may_only_read_our_kinds_gets_the_whole_status() {
     {
         assert!(is_yes && text.contains(part), "{part} in\n{text}");
     }
-    assert!(json["gaps"][0].as_str().unwrap().contains("docs/plugin.md"), "{json}");
+    assert!(json["gaps"][0].as_str().unwrap().contains("docs/reference/plugin.md"), "{json}");
 }
 
 #[tokio::test]

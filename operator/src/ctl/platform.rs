@@ -169,7 +169,10 @@ pub(super) async fn in_time<T>(call: impl Future<Output = kube::Result<T>>) -> R
     let silent = |_| anyhow!("the API server gave no answer within {} s", ANSWER_WITHIN.as_secs());
     answer.map_err(silent)?.map_err(|error| match error {
         kube::Error::Api(status) if status.code == 403 => {
-            anyhow!("{} (docs/plugin.md lists the rights that each command needs)", status.message)
+            anyhow!(
+                "{} (docs/reference/plugin.md lists the rights that each command needs)",
+                status.message
+            )
         }
         kube::Error::Api(status) => anyhow!("{}", status.message),
         error => anyhow!("could not ask the API server: {}", crate::error_chain::chain(&error)),

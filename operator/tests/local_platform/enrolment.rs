@@ -1,4 +1,4 @@
-//! The commands of docs/enrolment.md against real brokers, before and after a restore.
+//! The commands of docs/guides/enrolment.md against real brokers, before and after a restore.
 
 use std::path::Path;
 use std::process::Command;
@@ -23,7 +23,7 @@ fn desk(spec: &str) -> Option<Desk> {
 
 /// Runs the shell blocks of the page that contain `part`, until they succeed.
 fn device_runs(desk: &Desk, folder: &Path, part: &str) {
-    let page = include_str!("../../../docs/enrolment.md");
+    let page = include_str!("../../../docs/guides/enrolment.md");
     let blocks = page.split("```sh\n").skip(1).filter_map(|block| block.split_once("```"));
     let script: String = blocks.map(|block| block.0).filter(|block| block.contains(part)).collect();
     assert!(!script.is_empty(), "{part}");

@@ -1,4 +1,4 @@
-//! The tables of `docs/conformance.md`. Pure.
+//! The tables of `docs/reference/conformance.md`. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

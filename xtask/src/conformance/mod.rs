@@ -1,4 +1,4 @@
-//! Checks `docs/conformance.md`: every statement of MQTT that binds a server has a module that holds it and a test that
+//! Checks `docs/reference/conformance.md`: every statement of MQTT that binds a server has a module that holds it and a test that
 //! shows it, or stands among those that are not shown yet. IO: reads files.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ mod document;
 use document::{Document, Evidence, Key, Statement};
 
 /// Where the statements are listed.
-const DOCUMENT: &str = "docs/conformance.md";
+const DOCUMENT: &str = "docs/reference/conformance.md";
 
 /// How many statements each version has, those included that don't bind this server.
 const STATEMENTS: [(&str, usize); 2] = [("5.0", 251), ("3.1.1", 142)];

@@ -2,7 +2,7 @@
 //!
 //! [`Query::parse`] checks a statement in EMQX's dialect. [`Query::run`] turns a [`Message`] into
 //! [`Row`]s, and a [`Template`] turns a row into text. The time and random bits come in a
-//! [`Context`]. `docs/rule-sql.md` describes the language.
+//! [`Context`]. `docs/reference/rule-sql.md` describes the language.
 
 mod error;
 mod event;

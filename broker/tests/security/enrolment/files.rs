@@ -127,7 +127,7 @@ fn the_commands_of_the_manual_show_a_refusal_and_keep_the_key_of_the_device() {
     });
     // Without -e, as in a terminal.
     let run = |operation: &str| {
-        let page = include_str!("../../../../docs/enrolment.md");
+        let page = include_str!("../../../../docs/guides/enrolment.md");
         let mut blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
         let block = blocks.find(|block| block.contains(operation)).unwrap();
         std::fs::write(site.folder.path("block"), block).unwrap();

@@ -1,4 +1,4 @@
-//! Rules on large payloads: whatever they do, they stay within the memory that `docs/rule-sql.md` names.
+//! Rules on large payloads: whatever they do, they stay within the memory that `docs/reference/rule-sql.md` names.
 //! Under `make fuzz` they must also stay within the CPU time that their steps stand for.
 //!
 //! An input has four lines. The first is a statement, or bytes that choose one. The others are the start,

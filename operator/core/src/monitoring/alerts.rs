@@ -1,4 +1,4 @@
-//! Alerting rules. Each has a section in `docs/alerts.md`. Pure.
+//! Alerting rules. Each has a section in `docs/reference/alerts.md`. Pure.
 
 use std::time::Duration;
 

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 
 pub use objects::{CustomObject, Installed, Names, Objects, Situation, build, dashboard_owner};
 
-/// The address of `docs/alerts.md`, unless the operator is given another.
-pub const RUNBOOK_URL: &str = "docs/alerts.md";
+/// The address of `docs/reference/alerts.md`, unless the operator is given another.
+pub const RUNBOOK_URL: &str = "docs/reference/alerts.md";
 
 /// The operator's settings for the monitoring of all its clusters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

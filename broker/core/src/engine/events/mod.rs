@@ -1,5 +1,5 @@
 //! Events for rules: JSON messages below `$events/` that only feeds get. Topics and fields are
-//! EMQX's, and `docs/events.md` lists them. An event is made only if a feed wants it.
+//! EMQX's, and `docs/reference/events.md` lists them. An event is made only if a feed wants it.
 
 mod client;
 mod message;

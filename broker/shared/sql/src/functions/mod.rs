@@ -129,7 +129,9 @@ impl Function {
             match (absent, nearest(&name, function_names())) {
                 (Some((_, why)), _) => format!("`{name}` is not supported: {why}"),
                 (_, Some(near)) => format!("there is no function `{name}`; did you mean `{near}`?"),
-                _ => format!("there is no function `{name}`; docs/rule-sql.md lists them"),
+                _ => {
+                    format!("there is no function `{name}`; docs/reference/rule-sql.md lists them")
+                }
             }
         })
     }

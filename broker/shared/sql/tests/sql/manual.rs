@@ -1,4 +1,4 @@
-//! `docs/rule-sql.md` says what the code does.
+//! `docs/reference/rule-sql.md` says what the code does.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use broker_sql::{Query, function_names};
 
 use crate::{table, value};
 
-const MANUAL: &str = include_str!("../../../../../docs/rule-sql.md");
+const MANUAL: &str = include_str!("../../../../../docs/reference/rule-sql.md");
 
 /// The cells of the tables of functions.
 fn functions() -> impl Iterator<Item = Vec<&'static str>> {

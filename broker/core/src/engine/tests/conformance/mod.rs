@@ -1,4 +1,4 @@
-//! Normative statements of MQTT that no other test shows; `docs/conformance.md` lists them all.
+//! Normative statements of MQTT that no other test shows; `docs/reference/conformance.md` lists them all.
 
 mod connect;
 mod properties;
