@@ -21,7 +21,7 @@ pub(crate) fn broken(root: &Path, name: &str, text: &str) -> Vec<String> {
 /// The pages below `docs/` that a source file names, and that don't exist.
 pub(crate) fn missing(root: &Path, name: &str, text: &str) -> Vec<String> {
     let words = text.split(|letter: char| !letter.is_alphanumeric() && !"/.-".contains(letter));
-    let pages = words.filter_map(|word| Some(&word[word.find("docs/")?..word.rfind(".md")? + 3]));
+    let pages = words.filter_map(|word| word.get(word.find("docs/")?..word.rfind(".md")? + 3));
     let missing = pages.filter(|page| !root.join(page).exists());
     missing.map(|page| format!("{name}: there is no {page}")).collect()
 }
