@@ -255,6 +255,15 @@ spec:
                       http:
                         description: "A web service that checks passwords."
                         properties:
+                          aclURL:
+                            description: "For mosquitto-go-auth: the URL that decides about each topic that no rule allows."
+                            maxLength: 1024
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be a URL without credentials, as in https://login.example/mqtt"
+                                rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                           bearerTokenSecretRef:
                             description: "A token for the header `Authorization: Bearer`; default key: `token`."
                             properties:
@@ -470,6 +479,170 @@ spec:
                               -
                                 message: "must be a duration of whole seconds from 0s to 600s, as in 30s or 1m"
                                 rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('600s')"
+                          service:
+                            description: "For mosquitto-go-auth: a web service that gets the token as `Authorization: Bearer`, and must\naccept it. Without keys and issuer, only this service checks a token."
+                            properties:
+                              aclURL:
+                                description: "For mosquitto-go-auth: the URL that decides about each topic that no rule allows."
+                                maxLength: 1024
+                                minLength: 1
+                                type: "string"
+                                x-kubernetes-validations:
+                                  -
+                                    message: "must be a URL without credentials, as in https://login.example/mqtt"
+                                    rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                              bearerTokenSecretRef:
+                                description: "A token for the header `Authorization: Bearer`; default key: `token`."
+                                properties:
+                                  "key":
+                                    description: "The key within the Secret."
+                                    maxLength: 253
+                                    type: "string"
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              headers:
+                                description: "More headers of each request."
+                                items:
+                                  description: "A header of a request."
+                                  properties:
+                                    name:
+                                      description: "The header's name."
+                                      maxLength: 128
+                                      minLength: 1
+                                      type: "string"
+                                    secretRef:
+                                      description: "Its value in a Secret; default key: `value`."
+                                      properties:
+                                        "key":
+                                          description: "The key within the Secret."
+                                          maxLength: 253
+                                          type: "string"
+                                        name:
+                                          description: "The name of the Secret."
+                                          maxLength: 253
+                                          minLength: 1
+                                          type: "string"
+                                      required:
+                                        - "name"
+                                      type: "object"
+                                    value:
+                                      description: "Its value, if that is no secret."
+                                      maxLength: 1024
+                                      minLength: 1
+                                      type: "string"
+                                  required:
+                                    - "name"
+                                  type: "object"
+                                  x-kubernetes-validations:
+                                    -
+                                      message: "a header takes exactly one of value and secretRef"
+                                      rule: "has(self.value) != has(self.secretRef)"
+                                    -
+                                      message: "a header's name consists of letters, digits and - _ ."
+                                      rule: "self.name.matches('^[-A-Za-z0-9_.]+$')"
+                                    -
+                                      message: "a header's value consists of printable ASCII characters"
+                                      rule: "!has(self.value) || self.value.matches('^[ -~]+$')"
+                                maxItems: 16
+                                type: "array"
+                                x-kubernetes-list-map-keys:
+                                  - "name"
+                                x-kubernetes-list-type: "map"
+                              request:
+                                default: "Json"
+                                description: "The form of the request."
+                                enum:
+                                  - "Json"
+                                  - "Form"
+                                type: "string"
+                              response:
+                                default: "Identity"
+                                description: "The form of the response."
+                                enum:
+                                  - "Identity"
+                                  - "Status"
+                                  - "Json"
+                                  - "Text"
+                                type: "string"
+                              superuserURL:
+                                description: "For mosquitto-go-auth: a user that this URL accepts may use every topic."
+                                maxLength: 1024
+                                minLength: 1
+                                type: "string"
+                                x-kubernetes-validations:
+                                  -
+                                    message: "must be a URL without credentials, as in https://login.example/mqtt"
+                                    rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                              "tls":
+                                default:
+                                  mode: "VerifyFull"
+                                description: "TLS towards the service."
+                                properties:
+                                  caSecretRef:
+                                    description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                    properties:
+                                      "key":
+                                        description: "The key within the Secret."
+                                        maxLength: 253
+                                        type: "string"
+                                      name:
+                                        description: "The name of the Secret."
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: "string"
+                                    required:
+                                      - "name"
+                                    type: "object"
+                                  certificateSecretRef:
+                                    description: "A Secret with the brokers' client certificate in `tls.crt` and `tls.key`."
+                                    properties:
+                                      name:
+                                        description: "The name of the Secret."
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: "string"
+                                    required:
+                                      - "name"
+                                    type: "object"
+                                  mode:
+                                    default: "VerifyFull"
+                                    description: "How the server is verified."
+                                    enum:
+                                      - "VerifyFull"
+                                      - "VerifyCa"
+                                      - "Require"
+                                      - "Disable"
+                                    type: "string"
+                                type: "object"
+                                x-kubernetes-validations:
+                                  -
+                                    message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                    rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                                  -
+                                    message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                    rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                              "url":
+                                description: "The URL that gets a POST for a login."
+                                maxLength: 1024
+                                minLength: 1
+                                type: "string"
+                                x-kubernetes-validations:
+                                  -
+                                    message: "must be a URL without credentials, as in https://login.example/mqtt"
+                                    rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                            required:
+                              - "url"
+                            type: "object"
+                            x-kubernetes-validations:
+                              -
+                                message: "url must be encrypted: use https://, or set tls.mode to Disable"
+                                rule: "self.tls.mode == 'Disable' || self.url.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
                           sharedSecretRef:
                             description: "The shared secret of HS256, HS384 and HS512; default key: `secret`."
                             properties:
@@ -552,7 +725,10 @@ spec:
                             rule: "(has(self.jwksURL) ? 1 : 0) + (has(self.jwksSecretRef) ? 1 : 0) + (has(self.sharedSecretRef) ? 1 : 0) <= 1"
                           -
                             message: "set issuer and audience, so that tokens for other applications are refused"
-                            rule: "has(self.jwksSecretRef) || has(self.sharedSecretRef) || (has(self.issuer) && has(self.audience))"
+                            rule: "has(self.jwksSecretRef) || has(self.sharedSecretRef) || (has(self.issuer) && has(self.audience)) || (has(self.service) && !has(self.issuer) && !has(self.audience) && !has(self.jwksURL))"
+                          -
+                            message: "remove service.bearerTokenSecretRef, because the client's token takes its place"
+                            rule: "!has(self.service) || !has(self.service.bearerTokenSecretRef)"
                           -
                             message: "jwksURL must be encrypted: use https://, or set tls.mode to Disable"
                             rule: "!has(self.jwksURL) || self.tls.mode == 'Disable' || self.jwksURL.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
@@ -753,6 +929,9 @@ spec:
                             maxLength: 128
                             minLength: 1
                             type: "string"
+                          firstRow:
+                            description: "For mosquitto-go-auth: whether the first row of `query` counts alone."
+                            type: "boolean"
                           query:
                             description: "Selects a user's `password_hash`, and optionally `groups`, quotas and an expiry. `$1`\n(MySQL: `?`) is the user name."
                             maxLength: 4096
@@ -867,6 +1046,9 @@ spec:
                             maxLength: 128
                             minLength: 1
                             type: "string"
+                          firstRow:
+                            description: "For mosquitto-go-auth: whether the first row of `query` counts alone."
+                            type: "boolean"
                           query:
                             description: "Selects a user's `password_hash`, and optionally `groups`, quotas and an expiry. `$1`\n(MySQL: `?`) is the user name."
                             maxLength: 4096
