@@ -15,7 +15,7 @@ use test_servers::{Web, hs256};
 /// What the service knows, and what it was asked.
 #[derive(Default)]
 struct State {
-    /// Topics with the status that they get. `ann/…` gets 200 otherwise, and the rest 403.
+    /// Topics, or `*`, with the status that they get. `ann/…` gets 200 otherwise, and the rest 403.
     statuses: Vec<(&'static str, u16)>,
     /// The header `Authorization` and the body of each question about a topic.
     checks: Vec<(String, Value)>,
@@ -44,7 +44,7 @@ impl Service {
                         (shared.lock().unwrap(), body["topic"].as_str().unwrap_or_default());
                     state.checks.push((token, body.clone()));
                     let is_unreadable = topic.ends_with("unreadable") && body["acc"] == 1;
-                    let own = state.statuses.iter().find(|(own, _)| *own == topic);
+                    let own = state.statuses.iter().find(|(own, _)| [topic, "*"].contains(own));
                     own.map_or(
                         granted(topic.starts_with("ann/") && !is_unreadable),
                         |(_, status)| *status,
@@ -137,7 +137,7 @@ fn a_failing_service_grants_nothing_and_loses_no_acknowledged_message() {
     reader.subscribe("ann/#", 1);
     let (mut writer, mut root) =
         (service.connect(Options::new("writer")), log_in(&service.broker, "root"));
-    service.answer(&[("ann/a", 500)]);
+    service.answer(&[("*", 500)]);
     assert_eq!(root.publish_acknowledged("ann/a", b"kept"), 0);
     writer.send(&publish_qos1("ann/a", b"never acknowledged", false));
     reader.expect(DISCONNECT);
@@ -146,6 +146,18 @@ fn a_failing_service_grants_nothing_and_loses_no_acknowledged_message() {
     let mut reader = service.connect(resumed());
     assert_eq!(root.publish_acknowledged("ann/a", b"next"), 0);
     assert_eq!([reader.acknowledged_message(), reader.acknowledged_message()], [b"kept", b"next"]);
+}
+
+#[test]
+fn a_topic_on_which_a_working_service_fails_is_refused_and_blocks_nothing() {
+    let service = Service::start("http", "@http_timeout 20", &[]);
+    let (mut reader, mut root) =
+        (service.connect(Options::new("reader")), log_in(&service.broker, "root"));
+    reader.subscribe("ann/#", 0);
+    service.answer(&[("ann/odd", 500)]);
+    root.publish("ann/odd", b"");
+    root.publish("ann/a", b"");
+    assert_eq!(reader.message().0, "ann/a");
 }
 
 #[test]

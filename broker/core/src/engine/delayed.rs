@@ -128,7 +128,10 @@ impl Engine {
         let other = self.config.rewritten_topic(topic);
         let topic = other.as_deref().unwrap_or(topic);
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
-        if !Self::may_publish(&session.authorizer, topic) {
+        // No source can be asked when the message is due, so only a rule allows it.
+        if !Self::may_publish(&session.authorizer, topic)
+            || session.authorizer.is_asked(broker_policy::Action::Publish, topic)
+        {
             return Err(ReasonCode::NotAuthorized);
         }
         let message = Message::new(&Publish { topic, ..*publish }, expiry(now, publish))

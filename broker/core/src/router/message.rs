@@ -99,11 +99,18 @@ impl Message {
         }
     }
 
-    /// Whether it names an author who has lost the right to publish it.
+    /// Whether it names an author who has lost the right to publish it. A right that the author's source
+    /// decides counts as kept, because nobody can ask for a client that is gone.
     #[must_use]
     pub fn has_outlived_right(&self, policy: &Policy) -> bool {
-        matches!(split(&self.frame), Some((publish, Some(author)))
-            if !author.may_publish(policy, publish.topic))
+        let Some((Publish { topic, .. }, Some(Author { client_id, username }))) =
+            split(&self.frame)
+        else {
+            return false;
+        };
+        let rights = policy.authorizer(username, client_id);
+        policy.admits(username, client_id).is_err()
+            || !(rights.allows(Action::Publish, topic) || rights.is_asked(Action::Publish, topic))
     }
 
     /// The same message with another end of its Message Expiry Interval.

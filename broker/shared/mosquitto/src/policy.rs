@@ -24,7 +24,7 @@ const ANONYMOUS_ROLE: &str = "mosquitto:anonymous";
 /// Role with the `pattern` lines.
 pub const PATTERN_ROLE: &str = "mosquitto:pattern";
 /// Role of those whom no ACL file binds.
-pub const EVERYTHING_ROLE: &str = "mosquitto:everything";
+pub const EVERYTHING_ROLE: &str = broker_policy::outside::EVERYTHING_ROLE;
 /// Group of clients without a user name.
 pub(crate) const ANONYMOUS_GROUP: &str = "mosquitto:anonymous";
 /// Group of clients whose user name no file knows.

@@ -18,6 +18,9 @@ pub const STORED_BYTES_MAX: usize = 60 * 1024;
 /// The start of the names of the roles that hold a source's own rights.
 pub(crate) const SOURCE_ROLE: &str = "$source:";
 
+/// The role that stands for the absence of an ACL file. It does not overrule a source that is asked.
+pub const EVERYTHING_ROLE: &str = "mosquitto:everything";
+
 /// The group of all outside users.
 pub const EVERYONE: &str = "$outside";
 

@@ -174,3 +174,21 @@ fn a_source_is_asked_about_what_no_rule_allows_and_about_the_topic_of_the_will()
     assert!(!rights.explain(Action::Receive, "a").is_allowed);
     assert_eq!(crate::outside::with_will(&ann, "gone/%u"), None);
 }
+
+#[test]
+fn neither_the_default_access_nor_a_missing_acl_file_overrules_a_source() {
+    let mut open = Settings::default();
+    open.default_access.publish_client_send = true;
+    let all =
+        Acl { acl_type: AclType::PublishClientSend, topic: "#".into(), priority: 0, allow: true };
+    let role = Role { acls: vec![all], ..Role::new(crate::outside::EVERYTHING_ROLE) };
+    let roles = vec![RoleAssignment::new(&*role.name)];
+    let group = Group { name: EVERYONE.into(), roles, ..Group::default() };
+    let ann = OutsideUser { is_asked: true, ..said(&[]) }.stored_name("ann");
+    for records in [vec![Record::Settings(open)], vec![Record::Role(role), Record::Group(group)]] {
+        let policy = Policy::from_records(records).unwrap();
+        assert!(may(&policy, &said(&[]).stored_name("bob"), "a"));
+        let rights = policy.authorizer(Some(&ann), "c");
+        assert!(rights.is_asked(Action::Publish, "a") && !rights.allows(Action::Publish, "a"));
+    }
+}

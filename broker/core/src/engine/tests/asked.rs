@@ -1,7 +1,7 @@
 //! Clients whose source of identity decides about each topic.
 
 use broker_policy::Action::{self, Publish as Write, Receive, Subscribe as Filter};
-use broker_policy::outside::OutsideUser;
+use broker_policy::outside::{OutsideUser, with_will};
 
 use super::rig::*;
 use crate::codec::packet::*;
@@ -10,7 +10,7 @@ use crate::types::{ConnectionId, QoS};
 
 const NOTHING: [&str; 0] = [];
 
-/// Connects `ann`. Her CONNACK and what follows it stay to be received.
+/// Connects `ann`, whose will may go to `gone`. Her CONNACK and what follows it stay to be received.
 fn enter(rig: &mut Rig, connect: Connect<'_>) -> ConnectionId {
     let ann = OutsideUser { source: "web".into(), is_asked: true, ..OutsideUser::default() };
     let id = rig.open();
@@ -18,7 +18,7 @@ fn enter(rig: &mut Rig, connect: Connect<'_>) -> ConnectionId {
     rig.send(id, &Packet::Connect(connect));
     rig.answers.authenticate = true;
     rig.engine.leave_topics_to_source(id, None);
-    let (username, proof) = (Some(ann.stored_name("ann")), AuthProof::Source);
+    let (username, proof) = (with_will(&ann.stored_name("ann"), "gone"), AuthProof::Source);
     rig.engine.authenticated(rig.now, id, AuthOutcome::Accepted { username, proof });
     rig.settle();
     id
@@ -169,4 +169,32 @@ fn a_connection_keeps_a_bounded_number_of_answers() {
         send(&mut rig, ann, &topic, AtMostOnce, 0);
         answer(&mut rig, Write, &topic, true, 1_000_000);
     }
+}
+
+#[test]
+fn a_retained_message_that_a_source_has_allowed_is_not_withheld() {
+    let config = EngineConfig { checks_retained_source: true, ..EngineConfig::default() };
+    let mut rig = Rig::durable_with(config);
+    let (ann, reader) = (enter(&mut rig, connect("ann")), rig.client("reader"));
+    rig.send(ann, &Packet::Publish(Publish { retain: true, ..publish("a", AtMostOnce, 0, "x") }));
+    answer(&mut rig, Write, "a", true, 0);
+    rig.send(reader, &subscribe(1, "a", AtMostOnce));
+    assert!(rig.received(reader).iter().any(|packet| packet.contains("retain")));
+}
+
+#[test]
+fn neither_a_delay_nor_a_will_gets_around_the_source() {
+    let mut config = EngineConfig::default();
+    (config.delayed.messages_max, config.delayed.bytes_max, config.delayed.seconds_max) =
+        (9, 999, 9);
+    let mut rig = Rig::with(config, open_policy());
+    let ann = enter(&mut rig, Connect { will: Some(will("refused", 0)), ..connect("ann") });
+    let reader = rig.client("reader");
+    rig.subscribe(reader, "#", AtMostOnce);
+    for topic in ["$delayed/1/a", "$delayed/1/gone"] {
+        send(&mut rig, ann, topic, AtLeastOnce, 1);
+        assert!(rig.received(ann).pop().unwrap().starts_with("PUBACK #1 0x87"), "{topic}");
+    }
+    rig.lose(ann);
+    assert_eq!(rig.received(reader), NOTHING);
 }

@@ -107,7 +107,7 @@ impl Authorizer {
     /// through a [`DecisionCache`].
     ///
     /// Where the client's source [is asked](Self::is_asked), receiving and subscribing count as
-    /// allowed, so that nothing is dropped before the answer. The rules alone decide about publishing.
+    /// allowed, so that nothing is dropped before the answer. Publishing does not, except on the topic of the will.
     pub fn allows(&self, action: Action, topic: &str) -> bool {
         self.rules.decide(action, topic, &self.identity).is_allowed()
     }

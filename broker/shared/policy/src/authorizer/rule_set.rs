@@ -8,7 +8,7 @@ use super::explanation::{Because, Explanation};
 use super::trie::{Search, Trie, UNRANKED};
 use super::{Action, Identity};
 use crate::digest::Digest;
-use crate::outside::SOURCE_ROLE;
+use crate::outside::{EVERYTHING_ROLE, SOURCE_ROLE};
 use crate::record::{AclType, DefaultAccess, Record, Role};
 use crate::record_set::Entry;
 use mqtt_protocol::topic::{has_wildcard, matches};
@@ -205,23 +205,25 @@ impl RuleSet {
         }
     }
 
-    /// Only an Allow of the policy spares the question. The grant for a will does not.
+    /// Only an Allow of the policy spares the question. Neither the grant for a will does, nor the
+    /// absence of an ACL file.
     #[cold]
     fn decide_or_ask(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
         let verdict = self.decide_by_rules(action, topic, identity);
-        let is_settled = match verdict {
+        let (is_settled, is_will) = match verdict {
             Verdict::Rule { rank, allow } => {
-                let role = &self.roles[self.rules[rank as usize].role];
-                allow && !role.key.name().starts_with(SOURCE_ROLE)
+                let role = self.roles[self.rules[rank as usize].role].key.name();
+                let is_will = role.starts_with(SOURCE_ROLE);
+                (allow && !is_will && !role.ends_with(EVERYTHING_ROLE), is_will)
             }
-            Verdict::Default { .. } => false,
-            _ => true,
+            Verdict::Default { .. } => (false, false),
+            _ => (true, false),
         };
         if is_settled || action == Action::Unsubscribe || topic.starts_with(CONTROL) {
             return verdict;
         }
         let by_rules = verdict.is_allowed();
-        Verdict::Asked { by_rules, for_now: by_rules || action != Action::Publish }
+        Verdict::Asked { by_rules, for_now: is_will || action != Action::Publish }
     }
 
     #[inline(always)]
