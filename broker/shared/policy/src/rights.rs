@@ -37,7 +37,10 @@ impl Policy {
     /// Cost: a few hashes, and the compilation of a rule set unless one with the same ordered
     /// roles is in use.
     pub fn authorizer(&self, username: Option<&str>, client_id: &str) -> Authorizer {
-        self.authorizer_of(username.map(Arc::from), client_id.into())
+        let authorizer = self.authorizer_of(username.map(Arc::from), client_id.into());
+        // The next retained or delayed message is often of the same client.
+        self.compiled.keep(&authorizer);
+        authorizer
     }
 
     /// As [`Self::authorizer`], for a caller that keeps the names as well: they are shared.

@@ -1,6 +1,6 @@
 //! Compiled rule sets by the content they were compiled from. Pure, but shared between threads.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use super::rule_set::RuleSet;
@@ -46,8 +46,11 @@ impl RuleSource {
 /// Fewer rule sets than this are kept without looking for unused ones.
 const SWEEP_MIN: usize = 64;
 
+/// The rule sets of absent clients that stay compiled.
+const KEPT_MAX: usize = 16;
+
 /// The rule sets in use. Named by content, so one cache serves all policies that derive from one
-/// another; it keeps none alive.
+/// another; it keeps none alive unless [asked to](Self::keep).
 #[derive(Debug, Default)]
 pub(crate) struct RuleSetCache {
     inner: Mutex<Inner>,
@@ -57,6 +60,7 @@ pub(crate) struct RuleSetCache {
 struct Inner {
     rule_sets: HashMap<Digest, Weak<RuleSet>>,
     sweep_at: usize,
+    kept: VecDeque<Arc<RuleSet>>,
 }
 
 impl RuleSetCache {
@@ -79,6 +83,15 @@ impl RuleSetCache {
             inner.sweep_at = inner.rule_sets.len() * 2;
         }
         compiled
+    }
+
+    /// Keeps an authorizer's rules compiled for a while, if nothing else does.
+    pub(crate) fn keep(&self, authorizer: &super::Authorizer) {
+        if Arc::strong_count(&authorizer.rules) == 1 {
+            let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+            inner.kept.truncate(KEPT_MAX - 1);
+            inner.kept.push_front(Arc::clone(&authorizer.rules));
+        }
     }
 
     fn shared(&self, key: &Digest) -> Option<Arc<RuleSet>> {
