@@ -69,14 +69,15 @@ fn password_and_acl_files_decide_and_hang_up_reads_them_again() {
 fn a_retained_message_does_not_outlive_the_right_of_its_publisher_also_over_a_restart() {
     let mut broker = Mosquitto::new();
     let conf = "listener PORT 127.0.0.1\nallow_anonymous true\nacl_file acl\npersistence true\n";
-    broker.write("m.conf", conf);
+    let checked = "check_retain_source true";
+    broker.write("m.conf", &format!("{conf}{checked}"));
     broker.write("acl", "user former\ntopic door/a\nuser door\ntopic door/#\n");
     broker.start(&["-c", "m.conf"]);
     for (user, topic) in [("former", "door/a"), ("door", "door/b")] {
         publish(&mut broker.client(user, Some(user), b""), topic, true);
     }
     broker.write("acl", "user door\ntopic door/#\n");
-    for (line, first) in [("", "door/b"), ("check_retain_source false", "door/a")] {
+    for (line, first) in [(checked, "door/b"), ("", "door/a")] {
         assert_eq!(broker.stop().code(), Some(0));
         broker.write("m.conf", &format!("{conf}{line}"));
         broker.start(&["-c", "m.conf"]);

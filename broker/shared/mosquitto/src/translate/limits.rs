@@ -165,10 +165,8 @@ fn inflight(config: &MosquittoConfig) -> u16 {
     }
 }
 
-/// Mosquitto checks the source by default, which changes nothing where everybody may publish.
+/// Mosquitto 2.0 checks the source only when it is told to, whatever its manual says.
 pub(super) fn retained(config: &MosquittoConfig) -> broker_config::RawRetained {
-    let mut securities = (0..config.listeners.len()).map(|listener| config.security(listener));
-    let has_rights = securities.any(|it| it.acl_file.is_some() || it.dynamic_security.is_some());
-    let check_source = config.global.bool("check_retain_source").unwrap_or(has_rights);
+    let check_source = config.global.bool("check_retain_source") == Some(true);
     broker_config::RawRetained { check_source, ..Default::default() }
 }
