@@ -49,6 +49,10 @@ impl ClusterTask {
             made.leaves = None;
         }
         let copied = pass.copy().await;
+        if copied.enrolment_ca.is_err() && !self.is_founded() {
+            // A restore must not go on without the archive's CA, or enrolled devices are locked out.
+            made.leaves = None;
+        }
         let lines = pass.backend.issued().into_iter().chain(copied.enrolment_ca.err());
         lines.for_each(|line| self.say(&line));
         self.tell_copied(copied.secret);
