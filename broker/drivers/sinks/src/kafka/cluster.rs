@@ -14,6 +14,7 @@ use kafka_protocol::messages::{MetadataRequest, TopicName};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::{Call, Question, Server, failure, misfit, too_old};
+use super::ledger::ClusterId;
 use super::{REQUESTS_MAX, lock};
 use crate::Result;
 
@@ -43,6 +44,8 @@ pub(super) struct Cluster {
     topics: Mutex<BTreeMap<String, (Leaders, Instant)>>,
     /// Kafka did not create these topics, so nobody waits for them again.
     missing: Mutex<BTreeSet<String>>,
+    /// The id that Kafka gave itself last.
+    id: Mutex<ClusterId>,
 }
 
 /// The connections to one server.
@@ -83,8 +86,13 @@ impl Node {
 
 impl Cluster {
     pub(super) fn new(config: &KafkaSink, timeout: Duration) -> Self {
-        let (contact, nodes, topics, missing) = Default::default();
-        Self { config: Arc::new(config.clone()), timeout, contact, nodes, topics, missing }
+        let (contact, nodes, topics, missing, id) = Default::default();
+        Self { config: Arc::new(config.clone()), timeout, contact, nodes, topics, missing, id }
+    }
+
+    /// It changes when another cluster answers at the same address.
+    pub(super) fn id(&self) -> ClusterId {
+        lock(&self.id).clone()
     }
 
     fn node(&self, address: String, connections_max: u16) -> Arc<Node> {
@@ -142,6 +150,7 @@ impl Cluster {
             let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
             let question = MetadataRequest::default().with_topics(Some(vec![wanted]));
             let answer = self.offer(question).await?.ok_or_else(too_old)?;
+            *lock(&self.id) = answer.cluster_id.as_deref().map(Arc::from);
             let found = answer.topics.first().ok_or_else(|| misfit("the topic is left out"))?;
             let is_late = Instant::now() > deadline;
             match ResponseError::try_from_code(found.error_code) {

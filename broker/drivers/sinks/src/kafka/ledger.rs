@@ -17,6 +17,9 @@ const PLACES_MAX: usize = 4096;
 /// No batch takes a sequence from below this to the end of its range.
 const SEQUENCE_MAX: i32 = 1 << 30;
 
+/// A producer id counts only in the cluster that gave it. Another one may give it to somebody else.
+pub(super) type ClusterId = Option<Arc<str>>;
+
 /// A message's id, its row, and a hash of its action and its record.
 pub(super) type Key = (u64, u32, u64);
 
@@ -57,6 +60,7 @@ impl Pen {
 
 /// A batch that has its numbers.
 pub(super) struct Sealed {
+    pub(super) cluster: ClusterId,
     pub(super) partition: i32,
     pub(super) keys: Vec<Key>,
     /// `None` once Kafka has confirmed it.
@@ -66,8 +70,13 @@ pub(super) struct Sealed {
 }
 
 impl Sealed {
-    pub(super) const fn new(partition: i32, keys: Vec<Key>, bytes: Bytes) -> Self {
-        Self { partition, keys, bytes: Mutex::new(Some(bytes)), timeouts: Mutex::new(0) }
+    pub(super) const fn new(
+        cluster: ClusterId,
+        partition: i32,
+        keys: Vec<Key>,
+        bytes: Bytes,
+    ) -> Self {
+        Self { cluster, partition, keys, bytes: Mutex::new(Some(bytes)), timeouts: Mutex::new(0) }
     }
 }
 
@@ -123,7 +132,7 @@ mod tests {
     #[test]
     fn a_full_ledger_forgets_its_oldest_records() {
         let (mut ledger, keys) = (Ledger::default(), [1, 2, 3].map(|id| (id, 0, 0)));
-        let batch = Arc::new(Sealed::new(0, keys.into(), Bytes::new()));
+        let batch = Arc::new(Sealed::new(None, 0, keys.into(), Bytes::new()));
         ledger.note(&batch, std::iter::repeat(BYTES_MAX / 2));
         assert_eq!(keys.map(|key| ledger.batch_of(key).is_some()), [false, true, true]);
     }

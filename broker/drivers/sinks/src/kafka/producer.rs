@@ -19,7 +19,7 @@ use tokio::time::sleep;
 
 use super::cluster::{Cluster, topic_name};
 use super::connection::{failure, misfit};
-use super::ledger::{Key, Ledger, Pen, Sealed};
+use super::ledger::{ClusterId, Key, Ledger, Pen, Sealed};
 use super::{Entry, Place, REQUESTS_MAX, lock, size};
 use crate::{Outcome, Result};
 
@@ -39,7 +39,7 @@ pub(super) struct Producer {
     timeout: Duration,
     permits: Semaphore,
     /// The idle pens. There is at most one for each permit.
-    pens: Mutex<Vec<Pen>>,
+    pens: Mutex<Vec<(ClusterId, Pen)>>,
     /// When Kafka last gave no producer id.
     refused_at: Mutex<Option<Instant>>,
     ledger: Mutex<Ledger>,
@@ -117,10 +117,11 @@ impl Producer {
         if fresh.is_empty() {
             return Ok(());
         }
-        let pen = self.pen().await?;
+        let cluster = self.cluster.id();
+        let pen = self.pen(&cluster).await?;
         let bytes = self.encode(&pen, place, &fresh).map_err(Setback::Lasting)?;
         let keys = fresh.iter().map(|entry| entry.key).collect();
-        let batch = Arc::new(Sealed::new(place.1, keys, bytes));
+        let batch = Arc::new(Sealed::new(cluster.clone(), place.1, keys, bytes));
         // The caller may give up at any moment, so the batch is noted before it leaves.
         lock(&self.ledger).note(&batch, fresh.iter().map(|entry| size(entry.record)));
         let outcome = self.transmit(place, &batch).await;
@@ -129,7 +130,8 @@ impl Producer {
             Err(Setback::Refused(..)) => pen.restarted(),
             Err(_) => None,
         };
-        lock(&self.pens).extend(pen.filter(|pen| pen.id != NO_PRODUCER_ID));
+        lock(&self.pens)
+            .extend(pen.filter(|pen| pen.id != NO_PRODUCER_ID).map(|pen| (cluster, pen)));
         outcome
     }
 
@@ -138,7 +140,7 @@ impl Producer {
         let Some(bytes) = lock(&batch.bytes).clone() else { return Ok(()) };
         let timeout = self.timeout * (1 << DOUBLINGS_MAX.min(*lock(&batch.timeouts)));
         let started = Instant::now();
-        let outcome = self.produce(place, bytes, timeout).await;
+        let outcome = self.produce(place, &batch.cluster, bytes, timeout).await;
         *lock(&batch.timeouts) += u32::from(started.elapsed() >= timeout);
         match outcome {
             Ok(()) => *lock(&batch.bytes) = None,
@@ -151,10 +153,15 @@ impl Producer {
     async fn produce(
         &self,
         (topic, number): Place<'_>,
+        cluster: &ClusterId,
         bytes: Bytes,
         timeout: Duration,
     ) -> Result<(), Setback> {
         let leaders = self.cluster.leaders(topic).await.map_err(Setback::Lasting)?;
+        if *cluster != self.cluster.id() {
+            let code = Code::UnknownProducerId;
+            return Err(Setback::Refused(code, failure(code, None)));
+        }
         let leader = leaders.get(number as usize).cloned().flatten();
         let leader =
             leader.ok_or_else(|| Setback::Brief(failure(Code::LeaderNotAvailable, None)))?;
@@ -184,9 +191,10 @@ impl Producer {
         })
     }
 
-    async fn pen(&self) -> Result<Pen, Setback> {
+    async fn pen(&self, cluster: &ClusterId) -> Result<Pen, Setback> {
         let nameless = Pen::new(NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
-        if let Some(pen) = lock(&self.pens).pop() {
+        lock(&self.pens).retain(|(own, _)| own == cluster);
+        if let Some((_, pen)) = lock(&self.pens).pop() {
             return Ok(pen);
         }
         if lock(&self.refused_at).is_some_and(|at| at.elapsed() < REFUSAL_AGE_MAX) {
