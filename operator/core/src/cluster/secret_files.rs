@@ -115,9 +115,8 @@ impl Entry {
             (Some(value), Content::ClientCas) if !is_pem(value, "CERTIFICATE") => {
                 "a CERTIFICATE in PEM".to_owned()
             }
-            // DER begins with the tag of a SEQUENCE, and the long form of its length.
             (Some(value), Content::RevocationList)
-                if !is_pem(value, "CRL") && !matches!(value[..], [0x30, 0x81..=0x84, ..]) =>
+                if !is_pem(value, "CRL") && !broker_certificates::der::is_der(value) =>
             {
                 "a CRL in PEM or DER".to_owned()
             }
