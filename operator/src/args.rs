@@ -242,6 +242,6 @@ mod tests {
     fn a_time_that_is_none_says_how_to_write_it() {
         let line = ["mqtt-operator", "local", "status", "--wait", "soon"];
         let error = Args::try_parse_from(line).unwrap_err().to_string();
-        assert!(error.contains("as in 60s"), "{error}");
+        assert!(error.contains("as in 365d, 1h30m or 60s"), "{error}");
     }
 }

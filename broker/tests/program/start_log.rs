@@ -17,7 +17,8 @@ fn everything_is_logged_of_the_broker_and_of_a_library_what_is_asked_for_by_name
     broker.log_with(&["DEBUG", "connection ended"]);
     assert_eq!(broker.stop().code(), Some(0));
     let lines = broker.lines();
-    let own = |line: &String| line.contains(" broker::") || line.contains("mqtt_broker");
+    let own =
+        |line: &String| [" broker::", " broker_", "mqtt_broker"].iter().any(|it| line.contains(it));
     let foreign: Vec<_> = lines.iter().filter(|line| !own(line)).collect();
     assert!(foreign.is_empty(), "{foreign:#?}");
 
