@@ -64,7 +64,8 @@ pub(crate) struct Client {
     _tunnel: Tunnel,
 }
 
-const KEEP_ALIVE: Duration = Duration::from_secs(20);
+/// The client sends no PINGREQ while its test waits for something else.
+const KEEP_ALIVE: Duration = Duration::from_secs(900);
 const SESSION_SECONDS: u32 = u32::MAX;
 const REQUESTS: usize = 64;
 
