@@ -82,20 +82,27 @@ fn a_change_of_voters_that_was_left_half_done_is_finished() {
         assert!(added.is_some(), "{:?}", leader.meta.status());
         let is_settled = || leader.meta.status().is_membership_settled;
         eventually("the learner", is_settled).await;
-        {
+        for is_voter in [true, false] {
+            let change = async {
+                match is_voter {
+                    true => leader.meta.promote(other.id, None).await,
+                    false => leader.meta.demote(other.id, None).await,
+                }
+            };
             // Whoever asked for the change goes as soon as it is under way.
-            let mut promoting = Box::pin(leader.meta.promote(other.id, None));
+            let mut change = Box::pin(change);
             while is_settled() {
                 tokio::select! {
                     biased;
-                    done = promoting.as_mut() => panic!("done before both sets were seen: {done:?}"),
+                    done = change.as_mut() => panic!("done before both sets were seen: {done:?}"),
                     () = sleep(Duration::from_micros(100)) => {}
                 }
             }
+            drop(change);
+            eventually("the new set of voters", is_settled).await;
+            let status = leader.meta.status();
+            assert_eq!(status.member(other.id).map(|it| it.is_voter), Some(is_voter), "{status:?}");
         }
-        eventually("the new set of voters", is_settled).await;
-        let status = leader.meta.status();
-        assert!(status.member(other.id).is_some_and(|member| member.is_voter), "{status:?}");
     });
 }
 

@@ -41,7 +41,8 @@ pub(super) async fn finish_joint<E: Environment>(raft: Raft<E>) {
             let last_membership_log_id = joint.flatten();
             let unchanged = Precondition::LastMembershipLogId { last_membership_log_id };
             let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
-            let finished = raft.change_membership_if(nobody, false, [unchanged]);
+            // The log doesn't say whether a voter was to leave. It stays as a learner, which can be removed.
+            let finished = raft.change_membership_if(nobody, true, [unchanged]);
             match E::Runtime::timeout(PROPOSE_TIMEOUT, finished).await {
                 Ok(Ok(_)) => tracing::info!("a change of voters that was half done is finished"),
                 Ok(Err(error)) => tracing::debug!(%error, "the change of voters is not finished"),
