@@ -22,7 +22,7 @@ pub const LINES_MAX: usize = 100_000;
 
 /// What this crate asks of the system. Reasons are told to people, after the path.
 pub trait Source {
-    /// The text of a file, from its bytes by [`decode`](crate::decode).
+    /// The text of a file, from its bytes by [`decode`](broker_config::text::decode).
     ///
     /// # Errors
     /// Why it can't be read.
