@@ -5,7 +5,7 @@ pub mod args;
 mod audit;
 mod control;
 pub mod enrolment;
-pub mod integration;
+pub mod forwarding;
 pub mod listener;
 pub mod login;
 pub mod metrics;

@@ -12,7 +12,7 @@ use super::AdminContext;
 use super::caller::Caller;
 use super::refusal::Refusal;
 use super::routes::{Answer, Body};
-use crate::integration::records_in;
+use crate::forwarding::records_in;
 use broker_cluster::records::SyncError;
 
 pub(super) async fn digests(State(context): State<AdminContext>) -> Json<PolicyDigests> {

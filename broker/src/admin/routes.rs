@@ -15,8 +15,8 @@ use broker_admin_api::{BrokerStatus, Reason, path};
 use super::guard::{self, Guard};
 use super::refusal::Refusal;
 use super::{
-    AdminContext, access, audit, backup, binding, clients, cluster, drain, integration, membership,
-    person, policy, revocation, status, token,
+    AdminContext, access, audit, backup, binding, clients, cluster, drain, membership, person,
+    policy, revocation, rules, status, token,
 };
 
 /// Longest body of a policy change: JSON is longer than the log's own form of it.
@@ -88,7 +88,7 @@ fn closed(context: &AdminContext) -> Router<AdminContext> {
         (Administrator, path::PERSON_EXPORT, post(person::export)),
         (Administrator, path::PERSON_FORGET, post(person::forget)),
     ];
-    guarded(context, routes).merge(guarded(context, integration::routes()))
+    guarded(context, routes).merge(guarded(context, rules::routes()))
 }
 
 fn guarded<const N: usize>(context: &AdminContext, routes: [Route<'_>; N]) -> Router<AdminContext> {

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::routes::with_refusals;
 use super::serve::{ACCEPT_PAUSE, OPEN_HEAD_TIMEOUT, requests};
-use crate::integration::Integrations;
+use crate::forwarding::Integrations;
 
 /// Connections at the same time. Further ones wait.
 const CONNECTIONS_MAX: usize = 8;
@@ -44,7 +44,7 @@ fn bind(path: &Path) -> io::Result<UnixListener> {
 }
 
 async fn accept(listener: UnixListener, integrations: Integrations) {
-    let routes = super::integration::routes().into_iter();
+    let routes = super::rules::routes().into_iter();
     let router = routes.fold(Router::new(), |router, (_, path, route)| router.route(path, route));
     let (router, mut open) = (with_refusals(router).with_state(integrations), JoinSet::new());
     loop {

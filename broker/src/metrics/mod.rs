@@ -6,10 +6,10 @@
 
 mod cluster;
 mod enrolment;
+mod forwarded;
 mod hub;
-mod identity;
-mod integration;
 mod limits;
+mod login_sources;
 mod page;
 mod queues;
 mod revocation_checks;
@@ -18,7 +18,7 @@ mod workers;
 
 use std::sync::{Arc, Mutex};
 
-use crate::integration::Integrations;
+use crate::forwarding::Integrations;
 use crate::login::Logins;
 use crate::totals::Totals;
 use broker_cluster::Links;
@@ -90,9 +90,9 @@ impl Metrics {
         self.cluster_totals(&mut page)?;
         self.hub(&mut page)?;
         self.certificates(&mut page)?;
-        self.identity(&mut page)?;
+        self.login_sources(&mut page)?;
         self.revocation_checks(&mut page)?;
-        self.integrations(&mut page)?;
+        self.forwarded(&mut page)?;
         enrolment::write(&mut page)?;
         Ok(page)
     }

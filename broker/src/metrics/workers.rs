@@ -73,6 +73,7 @@ impl Metrics {
                 ("no_shared_member", sum(|r| r.engine.dropped.no_shared_member)),
                 ("delayed_refused", sum(|r| r.engine.dropped.delayed_refused)),
                 ("disk_full", sum(|r| r.engine.dropped.disk_full)),
+                ("retained_withheld", sum(|r| r.engine.dropped.retained_withheld)),
             ],
         )?;
         page.single(

@@ -109,7 +109,7 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
         .map_err(|source| LoadError::Read { path: path.to_owned(), source })?;
     let config = Config::parse_with(&text, |name| std::env::var(name).ok())
         .map_err(|source| LoadError::Parse { path: path.to_owned(), source })?;
-    super::integrations::check(&config, path)?;
+    super::pipelines::check(&config, path)?;
     Ok(LoadedConfig {
         config,
         digest: Digest::of(text.as_bytes()).to_string(),

@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 use super::AloneError;
 use super::policy_files::PolicyFiles;
 use crate::control::{Document, Store, unconfirmed};
-use crate::integration::Integrations;
+use crate::forwarding::Integrations;
 use broker_cluster::meta::MetaGroup;
 use broker_cluster::records::Records;
 use broker_process::telemetry::Chain;

@@ -13,7 +13,7 @@ use broker_policy::{Edit, Policy, Record, RecordKey, RecordKind, RecordSet, Sett
 use broker_records::{Actor, Owner, Via};
 
 use crate::control::{check_writable, create_document};
-use crate::integration::records_of;
+use crate::forwarding::records_of;
 use broker_process::text_file::read_text;
 
 /// Where the policy comes from.

@@ -2,7 +2,7 @@
 
 mod certificate_expiry;
 mod enrolment;
-mod identity;
+mod outside_logins;
 mod revocation;
 mod revocation_lists;
 mod roles;

@@ -18,7 +18,7 @@ use super::crl;
 use super::error::TlsError;
 use super::expiry::Expiry;
 use super::files::FilesMark;
-use super::identity::{not_after, username};
+use super::holder::{not_after, username};
 use super::store::report;
 use super::surroundings::Surroundings;
 use broker_process::sync::lock;
@@ -160,7 +160,7 @@ impl OutsideCertificate {
 
     /// Whether it certifies the key with this digest.
     pub fn has_key(&self, key: &broker_policy::Digest) -> bool {
-        self.chain.first().and_then(super::identity::key_digest).as_ref() == Some(key)
+        self.chain.first().and_then(super::holder::key_digest).as_ref() == Some(key)
     }
 
     /// Whether its source admits only own users with a pinned key.

@@ -19,7 +19,7 @@ use super::crl;
 use super::error::TlsError;
 use super::expiry::Expiry;
 use super::files::read;
-use super::identity::not_after;
+use super::holder::not_after;
 use super::outside::OutsideCa;
 use super::peer::{PeerTls, PeerTlsError};
 use super::shown::Shown;

@@ -8,11 +8,11 @@ mod fault;
 mod fencing;
 mod history;
 mod injector;
-mod integrations;
 mod network;
 mod ownership;
 mod random;
 mod run;
+mod targets;
 
 #[cfg(test)]
 mod checker_test;

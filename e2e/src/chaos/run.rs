@@ -12,8 +12,8 @@ use super::client::{Clients, Shared};
 use super::fault::{Fault, Round, plan};
 use super::history::{Event, History, read};
 use super::injector::{Ground, Injector, accept};
-use super::integrations::Targets;
 use super::network::PREFIX;
+use super::targets::Targets;
 
 /// How long brokers may take to be ready when no fault is there.
 const READY_WITHIN: Duration = Duration::from_secs(60);

@@ -8,7 +8,6 @@ mod discovery;
 mod faults;
 mod import;
 mod install;
-mod integrations;
 mod monitoring;
 mod once;
 mod plugin;
@@ -17,6 +16,7 @@ mod removal;
 mod replacement;
 mod roles;
 mod rotation;
+mod rules;
 mod scale;
 mod sources;
 mod traffic;
@@ -105,7 +105,7 @@ async fn under_faults(r: &Report, c: &Cluster) {
     r.scenario("an operator restart disturbs nobody", minutes(6), fault).await;
     r.scenario("a rotation of the root under traffic", minutes(8), rotation::run(c)).await;
     let name = "integrations lose nothing with a new password and a deleted pod";
-    r.scenario(name, minutes(8), integrations::lose_nothing(c)).await;
+    r.scenario(name, minutes(8), rules::lose_nothing(c)).await;
     let name = "scaled from 3 to 5 and back under traffic";
     r.scenario(name, minutes(15), scale::up_and_down(c)).await;
 }

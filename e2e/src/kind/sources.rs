@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::cluster::{Cluster, NAME};
 use super::diagnostics;
-use crate::identity;
+use crate::outside_users;
 use crate::program::{eventually, run};
 use crate::tunnel::{Credentials, Tunnel};
 
@@ -29,8 +29,8 @@ pub(super) async fn outlive_their_secret(version: &str) -> Result<()> {
 
 async fn check(cluster: &Cluster, version: &str) -> Result<()> {
     run("kubectl", &["create", "namespace", NAMESPACE])?;
-    cluster.apply(&identity::secret(identity::SIGNING_KEY).to_string())?;
-    cluster.apply(&identity::manifests(version).to_string())?;
+    cluster.apply(&outside_users::secret(outside_users::SIGNING_KEY).to_string())?;
+    cluster.apply(&outside_users::manifests(version).to_string())?;
     cluster.wait("mqttcluster", NAME, "Ready", WITHIN).await?;
     administer(cluster, "createClient").await?;
     cluster.kubectl(&["delete", "secret", "signing"])?;
@@ -44,9 +44,9 @@ async fn administer(cluster: &Cluster, command: &str) -> Result<()> {
     eventually(command, WITHIN, async || {
         let forward = cluster.forward(&cluster.brokers()[0])?;
         let tunnel = Tunnel::open(forward.address(), "localhost", &credentials).await?;
-        let mut ada = identity::operator(tunnel.port).await?;
-        identity::role_names_its_object(&mut ada, NAMESPACE).await?;
-        identity::command(&mut ada, json!({"command": command, "username": "valve"})).await
+        let mut ada = outside_users::operator(tunnel.port).await?;
+        outside_users::role_names_its_object(&mut ada, NAMESPACE).await?;
+        outside_users::command(&mut ada, json!({"command": command, "username": "valve"})).await
     })
     .await
 }

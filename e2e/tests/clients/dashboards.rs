@@ -6,8 +6,8 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use e2e::identity::{SIGNING_KEY, secret};
 use e2e::local::LocalUp;
+use e2e::outside_users::{SIGNING_KEY, secret};
 use e2e::program::{eventually, run};
 use operator_core::monitoring::dashboards::{OF_CLUSTERS, OPERATOR};
 use serde_json::{Value, json};

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use e2e::device::refusal;
-use e2e::identity::{SIGNING_KEY, command, manifests, operator, role_names_its_object, secret};
 use e2e::local::LocalUp;
+use e2e::outside_users::{
+    SIGNING_KEY, command, manifests, operator, role_names_its_object, secret,
+};
 use e2e::program::run;
 use e2e::tunnel::{Credentials, Tunnel};
 use serde_json::{Value, json};

@@ -19,12 +19,12 @@ mod clients;
 mod cluster;
 mod drain;
 mod error;
-mod integration;
 mod node_id;
 mod person;
 mod policy;
 mod revocation_checks;
 mod roles;
+mod rule_status;
 mod status;
 mod usage;
 mod view;
@@ -45,10 +45,6 @@ pub use cluster::{
 };
 pub use drain::{DrainRequest, DrainStatus};
 pub use error::{ErrorBody, LeaderHint, Reason};
-pub use integration::{
-    DeadLetter, DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationCounts,
-    IntegrationError, IntegrationKind, IntegrationState, IntegrationStatus, QueueStatus,
-};
 pub use node_id::{NodeId, NodeIdError};
 pub use person::{
     Forgotten, MessagePlace, Person, PersonCursor, PersonMessage, PersonMessages, PersonRecord,
@@ -60,6 +56,10 @@ pub use roles::{
     AdminRole, COMMON_NAME_BYTES_MAX, CertificateBinding, NameRequest, OPERATOR_COMMON_NAME,
     RoleChanged, TokenCreated, TokenRequest, TokenSummary, WhoAmI, cluster_organisation,
     is_common_name, names_other_cluster,
+};
+pub use rule_status::{
+    DeadLetter, DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationCounts,
+    IntegrationError, IntegrationKind, IntegrationState, IntegrationStatus, QueueStatus,
 };
 pub use status::{
     BrokerState, BrokerStatus, CertificateStatus, Connects, Member, PeerLink, PolicyCounts,

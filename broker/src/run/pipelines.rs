@@ -6,7 +6,7 @@ use broker_config::Config;
 use tokio::task::JoinSet;
 
 use super::LoadError;
-use crate::integration::{Integrations, Site};
+use crate::forwarding::{Integrations, Site};
 use broker_cluster::feeds::Feeds;
 use broker_cluster::meta::MetaGroup;
 use broker_cluster::threads::{Clock, Gate};

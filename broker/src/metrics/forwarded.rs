@@ -7,7 +7,7 @@ use super::page::Kind::{Counter, Gauge};
 use super::page::{Page, Written};
 
 impl Metrics {
-    pub(super) fn integrations(&self, page: &mut Page) -> Written {
+    pub(super) fn forwarded(&self, page: &mut Page) -> Written {
         let all = self.parts.integrations.status();
         let mut family =
             |kind, name: &str, help: &str, value: fn(&IntegrationStatus) -> Option<u64>| {

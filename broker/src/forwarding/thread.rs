@@ -175,7 +175,7 @@ mod tests {
     use broker_admin_api::IntegrationKind;
 
     use super::*;
-    use crate::integration::plan::Key;
+    use crate::forwarding::plan::Key;
 
     #[tokio::test(start_paused = true)]
     async fn work_starts_again_after_a_panic_and_the_status_says_so() {

@@ -13,7 +13,7 @@ use broker_records::audit::Note;
 use super::AdminContext;
 use super::refusal::Refusal;
 use super::routes::{Answer, Body};
-use crate::integration::{DeadLetterError, Disposal, Integrations};
+use crate::forwarding::{DeadLetterError, Disposal, Integrations};
 
 /// The routes, each after its lowest role. A list shows payloads, and a discard loses them.
 pub(super) fn routes<S>() -> [(AdminRole, &'static str, MethodRouter<S>); 4]

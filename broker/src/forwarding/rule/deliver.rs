@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::Running;
 use super::batch::{Batch, Origin, Outputs, Undelivered};
 use super::line::{Evidence, Line, Progress, Turn};
-use crate::integration::thread::Backoff;
+use crate::forwarding::thread::Backoff;
 
 /// How long an unordered rule searches for a witness between two pauses.
 const SEARCH_TIME: Duration = Duration::from_secs(1);

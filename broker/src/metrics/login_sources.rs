@@ -5,7 +5,7 @@ use super::page::{Kind, Page, Written};
 use crate::login::SourceReading;
 
 impl Metrics {
-    pub(super) fn identity(&self, page: &mut Page) -> Written {
+    pub(super) fn login_sources(&self, page: &mut Page) -> Written {
         let sources = self.parts.logins.read();
         let mut family = |kind: Kind, name: &str, help: &str, value: fn(&SourceReading) -> u64| {
             let values: Vec<_> =

@@ -14,8 +14,8 @@ use broker_sql::{Context, Properties, Reading, Row};
 
 use super::batch::{Batch, Origin, Outputs};
 use super::replay::Replay;
-use crate::integration::letter::{Letters, loop_guard};
-use crate::integration::plan::Key;
+use crate::forwarding::letter::{Letters, loop_guard};
+use crate::forwarding::plan::Key;
 
 /// A message that has passed this many rules and bridges is not published again.
 const HOPS_MAX: u8 = 8;

@@ -8,7 +8,7 @@ use broker_core::feed::{Publication, Queued};
 use broker_pipeline::{Action, Request};
 
 use super::replay::{Replay, WHOLE_RULE};
-use crate::integration::letter::Cause;
+use crate::forwarding::letter::Cause;
 
 /// A row of a message in a batch.
 #[derive(Debug, Clone, Copy)]
