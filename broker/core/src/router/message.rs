@@ -10,7 +10,7 @@ use serde::ser::Serializer;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::packet::{Packet, Publish};
-use crate::codec::{DecodeLimits, Decoded, EncodeError, Sender, decode};
+use crate::codec::{DecodeLimits, Decoded, EncodeError, Sender, decode, publish_topic};
 use crate::types::{Millis, ProtocolVersion, QoS};
 
 /// Limits for frames that this broker or a peer has encoded from a packet it accepted.
@@ -168,7 +168,7 @@ impl Message {
     /// Topic Name; empty for bytes from elsewhere that hold none.
     #[must_use]
     pub fn topic(&self) -> &str {
-        self.publish().map_or("", |publish| publish.topic)
+        publish_topic(&self.frame).unwrap_or_default()
     }
 }
 
@@ -223,6 +223,20 @@ fn read_author(bytes: &[u8]) -> Option<Author<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_topic_is_read_at_every_size_and_never_beyond_the_frame() {
+        for bytes in [0, 200, 20_000] {
+            let (mut frame, payload) = (vec![0x30, 7, 0, 4], vec![0; bytes]);
+            frame.extend("a/é\0".bytes());
+            let publish = Publish { payload: &payload, ..decode_at_rest(&frame).unwrap() };
+            assert_eq!(Message::new(&publish, Millis::NEVER).unwrap().topic(), "a/é");
+            for cut in 0..8 {
+                let cut = Message::from_frame(QoS::AtMostOnce, false, Millis(7), &frame[..cut]);
+                assert_eq!(cut.topic(), "");
+            }
+        }
+    }
 
     #[test]
     fn a_message_is_written_as_it_always_was() {

@@ -239,3 +239,12 @@ pub fn packet_bytes(buf: &[u8]) -> Result<Option<usize>, DecodeError> {
     let length = read_remaining_length(buf.get(1..).unwrap_or_default())?;
     Ok(length.map(|(value, bytes)| 1 + bytes + value))
 }
+
+/// The Topic Name of the PUBLISH at the start of `buf`, for a packet that was checked before. The
+/// rest is not read.
+#[must_use]
+pub fn publish_topic(buf: &[u8]) -> Option<&str> {
+    let (_, bytes) = read_remaining_length(buf.get(1..)?).ok()??;
+    let (length, rest) = buf.get(1 + bytes..)?.split_first_chunk()?;
+    str::from_utf8(rest.get(..usize::from(u16::from_be_bytes(*length)))?).ok()
+}

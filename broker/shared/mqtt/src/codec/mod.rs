@@ -13,7 +13,7 @@ mod reason_code;
 mod repeated_property;
 
 pub use error::{DecodeError, EncodeError};
-pub use fixed_header::{PacketType, packet_bytes};
+pub use fixed_header::{PacketType, packet_bytes, publish_topic};
 pub use packet::Packet;
 pub use primitive::Sensitive;
 pub use property::PropertyId;
