@@ -12,12 +12,12 @@ mod enrolment;
 mod error;
 mod features;
 mod go_auth;
-mod integration;
 mod limits;
 mod listener;
 mod name;
 mod named_certificate;
 mod parse;
+mod pipeline;
 mod raw;
 mod raw_discovery;
 mod raw_features;
@@ -60,13 +60,6 @@ pub use enrolment::{
 pub use error::{ConfigError, ParseError};
 pub use features::{AutoSubscription, Delayed, DurabilityRule, Redirect, Rewrite, RewriteAction};
 pub use go_auth::GoAuthPolicy;
-pub use integration::{
-    ActionSpec, AwsLogin, AzureLogin, BatchSpec, BridgeAction, BridgeAddress, BridgeProfile,
-    BridgeRemote, BridgeSpec, BridgeTopic, BridgeWill, Direction, HttpMethod, HttpSink,
-    INTEGRATIONS_MAX, IntegrationError, Integrations, KafkaCompression, KafkaSink, Notifications,
-    QueueSpec, RedisSentinel, RedisSink, RepublishAction, RuleSpec, SaslMechanism, Setting,
-    SinkAction, SinkKind, SinkSpec, SinkTarget, SqlSink, WhenFull,
-};
 pub use limits::{BUDGET_PERCENT, DURABLE_CACHE_BYTES, Limits, Retained, Sessions};
 pub use listener::{
     Authentication, Bind, CertificateUsername, ClientCertificates, Listener, ListenerLimits,
@@ -75,6 +68,13 @@ pub use listener::{
 pub use name::{ORDINAL_PLACEHOLDER, nearest, ordinal_of};
 pub use named_certificate::{NamedCertificate, ServerNameError};
 pub use parse::OVERRIDES;
+pub use pipeline::{
+    ActionSpec, AwsLogin, AzureLogin, BatchSpec, BridgeAction, BridgeAddress, BridgeProfile,
+    BridgeRemote, BridgeSpec, BridgeTopic, BridgeWill, Direction, HttpMethod, HttpSink,
+    INTEGRATIONS_MAX, IntegrationError, Integrations, KafkaCompression, KafkaSink, Notifications,
+    QueueSpec, RedisSentinel, RedisSink, RepublishAction, RuleSpec, SaslMechanism, Setting,
+    SinkAction, SinkKind, SinkSpec, SinkTarget, SqlSink, WhenFull,
+};
 pub use raw::{
     RawAdmin, RawCluster, RawConfig, RawLimits, RawMqtt, RawPeers, RawPolicy, RawRetained,
     RawSessions, RawTls,
