@@ -15,7 +15,8 @@ const FILE_LINES_MAX: usize = 500;
 const LONG_FILES: [(&str, usize); 0] = [];
 
 /// Crates that know no socket or runtime, not even through their dependencies.
-const PURE: [&str; 10] = [
+const PURE: [&str; 11] = [
+    "broker-backoff",
     "broker-backup",
     "broker-certificates",
     "broker-control",

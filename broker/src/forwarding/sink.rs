@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
 use super::health::Health;
-use super::thread::{Backoff, Context, Work};
+use super::thread::{BACKOFF, Context, Work};
 
 /// The pause between two checks of a target that works.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(10);
@@ -98,7 +98,7 @@ impl Work for SinkWork {
             sink.probe(&[]).await
         };
         let mut probe = Box::pin(probe_after(Duration::ZERO));
-        let (mut problem, mut backoff) = (health.problem(), Backoff::default());
+        let (mut problem, mut backoff) = (health.problem(), BACKOFF);
         let (mut running, mut written_at) = (FuturesUnordered::new(), None::<Instant>);
         loop {
             let result = tokio::select! {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::IntegrationState;
+use broker_backoff::Backoff;
 use broker_core::feed::{FeedError, FeedMember as _};
 use futures::FutureExt as _;
 use tokio::sync::watch;
@@ -21,22 +22,11 @@ const FINISH_TIMEOUT: Duration = Duration::from_millis(3_200);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// From the request to stop until nobody waits for the thread.
 const END_TIMEOUT: Duration = Duration::from_millis(4_500);
-/// The first and the longest pause between two attempts.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The pauses between two attempts.
+pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), PAUSE_MAX);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The evaluation of SQL recurses. Only touched pages cost memory.
 const STACK_BYTES: usize = 8 << 20;
-
-/// Pauses that double.
-#[derive(Clone, Default)]
-pub(super) struct Backoff(Duration);
-
-impl Backoff {
-    pub(super) fn pause(&mut self) -> Duration {
-        self.0 = (self.0 * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-        self.0
-    }
-}
 
 /// The work of a thread.
 pub(super) trait Work: Send + 'static {
@@ -153,7 +143,7 @@ async fn repeat(
     mut work: impl AsyncFnMut() -> Result<(), String>,
 ) {
     let is_stopped = || *stop.borrow() || stop.has_changed().is_err();
-    let mut backoff = Backoff::default();
+    let mut backoff = BACKOFF;
     while !is_stopped() {
         let started = Instant::now();
         let reason = match AssertUnwindSafe(work()).catch_unwind().await {
@@ -164,7 +154,7 @@ async fn repeat(
         };
         health.fail(reason);
         if started.elapsed() > PAUSE_MAX {
-            backoff = Backoff::default();
+            backoff = BACKOFF;
         }
         let _ = timeout(backoff.pause(), stop.clone().wait_for(|stop| *stop)).await;
     }

@@ -6,7 +6,6 @@
 
 pub mod access;
 pub mod acl_status;
-pub mod backoff;
 pub mod backup;
 pub mod capacity;
 pub mod cert_manager;

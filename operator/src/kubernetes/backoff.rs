@@ -2,10 +2,10 @@
 //! numbers.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use operator_core::backoff::{delay, jittered};
+use broker_backoff::{delay, jittered};
+use parking_lot::Mutex;
 
 use crate::random;
 
@@ -27,7 +27,7 @@ impl Backoff {
     /// As [`Backoff::next`], for what must not wait for longer than `longest`, give or take the
     /// jitter.
     pub(crate) fn next_within(&self, object: &str, longest: Duration) -> Duration {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         let count = failures.entry(object.to_owned()).or_default();
         let earlier = std::mem::replace(count, count.saturating_add(1));
         jittered(delay(FIRST, longest, earlier), 0.25, random::fraction())
@@ -35,7 +35,7 @@ impl Backoff {
 
     /// Notes a success.
     pub(crate) fn succeeded(&self, object: &str) {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner).remove(object);
+        self.failures.lock().remove(object);
     }
 }
 

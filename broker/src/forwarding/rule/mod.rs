@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::letter::Letters;
 use super::plan::RuleDefinition;
 use super::sink::{PROBE_INTERVAL, SinkHandle};
-use super::thread::{Backoff, Context, Work};
+use super::thread::{BACKOFF, Context, Work};
 use batch::Batch;
 use broker_cluster::feeds::Member;
 use broker_cluster::{Environment as _, Process};
@@ -216,14 +216,14 @@ impl Running<'_> {
 
     /// Checks the sinks and statements, so that the status names a fault before a message meets it.
     async fn probe(&self) -> Infallible {
-        let (mut problem, mut backoff) = (self.context.health.problem(), Backoff::default());
+        let (mut problem, mut backoff) = (self.context.health.problem(), BACKOFF);
         loop {
             let pause = if let Some(fault) = self.first_fault().await {
                 problem.set(fault);
                 backoff.pause()
             } else {
                 problem.clear();
-                backoff = Backoff::default();
+                backoff = BACKOFF;
                 PROBE_INTERVAL
             };
             self.context.health.probed();

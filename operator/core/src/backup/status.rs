@@ -3,6 +3,8 @@
 //! A platform stores the result of [`advance`]. It works on the attempt that [`running`] returns,
 //! and reports the outcome with [`finish`].
 
+use std::time::Duration;
+
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::backup::{ArchiveReport, Attempt, RUN_ANNOTATION};
@@ -14,8 +16,8 @@ use crate::policy::Problem;
 use crate::schedule::Schedule;
 
 /// The pause after the first failure. It doubles with each further one.
-const RETRY_FIRST: SignedDuration = SignedDuration::from_secs(15);
-const RETRY_MAX: SignedDuration = SignedDuration::from_hours(1);
+const RETRY_FIRST: Duration = Duration::from_secs(15);
+const RETRY_MAX: Duration = Duration::from_hours(1);
 /// The reason of `Ready` while a backup without an earlier verdict runs.
 const RUNNING: &str = "Running";
 
@@ -150,7 +152,7 @@ fn due(
         return attempt.started_at.0.checked_add(SignedDuration::from_secs(1)).ok();
     }
     let ended = attempt.ended_at.as_ref()?.0;
-    let pause = |doublings: u32| RETRY_MAX.min(RETRY_FIRST * (1 << doublings.min(16)));
+    let pause = |earlier| broker_backoff::delay(RETRY_FIRST, RETRY_MAX, earlier);
     let retry = attempt.failures.checked_sub(1).and_then(|n| ended.checked_add(pause(n)).ok());
     let scheduled = schedule.and_then(|schedule| schedule.next_after(attempt.started_at.0));
     retry.into_iter().chain(scheduled).min()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::backoff;
+use broker_backoff::{delay, jittered};
 
 /// Why a push failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +48,6 @@ impl RetrySchedule {
             FailureKind::Refused => self.refused_max,
             FailureKind::NoBroker | FailureKind::Contended => self.transient_max,
         };
-        backoff::jittered(backoff::delay(self.first, longest, earlier), self.jitter, random)
+        jittered(delay(self.first, longest, earlier), self.jitter, random)
     }
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use broker_admin_api::{BrokerStatus, Role};
+use broker_backoff::Backoff;
 use futures::future::join_all;
 use jiff::Timestamp;
 use operator_core::rights::{Survey, is_serving};
@@ -15,9 +16,11 @@ use super::super::console::Console;
 use super::super::process::{BrokerProcess, Exited, Launch, log_tail};
 use super::super::state::StateDir;
 use super::configuration::Configured;
-use super::crashes::Crashes;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 use crate::error_chain::chain;
+
+/// The pauses of a broker that crashes again and again, and does not serve in between.
+const AFTER_CRASHES: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
 /// How long a broker may take to say how it is.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,7 +48,7 @@ struct Broker {
     is_stopping: bool,
     /// It is not wanted any more.
     is_leaving: bool,
-    crashes: Crashes,
+    crashes: Backoff,
     retry_at: Option<Instant>,
     failure: Option<String>,
 }
@@ -221,7 +224,7 @@ impl Broker {
             has_served: false,
             is_stopping: false,
             is_leaving: false,
-            crashes: Crashes::default(),
+            crashes: AFTER_CRASHES,
             retry_at: None,
             failure: None,
         }
@@ -281,7 +284,7 @@ impl Broker {
     }
 
     fn crashed(&mut self, how: String, program: &Program<'_>) {
-        let backoff = self.crashes.add();
+        let backoff = self.crashes.pause();
         self.retry_at = Some(Instant::now() + backoff);
         self.readiness = Readiness::Unready(Timestamp::now());
         let log = self.log_below(program);
@@ -293,7 +296,7 @@ impl Broker {
         }
         // One crash happens; a second one is a state.
         self.failure =
-            (self.crashes.count() > 1).then(|| format!("{how}, {} times", self.crashes.count()));
+            (self.crashes.failures > 1).then(|| format!("{how}, {} times", self.crashes.failures));
     }
 
     fn is_silent(&self) -> bool {
@@ -304,7 +307,7 @@ impl Broker {
         if let Ok(status) = &answer {
             self.has_served = is_serving(status);
             if self.has_served {
-                self.crashes.forgive();
+                self.crashes.failures = 0;
             }
         }
         let is_ready = answer.as_ref().is_ok_and(|status| status.ready);

@@ -8,7 +8,6 @@ mod backups;
 mod brokers;
 mod certificates;
 mod configuration;
-mod crashes;
 mod credentials;
 mod declared;
 pub(crate) mod desired;
