@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use broker_backoff::Backoff;
 use ring::rand::{SecureRandom, SystemRandom};
 use tokio::sync::Notify;
 
 use super::connection::Connection;
 use super::handshake::{self, HandshakeError};
-use super::link_types::LinkTiming;
 use super::links::Shared;
 use broker_process::sync::lock;
 use broker_process::vital;
@@ -68,7 +68,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
 /// falls), or when the address turns out to be this node's own.
 async fn dial_for_ever(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Notify>) {
     let mut stop = shared.stop.subscribe();
-    let mut backoff = Backoff::new(shared.config.timing);
+    let timing = shared.config.timing;
+    let mut backoff = Backoff::new(timing.backoff_min, timing.backoff_max);
     loop {
         let Some(tls) = shared.tls.as_ref().map(|tls| tls.load_full()) else { return };
         let greeted = tokio::select! {
@@ -79,7 +80,7 @@ async fn dial_for_ever(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Not
         match greeted {
             Ok(greeted) => {
                 if serve(&shared, greeted).await {
-                    backoff.reset();
+                    backoff.failures = 0;
                 }
             }
             Err(HandshakeError::IsThisNode) => {
@@ -99,7 +100,7 @@ async fn dial_for_ever(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Not
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
             () = forget.notified() => return,
-            () = tokio::time::sleep(backoff.next_wait()) => {}
+            () = tokio::time::sleep(jittered(backoff.pause())) => {}
         }
     }
 }
@@ -134,29 +135,10 @@ impl Drop for Registered<'_> {
     }
 }
 
-/// Doubling waits with jitter, so that a cluster that starts together does not dial together.
-struct Backoff {
-    timing: LinkTiming,
-    next: Duration,
-    random: SystemRandom,
-}
-
-impl Backoff {
-    fn new(timing: LinkTiming) -> Self {
-        Self { timing, next: timing.backoff_min, random: SystemRandom::new() }
-    }
-
-    fn reset(&mut self) {
-        self.next = self.timing.backoff_min;
-    }
-
-    /// Between half of the current wait and all of it.
-    fn next_wait(&mut self) -> Duration {
-        let wait = self.next;
-        self.next = (wait * 2).min(self.timing.backoff_max);
-        let mut byte = [0u8; 1];
-        // Without randomness there is no jitter; the wait itself is right all the same.
-        let _ = self.random.fill(&mut byte);
-        wait / 2 + wait / 2 * u32::from(byte[0]) / 255
-    }
+/// Between half of `wait` and all of it, so that a cluster that starts together does not dial together.
+fn jittered(wait: Duration) -> Duration {
+    let mut byte = [0u8; 1];
+    // Without randomness there is no jitter; the wait itself is right all the same.
+    let _ = SystemRandom::new().fill(&mut byte);
+    wait / 2 + wait / 2 * u32::from(byte[0]) / 255
 }

@@ -4,16 +4,13 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use broker_certificates::pem::{damage, plain};
+use broker_certificates::pem::{FILE_BYTES_MAX, damage, plain};
 use broker_config::{ClusterTlsPaths, Config, TlsPaths};
 use zeroize::Zeroizing;
 
 use super::error::TlsError;
 use super::outside::OutsideFiles;
 use super::read::Serves;
-
-/// Longest file read: thousands of certificates, far above any chain.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// The files of one broker; no placeholder is left in the paths.
 #[derive(Debug, Clone)]

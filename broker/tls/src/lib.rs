@@ -6,7 +6,6 @@
 
 mod authorities;
 mod checks;
-mod client;
 mod clients;
 mod clock;
 mod config;
@@ -44,12 +43,10 @@ mod store_test;
 
 pub use broker_certificates::name::{common_name, subject_name};
 pub use checks::start as start_revocation_checks;
-pub use client::client_config;
 pub use clock::TlsClock;
 pub use error::TlsError;
 pub use files::TlsFiles;
-pub use holder::username;
-pub use holder::valid_from;
+pub use holder::{username, valid_from};
 pub use ocsp::OcspCounts;
 pub use outside::OutsideCertificate;
 pub use peer::{CertificateNames, alert_received, certificate_names, refused_certificate};

@@ -1,19 +1,16 @@
 //! Registers this broker in etcd under a lease, and finds its peers there. Over etcd's JSON gateway. IO.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use broker_config::{EtcdPeers, Server};
-use hyper::Method;
 use serde_json::{Value, json};
 
 use super::Discovery;
 use super::found::Finder;
-use super::http::{Answer, Call, HttpError, call};
-use broker_tls::client_config;
+use super::http::{Answer, Cause, Client, HttpError};
 
 /// How long a watch goes on before all is read again.
 const WATCH: Duration = Duration::from_secs(240);
@@ -48,11 +45,8 @@ async fn serve(
     name: &str,
     finder: &mut Finder,
 ) -> Result<(), String> {
-    let mut etcd = Etcd { endpoint: endpoint.clone(), tls: None, token: None };
-    if let (true, Some(ca_file)) = (endpoint.is_tls, &peers.ca_file) {
-        let config = client_config(ca_file, peers.identity.as_ref());
-        etcd.tls = Some(config.map_err(|e| broker_process::telemetry::Chain(&e).to_string())?);
-    }
+    let client = Client::new(endpoint.clone(), peers.ca_file.clone(), peers.identity.clone());
+    let mut etcd = Etcd(client.await?);
     etcd.log_in(peers).await?;
     let grant = etcd.ask("/v3/lease/grant", &json!({ "TTL": peers.lease_seconds })).await?;
     let lease = grant["ID"].as_str().ok_or("etcd grants no lease")?.to_owned();
@@ -69,18 +63,11 @@ async fn serve(
     }
 }
 
-struct Etcd {
-    endpoint: Server,
-    tls: Option<Arc<rustls::ClientConfig>>,
-    token: Option<String>,
-}
+struct Etcd(Client);
 
 impl Etcd {
     async fn open(&self, path: &str, body: &Value) -> Result<Answer, String> {
-        let authorization = self.token.as_deref();
-        let body = body.to_string().into_bytes();
-        let post = Call { method: Method::POST, path, authorization, body };
-        call(&self.endpoint, self.tls.as_ref(), post).await.map_err(|error| explain(&error))
+        self.0.call(path, Some(body.to_string())).await.map_err(|error| explain(&error))
     }
 
     async fn ask(&self, path: &str, body: &Value) -> Result<Value, String> {
@@ -95,11 +82,9 @@ impl Etcd {
             .map_err(|error| format!("read {}: {error}", file.display()))?;
         let login = json!({ "name": username, "password": password.trim_end_matches('\n') });
         let answer = self.ask("/v3/auth/authenticate", &login).await?;
-        self.token = answer["token"].as_str().map(str::to_owned);
-        match self.token {
-            Some(_) => Ok(()),
-            None => Err("etcd gives no token for the user".to_owned()),
-        }
+        let token = answer["token"].as_str().ok_or("etcd gives no token for the user")?;
+        self.0.authorization = Some(token.to_owned());
+        Ok(())
     }
 
     /// Keeps the lease until that fails.
@@ -177,16 +162,16 @@ fn ended(event: &Value) -> Option<Result<(), String>> {
 
 /// What to change when TLS fails.
 fn explain(error: &HttpError) -> String {
-    match error {
-        HttpError::Untrusted { .. } => format!(
+    match error.0 {
+        Cause::Untrusted => format!(
             "etcd's certificate is not to be trusted by peers.discovery.etcd.ca_file: name the file of \
              its authority there, and in endpoints a host that the certificate names; {error}"
         ),
-        HttpError::Distrusts { .. } => format!(
+        Cause::Distrusts => format!(
             "etcd wants a certificate of an authority that it trusts: name one by \
              peers.discovery.etcd.certificate_file and key_file; {error}"
         ),
-        error => error.to_string(),
+        _ => error.to_string(),
     }
 }
 

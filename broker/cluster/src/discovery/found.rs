@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use broker_backoff::Backoff;
 use tokio::sync::watch;
 
 /// First wait before a watch that broke is begun again; doubles up to [`BACKOFF_MAX`].
@@ -45,7 +46,7 @@ pub(super) struct Finder {
     /// What is watched, for the log.
     what: &'static str,
     state: watch::Sender<State>,
-    backoff: Duration,
+    backoff: Backoff,
 }
 
 impl Finder {
@@ -53,7 +54,7 @@ impl Finder {
     pub(super) fn new(what: &'static str) -> (Self, Found) {
         let problem = Some(format!("{what} has not answered yet"));
         let (state, receiver) = watch::channel(State { problem, ..State::default() });
-        (Self { what, state, backoff: BACKOFF_MIN }, Found(receiver))
+        (Self { what, state, backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX) }, Found(receiver))
     }
 
     /// These are the brokers now, as a list says. Whether the watch behind it opens is not known yet:
@@ -68,7 +69,7 @@ impl Finder {
 
     /// These are the brokers now, and a watch is open that tells of changes.
     pub(super) fn found(&mut self, targets: BTreeSet<String>) {
-        self.backoff = BACKOFF_MIN;
+        self.backoff.failures = 0;
         self.state.send_if_modified(|state| {
             if state.problem.take().is_some() {
                 tracing::info!(brokers = targets.len(), "{} tells where brokers are", self.what);
@@ -95,8 +96,7 @@ impl Finder {
             }
             is_new
         });
-        tokio::time::sleep(self.backoff).await;
-        self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+        tokio::time::sleep(self.backoff.pause()).await;
     }
 
     /// Waits before all is listed anew, where nothing broke: a server that ends each watch at once is

@@ -1,22 +1,18 @@
 //! HTTP/1.1 to a server that says who is where: a connection a call, answers read line by line. IO.
 
 use std::error::Error;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_certificates::{in_words, tls_error};
-use broker_config::Server;
+use broker_certificates::tls_error;
+use broker_config::{RemoteTls, Server, TlsMode};
+use broker_remote::{Failure, SocketTask, address_of, client_config, net, web};
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper::{Method, Request};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
+use hyper::{Method, Request, StatusCode};
 use rustls::{AlertDescription, ClientConfig};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 /// From the connect to the answer's head.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,133 +24,115 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const BYTES_MAX: usize = 8 << 20;
 
 /// Why a server did not answer.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum HttpError {
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Cause {
     /// It can't be reached, or breaks off.
-    #[error("{host}:{port}: {reason}")]
-    Broken { host: String, port: u16, reason: String },
+    Broken,
     /// Its certificate is of another authority, of another host, or out of date.
-    #[error("{host}:{port}: {reason}")]
-    Untrusted { host: String, port: u16, reason: String },
+    Untrusted,
     /// It does not take this broker's certificate, or wants one.
-    #[error("{host}:{port}: {reason}")]
-    Distrusts { host: String, port: u16, reason: String },
-    /// It says something else than 200.
-    #[error("{host}:{port} answers {status}: {body}")]
-    Refused { host: String, port: u16, status: u16, body: String },
+    Distrusts,
+    /// It answers with this status, and not with 200.
+    Refused(u16),
 }
 
-/// What is asked.
-pub(super) struct Call<'a> {
-    pub(super) method: Method,
-    pub(super) path: &'a str,
-    pub(super) authorization: Option<&'a str>,
-    pub(super) body: Vec<u8>,
+/// A failed call, with a text that names the server.
+#[derive(Debug, thiserror::Error)]
+#[error("{1}")]
+pub(super) struct HttpError(pub(super) Cause, pub(super) String);
+
+/// Who is asked, and as whom.
+pub(super) struct Client {
+    server: Server,
+    address: String,
+    tls: Option<Arc<ClientConfig>>,
+    pub(super) authorization: Option<String>,
 }
 
 /// An answer that is read piece by piece. Dropping it closes the connection.
 pub(super) struct Answer {
-    server: Server,
+    address: String,
     body: Incoming,
     received: BytesMut,
-    connection: tokio::task::JoinHandle<()>,
+    _socket: SocketTask,
 }
 
-/// Asks a server; gives its answer once that begins with 200.
-pub(super) async fn call(
-    server: &Server,
-    tls: Option<&Arc<ClientConfig>>,
-    call: Call<'_>,
-) -> Result<Answer, HttpError> {
-    let asked = tokio::time::timeout(HEAD_TIMEOUT, ask(server, tls, call)).await;
-    asked.unwrap_or_else(|_| Err(broken(server, "no answer in time")))
-}
-
-async fn ask(
-    server: &Server,
-    tls: Option<&Arc<ClientConfig>>,
-    call: Call<'_>,
-) -> Result<Answer, HttpError> {
-    let failed = |reason: String| broken(server, &reason);
-    let tcp = TcpStream::connect((server.host.as_str(), server.port)).await;
-    let tcp = tcp.map_err(|error| failed(error.to_string()))?;
-    let (mut sender, connection) = match (server.is_tls, tls) {
-        (false, _) => connect(tcp).await,
-        (true, None) => Err("there are no trust anchors for it".to_owned()),
-        (true, Some(config)) => {
-            let name = ServerName::try_from(server.host.clone());
-            let name = name.map_err(|error| failed(error.to_string()))?;
-            let stream = TlsConnector::from(Arc::clone(config)).connect(name, tcp).await;
-            connect(stream.map_err(|error| ended(server, &error))?).await
+impl Client {
+    /// Reads the files of TLS. `identity` is a certificate and its key.
+    pub(super) async fn new(
+        server: Server,
+        ca_file: Option<PathBuf>,
+        identity: Option<(PathBuf, PathBuf)>,
+    ) -> Result<Self, String> {
+        let (address, mut tls) = (address_of(&server.host, server.port), None);
+        if server.is_tls {
+            if ca_file.is_none() {
+                return Err(format!("{address}: there are no trust anchors for it"));
+            }
+            let (certificate_file, key_file) = identity.unzip();
+            let files =
+                RemoteTls { mode: TlsMode::VerifyFull, ca_file, certificate_file, key_file };
+            tls = Some(client_config(&files).await.map_err(|failure| failure.text())?.into());
         }
+        Ok(Self { server, address, tls, authorization: None })
     }
-    .map_err(failed)?;
-    let mut request = Request::builder()
-        .method(call.method)
-        .uri(call.path)
-        .header("host", authority(server))
-        .header("accept", "application/json")
-        .header("content-type", "application/json");
-    if let Some(authorization) = call.authorization {
-        request = request.header("authorization", authorization);
+
+    /// Gets `path`, or posts `json` to it. Gives the answer once that begins with 200.
+    pub(super) async fn call(&self, path: &str, json: Option<String>) -> Result<Answer, HttpError> {
+        let asked = async {
+            let (status, mut answer) =
+                self.ask(path, json).await.map_err(|error| ended(&self.address, &*error))?;
+            if status == StatusCode::OK {
+                return Ok(answer);
+            }
+            let (status, body) = (status.as_u16(), answer.whole().await.unwrap_or_default());
+            let body = String::from_utf8_lossy(&body);
+            let text = format!("{} answers {status}: {body:.500}", self.address);
+            Err(HttpError(Cause::Refused(status), text))
+        };
+        let asked = tokio::time::timeout(HEAD_TIMEOUT, asked).await;
+        asked.unwrap_or_else(|_| Err(broken(&self.address, "no answer in time")))
     }
-    let request = request.body(Full::new(Bytes::from(call.body)));
-    let request = request.map_err(|error| failed(error.to_string()))?;
-    let response = sender.send_request(request).await;
-    let response = response.map_err(|error| ended(server, &error))?;
-    let status = response.status().as_u16();
-    let mut answer = Answer {
-        server: server.clone(),
-        body: response.into_body(),
-        received: BytesMut::new(),
-        connection,
-    };
-    if status == 200 {
-        return Ok(answer);
+
+    async fn ask(
+        &self,
+        path: &str,
+        json: Option<String>,
+    ) -> Result<(StatusCode, Answer), Box<dyn Error + Send + Sync>> {
+        let tcp = net::tcp(&self.server.host, self.server.port).await?;
+        let stream = match &self.tls {
+            Some(config) => net::secure(tcp, &self.server.host, Arc::clone(config)).await?,
+            None => Box::new(tcp),
+        };
+        let (mut sender, _socket) = web::speak(stream).await?;
+        let mut request = Request::builder()
+            .method(if json.is_some() { Method::POST } else { Method::GET })
+            .uri(path)
+            .header("host", &self.address)
+            .header("accept", "application/json")
+            .header("content-type", "application/json");
+        if let Some(authorization) = &self.authorization {
+            request = request.header("authorization", authorization);
+        }
+        let request = request.body(Full::from(json.unwrap_or_default()))?;
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let address = self.address.clone();
+        Ok((head.status, Answer { address, body, received: BytesMut::new(), _socket }))
     }
-    let body = answer.whole().await.unwrap_or_default();
-    let body: String = String::from_utf8_lossy(&body).chars().take(500).collect();
-    let Server { host, port, .. } = server.clone();
-    Err(HttpError::Refused { host, port, status, body })
 }
 
-/// The server as a Host header names it: an IPv6 address stands in brackets.
-fn authority(server: &Server) -> String {
-    match server.host.contains(':') {
-        true => format!("[{}]:{}", server.host, server.port),
-        false => format!("{}:{}", server.host, server.port),
-    }
-}
-
-type Connected = (http1::SendRequest<Full<Bytes>>, tokio::task::JoinHandle<()>);
-
-async fn connect(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-) -> Result<Connected, String> {
-    let (sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
-    // What ends it shows in the answer.
-    let connection = tokio::spawn(async move { drop(connection.await) });
-    Ok((sender, connection))
-}
-
-fn broken(server: &Server, reason: &str) -> HttpError {
-    let Server { host, port, .. } = server.clone();
-    HttpError::Broken { host, port, reason: reason.to_owned() }
+fn broken(address: &str, reason: &str) -> HttpError {
+    HttpError(Cause::Broken, format!("{address}: {reason}"))
 }
 
 /// What a connection ended with: TLS 1.3 tells of a certificate that is not taken after the handshake.
-fn ended(server: &Server, error: &(dyn Error + 'static)) -> HttpError {
-    let Server { host, port, .. } = server.clone();
-    let reason =
-        in_words(error).unwrap_or_else(|| broker_process::telemetry::Chain(error).to_string());
-    match tls_error(error) {
-        Some(rustls::Error::InvalidCertificate(_)) => HttpError::Untrusted { host, port, reason },
-        Some(rustls::Error::AlertReceived(alert)) if is_of_certificate(*alert) => {
-            HttpError::Distrusts { host, port, reason }
-        }
-        _ => HttpError::Broken { host, port, reason },
-    }
+fn ended(address: &str, error: &(dyn Error + 'static)) -> HttpError {
+    let cause = match tls_error(error) {
+        Some(rustls::Error::InvalidCertificate(_)) => Cause::Untrusted,
+        Some(rustls::Error::AlertReceived(alert)) if is_of_certificate(*alert) => Cause::Distrusts,
+        _ => Cause::Broken,
+    };
+    HttpError(cause, Failure::of(error).at(address).text())
 }
 
 const fn is_of_certificate(alert: AlertDescription) -> bool {
@@ -180,7 +158,7 @@ impl Answer {
         };
         match tokio::time::timeout(BODY_TIMEOUT, read).await {
             Ok(read) => read?,
-            Err(_) => return Err(broken(&self.server, "the answer stops half-way")),
+            Err(_) => return Err(broken(&self.address, "the answer stops half-way")),
         }
         Ok(std::mem::take(&mut self.received).to_vec())
     }
@@ -203,23 +181,17 @@ impl Answer {
     async fn more(&mut self) -> Result<bool, HttpError> {
         match self.body.frame().await {
             None => Ok(false),
-            Some(Err(error)) => Err(ended(&self.server, &error)),
+            Some(Err(error)) => Err(ended(&self.address, &error)),
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {
                     if self.received.len() + data.len() > BYTES_MAX {
-                        return Err(broken(&self.server, "the answer is too long"));
+                        return Err(broken(&self.address, "the answer is too long"));
                     }
                     self.received.extend_from_slice(data);
                 }
                 Ok(true)
             }
         }
-    }
-}
-
-impl Drop for Answer {
-    fn drop(&mut self) {
-        self.connection.abort();
     }
 }
 
@@ -239,8 +211,8 @@ mod tests {
             client.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf").await.unwrap();
             client
         });
-        let get = Call { method: Method::GET, path: "/", authorization: None, body: Vec::new() };
-        let mut answer = call(&Server { is_tls: false, host, port }, None, get).await.unwrap();
+        let client = Client::new(Server { is_tls: false, host, port }, None, None).await.unwrap();
+        let mut answer = client.call("/", None).await.unwrap();
         let _client = half.await.unwrap();
         // The clock goes on by itself where nothing else does.
         tokio::time::pause();
@@ -250,9 +222,7 @@ mod tests {
 
     #[test]
     fn an_ipv6_address_stands_in_brackets_in_the_host_header() {
-        let named =
-            |host: &str| authority(&Server { is_tls: true, host: host.to_owned(), port: 443 });
-        assert_eq!(named("fd00::1"), "[fd00::1]:443");
-        assert_eq!(named("10.0.0.1"), "10.0.0.1:443");
+        assert_eq!(address_of("fd00::1", 443), "[fd00::1]:443");
+        assert_eq!(address_of("10.0.0.1", 443), "10.0.0.1:443");
     }
 }

@@ -4,13 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use broker_config::{KubernetesPeers, Server};
-use hyper::Method;
 
 use super::Discovery;
 use super::found::Finder;
-use super::http::{Call, HttpError, call};
+use super::http::{Cause, Client, HttpError};
 use super::slices::Slices;
-use broker_tls::client_config;
 
 /// Where a Pod has what it needs to talk to the API server.
 const MOUNTED: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -44,13 +42,13 @@ async fn watch(peers: &KubernetesPeers, finder: &mut Finder) -> Result<(), Strin
         Some(namespace) => namespace.clone(),
         None => text(&Path::new(MOUNTED).join("namespace"))?,
     };
-    let access = Access::of(peers)?;
+    let client = client(peers).await?;
     let path = format!(
         "/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=\
          kubernetes.io%2Fservice-name%3D{}",
         peers.service
     );
-    let mut listed = access.get(&path).await.map_err(|e| explain(&e, "list", &namespace))?;
+    let mut listed = client.call(&path, None).await.map_err(|e| explain(&e, "list", &namespace))?;
     let listed = listed.whole().await.map_err(|e| explain(&e, "list", &namespace))?;
     let mut slices = Slices::of_list(&listed).map_err(|error| error.to_string())?;
     finder.listed(slices.targets(peers.port));
@@ -58,7 +56,8 @@ async fn watch(peers: &KubernetesPeers, finder: &mut Finder) -> Result<(), Strin
         "{path}&watch=true&allowWatchBookmarks=true&timeoutSeconds={WATCH_SECONDS}&resourceVersion={}",
         slices.version
     );
-    let mut events = access.get(&path).await.map_err(|e| explain(&e, "watch", &namespace))?;
+    let mut events =
+        client.call(&path, None).await.map_err(|e| explain(&e, "watch", &namespace))?;
     finder.found(slices.targets(peers.port));
     let follow = async {
         while let Some(line) = events.line().await.map_err(|e| explain(&e, "watch", &namespace))? {
@@ -72,40 +71,17 @@ async fn watch(peers: &KubernetesPeers, finder: &mut Finder) -> Result<(), Strin
     tokio::time::timeout(longest, follow).await.unwrap_or(Ok(()))
 }
 
-/// Who is asked, and as whom.
-struct Access {
-    server: Server,
-    tls: Option<std::sync::Arc<rustls::ClientConfig>>,
-    token: Option<String>,
-}
-
-impl Access {
-    fn of(peers: &KubernetesPeers) -> Result<Self, String> {
-        let server = match &peers.server {
-            Some(server) => server.clone(),
-            None => in_cluster()?,
-        };
-        let mounted = |name: &str| Path::new(MOUNTED).join(name);
-        let ca_file = peers.ca_file.clone().unwrap_or_else(|| mounted("ca.crt"));
-        let tls = match server.is_tls {
-            true => Some(client_config(&ca_file, None).map_err(|error| chain(&error))?),
-            false => None,
-        };
-        let token_file: PathBuf = peers.token_file.clone().unwrap_or_else(|| mounted("token"));
-        let token = match server.is_tls {
-            true => Some(text(&token_file)?),
-            // Whoever forwards in plain text signs in by itself.
-            false => None,
-        };
-        Ok(Self { server, tls, token })
+async fn client(peers: &KubernetesPeers) -> Result<Client, String> {
+    let server = peers.server.clone().map_or_else(in_cluster, Ok)?;
+    let file =
+        |given: &Option<PathBuf>, name| given.clone().unwrap_or(Path::new(MOUNTED).join(name));
+    let is_tls = server.is_tls;
+    let mut client = Client::new(server, Some(file(&peers.ca_file, "ca.crt")), None).await?;
+    // Whoever forwards in plain text signs in by itself.
+    if is_tls {
+        client.authorization = Some(format!("Bearer {}", text(&file(&peers.token_file, "token"))?));
     }
-
-    async fn get(&self, path: &str) -> Result<super::http::Answer, HttpError> {
-        let authorization = self.token.as_ref().map(|token| format!("Bearer {token}"));
-        let authorization = authorization.as_deref();
-        let get = Call { method: Method::GET, path, authorization, body: Vec::new() };
-        call(&self.server, self.tls.as_ref(), get).await
-    }
+    Ok(client)
 }
 
 fn in_cluster() -> Result<Server, String> {
@@ -132,31 +108,27 @@ fn text(path: &Path) -> Result<String, String> {
     })
 }
 
-fn chain(error: &dyn std::error::Error) -> String {
-    broker_process::telemetry::Chain(error).to_string()
-}
-
 /// What to change when the API server refuses.
 fn explain(error: &HttpError, verb: &str, namespace: &str) -> String {
-    match error {
-        HttpError::Refused { status: 403, .. } => format!(
+    match error.0 {
+        Cause::Refused(403) => format!(
             "the broker's service account may not {verb} endpointslices.discovery.k8s.io in namespace \
              {namespace}: give it a Role with the verbs get, list and watch; {error}"
         ),
-        HttpError::Untrusted { .. } => format!(
+        Cause::Untrusted => format!(
             "the API server's certificate is not to be trusted by peers.discovery.kubernetes.ca_file (by \
              itself: the service account's): name the file of its authority there, and in server a host \
              that the certificate names; {error}"
         ),
-        HttpError::Distrusts { .. } => format!(
+        Cause::Distrusts => format!(
             "the API server wants a client certificate, and brokers show a token: name one by \
              peers.discovery.kubernetes.server that takes tokens; {error}"
         ),
-        HttpError::Refused { status: 401, .. } => format!(
+        Cause::Refused(401) => format!(
             "the API server does not take the broker's token: mount one of the service account, or name \
              its file by peers.discovery.kubernetes.token_file; {error}"
         ),
-        error => error.to_string(),
+        _ => error.to_string(),
     }
 }
 
@@ -166,23 +138,16 @@ mod tests {
 
     #[test]
     fn whatever_the_api_server_refuses_the_broker_says_what_to_change() {
-        let (host, port, reason) = ("api".to_owned(), 443, "no".to_owned());
-        let refused = |status| {
-            let (host, body) = (host.clone(), "{}".to_owned());
-            HttpError::Refused { host, port, status, body }
-        };
-        let untrusted = HttpError::Untrusted { host: host.clone(), port, reason: reason.clone() };
-        let distrusts = HttpError::Distrusts { host: host.clone(), port, reason };
-        for (error, said) in [
-            (untrusted, "name the file of its authority there"),
-            (distrusts, "that takes tokens"),
-            (refused(401), "peers.discovery.kubernetes.token_file"),
+        for (cause, said) in [
+            (Cause::Untrusted, "name the file of its authority there"),
+            (Cause::Distrusts, "that takes tokens"),
+            (Cause::Refused(401), "peers.discovery.kubernetes.token_file"),
             (
-                refused(403),
+                Cause::Refused(403),
                 "watch endpointslices.discovery.k8s.io in namespace iot: give it a Role",
             ),
         ] {
-            let explained = explain(&error, "watch", "iot");
+            let explained = explain(&HttpError(cause, "api:443: no".into()), "watch", "iot");
             assert!(explained.contains(said) && explained.contains("api:443"), "{explained}");
         }
     }

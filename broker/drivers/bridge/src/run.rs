@@ -66,7 +66,7 @@ impl<'a, M: FeedMember> Runner<'a, M> {
             self.relay.failed("the bridge is suspended");
             return self.beside(std::future::pending::<()>()).await.map(drop);
         }
-        let (mut dialler, mut failures) = (Dialler::new(self.bridge), 0);
+        let (mut dialler, mut failures) = (Dialler::new(self.bridge), 0_u32);
         while let Some(dialled) = self.beside(dialler.dial()).await? {
             let problem = match dialled {
                 Ok(link) => {
@@ -85,7 +85,7 @@ impl<'a, M: FeedMember> Runner<'a, M> {
                 tracing::warn!(bridge = spec.name, problem, "bridge is not connected");
             }
             self.beside(sleep(back_off(&spec.remote, failures, site ^ now().0))).await?;
-            failures += 1;
+            failures = failures.saturating_add(1);
         }
         Ok(())
     }
@@ -229,10 +229,12 @@ impl<'a, M: FeedMember> Runner<'a, M> {
 }
 
 /// The pause before the next attempt. `noise` keeps many bridges from returning at once.
-fn back_off(remote: &BridgeRemote, failures: u64, noise: u64) -> Duration {
+fn back_off(remote: &BridgeRemote, failures: u32, noise: u64) -> Duration {
     // AWS IoT Core takes one CONNECT a second from a client.
     let floor = if remote.profile == BridgeProfile::AwsIotCore { 1000 } else { 1 };
     let least = u64::from(remote.reconnect_min_milliseconds).max(floor);
-    let most = (least << failures.min(20)).min(remote.reconnect_max_milliseconds.into());
+    let longest = Duration::from_millis(remote.reconnect_max_milliseconds.into());
+    let most = broker_backoff::delay(Duration::from_millis(least), longest, failures);
+    let most = most.as_millis() as u64;
     Duration::from_millis((most - noise % (most / 2 + 1)).max(least))
 }

@@ -1,10 +1,12 @@
 //! Sockets, and the tasks that serve them.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_config::{RemoteTls, Secret};
 use futures::FutureExt as _;
+use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -48,11 +50,25 @@ pub async fn connect(
     (host, port): (&str, u16),
     tls: Option<&RemoteTls>,
 ) -> Result<Box<dyn Stream>> {
-    let stream = TcpStream::connect((host, port)).await?;
-    stream.set_nodelay(true)?;
+    let stream = tcp(host, port).await?;
     let Some(tls) = tls else { return Ok(Box::new(stream)) };
-    let connector = TlsConnector::from(Arc::new(client_config(tls).await?));
-    Ok(Box::new(connector.connect(host.to_owned().try_into()?, stream).await?))
+    Ok(secure(stream, host, client_config(tls).await?.into()).await?)
+}
+
+/// Opens a TCP connection that sends without delay.
+pub async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect((host, port)).await?;
+    stream.set_nodelay(true).map(|()| stream)
+}
+
+/// Does the TLS handshake with `host`.
+pub async fn secure(
+    stream: TcpStream,
+    host: &str,
+    config: Arc<ClientConfig>,
+) -> io::Result<Box<dyn Stream>> {
+    let name = host.to_owned().try_into().map_err(io::Error::other)?;
+    Ok(Box::new(TlsConnector::from(config).connect(name, stream).await?))
 }
 
 /// Abandons `future` after `timeout`.

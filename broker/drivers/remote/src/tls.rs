@@ -7,10 +7,11 @@ use broker_certificates::{Identity, ServerCheck, Trust, is_anchor, pem};
 use broker_config::{RemoteTls, TlsMode};
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
+use tokio::fs::File;
+use tokio::io::AsyncReadExt as _;
 use zeroize::Zeroizing;
 
 use crate::failure::{Failure, Result};
-use crate::files;
 
 type Certificates = Vec<CertificateDer<'static>>;
 
@@ -50,7 +51,12 @@ async fn anchors_with(tls: &RemoteTls, folder: &Path) -> Result<Certificates> {
 }
 
 async fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
-    Ok(pem::plain(files::bytes(path).await?.into()))
+    let (mut bytes, max) = (Zeroizing::new(Vec::new()), pem::FILE_BYTES_MAX);
+    let read = async { File::open(path).await?.take(max + 1).read_to_end(&mut bytes).await };
+    if read.await.map_err(|error| Failure::from(error).at(path.display()))? as u64 > max {
+        return Err(Failure::Source(format!("it is longer than {max} bytes")).at(path.display()));
+    }
+    Ok(pem::plain(bytes))
 }
 
 async fn authorities(path: &Path) -> Result<Certificates> {

@@ -10,11 +10,20 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 
 use crate::failure::{Failure, Result};
-use crate::net::{self, SocketTask};
+use crate::net::{self, SocketTask, Stream};
 use crate::pool::Protocol;
 
 /// Longest HTTP body or MySQL packet.
 pub const REPLY_BYTES_MAX: usize = 1 << 20;
+
+/// An open connection. Dropping it closes it.
+pub type Connection = (SendRequest<Full<Bytes>>, SocketTask);
+
+/// Begins to speak HTTP/1.1 on a stream.
+pub async fn speak(stream: Box<dyn Stream>) -> hyper::Result<Connection> {
+    let (sender, socket) = handshake(TokioIo::new(stream)).await?;
+    Ok((sender, SocketTask::spawn(socket)))
+}
 
 /// The server and the path of a URL.
 pub struct Endpoint {
@@ -46,7 +55,7 @@ impl Endpoint {
     /// Sends a request with a path of its own, and leaves the response's body to the caller.
     pub async fn send(
         &self,
-        (sender, _): &mut <Self as Protocol>::Connection,
+        (sender, _): &mut Connection,
         mut request: Request<Bytes>,
     ) -> Result<Response<Incoming>> {
         request.headers_mut().entry(HOST).or_insert(self.authority.parse()?);
@@ -76,7 +85,7 @@ pub fn unexpected(status: StatusCode) -> Failure {
 }
 
 impl Protocol for Endpoint {
-    type Connection = (SendRequest<Full<Bytes>>, SocketTask);
+    type Connection = Connection;
     type Request = Request<Bytes>;
     type Reply = (StatusCode, Bytes);
 
@@ -87,9 +96,7 @@ impl Protocol for Endpoint {
     async fn connect(&self) -> Result<Self::Connection> {
         let address =
             net::host_and_port(&self.authority, if self.tls.is_some() { 443 } else { 80 })?;
-        let stream = net::connect(address, self.tls.as_ref()).await?;
-        let (sender, socket) = handshake(TokioIo::new(stream)).await?;
-        Ok((sender, SocketTask::spawn(socket)))
+        Ok(speak(net::connect(address, self.tls.as_ref()).await?).await?)
     }
 
     async fn exchange(

@@ -11,6 +11,9 @@ use zeroize::Zeroizing;
 
 use crate::der::is_der;
 
+/// Longest file read: thousands of certificates, far above any chain.
+pub const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
 /// A file does not hold what it should.
 #[derive(Debug, thiserror::Error)]
 #[error("{} holds no usable {what}: {reason}", path.display())]

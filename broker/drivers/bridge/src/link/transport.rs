@@ -1,21 +1,19 @@
 //! TCP, TLS and WebSocket towards the far side.
 
 use std::io;
-use std::sync::Arc;
 
 use broker_config::{AwsLogin, BridgeAddress, BridgeProfile, BridgeRemote};
+use broker_remote::net::{address_of, secure};
 use broker_remote::{Failure, Stream, client_config_with, optional_secret, secret};
 use jiff::Timestamp;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
-use tokio_rustls::TlsConnector;
 
 use super::sign::{self, AwsKey};
 use super::websocket::WebSocket;
 
 /// The host and the port. The URL's path is left out, because it may hold a token.
 pub(super) fn authority(address: BridgeAddress<'_>) -> String {
-    let BridgeAddress { host, port, .. } = address;
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    address_of(address.host, address.port)
 }
 
 async fn tcp(remote: &BridgeRemote, address: BridgeAddress<'_>) -> io::Result<TcpStream> {
@@ -44,9 +42,8 @@ pub(super) async fn open(
         let config = client_config_with(&remote.tls, remote.ca_dir.as_deref()).await;
         let mut config = config.map_err(|failure| failure.at("TLS"))?;
         config.alpn_protocols.extend(alpn(remote, address).map(Vec::from));
-        let name = address.host.to_owned().try_into()?;
-        let stream = TlsConnector::from(Arc::new(config)).connect(name, socket).await;
-        Box::new(stream.map_err(|error| Failure::from(error).at("TLS"))?)
+        let stream = secure(socket, address.host, config.into()).await;
+        stream.map_err(|error| Failure::from(error).at("TLS"))?
     } else {
         Box::new(socket)
     };
