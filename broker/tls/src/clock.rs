@@ -21,8 +21,7 @@ pub trait TlsClock: TimeProvider {
 
     /// The date in Unix seconds.
     fn unix(&self) -> i64 {
-        let seconds = self.current_time().map_or(0, |time| time.as_secs());
-        i64::try_from(seconds).unwrap_or(i64::MAX)
+        self.current_time().map_or(0, broker_certificates::unix_seconds)
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use broker_admin_api::ReloadError;
+use broker_certificates::Facts;
 use broker_config::{Authentication, CertificateSource, Config, SourceKind};
 use rustls::pki_types::CertificateDer;
 
@@ -18,7 +19,7 @@ use super::crl;
 use super::error::TlsError;
 use super::expiry::Expiry;
 use super::files::FilesMark;
-use super::holder::{not_after, username};
+use super::holder::username;
 use super::store::report;
 use super::surroundings::Surroundings;
 use broker_process::sync::lock;
@@ -133,7 +134,7 @@ impl OutsideCa {
             .filter(|_| self.files.listeners.contains(&listener) && trusted.accepts(chain, now))?;
         Some(Box::new(OutsideCertificate {
             name: username(self.files.source.username_from, leaf)?,
-            expires_at: not_after(leaf).and_then(|end| u64::try_from(end + 1).ok()),
+            expires_at: Facts::of(leaf).and_then(|facts| u64::try_from(facts.not_after + 1).ok()),
             authority: Arc::clone(self),
             verified_by: trusted,
             chain: chain.to_vec(),
@@ -160,7 +161,8 @@ impl OutsideCertificate {
 
     /// Whether it certifies the key with this digest.
     pub fn has_key(&self, key: &broker_policy::Digest) -> bool {
-        self.chain.first().and_then(super::holder::key_digest).as_ref() == Some(key)
+        let leaf = self.chain.first().and_then(Facts::of);
+        leaf.is_some_and(|facts| broker_policy::Digest::of(&facts.key) == *key)
     }
 
     /// Whether its source admits only own users with a pinned key.

@@ -19,7 +19,6 @@ use super::crl;
 use super::error::TlsError;
 use super::expiry::Expiry;
 use super::files::read;
-use super::holder::not_after;
 use super::outside::OutsideCa;
 use super::peer::{PeerTls, PeerTlsError};
 use super::shown::Shown;
@@ -97,12 +96,12 @@ pub(super) fn served(
     path: &Path,
     leaf: &CertificateDer<'_>,
 ) -> Result<ServedCertificate, TlsError> {
-    let not_after = not_after(leaf).ok_or_else(|| TlsError::Pem {
+    let facts = broker_certificates::Facts::of(leaf).ok_or_else(|| TlsError::Pem {
         path: path.to_owned(),
         what: "certificate",
         reason: "it can't be parsed".to_owned(),
     })?;
-    Ok(ServedCertificate { fingerprint: Digest::of(leaf).to_string(), not_after })
+    Ok(ServedCertificate { fingerprint: Digest::of(leaf).to_string(), not_after: facts.not_after })
 }
 
 /// Digests of the files that say whom a server trusts.

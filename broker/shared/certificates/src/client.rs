@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{ClientConfig, Error};
 
-use crate::facts::Purpose;
+use crate::facts::{Purpose, unix_seconds};
 use crate::key::{PairFault, certified_key};
-use crate::signature::{PROVIDER, provider, verify_handshake};
+use crate::signature::provider;
 use crate::trust::Trust;
 
 /// A chain, and the key of its first certificate.
@@ -53,7 +53,7 @@ impl ServerCertVerifier for ServerCheck {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let now = now.as_secs().try_into().unwrap_or(i64::MAX);
+        let now = unix_seconds(now);
         match self {
             Self::Nothing => {}
             Self::Chain(trust) => trust.verify(certificate, sent, Purpose::Server, now)?,
@@ -62,25 +62,5 @@ impl ServerCertVerifier for ServerCheck {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_handshake(message, certificate, signed, false)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_handshake(message, certificate, signed, true)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        PROVIDER.signature_verification_algorithms.supported_schemes()
-    }
+    crate::verify_signatures!();
 }

@@ -1,6 +1,6 @@
 //! What a certificate says, as far as it decides whom it may vouch for.
 
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{BasicConstraints, KeyUsage, ParsedExtension};
 use x509_parser::prelude::FromDer as _;
@@ -170,6 +170,11 @@ impl Facts {
     pub fn may_sign_lists(&self) -> bool {
         self.extensions.key_usage.as_ref().is_none_or(KeyUsage::crl_sign)
     }
+}
+
+/// A time of rustls in Unix seconds.
+pub fn unix_seconds(time: UnixTime) -> i64 {
+    time.as_secs().try_into().unwrap_or(i64::MAX)
 }
 
 /// Unix seconds as people read them.

@@ -20,7 +20,7 @@ mod trust;
 mod words;
 
 pub use client::{Identity, ServerCheck, client_config};
-pub use facts::{Facts, Purpose, date};
+pub use facts::{Facts, Purpose, date, unix_seconds};
 pub use fault::Fault;
 pub use key::{PairFault, USABLE, certified_key, unusable_key};
 pub use signature::{is_signature, is_signed_by, provider, unknown_algorithm, verify_handshake};

@@ -236,3 +236,31 @@ fn verify(algorithm: Algorithm, key: &[u8], message: &[u8], signature: &[u8]) ->
     let is_of_kind = algorithm.public_key_alg_id().as_ref() == kind;
     is_of_kind.then(|| algorithm.verify_signature(key, message, signature).is_ok())
 }
+
+/// The methods of a rustls verifier that check a handshake's signature. `$refused` is told a
+/// certificate whose signature is wrong.
+#[macro_export]
+macro_rules! verify_signatures {
+    () => {
+        $crate::verify_signatures!(|_| ());
+    };
+    ($refused:expr) => {
+        $crate::verify_signatures!(verify_tls12_signature, false, $refused);
+        $crate::verify_signatures!(verify_tls13_signature, true, $refused);
+
+        fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
+            $crate::provider().signature_verification_algorithms.supported_schemes()
+        }
+    };
+    ($method:ident, $is_tls13:literal, $refused:expr) => {
+        fn $method(
+            &self,
+            message: &[u8],
+            certificate: &rustls::pki_types::CertificateDer<'_>,
+            signed: &rustls::DigitallySignedStruct,
+        ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
+            $crate::verify_handshake(message, certificate, signed, $is_tls13)
+                .inspect_err(|_| $refused(certificate))
+        }
+    };
+}

@@ -8,12 +8,11 @@ mod clients_test;
 use std::fmt;
 use std::sync::Arc;
 
-use broker_certificates::{Facts, Fault, Purpose, Trust, provider, verify_handshake};
+use broker_certificates::{Facts, Fault, Purpose, Trust, unix_seconds, verify_signatures};
 use broker_config::ClientCertificates;
-use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{CertificateError, DistinguishedName, Error};
 
 use super::checks::Checker;
 use super::outside::OutsideCa;
@@ -134,7 +133,7 @@ impl Verifier {
         if !self.judges_chain {
             return Ok(());
         }
-        let now = now.as_secs().try_into().unwrap_or(i64::MAX);
+        let now = unix_seconds(now);
         let Err(mut reason) = self.trusted.verify(certificate, sent, now) else { return Ok(()) };
         for authority in &self.outside {
             match authority.trusted.load().verify(certificate, sent, now) {
@@ -173,25 +172,5 @@ impl ClientCertVerifier for Verifier {
         }
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_handshake(message, certificate, signed, false).inspect_err(|_| remember(certificate))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_handshake(message, certificate, signed, true).inspect_err(|_| remember(certificate))
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
+    verify_signatures!(remember);
 }

@@ -5,14 +5,11 @@ use std::sync::Arc;
 
 use broker_certificates::hosts::dns_names;
 use broker_certificates::name::common_name;
-use broker_certificates::{Fault, Purpose, Trust, provider, verify_handshake};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use broker_certificates::{Fault, Purpose, Trust, unix_seconds, verify_signatures};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    AlertDescription, CertificateError, DigitallySignedStruct, DistinguishedName, OtherError,
-    SignatureScheme,
-};
+use rustls::{AlertDescription, CertificateError, DistinguishedName, OtherError};
 
 use super::PEER_SUFFIX;
 
@@ -83,40 +80,9 @@ pub fn refused_certificate(error: &std::io::Error) -> Option<&RefusedCertificate
     }
 }
 
-/// What both directions have in common.
-macro_rules! signatures {
-    () => {
-        fn verify_tls12_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signature: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            verify_handshake(message, certificate, signature, false)
-        }
-
-        fn verify_tls13_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signature: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            verify_handshake(message, certificate, signature, true)
-        }
-
-        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            provider().signature_verification_algorithms.supported_schemes()
-        }
-    };
-}
-
 /// Verifies the peers that this broker dials, and those that dial it.
 #[derive(Debug)]
 pub(super) struct PeerVerifier(pub(super) Trust);
-
-fn seconds(time: UnixTime) -> i64 {
-    time.as_secs().try_into().unwrap_or(i64::MAX)
-}
 
 impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
@@ -127,12 +93,12 @@ impl ServerCertVerifier for PeerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let verdict = self.0.verify_host(end_entity, intermediates, server_name, seconds(now));
+        let verdict = self.0.verify_host(end_entity, intermediates, server_name, unix_seconds(now));
         verdict.map_err(|fault| name_refusal(end_entity, &fault))?;
         Ok(ServerCertVerified::assertion())
     }
 
-    signatures!();
+    verify_signatures!();
 }
 
 impl ClientCertVerifier for PeerVerifier {
@@ -146,10 +112,10 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        let verdict = self.0.verify(end_entity, intermediates, Purpose::Client, seconds(now));
+        let verdict = self.0.verify(end_entity, intermediates, Purpose::Client, unix_seconds(now));
         verdict.map_err(|fault| name_refusal(end_entity, &fault))?;
         Ok(ClientCertVerified::assertion())
     }
 
-    signatures!();
+    verify_signatures!();
 }
