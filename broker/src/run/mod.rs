@@ -49,7 +49,7 @@ use crate::shutdown::{Request, Signals};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::storage::count_set_aside;
 use broker_cluster::threads::{
-    Admission, Clock, Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, MemoryCounters,
+    Admission, Clock, Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, MemoryCounters, WorkerHandle,
 };
 use broker_process::telemetry::{self, Chain};
 use broker_tls::TlsStore;
@@ -241,7 +241,7 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let accepted = counters.iter().map(|(_, counters)| Arc::clone(counters)).collect();
 
     let (hub_sender, hub_queue) = mpsc::channel(HUB_QUEUE_MESSAGES_MAX);
-    let (handles, inboxes) = workers::queues(config::workers(&config));
+    let (handles, inboxes) = WorkerHandle::queues(config::workers(&config));
     let (gate_handle, gate) = GateHandle::closed("the broker is starting");
     let cluster = cluster_thread::start(ClusterParts {
         config: Arc::clone(&config),

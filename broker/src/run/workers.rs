@@ -12,9 +12,7 @@ use super::config::engine;
 use crate::login::{Logins, PasswordPool};
 use crate::worker::{self, WorkerShared};
 use broker_cluster::meta::MetaGroup;
-use broker_cluster::threads::{
-    Clock, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX, WorkerHandle, WorkerId,
-};
+use broker_cluster::threads::{Clock, ToHub, ToWorker, WorkerHandle};
 use broker_process::vital::{self, panic_message};
 use broker_tls::TlsStore;
 
@@ -22,25 +20,6 @@ use broker_tls::TlsStore;
 const PASSWORD_THREADS_MAX: usize = 4;
 
 type Inboxes = Vec<mpsc::Receiver<ToWorker>>;
-
-/// The queues of `count` workers.
-pub(super) fn queues(count: u8) -> (Arc<[WorkerHandle]>, Inboxes) {
-    let (handles, inboxes): (Vec<_>, Vec<_>) = (0..count)
-        .map(|number| {
-            let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);
-            (
-                WorkerHandle {
-                    id: WorkerId(number),
-                    inbox,
-                    counters: Arc::default(),
-                    lease: Arc::default(),
-                },
-                queue,
-            )
-        })
-        .unzip();
-    (handles.into(), inboxes)
-}
 
 /// What all workers have in common.
 pub(super) fn shared(
@@ -152,7 +131,7 @@ mod tests {
 
     /// What is said of a broker whose second worker does this.
     fn failure(work: Work) -> String {
-        let (handles, mut inboxes) = queues(2);
+        let (handles, mut inboxes) = WorkerHandle::queues(2);
         let (hub, _queue) = mpsc::channel(1);
         let (second, _first) = (inboxes.remove(1), inboxes.remove(0));
         let idle = std::thread::spawn(|| Ok(()));
@@ -174,7 +153,7 @@ mod tests {
 
     #[test]
     fn workers_without_a_hub_are_reported() {
-        let (handles, _inboxes) = queues(1);
+        let (handles, _inboxes) = WorkerHandle::queues(1);
         let (hub, queue) = mpsc::channel(1);
         drop(queue);
         assert_eq!(

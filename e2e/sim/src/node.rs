@@ -7,10 +7,7 @@ use broker_cluster::hub::{Hub, HubParts};
 use broker_cluster::meta::{
     COMMAND_BYTES_MAX, MetaConfig, MetaGroup, MetaParts, MetaRole, MetaTiming,
 };
-use broker_cluster::threads::{
-    Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, ToHub, WORKER_QUEUE_MESSAGES_MAX, WorkerHandle,
-    WorkerId,
-};
+use broker_cluster::threads::{Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, ToHub, WorkerHandle};
 use broker_config::Config;
 use broker_core::cluster_state::{FEATURE_LEVEL_MAX, RetainedLimits};
 use broker_core::durable_sessions::SessionLimits;
@@ -165,21 +162,7 @@ fn start_workers(
     random: &mut Random,
 ) -> (Arc<[WorkerHandle]>, Vec<mpsc::Sender<FromClient>>) {
     let Process { node, life, clock } = process;
-    let (handles, inboxes): (Vec<_>, Vec<_>) = (0..WORKERS)
-        .map(|number| {
-            let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);
-            (
-                WorkerHandle {
-                    id: WorkerId(number),
-                    inbox,
-                    counters: Arc::default(),
-                    lease: Arc::default(),
-                },
-                queue,
-            )
-        })
-        .unzip();
-    let handles: Arc<[WorkerHandle]> = handles.into();
+    let (handles, inboxes) = WorkerHandle::queues(WORKERS);
     let policy = meta.policy().borrow().policy.clone();
     let mut workers = Vec::new();
     for (handle, inbox) in handles.iter().zip(inboxes) {

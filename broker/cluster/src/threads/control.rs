@@ -85,16 +85,10 @@ impl ControlQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::threads::WorkerId;
 
     #[test]
     fn a_full_queue_refuses_messages_until_one_is_served() {
-        let worker = WorkerHandle {
-            id: WorkerId(0),
-            inbox: mpsc::channel(1).0,
-            counters: Arc::default(),
-            lease: Arc::default(),
-        };
+        let worker = WorkerHandle::queues(1).0[0].clone();
         for (bytes, room) in [(1, QUEUE_MESSAGES_MAX), (QUEUE_BYTES_MAX / 4, 4)] {
             let (queue, mut requests) = ControlQueue::new();
             let message = ControlMessage {

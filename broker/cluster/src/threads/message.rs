@@ -359,3 +359,17 @@ pub struct WorkerHandle {
     /// Until when it may take clients' packets.
     pub lease: Arc<super::Lease>,
 }
+
+impl WorkerHandle {
+    /// The handles of `count` workers, and the queues that they lead to.
+    #[must_use]
+    pub fn queues(count: u8) -> (Arc<[Self]>, Vec<mpsc::Receiver<ToWorker>>) {
+        let one = |number| {
+            let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);
+            let (counters, lease) = Default::default();
+            (Self { id: WorkerId(number), inbox, counters, lease }, queue)
+        };
+        let (handles, queues): (Vec<_>, _) = (0..count).map(one).unzip();
+        (handles.into(), queues)
+    }
+}
