@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use broker_certificates::{ServerCheck, Trust, client_config, in_words, pem, provider};
+use broker_certificates::{ServerCheck, Trust, client_config, in_words, is_anchor, pem};
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::{Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
@@ -265,17 +265,18 @@ fn credentials(spec: &S3, secret: &SecretData) -> Result<Credentials, Failure> {
 
 /// Trusts the Secret's `ca.crt` if there is one, and the system's authorities otherwise.
 fn tls(spec: &S3, secret: &SecretData) -> Result<ClientConfig, Failure> {
-    let given = secret.get("ca.crt");
-    if given.is_none() && spec.endpoint.starts_with("https:") {
-        let builder = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| broken(spec, error))?;
-        let builder = builder.with_native_roots().map_err(|error| broken(spec, error))?;
-        return Ok(builder.with_no_client_auth());
-    }
-    let read = |text: &Vec<u8>| pem::authorities("ca.crt".as_ref(), &pem::without_marks(text));
-    let anchors = given.map(read).transpose().map_err(|error| broken(spec, error))?;
-    let trust = Trust::of_servers(&anchors.unwrap_or_default());
+    let trust = match secret.get("ca.crt") {
+        Some(text) => {
+            let anchors = pem::authorities("ca.crt".as_ref(), &pem::without_marks(text));
+            Trust::of_servers(&anchors.map_err(|error| broken(spec, error))?)
+        }
+        None if spec.endpoint.starts_with("https:") => {
+            let mut anchors = rustls_native_certs::load_native_certs().certs;
+            anchors.retain(is_anchor);
+            Trust::strict(&anchors).map_err(|fault| broken(spec, fault))?
+        }
+        None => Trust::of_servers(&[]),
+    };
     client_config(ServerCheck::ChainAndHost(trust.into()), None)
         .map_err(|error| broken(spec, error))
 }

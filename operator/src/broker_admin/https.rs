@@ -1,30 +1,24 @@
 //! The admin API over HTTPS with mutual TLS, on connections that are kept.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use broker_admin_api::{
-    AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DrainRequest, DrainStatus,
-    MembershipChanged, PolicyChangeApplied, PromoteRequest, RemoveRequest, TransferAccepted,
-    TransferRequest, path,
-};
-use broker_policy::records::Ownership;
-use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
-use broker_revocation::{ListChanges, ListQuery, RevokeRequest, Revoked};
+use broker_admin_api::path;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use http_body_util::Full;
 use hyper::body::Body;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use rustls_pki_types::ServerName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio_rustls::TlsConnector;
 
 use super::question::Question;
-use super::{AdminError, AdminIdentity, Answer, BrokerAdmin, BrokerEndpoint, Dial, Tcp};
+use super::{AdminError, AdminIdentity, BrokerEndpoint, Dial, Tcp};
 
 /// From the first packet to the end of the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -79,7 +73,7 @@ impl HttpsAdmin {
     ///
     /// # Errors
     /// [`AdminError`]: the broker can't be reached, or it refuses.
-    pub async fn post<B: Serialize + Sync, T: DeserializeOwned>(
+    pub async fn post<B: Serialize + Sync + ?Sized, T: DeserializeOwned>(
         &self,
         broker: &BrokerEndpoint,
         path: &str,
@@ -166,7 +160,7 @@ impl HttpsAdmin {
     }
 
     fn take_idle(&self, broker: &BrokerEndpoint) -> Option<Connection> {
-        let mut idle = self.idle.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         let connections = idle.get_mut(broker)?;
         connections.retain(|connection| !connection.is_closed());
         connections.pop()
@@ -176,7 +170,7 @@ impl HttpsAdmin {
         if !is_usable || connection.is_closed() {
             return;
         }
-        let mut idle = self.idle.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         if idle.len() >= BROKERS_MAX && !idle.contains_key(broker) {
             idle.clear();
         }
@@ -195,121 +189,4 @@ fn is_unsent(error: &hyper::Error, method: &Method) -> bool {
 async fn send(connection: &mut Connection, question: &Question, body: Bytes) -> Outcome {
     let request = question.request("application/json", Full::new(body))?;
     question.read(question.send(connection, request).await?).await
-}
-
-impl BrokerAdmin for HttpsAdmin {
-    fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, BrokerStatus> {
-        Box::pin(self.get(broker, path::STATUS))
-    }
-
-    fn policy_digests<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, PolicyDigests> {
-        Box::pin(self.get(broker, path::POLICY_DIGESTS))
-    }
-
-    fn policy_bucket<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        bucket: BucketIndex,
-    ) -> Answer<'a, BucketKeys> {
-        Box::pin(async move {
-            let path = format!("{}/{bucket}", path::POLICY_BUCKETS);
-            self.get(broker, path).await
-        })
-    }
-
-    fn policy_owners<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        keys: &'a [RecordKey],
-    ) -> Answer<'a, Vec<Ownership>> {
-        Box::pin(async move { self.post(broker, path::POLICY_OWNERS, &keys).await })
-    }
-
-    fn policy_records<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        keys: &'a [RecordKey],
-    ) -> Answer<'a, Vec<Record>> {
-        Box::pin(async move { self.post(broker, path::POLICY_RECORDS, &keys).await })
-    }
-
-    fn change_policy<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        change: &'a PolicyChange,
-    ) -> Answer<'a, PolicyChangeApplied> {
-        Box::pin(self.post(broker, path::POLICY_CHANGES, change))
-    }
-
-    fn revoke<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a RevokeRequest,
-    ) -> Answer<'a, Revoked> {
-        Box::pin(self.post(broker, path::REVOCATIONS, request))
-    }
-
-    fn revocations<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        query: &'a ListQuery,
-    ) -> Answer<'a, ListChanges> {
-        Box::pin(self.post(broker, path::REVOCATIONS_LIST, query))
-    }
-
-    fn bootstrap<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a BootstrapRequest,
-    ) -> Answer<'a, MembershipChanged> {
-        Box::pin(self.post(broker, path::BOOTSTRAP, request))
-    }
-
-    fn add_learner<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a AddLearnerRequest,
-    ) -> Answer<'a, MembershipChanged> {
-        Box::pin(self.post(broker, path::LEARNERS, request))
-    }
-
-    fn promote<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a PromoteRequest,
-    ) -> Answer<'a, MembershipChanged> {
-        Box::pin(self.post(broker, path::VOTERS, request))
-    }
-
-    fn demote<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a DemoteRequest,
-    ) -> Answer<'a, MembershipChanged> {
-        Box::pin(self.post(broker, path::DEMOTE, request))
-    }
-
-    fn remove<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a RemoveRequest,
-    ) -> Answer<'a, MembershipChanged> {
-        Box::pin(self.post(broker, path::REMOVE, request))
-    }
-
-    fn transfer<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a TransferRequest,
-    ) -> Answer<'a, TransferAccepted> {
-        Box::pin(self.post(broker, path::TRANSFER, request))
-    }
-
-    fn drain<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a DrainRequest,
-    ) -> Answer<'a, DrainStatus> {
-        Box::pin(self.post(broker, path::DRAIN, request))
-    }
 }

@@ -15,7 +15,7 @@ mod transfer;
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DrainRequest, DrainStatus,
     MembershipChanged, PolicyChangeApplied, PromoteRequest, RemoveRequest, TransferAccepted,
-    TransferRequest,
+    TransferRequest, path,
 };
 use broker_policy::records::Ownership;
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
@@ -45,89 +45,69 @@ pub struct BrokerEndpoint {
 /// An answer that arrives later.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, AdminError>>;
 
-/// What a broker can be asked. Each call has a time-out of its own and may be dropped at any time; a dropped change may still
-/// take effect.
-pub trait BrokerAdmin: Send + Sync {
-    /// What the broker says of itself.
-    fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, BrokerStatus>;
-    /// The policy revision that it has applied, and its buckets' digests.
-    fn policy_digests<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, PolicyDigests>;
-    /// The keys of one bucket.
-    fn policy_bucket<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        bucket: BucketIndex,
-    ) -> Answer<'a, BucketKeys>;
+/// Declares [`BrokerAdmin`] and implements it for [`HttpsAdmin`]. Each row is a `POST` to a path.
+macro_rules! calls {
+    ($($(#[$doc:meta])* $name:ident($request:ty) -> $answer:ty = $path:ident;)*) => {
+        /// What a broker can be asked. Each call has a time-out of its own and may be dropped at any
+        /// time; a dropped change may still take effect.
+        pub trait BrokerAdmin: Send + Sync {
+            /// What the broker says of itself.
+            fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, BrokerStatus>;
+            /// The policy revision that it has applied, and its buckets' digests.
+            fn policy_digests<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, PolicyDigests>;
+            /// The keys of one bucket.
+            fn policy_bucket<'a>(&'a self, broker: &'a BrokerEndpoint, bucket: BucketIndex)
+                -> Answer<'a, BucketKeys>;
+            $($(#[$doc])*
+            fn $name<'a>(&'a self, broker: &'a BrokerEndpoint, request: &'a $request)
+                -> Answer<'a, $answer>;)*
+        }
+
+        impl BrokerAdmin for HttpsAdmin {
+            fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, BrokerStatus> {
+                Box::pin(self.get(broker, path::STATUS))
+            }
+
+            fn policy_digests<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, PolicyDigests> {
+                Box::pin(self.get(broker, path::POLICY_DIGESTS))
+            }
+
+            fn policy_bucket<'a>(&'a self, broker: &'a BrokerEndpoint, bucket: BucketIndex)
+                -> Answer<'a, BucketKeys> {
+                Box::pin(self.get(broker, format!("{}/{bucket}", path::POLICY_BUCKETS)))
+            }
+
+            $(fn $name<'a>(&'a self, broker: &'a BrokerEndpoint, request: &'a $request)
+                -> Answer<'a, $answer> {
+                Box::pin(self.post(broker, path::$path, request))
+            })*
+        }
+    };
+}
+
+calls! {
     /// Those of the keys that other writers own.
-    fn policy_owners<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        keys: &'a [RecordKey],
-    ) -> Answer<'a, Vec<Ownership>>;
+    policy_owners([RecordKey]) -> Vec<Ownership> = POLICY_OWNERS;
     /// The sinks, rules and bridges among the keys.
-    fn policy_records<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        keys: &'a [RecordKey],
-    ) -> Answer<'a, Vec<Record>>;
+    policy_records([RecordKey]) -> Vec<Record> = POLICY_RECORDS;
     /// Commits a change of the policy.
-    fn change_policy<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        change: &'a PolicyChange,
-    ) -> Answer<'a, PolicyChangeApplied>;
+    change_policy(PolicyChange) -> PolicyChangeApplied = POLICY_CHANGES;
     /// Puts certificates on the list of revoked ones.
-    fn revoke<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a RevokeRequest,
-    ) -> Answer<'a, Revoked>;
+    revoke(RevokeRequest) -> Revoked = REVOCATIONS;
     /// The parts of that list that have changed.
-    fn revocations<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        query: &'a ListQuery,
-    ) -> Answer<'a, ListChanges>;
+    revocations(ListQuery) -> ListChanges = REVOCATIONS_LIST;
     /// Founds the cluster on this broker.
-    fn bootstrap<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a BootstrapRequest,
-    ) -> Answer<'a, MembershipChanged>;
+    bootstrap(BootstrapRequest) -> MembershipChanged = BOOTSTRAP;
     /// Adds a broker without a vote; the leader answers.
-    fn add_learner<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a AddLearnerRequest,
-    ) -> Answer<'a, MembershipChanged>;
+    add_learner(AddLearnerRequest) -> MembershipChanged = LEARNERS;
     /// Gives a learner its vote; the leader answers.
-    fn promote<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a PromoteRequest,
-    ) -> Answer<'a, MembershipChanged>;
+    promote(PromoteRequest) -> MembershipChanged = VOTERS;
     /// Takes a voter's vote; the leader answers.
-    fn demote<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a DemoteRequest,
-    ) -> Answer<'a, MembershipChanged>;
+    demote(DemoteRequest) -> MembershipChanged = DEMOTE;
     /// Takes a member out; the leader answers.
-    fn remove<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a RemoveRequest,
-    ) -> Answer<'a, MembershipChanged>;
+    remove(RemoveRequest) -> MembershipChanged = REMOVE;
     /// Hands leadership over; the leader answers.
-    fn transfer<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a TransferRequest,
-    ) -> Answer<'a, TransferAccepted>;
+    transfer(TransferRequest) -> TransferAccepted = TRANSFER;
     /// Starts or ends moving clients away.
-    fn drain<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a DrainRequest,
-    ) -> Answer<'a, DrainStatus>;
+    drain(DrainRequest) -> DrainStatus = DRAIN;
 }
