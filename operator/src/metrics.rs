@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use operator_api::{MqttBackup, MqttCluster};
 use operator_core::backup::status::is_failing;
 use operator_core::expiry::Outlook;
+use parking_lot::Mutex;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
     TextEncoder,
@@ -61,11 +62,11 @@ type Source<T> = Box<dyn Fn() -> Vec<T> + Send>;
 
 impl<T> Sources<T> {
     fn add(&self, source: Source<T>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(source);
+        self.0.lock().push(source);
     }
 
     fn read(&self) -> Vec<T> {
-        let sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let sources = self.0.lock();
         sources.iter().flat_map(|source| source()).collect()
     }
 }
@@ -155,13 +156,13 @@ impl Metrics {
 
     /// Notes how near the certificates of a cluster are to their end.
     pub fn note_certificates(&self, namespace: &str, name: &str, outlook: &Outlook) {
-        let mut outlooks = self.outlooks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outlooks = self.outlooks.lock();
         outlooks.insert([namespace.to_owned(), name.to_owned()], outlook.clone());
     }
 
     /// Forgets the certificates of a deleted cluster.
     pub fn forget_certificates(&self, namespace: &str, name: &str) {
-        let mut outlooks = self.outlooks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outlooks = self.outlooks.lock();
         outlooks.remove(&[namespace.to_owned(), name.to_owned()]);
     }
 
@@ -180,7 +181,7 @@ impl Metrics {
             Opts::new("mqtt_operator_down_budget_end_seconds", "The next expiry, Unix time."),
             &["mqtt_namespace", "mqtt_cluster"],
         )?;
-        let outlooks = self.outlooks.lock().unwrap_or_else(PoisonError::into_inner);
+        let outlooks = self.outlooks.lock();
         for ClusterSample { cluster, authority_not_after } in clusters {
             let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
             let name = cluster.metadata.name.as_deref().unwrap_or_default();
@@ -326,11 +327,11 @@ mod tests {
         let metrics = Metrics::new().unwrap();
         let users = Arc::new(Mutex::new(2));
         let counted = Arc::clone(&users);
-        metrics.count_objects(move || vec![("MqttUser", *counted.lock().unwrap())]);
+        metrics.count_objects(move || vec![("MqttUser", *counted.lock())]);
         metrics.count_objects(|| vec![("MqttUser", 5), ("MqttAcl", 1)]);
         let has = |line: &str| metrics.text().unwrap().lines().any(|found| found == line);
         assert!(has("mqtt_operator_objects{kind=\"MqttUser\"} 7"));
-        *users.lock().unwrap() = 0;
+        *users.lock() = 0;
         assert!(has("mqtt_operator_objects{kind=\"MqttUser\"} 5"));
         assert!(has("mqtt_operator_objects{kind=\"MqttAcl\"} 1"));
     }

@@ -10,10 +10,10 @@ use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use operator_api::kinds::Namespaced;
 use operator_core::cluster::names::MANAGER;
 use operator_core::live;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
 use super::error::{Error, kubernetes};
 use super::scope::Scope;
@@ -110,12 +110,12 @@ pub(crate) struct Unchangeable {
 
 impl Unchangeable {
     fn knows(&self, uid: &str, found: &Value, built: &Value) -> bool {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.lock();
         known.get(uid).is_some_and(|known| *known == digest(&json!([found, built])))
     }
 
     fn note(&self, uid: String, found: &Value, built: &Value) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         if known.len() >= UNCHANGEABLE_MAX {
             known.clear();
         }

@@ -147,19 +147,19 @@ fn prune<K: Namespaced>(object: &mut K) {
 
 /// Remembers what of an object matters, so that a change of its status is no change.
 pub(super) struct Seen<K> {
-    known: std::sync::Mutex<std::collections::HashMap<String, u64>>,
+    known: parking_lot::Mutex<std::collections::HashMap<String, u64>>,
     _kind: std::marker::PhantomData<fn(K)>,
 }
 
 impl<K: Resource<DynamicType = ()>> Seen<K> {
     pub(super) fn new() -> Self {
-        Self { known: std::sync::Mutex::default(), _kind: std::marker::PhantomData }
+        Self { known: parking_lot::Mutex::default(), _kind: std::marker::PhantomData }
     }
 
     /// Whether a change is one of more than the status.
     pub(super) fn is_news(&self, change: &Change<'_, K>) -> bool {
         use std::hash::{DefaultHasher, Hasher as _};
-        let mut known = self.known.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut known = self.known.lock();
         let key = |object: &K| {
             format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any())
         };

@@ -1,10 +1,11 @@
 //! Clusters that something happened to: a set, so that a storm of changes costs one pass. IO.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::scope::ClusterKey;
@@ -20,14 +21,14 @@ pub(crate) struct DirtySet {
 impl DirtySet {
     /// Something happened to a cluster.
     pub(crate) fn mark(&self, key: ClusterKey) {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
+        self.keys.lock().insert(key);
         self.notify.notify_one();
     }
 
     /// Waits for a cluster that something happened to, and takes it out. One reader at a time.
     pub(crate) async fn next(&self) -> ClusterKey {
         loop {
-            let first = self.keys.lock().unwrap_or_else(PoisonError::into_inner).pop_first();
+            let first = self.keys.lock().pop_first();
             match first {
                 Some(key) => return key,
                 None => self.notify.notified().await,
@@ -44,8 +45,7 @@ impl DirtySet {
         let batches = futures::stream::unfold(self, move |set| async move {
             let first = set.next().await;
             tokio::time::sleep(pause).await;
-            let mut batch =
-                std::mem::take(&mut *set.keys.lock().unwrap_or_else(PoisonError::into_inner));
+            let mut batch = std::mem::take(&mut *set.keys.lock());
             batch.insert(first);
             Some((futures::stream::iter(batch), set))
         });

@@ -5,13 +5,14 @@
 //! here counts, so a cache that lags can't undo a revert or hand out a turn twice.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::{ClusterNames, accepted};
 use operator_core::rollout::{History, Others};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::scope::{Caches, ClusterKey};
@@ -49,13 +50,13 @@ impl Fleet {
 
     /// Hands out no turn before so many scopes are read: one of them may hold it.
     pub fn await_scopes(&self, count: usize) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         (state.unread, state.started) = (count, Instant::now());
     }
 
     /// Reads the histories of a scope whose caches have filled.
     pub(super) fn recall(&self, caches: &Caches) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         for cluster in caches.clusters.state() {
             let Some(key) = ClusterKey::of(&cluster) else { continue };
             let kept = config_map(caches, &key).and_then(|kept| accepted::history(&cluster, &kept));
@@ -68,12 +69,12 @@ impl Fleet {
 
     /// Forgets a deleted cluster.
     pub(super) fn forget(&self, key: &ClusterKey) {
-        self.lock().clusters.remove(&key.to_string());
+        self.0.lock().clusters.remove(&key.to_string());
     }
 
     /// Forgets the clusters of a deleted namespace.
     pub(super) fn forget_namespace(&self, namespace: &str) {
-        self.lock().clusters.retain(|name, _| name.split('/').next() != Some(namespace));
+        self.0.lock().clusters.retain(|name, _| name.split('/').next() != Some(namespace));
     }
 
     /// Reads and changes one cluster's history while those of the others stand still.
@@ -83,7 +84,7 @@ impl Fleet {
         uid: &str,
         change: impl FnOnce(&mut History, &Others<'_>) -> T,
     ) -> T {
-        let (mut state, name) = (self.lock(), key.to_string());
+        let (mut state, name) = (self.0.lock(), key.to_string());
         let known = state.clusters.remove(&name).filter(|(known, _)| known == uid);
         let mut own = known.unwrap_or_else(|| (uid.to_owned(), History::default()));
         let others = Others {
@@ -94,10 +95,6 @@ impl Fleet {
         let outcome = change(&mut own.1, &others);
         state.clusters.insert(name, own);
         outcome
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

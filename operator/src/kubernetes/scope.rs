@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
@@ -19,6 +19,7 @@ use kube::runtime::reflector::Store;
 use kube::{Api, Client, Resource, ResourceExt};
 use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::names::MANAGER;
+use parking_lot::Mutex;
 
 use super::apply::Unchangeable;
 use super::backoff::Backoff;
@@ -205,13 +206,13 @@ impl Scope {
         self.orders.forget(key);
         self.metrics.forget_certificates(&key.namespace, &key.name);
         self.backoff.succeeded(&key.to_string());
-        self.counters_written.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.counters_written.lock().remove(key);
     }
 
     /// Whether the numbers of a cluster's clients were last written long enough ago. Says yes once,
     /// then no until `every` has passed.
     pub(super) fn counters_due(&self, key: &ClusterKey, every: Duration) -> bool {
-        let mut written = self.counters_written.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = self.counters_written.lock();
         let now = Instant::now();
         // The first time only starts the clock: a restarted operator writes nothing.
         let last = written.entry(key.clone()).or_insert(now);

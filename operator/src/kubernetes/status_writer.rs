@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kube::api::{Api, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use operator_core::cluster::names::MANAGER;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ impl StatusWriter {
             "metadata": {"name": name, "uid": object.uid()},
             "status": status,
         });
-        let known = self.undeclared().get(&kind).cloned().unwrap_or_default();
+        let known = self.undeclared.lock().get(&kind).cloned().unwrap_or_default();
         if !known.is_empty()
             && without(body.clone(), &known)["status"] == without(json!(object), &known)["status"]
         {
@@ -74,16 +74,12 @@ impl StatusWriter {
                  run `mqtt-operator crds | kubectl apply --server-side -f -`"
             );
         }
-        let mut undeclared = self.undeclared();
+        let mut undeclared = self.undeclared.lock();
         let fields = undeclared.entry(kind).or_default();
         // A field that was accepted is declared now.
         fields.retain(|field| !remove(&mut body, field));
         fields.extend(refused);
         Ok(true)
-    }
-
-    fn undeclared(&self) -> MutexGuard<'_, HashMap<String, Fields>> {
-        self.undeclared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

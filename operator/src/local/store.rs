@@ -5,12 +5,13 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use operator_api::IntegrationStatus;
 use operator_core::kinds::Object;
 use operator_core::policy::SOURCE_ANNOTATION;
 use operator_core::user::SecretData;
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::manifest::{Identity, Kind, ManifestObject, Objects, Stored, scoped};
@@ -95,7 +96,7 @@ impl Store {
     /// Removes an object; one that is not there is no error.
     pub(crate) fn remove(&self, identity: &Identity) {
         let path = self.path(identity);
-        self.lock().remove(&path);
+        self.written.lock().remove(&path);
         let _ = std::fs::remove_file(path);
     }
 
@@ -112,11 +113,7 @@ impl Store {
         let mut hasher = DefaultHasher::new();
         text.hash(&mut hasher);
         let hash = hasher.finish();
-        self.lock().insert(path.to_owned(), hash) != Some(hash)
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<PathBuf, u64>> {
-        self.written.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.written.lock().insert(path.to_owned(), hash) != Some(hash)
     }
 
     /// What a Secret that was made holds; `None` when there is none.

@@ -1,7 +1,7 @@
 //! Identities between the operator and its Jobs: packed, and split over Secrets. IO.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -15,6 +15,7 @@ use operator_core::backup::{Failure, Handover, Reason};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::build::owner_reference;
 use operator_core::cluster::names::{INSTANCE_LABEL, MANAGER};
+use parking_lot::Mutex;
 
 use super::super::apply::{delete, ensure_controlled_by};
 use super::super::cluster::brokers::Prepared;
@@ -100,7 +101,7 @@ pub(crate) async fn write(
 pub(in super::super) fn find(scope: &Scope, cluster: &ValidatedCluster) -> Option<Arc<Handover>> {
     let first = ObjectRef::new(&handover_secret(&cluster.name, 0)).within(&cluster.namespace);
     let version = format!("{} {}", cluster.uid, scope.caches.own_secrets.version(&first)?);
-    let mut known = scope.caches.backups.handovers.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = scope.caches.backups.handovers.lock();
     if let Some((_, handover)) = known.get(&first).filter(|(read, _)| *read == version) {
         return handover.clone();
     }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ObjectReference, Secret};
@@ -11,6 +11,7 @@ use operator_api::{MqttCluster, MqttClusterStatus};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::build::metadata;
 use operator_pki::{PkiError, SecretData};
+use parking_lot::Mutex;
 
 use super::super::apply::{apply, delete, ensure_controlled_by};
 use super::super::backup::handover;
@@ -52,10 +53,6 @@ impl ApiServer<'_> {
     fn cached(&self, name: &str) -> Option<Arc<Secret>> {
         self.scope.caches.own_secrets.get(&ObjectRef::new(name).within(&self.key.namespace))
     }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Option<Arc<Secret>>>> {
-        self.read.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Backend for ApiServer<'_> {
@@ -83,13 +80,13 @@ impl Backend for ApiServer<'_> {
             ensure_controlled_by(&**found, &self.cluster.uid)?;
         }
         let data = found.as_deref().map(data_of);
-        self.lock().insert(name.to_owned(), found);
+        self.read.lock().insert(name.to_owned(), found);
         Ok(data)
     }
 
     async fn write(&self, name: &str, content: Content<'_>) -> Result<(), Error> {
         let Self { scope, key, cluster, .. } = *self;
-        let live = self.lock().remove(name).unwrap_or_else(|| self.cached(name));
+        let live = self.read.lock().remove(name).unwrap_or_else(|| self.cached(name));
         let secret = |type_: &str, data: &SecretData| Secret {
             metadata: metadata(cluster, name.to_owned()),
             type_: Some(type_.to_owned()),

@@ -1,7 +1,7 @@
 //! The clusters that are prepared, and how to talk to their brokers. IO.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::runtime::reflector::{ObjectRef, Store};
@@ -9,6 +9,7 @@ use operator_api::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::names::ADMIN_PORT;
 use operator_pki::{Authority, SecretData};
+use parking_lot::Mutex;
 
 use super::super::error::Error;
 use super::super::scope::{AdminFactory, ClusterKey, Scope};
@@ -45,7 +46,7 @@ impl Brokers {
     #[must_use]
     pub(crate) fn get(&self, key: &ClusterKey) -> Option<Prepared> {
         let cluster = self.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace))?;
-        let prepared = self.lock().get(key).cloned()?;
+        let prepared = self.prepared.lock().get(key).cloned()?;
         let cluster_id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_ref());
         let is_same = cluster.metadata.uid.as_ref() == Some(&prepared.cluster.uid)
             && cluster_id == Some(&prepared.cluster.cluster_id);
@@ -54,7 +55,7 @@ impl Brokers {
 
     /// Forgets a cluster that is deleted.
     pub(crate) fn forget(&self, key: &ClusterKey) {
-        self.lock().remove(key);
+        self.prepared.lock().remove(key);
     }
 
     /// Prepares a cluster; connections to its brokers stay while the operator's certificate does,
@@ -70,7 +71,7 @@ impl Brokers {
     ) -> Result<Prepared, Error> {
         let missing = || Error::NotPrepared { cluster: cluster.name.clone() };
         let authority = certificates.authority.clone().ok_or_else(missing)?;
-        let mut all = self.lock();
+        let mut all = self.prepared.lock();
         let before = all.get(key).filter(|before| {
             (&before.cluster.uid, &before.cluster.cluster_id) == (&cluster.uid, &cluster.cluster_id)
         });
@@ -100,10 +101,6 @@ impl Brokers {
             problem: error.to_string(),
         })?;
         Ok((self.factory)(identity))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<ClusterKey, Prepared>> {
-        self.prepared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -186,7 +183,7 @@ mod tests {
         let made = Arc::new(Mutex::new(0));
         let count = Arc::clone(&made);
         let factory: AdminFactory = Arc::new(move |_| {
-            *count.lock().unwrap() += 1;
+            *count.lock() += 1;
             Arc::new(FakeBrokers::new("", &[]))
         });
         let brokers = Brokers::new(factory, reader);
@@ -198,8 +195,8 @@ mod tests {
         brokers.prepare(&key, &validated("a"), &damaged).unwrap();
         let gone = Certificates { admin: None, ..certificates() };
         brokers.prepare(&key, &validated("a"), &gone).unwrap();
-        assert_eq!(*made.lock().unwrap(), 1);
+        assert_eq!(*made.lock(), 1);
         brokers.prepare(&key, &validated("a"), &certificates()).unwrap();
-        assert_eq!(*made.lock().unwrap(), 2, "a new one is taken");
+        assert_eq!(*made.lock(), 2, "a new one is taken");
     }
 }

@@ -3,7 +3,6 @@
 //! They follow the newest spec, which comes into force only when their Secrets are there.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Secret;
@@ -16,6 +15,7 @@ use operator_core::cert_manager::cluster::{
 };
 use operator_core::cluster::{ClusterNames, Problem, ProblemReason};
 use operator_core::condition::is_true;
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::super::apply::{Applied, apply, delete, ensure_controlled_by};
@@ -54,11 +54,7 @@ struct Inputs {
 impl Orders {
     /// Forgets a cluster that is gone.
     pub(crate) fn forget(&self, key: &ClusterKey) {
-        self.lock().remove(key);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<ClusterKey, Look>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().remove(key);
     }
 }
 
@@ -105,7 +101,7 @@ async fn place(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> Vec<De
             .is_some_and(|s| is_true(&s.conditions, "Ready", generation)),
         secrets: orders.iter().map(version).collect(),
     };
-    let before = scope.orders.lock().get(key).cloned();
+    let before = scope.orders.0.lock().get(key).cloned();
     let has_any = match before {
         Some(look) if look.holds_for(&inputs) => return look.delays,
         Some(look) => look.has_any,
@@ -116,7 +112,7 @@ async fn place(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> Vec<De
         look.take(scope, key, &orders).await;
     }
     let delays = look.delays.clone();
-    scope.orders.lock().insert(key.clone(), look);
+    scope.orders.0.lock().insert(key.clone(), look);
     delays
 }
 

@@ -6,11 +6,12 @@
 //! differ.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::PolicyState;
 use operator_core::kinds::Copies;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{Id, JoinSet};
 
@@ -57,13 +58,13 @@ impl Rights {
 
     /// Something happened to a user, a rule, a Secret or a cluster.
     pub(crate) fn wake(&self, key: &ClusterKey) {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone());
+        self.known.lock().insert(key.clone());
         self.dirty.mark(key.clone());
     }
 
     /// The clusters that have, or soon have, a worker.
     pub(super) fn known(&self) -> Vec<ClusterKey> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.lock();
         known.iter().cloned().collect()
     }
 
@@ -76,7 +77,7 @@ impl Rights {
 
     /// A cluster is prepared; only a change of it matters.
     pub(super) fn wake_if_new(&self, key: &ClusterKey, cluster: &Arc<ValidatedCluster>) {
-        let mut prepared = self.prepared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut prepared = self.prepared.lock();
         if prepared.get(key).is_some_and(|before| before == cluster) {
             return;
         }
@@ -86,13 +87,13 @@ impl Rights {
 
     /// What is known of a cluster's policy.
     pub(super) fn policy_state(&self, key: &ClusterKey) -> PolicyState {
-        let policies = self.policies.lock().unwrap_or_else(PoisonError::into_inner);
+        let policies = self.policies.lock();
         policies.get(key).cloned().unwrap_or_default()
     }
 
     /// Notes what is known of a cluster's policy.
     fn set_policy_state(&self, key: &ClusterKey, state: PolicyState) {
-        let mut policies = self.policies.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut policies = self.policies.lock();
         if policies.insert(key.clone(), state.clone()) != Some(state) {
             self.clusters.mark(key.clone());
         }
@@ -100,13 +101,13 @@ impl Rights {
 
     /// The copies of Secrets that a cluster's sinks and bridges need.
     pub(super) fn copies(&self, key: &ClusterKey) -> Copies {
-        let copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
+        let copies = self.copies.lock();
         copies.get(key).cloned().unwrap_or_default()
     }
 
     /// Asks the cluster's controller to store them, so that no policy waits for that write.
     fn set_copies(&self, key: &ClusterKey, wanted: Copies) {
-        let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut copies = self.copies.lock();
         if copies.insert(key.clone(), wanted.clone()).unwrap_or_default() != wanted {
             self.clusters.mark(key.clone());
         }
@@ -118,10 +119,10 @@ impl Rights {
     }
 
     fn forget(&self, key: &ClusterKey) {
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
-        self.policies.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
-        self.prepared.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.copies.lock().remove(key);
+        self.known.lock().remove(key);
+        self.policies.lock().remove(key);
+        self.prepared.lock().remove(key);
     }
 }
 

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 
 use operator_api::{MqttCluster, MqttClusterStatus};
 use operator_core::cluster::ValidatedCluster;
 use operator_pki::{Authority, PkiError, SecretData};
+use parking_lot::Mutex;
 
 use super::super::state::write_private;
 use super::{ClusterTask, now};
@@ -49,7 +49,7 @@ impl ClusterTask {
 impl Laptop<'_> {
     /// Takes the lines about what was issued.
     pub(super) fn issued(&self) -> Vec<String> {
-        std::mem::take(&mut self.issued.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.issued.lock())
     }
 
     fn put(&self, name: &str, data: &SecretData) -> Result<(), String> {
@@ -130,7 +130,7 @@ impl Backend for Laptop<'_> {
             Event::Issued(secret, reason) => {
                 let is_authority = secret == authority_secret(self.cluster);
                 let what = if is_authority { "certificate authority" } else { secret };
-                let mut issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut issued = self.issued.lock();
                 issued.push(format!("{what}: {reason}"));
             }
             Event::Rotated(news) => self.task.say(&format!("certificates: {news}")),

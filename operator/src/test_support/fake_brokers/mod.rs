@@ -5,14 +5,13 @@ mod admin;
 mod revoked;
 mod state;
 
-use std::sync::{Mutex, MutexGuard};
-
 use broker_admin_api::{
     DrainStatus, ErrorBody, IntegrationState, IntegrationStatus, Member, MembershipChanged, NodeId,
     Reason,
 };
 use broker_policy::records::Provenance;
 use broker_policy::{RecordKey, RecordSet};
+use parking_lot::{Mutex, MutexGuard};
 
 use self::state::{Broker, State};
 use crate::broker_admin::{AdminError, Answer, BrokerEndpoint};
@@ -211,7 +210,7 @@ impl FakeBrokers {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn answer<'a, T: Send + 'a>(
