@@ -1,9 +1,13 @@
-//! What all clients of outside systems share: secrets, TLS, HTTP and pools of connections.
+//! What all clients of outside systems share: secrets, TLS, HTTP, databases and pools.
 
 pub mod failure;
 pub mod files;
+#[cfg(feature = "mysql")]
+pub mod mysql;
 pub mod net;
 pub mod pool;
+#[cfg(feature = "postgresql")]
+pub mod postgresql;
 pub mod tls;
 pub mod web;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker_config::SqlSink;
+use broker_remote::mysql::{options, set_if_known};
 use broker_remote::{Failure, Protocol};
-use broker_sources::servers::{mysql_options, set_if_known};
 use broker_sql::Value;
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error, ServerError, Statement, Value as Cell};
@@ -57,7 +57,7 @@ impl Protocol for Server {
     }
 
     async fn connect(&self) -> Result<Connection> {
-        let options = mysql_options(login(&self.config), &self.config.database).await?;
+        let options = options(login(&self.config), &self.config.database).await?;
         // A cached statement would hide a dropped column from the probe.
         let mut client = Conn::new(options.stmt_cache_size(0)).await?;
         let seconds = self.timeout.as_secs() + 1;

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use broker_config::SqlSink;
+use broker_remote::postgresql::Connection as PostgresConnection;
 use broker_remote::{Failure, Protocol};
-use broker_sources::servers::PostgresConnection;
 use broker_sql::Value;
 use futures::TryStreamExt as _;
 use futures::future::join;

@@ -1,9 +1,9 @@
 //! The sources `postgresql` and `mysql`: the queries, and the meaning of their rows.
 
 #[cfg(feature = "mysql")]
-pub(crate) mod mysql;
+mod mysql;
 #[cfg(feature = "postgresql")]
-pub(crate) mod postgresql;
+mod postgresql;
 
 use std::time::Duration;
 

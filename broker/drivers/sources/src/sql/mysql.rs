@@ -1,26 +1,20 @@
-//! Connections to MySQL and MariaDB.
+//! Asks MySQL and MariaDB.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use broker_config::{RemoteTls, SqlSource, TlsMode};
+use broker_config::SqlSource;
 use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable as _;
-use mysql_async::{ClientIdentity, Conn, Error, OptsBuilder, SslOpts, Value as Cell};
+use mysql_async::{Conn, Error, Value as Cell};
 use serde_json::Value;
 
 use super::{Query, Row, login};
 use crate::entry;
 use broker_remote::failure::{Failure, Result};
-use broker_remote::files::optional_secret;
-use broker_remote::net::{Login, host_and_port};
+use broker_remote::mysql::{options, set_if_known};
 use broker_remote::pool::Protocol;
-use broker_remote::tls::anchors;
 use broker_remote::web::REPLY_BYTES_MAX;
 
-const PORT: u16 = 3306;
-/// The library closes an abandoned connection in the background, and waits for the server there.
-const KEEPALIVE: Duration = Duration::from_secs(30);
 /// Errors of a user name with characters that the column's character set lacks.
 const IMPOSSIBLE_TEXT: [u16; 6] = [1267, 1270, 1271, 1300, 3854, 3988];
 /// Errors that depend on one user's data: a subquery with several rows, and wrong values.
@@ -69,49 +63,6 @@ impl Protocol for Server {
             Err(error) => Err(error.into()),
         }
     }
-}
-
-/// The settings of one connection to MySQL or MariaDB.
-pub async fn options(login: Login<'_>, database: &str) -> Result<OptsBuilder> {
-    let Login { address, username, password, tls } = login;
-    let options = OptsBuilder::default()
-        .user(optional_secret(username).await?.as_deref())
-        .pass(optional_secret(password).await?.as_deref())
-        .db_name(Some(database))
-        .prefer_socket(false)
-        .tcp_keepalive(Some(KEEPALIVE));
-    Ok(if address.starts_with('/') {
-        options.socket(Some(address))
-    } else {
-        let (host, port) = host_and_port(address, PORT)?;
-        options.ip_or_hostname(host).tcp_port(port).ssl_opts(tls_options(tls).await?)
-    })
-}
-
-/// Sets a variable of the session, unless the server refuses it.
-pub async fn set_if_known(connection: &mut Conn, setting: &str) -> Result<()> {
-    match connection.query_drop(format!("SET SESSION {setting}")).await {
-        Ok(()) | Err(Error::Server(_)) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
-}
-
-async fn tls_options(tls: &RemoteTls) -> Result<Option<SslOpts>> {
-    // The library takes no verifier. It verifies with webpki, and the algorithms of the process.
-    let _ = Arc::unwrap_or_clone(broker_certificates::provider()).install_default();
-    let files = tls.certificate_file.clone().zip(tls.key_file.clone());
-    let identity = files.map(|(chain, key)| ClientIdentity::new(chain.into(), key.into()));
-    let options = SslOpts::default().with_client_identity(identity);
-    Ok(match tls.mode {
-        TlsMode::Disable => None,
-        TlsMode::Require => Some(options.with_danger_accept_invalid_certs(true)),
-        // The library's switch for skipping only the name has no effect with this rustls.
-        TlsMode::VerifyFull | TlsMode::VerifyCa => {
-            let anchors = anchors(tls).await?;
-            let roots = anchors.iter().map(|anchor| anchor.to_vec().into()).collect();
-            Some(options.with_disable_built_in_roots(!anchors.is_empty()).with_root_certs(roots))
-        }
-    })
 }
 
 async fn select(connection: &mut Conn, query: &Query) -> Result<Vec<Row>, Error> {

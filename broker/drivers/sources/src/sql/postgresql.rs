@@ -1,28 +1,23 @@
-//! Connections to PostgreSQL. A query is one unnamed statement, which keeps no state in a pooler.
+//! Asks PostgreSQL. A query is one unnamed statement, which keeps no state in a pooler.
 
 use std::error::Error;
 use std::pin::pin;
 use std::time::Duration;
 
-use broker_config::{RemoteTls, SqlSource, TlsMode};
+use broker_config::SqlSource;
 use bytes::BytesMut;
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::Value;
-use tokio_postgres::config::SslMode;
+use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{Format, FromSql, IsNull, Kind, ToSql, Type, to_sql_checked};
-use tokio_postgres::{Client, Config};
-use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::{Query, Row, login};
 use crate::entry;
 use broker_remote::failure::{Failure, Result};
-use broker_remote::files::optional_secret;
-use broker_remote::net::{Login, SocketTask, host_and_port};
 use broker_remote::pool::Protocol;
-use broker_remote::tls::client_config;
+use broker_remote::postgresql::Connection;
 
-const PORT: u16 = 5432;
 /// PostgreSQL counts time from the year 2000.
 const EPOCH_UNIX_SECONDS: i64 = 946_684_800;
 /// The user name can't be a value of the column, such as a UUID or a text in Latin-1.
@@ -38,64 +33,6 @@ type Converted<T> = Result<T, Box<dyn Error + Send + Sync>>;
 pub(super) struct Server {
     pub(super) config: SqlSource,
     pub(super) timeout: Duration,
-}
-
-/// A connection to PostgreSQL.
-pub struct Connection {
-    /// Runs statements.
-    pub client: Client,
-    socket: Option<SocketTask>,
-    tls: MakeRustlsConnect,
-    timeout: Duration,
-    /// Whether a statement runs. Dropping the connection then cancels it.
-    pub is_busy: bool,
-}
-
-impl Connection {
-    /// Connects and logs in. `timeout` limits the time that closing takes.
-    pub async fn open(login: Login<'_>, database: &str, timeout: Duration) -> Result<Self> {
-        let Login { address, username, password, tls } = login;
-        let is_socket = address.starts_with('/');
-        let (host, port) = match address.rsplit_once("/.s.PGSQL.") {
-            Some((folder, port)) => (folder, port.parse()?),
-            None if is_socket => (address, PORT),
-            None => host_and_port(address, PORT)?,
-        };
-        let mut config = Config::new();
-        config.host(host).port(port).dbname(database).application_name("dunlin");
-        if let Some(username) = optional_secret(username).await? {
-            config.user(username.as_str());
-        }
-        if let Some(password) = optional_secret(password).await? {
-            config.password(password.as_bytes());
-        }
-        // The library wants a connector in any case. This one reads no files.
-        let unused = RemoteTls { mode: TlsMode::Require, ..RemoteTls::default() };
-        let is_plain = is_socket || tls.mode == TlsMode::Disable;
-        let (mode, tls) =
-            if is_plain { (SslMode::Disable, &unused) } else { (SslMode::Require, tls) };
-        let tls = MakeRustlsConnect::new(client_config(tls).await?);
-        let (client, socket) = config.ssl_mode(mode).connect(tls.clone()).await?;
-        let socket = Some(SocketTask::spawn(socket));
-        Ok(Self { client, socket, tls, timeout, is_busy: false })
-    }
-}
-
-impl Drop for Connection {
-    /// Cancels an abandoned query. Behind a lock, such queries would fill the server's connections.
-    fn drop(&mut self) {
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        let cancel = self.is_busy.then(|| (self.client.cancel_token(), self.tls.clone()));
-        let socket = self.socket.take();
-        runtime.spawn(tokio::time::timeout(self.timeout, async move {
-            if let Some((token, tls)) = cancel {
-                let _ = token.cancel_query(tls).await;
-            } else if let Some(socket) = socket {
-                // The task says goodbye, so that the server logs no lost connection.
-                socket.finish().await;
-            }
-        }));
-    }
 }
 
 impl Protocol for Server {
