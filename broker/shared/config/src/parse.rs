@@ -6,17 +6,6 @@ use crate::name::nearest;
 use crate::raw::RawConfig;
 use crate::raw_features::RawMetrics;
 
-/// Environment variables that override a key, with the key. Few on purpose: the file is what the
-/// operator and the broker agree on.
-pub const OVERRIDES: [(&str, &str); 6] = [
-    ("DUNLIN_DATA_DIR", "data_dir"),
-    ("DUNLIN_WORKERS", "workers"),
-    ("DUNLIN_LOG_FORMAT", "log.format"),
-    ("DUNLIN_LOG_LEVEL", "log.level"),
-    ("DUNLIN_METRICS_ADDRESS", "metrics.address"),
-    ("DUNLIN_METRICS_ACKNOWLEDGE_PLAINTEXT", "metrics.acknowledge_plaintext"),
-];
-
 impl Config {
     /// Reads and checks the text of `broker.toml`.
     ///
@@ -26,7 +15,7 @@ impl Config {
         Self::parse_with(text, |_| None)
     }
 
-    /// As [`Config::parse`], with the variables of [`OVERRIDES`] looked up in `environment`.
+    /// As [`Config::parse`], with the few `DUNLIN_*` variables that override a key.
     ///
     /// # Errors
     /// [`ParseError`]: where the text is wrong, or which of its values do not fit.
