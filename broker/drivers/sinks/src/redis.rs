@@ -1,25 +1,56 @@
 //! The sink `redis`. A batch is one pipeline for each server.
 
+use std::collections::BTreeMap;
+
 use broker_config::{RedisSink, SinkSpec};
 use broker_remote::Failure;
 use broker_sources::servers::{RedisServers, redis_refusal};
 use futures::future::BoxFuture;
 use redis::{Cmd, Value, cmd};
+use tokio::sync::Mutex;
 
 use crate::{Driver, Item, Outcome, Result, timeout};
 
-pub(crate) struct Redis(RedisServers);
+/// Most actions whose last command is remembered. One more empties the list.
+const ACTIONS_MAX: usize = 256;
+
+pub(crate) struct Redis {
+    servers: RedisServers,
+    /// In a cluster, the last command of each action that has run.
+    passed: Option<Mutex<BTreeMap<String, Cmd>>>,
+}
 
 impl Redis {
     pub(crate) fn new(config: &RedisSink, spec: &SinkSpec) -> Self {
-        Self(RedisServers::new(config.clone(), Some(spec.connections_max), Some(timeout(spec))))
+        let servers =
+            RedisServers::new(config.clone(), Some(spec.connections_max), Some(timeout(spec)));
+        Self { servers, passed: config.cluster.then(Mutex::default) }
+    }
+
+    /// A command that passes at one node of a cluster does not clear another node.
+    async fn blame_nodes(&self, action: &str, commands: &[Cmd], replies: &mut [Result<Value>]) {
+        let Some(passed) = &self.passed else { return };
+        let has_passed =
+            |reply: &Result<Value>| !matches!(reply, Err(_) | Ok(Value::ServerError(_)));
+        let mut passed = passed.lock().await;
+        if let Some(last) = replies.iter().rposition(has_passed) {
+            if passed.len() > ACTIONS_MAX {
+                passed.clear();
+            }
+            passed.insert(action.to_owned(), commands[last].clone());
+        }
+        let witness = passed.get(action).filter(|_| !replies.iter().all(has_passed)).cloned();
+        drop(passed);
+        if let Some(witness) = witness {
+            self.servers.blame_nodes(commands, replies, &witness).await;
+        }
     }
 }
 
 impl Driver for Redis {
     fn probe<'a>(&'a self, _: &'a [&str]) -> BoxFuture<'a, Result<()>> {
         // The user needs no right to PING, so any reply will do.
-        Box::pin(async move { self.0.ask(&cmd("PING")).await.map(drop) })
+        Box::pin(async move { self.servers.ask(&cmd("PING")).await.map(drop) })
     }
 
     fn write<'a>(
@@ -34,8 +65,9 @@ impl Driver for Redis {
                     command.arg(&word[..]);
                 }
             }
-            let mut outcomes: Vec<_> =
-                self.0.run(&commands, ordered).await.into_iter().map(judge).collect();
+            let mut replies = self.servers.run(&commands, ordered).await;
+            self.blame_nodes(items[0].action, &commands, &mut replies).await;
+            let mut outcomes: Vec<_> = replies.into_iter().map(judge).collect();
             // Redis runs the commands in order, so one that passes clears the server for those before it.
             let last_pass = outcomes.iter().rposition(|o| *o == Outcome::Delivered);
             for outcome in &mut outcomes[..last_pass.unwrap_or(0)] {

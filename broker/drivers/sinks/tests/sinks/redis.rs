@@ -3,6 +3,7 @@
 use broker_config::{RedisSink, SinkSpec};
 use broker_pipeline::Request;
 use broker_sinks::Sink;
+use futures::FutureExt as _;
 use test_servers::{PASSWORD, Proxy, Redis, RedisCluster, RedisSentinels};
 
 use crate::support::*;
@@ -129,4 +130,47 @@ async fn commands_follow_their_keys_through_a_cluster() {
     let address = redis.nodes[0].server.address();
     let alone = open(RedisSink { address, cluster: false, ..redis.source().servers() });
     expect(&alone, &[command("RPUSH a 1")], &["Unavailable…set cluster to true"]).await;
+}
+
+/// The keys `a` and `d` are on the second node, which the sink is told of. `b` is on the first.
+#[tokio::test]
+async fn commands_wait_for_a_node_that_refuses_what_the_others_allow() {
+    let Some(redis) = RedisCluster::start() else { return };
+    let sink = open(redis.source().servers());
+    let batch = ["RPUSH a 1", "RPUSH b 1"].map(command);
+    expect(&sink, &batch, &[OK]).await;
+    let fault = format!("Setup…{}…NOPERM…other nodes allow it", redis.nodes[1].server.address());
+    for harm in ["-rpush", "resetkeys"] {
+        redis.nodes[1].commands(&format!("ACL SETUSER default {harm}"));
+        for ordered in [true, false] {
+            assert_outcomes(&write(&sink, &batch, ordered).await, &[&fault, OK]);
+            assert_outcomes(&write(&sink, &batch[..1], ordered).await, &[&fault]);
+        }
+        redis.nodes[1].commands("ACL SETUSER default +rpush allkeys");
+    }
+    redis.nodes[1].commands("SET d text");
+    let bad = ["RPUSH d 1", "RPUSH b 1"].map(command);
+    expect(&sink, &bad, &["Doubted…WRONGTYPE", OK]).await;
+    for node in &redis.nodes {
+        node.commands("ACL SETUSER default resetkeys ~a ~b");
+    }
+    expect(&sink, &bad, &["Doubted…NOPERM", OK]).await;
+    assert_eq!([redis.nodes[1].commands("LLEN a"), redis.nodes[0].commands("LLEN b")], ["1", "7"]);
+}
+
+#[tokio::test]
+async fn a_write_that_gives_up_on_a_slow_node_makes_no_room_for_more_connections() {
+    let Some(redis) = Redis::start() else { return };
+    let config = Some(RedisSink { cluster: true, ..redis.source().servers() });
+    let sink = Sink::new(&SinkSpec { redis: config, connections_max: 1, ..patient() }).unwrap();
+    let (quick, slow) = ([command("RPUSH list a")], [command("BLPOP gate 0")]);
+    expect(&sink, &quick, &[OK]).await;
+    let own_id = || redis.commands("CLIENT ID").parse::<u64>().unwrap();
+    let (before, mut slow) = (own_id(), std::pin::pin!(expect(&sink, &slow, &[OK])));
+    assert!((&mut slow).now_or_never().is_none());
+    assert!(write(&sink, &quick, true).now_or_never().is_none());
+    redis.commands("RPUSH gate open");
+    tokio::join!(expect(&sink, &quick, &[OK]), slow);
+    // Redis numbers its connections, and the test has made two since.
+    assert_eq!(own_id(), before + 2);
 }

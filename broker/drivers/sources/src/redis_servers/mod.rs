@@ -2,6 +2,7 @@
 //!
 //! A cluster's redirections tell which node has a slot. So the broker's user needs no right to `CLUSTER`.
 
+mod blame;
 mod node;
 mod reply;
 
@@ -50,7 +51,10 @@ impl Drop for Doubt<'_> {
     fn drop(&mut self) {
         let Some((servers, address)) = self.0 else { return };
         let mut map = servers.map();
-        map.pools.remove(address);
+        // A pool that others still use must go on counting the node's connections.
+        if map.pools.get(address).is_some_and(|pool| Arc::strong_count(pool) == 1) {
+            map.pools.remove(address);
+        }
         map.slots.retain(|_, owner| **owner != *address);
         map.contact.take_if(|contact| **contact == *address);
     }
@@ -156,7 +160,7 @@ impl RedisServers {
         for address in addresses {
             attempts.push(Box::pin(async move {
                 let ping = vec![Group::new([&cmd("PING")], false, false)];
-                self.send_to(&self.new_pool(&address), ping).await.map(|_| address)
+                self.send_to(&address, ping).await.map(|_| address)
             }));
         }
         let (address, _) = select_ok(attempts).await?;
@@ -164,31 +168,22 @@ impl RedisServers {
     }
 
     async fn send(&self, address: &Arc<str>, groups: Vec<Group>) -> Result<Vec<Reply>> {
-        let pool = {
-            let mut map = self.map();
-            map.pools
-                .entry(address.clone())
-                .or_insert_with(|| self.new_pool(address).into())
-                .clone()
-        };
         let mut doubt = Doubt(self.config.cluster.then_some((self, address)));
-        let replies = self.send_to(&pool, groups).await?;
+        let replies = self.send_to(address, groups).await?;
         doubt.0.take();
         Ok(replies)
     }
 
-    async fn send_to(&self, pool: &Pool<Node>, groups: Vec<Group>) -> Result<Vec<Reply>> {
+    async fn send_to(&self, address: &Arc<str>, groups: Vec<Group>) -> Result<Vec<Reply>> {
+        let new = || {
+            let node = Node { address: address.clone(), config: self.config.clone() };
+            Arc::new(Pool::new(node, self.connections_max))
+        };
+        let pool = self.map().pools.entry(address.clone()).or_insert_with(new).clone();
         match self.timeout {
             Some(timeout) => pool.send_within(timeout, &groups).await,
             None => pool.send(&groups).await,
         }
-    }
-
-    fn new_pool(&self, address: &Arc<str>) -> Pool<Node> {
-        Pool::new(
-            Node { address: address.clone(), config: self.config.clone() },
-            self.connections_max,
-        )
     }
 
     fn map(&self) -> MutexGuard<'_, Map> {
