@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::process::Command;
 
 use rustix::process::Signal;
 use test_kit::{free_port, program, tool};
@@ -23,7 +24,7 @@ impl Kafka {
     /// Starts the server; `None` if Java, `kcat` or the jars are missing.
     pub fn start() -> Option<Self> {
         let (java, kcat, jars) = (program("java"), program("kcat"), tool("kafka"));
-        let (java, _, jars, site) = (java?, kcat?, jars?, Site::new());
+        let (_, _, _, site) = (java?, kcat?, jars?, Site::new());
         let read = |name| fs::read_to_string(site.path(name)).expect("own file");
         site.write("store.pem", &(read("key.pem") + &read("cert.pem")));
         let relayed = free_port();
@@ -39,21 +40,18 @@ impl Kafka {
             password = PASSWORD,
         );
         site.write("kafka.properties", &settings);
-        let java = |arguments: &str| {
-            let quick = format!("-Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC {arguments}");
-            let mut command = site.command(&java, &quick);
-            command.env("CLASSPATH", jars.join("*"));
-            command
-        };
-        let format = format!(
-            "kafka.tools.StorageTool format -t ZHVubGluLXRlc3Qta2Fmaw -c kafka.properties
-             -S SCRAM-SHA-256=[name={USER},password={PASSWORD}]
-             -S SCRAM-SHA-512=[name={USER},password={PASSWORD}]"
-        );
-        run(&mut java(&format), "");
-        let serve = java("kafka.Kafka kafka.properties");
+        format(&site, "ZHVubGluLXRlc3Qta2Fmaw");
+        let serve = run_java(&site, "kafka.Kafka kafka.properties");
         // Kafka has no logger among these jars. It opens its port when it is ready.
         Some(Self { server: site.serve(serve, "", Signal::KILL), link })
+    }
+
+    /// Starts an empty cluster with another id on the same ports.
+    pub fn replace(&mut self) {
+        self.server.kill();
+        fs::remove_dir_all(self.server.site.path("data")).expect("own folder");
+        format(&self.server.site, "ZHVubGluLW5leHQta2Fmaw");
+        self.server.restart();
     }
 
     /// The address with TLS, where [`USER`] logs in by PLAIN or SCRAM.
@@ -76,6 +74,23 @@ impl Kafka {
         let arguments = format!("-P -b {address} -t {topic} -K : -X partitioner=murmur2");
         run(&mut self.server.site.command("kcat", &arguments), lines);
     }
+}
+
+fn run_java(site: &Site, arguments: &str) -> Command {
+    let (java, jars) = program("java").zip(tool("kafka")).expect("found at the start");
+    let quick = format!("-Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC {arguments}");
+    let mut command = site.command(java, &quick);
+    command.env("CLASSPATH", jars.join("*"));
+    command
+}
+
+fn format(site: &Site, cluster_id: &str) {
+    let arguments = format!(
+        "kafka.tools.StorageTool format -t {cluster_id} -c kafka.properties
+         -S SCRAM-SHA-256=[name={USER},password={PASSWORD}]
+         -S SCRAM-SHA-512=[name={USER},password={PASSWORD}]"
+    );
+    run(&mut run_java(site, &arguments), "");
 }
 
 /// Administers a Kafka server at an address without TLS. A tool would take long to start.

@@ -131,7 +131,11 @@ impl Cluster {
     }
 
     pub(super) async fn probe(&self) -> Result<()> {
-        self.offer(MetadataRequest::default()).await.map(drop)
+        // The leaders that are remembered would hide a new cluster for a minute.
+        if let Some(answer) = self.offer(MetadataRequest::default()).await? {
+            *lock(&self.id) = answer.cluster_id.as_deref().map(Arc::from);
+        }
+        Ok(())
     }
 
     /// Makes the next write ask for the topic's leaders.

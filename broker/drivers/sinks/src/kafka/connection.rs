@@ -13,6 +13,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, Message};
 use rsasl::prelude::{Mechname, SASLClient, SASLConfig};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use super::lengths::Capped;
 use crate::Result;
 
 const PORT: u16 = 9092;
@@ -70,6 +71,7 @@ pub(super) struct Reply(Bytes, i16);
 
 impl Reply {
     pub(super) fn read<C: Call>(mut self) -> Result<C::Answer> {
+        C::Answer::decode(&mut Capped(self.0.clone()), self.1).map_err(misfit)?;
         C::Answer::decode(&mut self.0, self.1).map_err(misfit)
     }
 }
@@ -236,4 +238,24 @@ pub(super) fn too_old() -> Failure {
 
 fn not_kafka() -> Failure {
     Failure::Source("the answer is not that of Kafka; check the port and tls.mode".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Buf as _;
+
+    use super::*;
+
+    #[test]
+    fn an_array_that_is_longer_than_its_answer_gets_no_memory() {
+        let read =
+            |bytes, version| Reply(Bytes::from_static(bytes), version).read::<m::ProduceRequest>();
+        let compact = read(b"\xff\xff\xff\xff\x0f", 9).unwrap_err().text();
+        assert!(compact.contains("4294967295"), "{compact}");
+        let plain = b"\x7f\xff\xff\xff\0\0";
+        assert_eq!(Capped(Bytes::from_static(plain)).try_get_i32(), Ok(3));
+        assert!(read(plain, 8).is_err());
+        // No topics, and a pause that is greater than the answer's length.
+        assert_eq!(read(b"\0\0\0\0\0\0\x01\0", 8).unwrap().throttle_time_ms, 256);
+    }
 }

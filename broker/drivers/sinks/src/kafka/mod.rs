@@ -3,6 +3,7 @@
 mod cluster;
 mod connection;
 mod ledger;
+mod lengths;
 mod partition;
 mod producer;
 

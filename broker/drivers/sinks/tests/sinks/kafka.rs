@@ -185,3 +185,28 @@ async fn a_quota_doubles_no_record(kafka: &Kafka) {
     assert_eq!(kafka.read("quota", "%S").len(), 13);
     admin.set_quota("dunlin", u32::MAX);
 }
+
+/// Each cluster gives its first producer the id 0. The new one has seen this id's second sequence, so it
+/// would confirm that of the old sink and drop its record.
+#[tokio::test]
+async fn a_new_cluster_at_the_same_address_drops_no_record_as_a_repetition() {
+    let Some(mut kafka) = Kafka::start() else { return };
+    let [old, other] = [(); 2].map(|()| open_plain(kafka.server.address()));
+    let admin = KafkaAdmin(kafka.server.address());
+    let write_to_new_topic = async |sink: &Sink, values: &[&str]| {
+        admin.create_topic("t");
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while admin.count("t").is_none() {
+            assert!(Instant::now() < deadline, "the topic has no leader");
+        }
+        for value in values {
+            deliver(sink, record("t", "k", value)).await;
+        }
+    };
+    write_to_new_topic(&old, &["gone"]).await;
+    kafka.replace();
+    write_to_new_topic(&other, &["1", "2"]).await;
+    old.probe(&[]).await.unwrap();
+    deliver(&old, record("t", "k", "3")).await;
+    assert_eq!(kafka.read("t", "%s"), ["1", "2", "3"]);
+}
