@@ -10,6 +10,7 @@ pub mod listener;
 pub mod login;
 pub mod metrics;
 mod network;
+mod parts;
 pub mod run;
 pub mod shutdown;
 pub mod sys;

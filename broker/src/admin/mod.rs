@@ -41,56 +41,19 @@ use tokio::task::JoinSet;
 
 use crate::forwarding::Integrations;
 use crate::login::Logins;
-use crate::metrics::{Metrics, MetricsParts};
-use crate::totals::Totals;
+use crate::metrics::Metrics;
 use broker_cluster::Links;
 use broker_cluster::hub::{Drain, Hub};
 use broker_cluster::meta::MetaGroup;
-use broker_cluster::node_identity::Identity;
 use broker_cluster::records::Records;
-use broker_cluster::threads::{Admission, Gate, ListenerCounters, MemoryCounters, WorkerHandle};
+use broker_cluster::threads::{Gate, WorkerHandle};
 use broker_tls::TlsStore;
 
 use serve::{serve, serve_open};
 
+pub use crate::parts::AdminParts;
 pub use serve::ADMIN_CONNECTIONS_MAX;
 pub(crate) use socket::serve_socket;
-
-/// What the admin API is started with.
-pub struct AdminParts {
-    /// The configuration, with the limits that follow from the memory budget.
-    pub config: Arc<broker_config::Config>,
-    /// Version of the binary.
-    pub version: &'static str,
-    /// Who this broker is.
-    pub identity: Identity,
-    /// SHA-256 of the configuration file, lower-case hexadecimal.
-    pub config_digest: String,
-    /// Certificates in use.
-    pub tls: Arc<TlsStore>,
-    /// Consensus.
-    pub meta: MetaGroup,
-    /// The other brokers.
-    pub links: Links,
-    /// The hub.
-    pub hub: Hub,
-    /// What all brokers do together.
-    pub totals: Totals,
-    /// The workers.
-    pub workers: Arc<[WorkerHandle]>,
-    /// The listeners' counters.
-    pub listeners: Vec<(String, Arc<ListenerCounters>)>,
-    /// Connections of the process, by what limits them.
-    pub admission: Arc<Admission>,
-    /// The memory budget.
-    pub memory: Arc<MemoryCounters>,
-    /// Whether clients may come in.
-    pub gate: Gate,
-    /// Sources of identity.
-    pub logins: Arc<Logins>,
-    /// Rules, sinks and bridges.
-    pub integrations: Integrations,
-}
 
 /// Binds the admin listener and serves in a task of `tasks`; gives the address.
 ///
@@ -130,20 +93,7 @@ async fn bind(listen: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
 fn context(parts: AdminParts) -> AdminContext {
     let started_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let gauges = Arc::new(usage::Gauges::of(&parts));
-    let metrics = Metrics::new(MetricsParts {
-        meta: parts.meta.clone(),
-        links: parts.links.clone(),
-        hub: parts.hub.clone(),
-        totals: parts.totals,
-        workers: Arc::clone(&parts.workers),
-        listeners: parts.listeners,
-        admission: parts.admission,
-        memory: parts.memory,
-        tls: Arc::clone(&parts.tls),
-        logins: Arc::clone(&parts.logins),
-        integrations: parts.integrations.clone(),
-        version: parts.version,
-    });
+    let metrics = Metrics::new(parts.clone());
     AdminContext {
         facts: Arc::new(NodeFacts {
             cluster_id: parts.identity.cluster_id,

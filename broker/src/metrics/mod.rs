@@ -16,56 +16,21 @@ mod revocation_checks;
 mod storage;
 mod workers;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
-use crate::forwarding::Integrations;
-use crate::login::Logins;
-use crate::totals::Totals;
-use broker_cluster::Links;
-use broker_cluster::hub::Hub;
-use broker_cluster::meta::MetaGroup;
-use broker_cluster::threads::{Admission, ListenerCounters, MemoryCounters, WorkerHandle};
-use broker_tls::TlsStore;
+use crate::parts::AdminParts;
 use page::{Kind, Page, Written};
-
-/// Where the numbers come from.
-pub struct MetricsParts {
-    /// Consensus.
-    pub meta: MetaGroup,
-    /// The other brokers.
-    pub links: Links,
-    /// The hub.
-    pub hub: Hub,
-    /// What all brokers do together.
-    pub totals: Totals,
-    /// The workers.
-    pub workers: Arc<[WorkerHandle]>,
-    /// The listeners by name.
-    pub listeners: Vec<(String, Arc<ListenerCounters>)>,
-    /// Connections of the process, by what limits them.
-    pub admission: Arc<Admission>,
-    /// The memory budget.
-    pub memory: Arc<MemoryCounters>,
-    /// Certificates in use.
-    pub tls: Arc<TlsStore>,
-    /// Sources of identity.
-    pub logins: Arc<Logins>,
-    /// Rules, sinks and bridges.
-    pub integrations: Integrations,
-    /// Version of the binary.
-    pub version: &'static str,
-}
 
 /// The broker's numbers.
 pub struct Metrics {
-    parts: MetricsParts,
+    parts: AdminParts,
     sampler: Mutex<queues::Sampler>,
 }
 
 impl Metrics {
     /// Numbers of these parts.
     #[must_use]
-    pub fn new(parts: MetricsParts) -> Self {
+    pub fn new(parts: AdminParts) -> Self {
         Self { parts, sampler: Mutex::default() }
     }
 

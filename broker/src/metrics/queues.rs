@@ -1,9 +1,9 @@
 //! The age of durable queues.
 
-use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use broker_core::durable_sessions::{OldestQueued, QueueAges};
+use broker_process::sync::lock;
 
 use super::Metrics;
 use super::page::{Kind, Page, Written};
@@ -32,7 +32,7 @@ impl Default for Sampler {
 
 impl Metrics {
     pub(super) fn queue_ages(&self, page: &mut Page) -> Written {
-        let mut sampler = self.sampler.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sampler = lock(&self.sampler);
         let now = sampler.started.elapsed();
         if now >= sampler.next {
             sampler.oldest = sampler.ages.sample(&self.parts.meta.sessions(), now);
