@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 
 use super::connection::Connection;
 use super::handshake::{self, HandshakeError};
-use super::links::Shared;
+use super::links::{Registered, Shared};
 
 /// Most handshakes under way; further connections wait in the listener's backlog.
 const HANDSHAKES_MAX: usize = 32;
@@ -78,23 +78,12 @@ async fn serve(shared: &Arc<Shared>, greeted: handshake::Greeted) {
         return;
     }
     shared.add_accepted(&connection);
-    let _registered = Registered { shared, connection: &connection };
+    let _registered =
+        Registered { shared, connection: &connection, remove: Shared::remove_accepted };
     let handlers = shared.handlers();
     let timing = &shared.config.timing;
     let end = connection.run(greeted.stream, greeted.received, &handlers, timing).await;
     let peer = connection.peer();
     let reason = shared.ended(peer, end);
     tracing::debug!(node_id = %peer.node, name = peer.name, reason, "accepted link closed");
-}
-
-/// Takes the connection out of the registry, also when a handler panics.
-struct Registered<'a> {
-    shared: &'a Shared,
-    connection: &'a Arc<Connection>,
-}
-
-impl Drop for Registered<'_> {
-    fn drop(&mut self) {
-        self.shared.remove_accepted(self.connection);
-    }
 }

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::connection::Connection;
 use super::handshake::{self, HandshakeError};
-use super::links::Shared;
+use super::links::{Registered, Shared};
 use broker_process::sync::lock;
 use broker_process::vital;
 
@@ -111,7 +111,8 @@ async fn serve(shared: &Arc<Shared>, greeted: handshake::Greeted) -> bool {
     if *shared.stop.borrow() || !shared.add_dialled(&connection) {
         return false;
     }
-    let _registered = Registered { shared, connection: &connection };
+    let _registered =
+        Registered { shared, connection: &connection, remove: Shared::remove_dialled };
     let peer = connection.peer();
     tracing::info!(node_id = %peer.node, name = peer.name, address = %peer.address, version = peer.version, "link up");
     let handlers = shared.handlers();
@@ -120,19 +121,6 @@ async fn serve(shared: &Arc<Shared>, greeted: handshake::Greeted) -> bool {
     let reason = shared.ended(peer, end);
     tracing::info!(node_id = %peer.node, name = peer.name, reason, "link down");
     true
-}
-
-/// Takes the connection out of the registry, also when a handler panics: what stayed behind
-/// would keep a new link from taking its place.
-struct Registered<'a> {
-    shared: &'a Shared,
-    connection: &'a Arc<Connection>,
-}
-
-impl Drop for Registered<'_> {
-    fn drop(&mut self) {
-        self.shared.remove_dialled(self.connection);
-    }
 }
 
 /// Between half of `wait` and all of it, so that a cluster that starts together does not dial together.

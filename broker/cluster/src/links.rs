@@ -251,6 +251,20 @@ impl Links {
     }
 }
 
+/// Takes the connection out of the registry, also when a handler panics: what stayed behind
+/// would keep a new link from taking its place.
+pub(super) struct Registered<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) connection: &'a Arc<Connection>,
+    pub(super) remove: fn(&Shared, &Arc<Connection>),
+}
+
+impl Drop for Registered<'_> {
+    fn drop(&mut self) {
+        (self.remove)(self.shared, self.connection);
+    }
+}
+
 impl Shared {
     /// Who serves which kinds.
     pub(super) fn handlers(&self) -> Handlers {

@@ -18,29 +18,25 @@ const NOTE_LENGTH_MAX: usize = 1024;
 ///
 /// Events of one object, reason and related object within a few minutes are one for Kubernetes, with
 /// the first one's note and a count: so what differs in the related object must name it.
-pub(super) async fn normal<K>(
+pub(super) async fn normal(
     scope: &Scope,
-    object: &K,
+    object: &impl Resource<DynamicType = ()>,
     related: Option<ObjectReference>,
     reason: &str,
     note: &str,
-) where
-    K: Resource<DynamicType = ()>,
-{
+) {
     let event = event(EventType::Normal, related, reason, note);
     publish(scope, &object.object_ref(&()), event).await;
 }
 
 /// Something is wrong; `related` as for [`normal`].
-pub(super) async fn warning<K>(
+pub(super) async fn warning(
     scope: &Scope,
-    object: &K,
+    object: &impl Resource<DynamicType = ()>,
     related: Option<ObjectReference>,
     reason: &str,
     note: &str,
-) where
-    K: Resource<DynamicType = ()>,
-{
+) {
     let event = event(EventType::Warning, related, reason, note);
     publish(scope, &object.object_ref(&()), event).await;
 }

@@ -71,17 +71,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<String> {
 
 /// The file itself, or the `.json` files of a folder.
 fn paths(source: &Path) -> Result<Vec<PathBuf>> {
-    if !source.is_dir() {
-        return Ok(vec![source.to_owned()]);
-    }
-    let listed = fs::read_dir(source).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
-    let mut paths: Vec<PathBuf> = listed.with_context(|| format!("read {}", source.display()))?;
-    paths.retain(|path| {
-        let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
-        !name.starts_with('.') && name.ends_with(".json")
-    });
-    paths.sort();
-    Ok(paths)
+    manifests::files(source, |name| name.to_ascii_lowercase().ends_with(".json"))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {

@@ -70,7 +70,7 @@ type Objects = BTreeMap<[String; 3], Value>;
 pub(super) fn read(sources: &[PathBuf], wanted: Option<&str>) -> Result<Manifests> {
     let mut objects = Objects::new();
     for source in sources {
-        for path in files(source)? {
+        for path in files(source, is_manifest)? {
             add(&path, &mut objects).with_context(|| format!("read {}", path.display()))?;
         }
     }
@@ -123,7 +123,8 @@ fn typed<T: DeserializeOwned>(([kind, _, name], object): (&[String; 3], &Value))
     T::deserialize(object).with_context(|| format!("{kind} {name}"))
 }
 
-fn files(source: &Path) -> Result<Vec<PathBuf>> {
+/// The file itself, or the files of a folder that are not hidden and whose names are `wanted`.
+pub(super) fn files(source: &Path, wanted: fn(&str) -> bool) -> Result<Vec<PathBuf>> {
     if !source.is_dir() {
         return Ok(vec![source.to_owned()]);
     }
@@ -132,11 +133,14 @@ fn files(source: &Path) -> Result<Vec<PathBuf>> {
     let mut paths: Vec<PathBuf> = listed.with_context(|| format!("read {}", source.display()))?;
     paths.retain(|path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        !name.starts_with('.')
-            && [".yaml", ".yml", ".json"].iter().any(|ending| name.ends_with(ending))
+        !name.starts_with('.') && wanted(&name)
     });
     paths.sort();
     Ok(paths)
+}
+
+fn is_manifest(name: &str) -> bool {
+    [".yaml", ".yml", ".json"].iter().any(|ending| name.ends_with(ending))
 }
 
 fn add(path: &Path, objects: &mut Objects) -> Result<()> {
