@@ -8,6 +8,8 @@ pub mod net;
 pub mod pool;
 #[cfg(feature = "postgresql")]
 pub mod postgresql;
+#[cfg(feature = "redis")]
+pub mod redis_servers;
 pub mod tls;
 pub mod web;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_config::{RedisSink, SinkSpec};
 use broker_remote::Failure;
-use broker_sources::servers::{RedisServers, redis_refusal};
+use broker_remote::redis_servers::{RedisServers, redis_refusal};
 use futures::future::BoxFuture;
 use redis::{Cmd, Value, cmd};
 use tokio::sync::Mutex;

@@ -31,9 +31,6 @@ mod ldap;
 mod password_file;
 #[cfg(feature = "redis")]
 mod redis;
-#[cfg(feature = "redis")]
-mod redis_servers;
-pub mod servers;
 mod service;
 mod sql;
 

@@ -7,8 +7,8 @@ use redis::{Cmd, FromRedisValue, cmd};
 
 use crate::driver::Ask;
 use crate::entry::{self, Entry, READ, SUBSCRIBE, TOPICS_MAX, WRITE};
-use crate::redis_servers::RedisServers;
 use broker_remote::failure::{Failure, Result};
+use broker_remote::redis_servers::RedisServers;
 
 /// The sets of topic filters in mosquitto-go-auth, and their access.
 const SETS: [(&str, u8); 4] =

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker_config::KafkaSink;
+use broker_process::sync::lock;
 use broker_remote::{Failure, Pool, address_of};
 use futures::future::select_ok;
 use kafka_protocol::ResponseError::{self, LeaderNotAvailable, UnknownTopicOrPartition};
@@ -13,9 +14,9 @@ use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, Metada
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::REQUESTS_MAX;
 use super::connection::{Call, Question, Server, failure, misfit, too_old};
 use super::ledger::ClusterId;
-use super::{REQUESTS_MAX, lock};
 use crate::Result;
 
 /// A new question finds new partitions.

@@ -9,7 +9,6 @@ mod producer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use broker_config::KafkaSink;
@@ -161,8 +160,4 @@ fn blame(failure: Failure, record: &KafkaRecord) -> Result<Outcome> {
 fn size(record: &KafkaRecord) -> usize {
     let headers: usize = record.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
     RECORD_OVERHEAD + record.key.as_ref().map_or(0, Vec::len) + record.value.len() + headers
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

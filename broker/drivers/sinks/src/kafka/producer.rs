@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use broker_config::{KafkaCompression, KafkaSink};
+use broker_process::sync::lock;
 use broker_remote::Failure;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError as Code;
@@ -20,7 +21,7 @@ use tokio::time::sleep;
 use super::cluster::{Cluster, topic_name};
 use super::connection::{failure, misfit};
 use super::ledger::{ClusterId, Key, Ledger, Pen, Sealed};
-use super::{Entry, Place, REQUESTS_MAX, lock, size};
+use super::{Entry, Place, REQUESTS_MAX, size};
 use crate::{Outcome, Result};
 
 const ID_HEADER: &str = "mqtt-id";

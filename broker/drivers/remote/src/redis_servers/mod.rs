@@ -7,7 +7,7 @@ mod node;
 mod reply;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use broker_config::RedisSink;
@@ -17,8 +17,8 @@ use redis::{Cmd, Value, cmd};
 use self::node::{Group, Node, Reply};
 pub use self::reply::redis_refusal;
 use self::reply::{Redirection, key_of, slot_of};
-use broker_remote::failure::{Failure, Result};
-use broker_remote::pool::Pool;
+use crate::failure::{Failure, Result};
+use crate::pool::Pool;
 
 /// Most rounds with a redirection, for one set of commands.
 const REDIRECTIONS_MAX: usize = 8;
@@ -187,6 +187,6 @@ impl RedisServers {
     }
 
     fn map(&self) -> MutexGuard<'_, Map> {
-        self.map.lock().unwrap_or_else(PoisonError::into_inner)
+        broker_process::sync::lock(&self.map)
     }
 }

@@ -3,8 +3,8 @@
 use crc::{CRC_16_XMODEM, Crc};
 use redis::{Arg, Cmd, Value};
 
-use broker_remote::failure::{Failure, Result};
-use broker_remote::net::{address_of, host_and_port};
+use crate::failure::{Failure, Result};
+use crate::net::{address_of, host_and_port};
 
 const SLOTS: u16 = 16_384;
 

@@ -10,10 +10,10 @@ use redis::{
 };
 
 use super::reply::{Redirection, redis_refusal};
-use broker_remote::failure::{Failure, Result};
-use broker_remote::files::optional_secret;
-use broker_remote::net::{self, Login, SocketTask, address_of};
-use broker_remote::pool::Protocol;
+use crate::failure::{Failure, Result};
+use crate::files::optional_secret;
+use crate::net::{self, Login, SocketTask, address_of};
+use crate::pool::Protocol;
 
 const PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26_379;

@@ -11,7 +11,7 @@ use redis::{Cmd, Value};
 use super::RedisServers;
 use super::node::{Group, Reply};
 use super::reply::{key_of, redis_refusal, slot_of};
-use broker_remote::failure::{Failure, Result};
+use crate::failure::{Failure, Result};
 
 impl RedisServers {
     /// Turns the refusals that a node is at fault for into failures. `passed` is a like command that has run.
