@@ -52,7 +52,7 @@ pub(super) fn read(context: &AdminContext) -> Usage {
     let engines = || workers.iter().map(|worker| worker.counters.read().engine);
     let messages: u64 = engines().map(|engine| engine.queued_messages).sum();
     let bytes = engines().map(|engine| engine.queued_bytes + engine.in_flight_bytes).sum();
-    let fill = |used, max: Option<u64>| Fill { used, max: max.unwrap_or(0) };
+    let fill = |used, max| Fill { used, max };
     let memory = gauges.memory.read();
     let is_disk_low = *meta.is_disk_low().borrow();
     Usage {

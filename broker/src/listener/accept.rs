@@ -74,7 +74,7 @@ async fn accept_all(
 ) {
     let limits = listener.listener.limits;
     let per_second = limits.connections_per_second;
-    let mut rate = per_second.map(|per_second| TokenBucket::new(per_second, Instant::now()));
+    let mut rate = (per_second > 0).then(|| TokenBucket::new(per_second, Instant::now()));
     loop {
         if let Some(Err(wait)) = rate.as_mut().map(|rate| rate.take(Instant::now())) {
             listener.counters.accept_paused();

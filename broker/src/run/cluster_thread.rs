@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use broker_config::{Config, DURABLE_CACHE_BYTES, PartitionPolicy};
+use broker_config::{Config, PartitionPolicy};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 
@@ -157,7 +157,7 @@ async fn open(
         cluster_id: identity.cluster_id,
         retained_limits: retained(&config),
         session_limits: durable_sessions(&config),
-        cache_bytes_max: config.sessions.durable_cache_bytes.unwrap_or(DURABLE_CACHE_BYTES),
+        cache_bytes_max: config.sessions.durable_cache_bytes,
         feature_level_max: feature_level_max(&config),
         command_bytes_max: command_bytes_max(&config),
         // A broker alone has the only copy; one that is to serve while it is cut off can't ask.

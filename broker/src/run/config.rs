@@ -3,23 +3,18 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use broker_config::{
-    Config, Discovery as ConfiguredDiscovery, Durability, ParseError,
-    SharedSubscriptionStrategy as Configured,
-};
+use broker_config::{Config, Discovery as ConfiguredDiscovery, Durability, EntryError, ParseError};
 use broker_core::cluster_state::{FEATURE_LEVEL_MAX, RetainedLimits};
 use broker_core::codec::packet::{RetainHandling, SubscriptionOptions};
 use broker_core::durable_sessions::{DelayLimits, SessionLimits};
 use broker_core::engine::{
     AcknowledgeWhen, AutoSubscription, DelayedLimits, DurabilityRule, EngineConfig, ListenerRates,
-    Profile, QUEUED_BYTES_TOTAL_MAX, SharedSubscriptionStrategy,
 };
 use broker_core::topic::{Rewrite, RewriteAction};
 use broker_core::types::QoS;
 use broker_mosquitto::{Fault, Faults};
 use broker_policy::{Digest, Quotas};
 
-use super::listeners;
 use super::mosquitto::{TransientFolder, translate_mosquitto};
 use super::rights;
 use crate::args::MosquittoArgs;
@@ -63,13 +58,23 @@ pub enum LoadError {
         /// What is wrong.
         source: ParseError,
     },
-    /// A rule, a sink or a bridge is wrong.
-    #[error("{}: {reason}", path.display())]
-    Integration {
+    /// A rule's query, a template or a target is wrong.
+    #[error("{}: {error}", path.display())]
+    Rule {
         /// The file.
         path: PathBuf,
         /// What is wrong.
-        reason: String,
+        error: EntryError,
+    },
+    /// A sink's driver can't use its table.
+    #[error("{}: sink {name:?}: {fault}", path.display())]
+    Sink {
+        /// The file.
+        path: PathBuf,
+        /// The sink.
+        name: String,
+        /// What the driver said.
+        fault: broker_sinks::Fault,
     },
     /// A `mosquitto.conf` can't be used.
     #[error(transparent)]
@@ -149,88 +154,45 @@ pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
     })
 }
 
-/// Limits and choices of the engines; the node is not known here.
+/// Limits and choices of the engines, from a configuration [`within`] its budget. The node is not known
+/// here.
 pub(super) fn engine(config: &Config) -> EngineConfig {
-    let (mqtt, sessions) = (&config.mqtt, config.sessions);
-    let seconds = |duration: std::time::Duration| duration.as_secs();
-    let share = |total: Option<u64>, otherwise| {
-        total.map_or(otherwise, |total| total.div_ceil(u64::from(workers(config))))
-    };
+    let share = |total: u64| total.div_ceil(u64::from(workers(config)));
     EngineConfig {
-        queued_bytes_total_max: share(sessions.queued_bytes_total_max, QUEUED_BYTES_TOTAL_MAX),
-        queued_messages_total_max: share(sessions.queued_messages_total_max, u64::MAX),
-        durable_messages_max: sessions.queued_messages_total_max.unwrap_or(u64::MAX),
-        durable_bytes_max: durable_sessions(config).bytes_total_max,
-        message_expiry_seconds_max: mqtt
-            .message_expiry_max
-            .map_or(u32::MAX, |expiry| u32::try_from(seconds(expiry)).unwrap_or(u32::MAX)),
-        shared_subscription_strategy: strategy(mqtt.shared_subscription_strategy),
-        upgrades_qos: mqtt.upgrade_outgoing_qos,
-        packet_bytes_max: mqtt.packet_bytes_max,
-        receive_maximum: mqtt.receive_maximum,
-        inflight_max: sessions.inflight_max,
-        topic_alias_maximum: mqtt.topic_alias_maximum,
-        topic_alias_maximum_outbound: mqtt.topic_alias_maximum_outbound,
-        response_information: mqtt.response_information.clone(),
-        session_expiry_seconds_max: u32::try_from(seconds(sessions.expiry_max)).unwrap_or(u32::MAX),
-        keep_alive_seconds_max: u16::try_from(seconds(mqtt.keep_alive_max)).unwrap_or(u16::MAX),
-        connect_timeout_millis: u64::try_from(mqtt.connect_timeout.as_millis()).unwrap_or(u64::MAX),
-        queue_messages_max: sessions.queued_messages_max as usize,
-        queue_bytes_max: usize::try_from(sessions.queued_bytes_max).unwrap_or(usize::MAX),
-        in_flight_bytes_max: sessions
-            .inflight_bytes_max
-            .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
-        output_bytes_soft_max: mqtt.output_bytes_max as usize,
-        subscriptions_max: sessions.subscriptions_max as usize,
-        topic_levels_max: usize::from(mqtt.topic_levels_max),
-        checks_retained_source: config.retained.check_source,
-        retained_expiry_seconds_max: config
-            .retained
-            .expiry_max
-            .map_or(u32::MAX, |expiry| u32::try_from(seconds(expiry)).unwrap_or(u32::MAX)),
+        mqtt: config.mqtt.clone(),
+        sessions: config.sessions,
+        retained: config.retained,
+        redirect: config.redirect.clone(),
+        queued_bytes_share: share(config.sessions.queued_bytes_total_max),
+        queued_messages_share: share(config.sessions.queued_messages_total_max),
         listener_rates: listener_rates(config),
-        listeners: listeners::options(config),
+        listeners: unless_default(config.listeners.iter().map(|it| it.mqtt.clone()).collect()),
         durability_rules: config.durability_rules.iter().map(durability_rule).collect(),
         rewrites: config.rewrites.iter().map(rewrite).collect(),
         auto_subscriptions: config.auto_subscriptions.iter().map(auto_subscription).collect(),
         delayed: delayed(config),
-        server_reference: config.redirect.as_ref().map(|to| Arc::clone(&to.server_reference)),
-        refuses_connects: config.redirect.as_ref().is_some_and(|to| to.refuse_connects),
-        profile: match mqtt.profile {
-            broker_config::Profile::Dunlin => Profile::Dunlin,
-            broker_config::Profile::Mosquitto => Profile::Mosquitto,
-        },
         ..EngineConfig::default()
     }
+}
+
+/// One for each listener; empty if all have the default, so that the engine never looks.
+fn unless_default<T: Default + PartialEq>(all: Vec<T>) -> Arc<[T]> {
+    if all.iter().all(|one| *one == T::default()) { Arc::default() } else { all.into() }
 }
 
 /// How fast the clients of each listener may publish. What all of one may together is shared out
 /// among the workers, which take its clients in turn.
 fn listener_rates(config: &Config) -> Arc<[ListenerRates]> {
-    let workers = u64::from(workers(config));
-    let rates = config.listeners.iter().map(|listener| {
-        let limits = listener.limits;
-        let share = |count: u64| count.div_ceil(workers);
-        ListenerRates {
-            client: Quotas {
-                connections: None,
-                publishes_per_second: limits.client_publishes_per_second,
-                bytes_per_second: limits.client_bytes_per_second,
-            },
-            all: Quotas {
-                connections: None,
-                publishes_per_second: limits
-                    .publishes_per_second
-                    .map(|count| u32::try_from(share(count.into())).unwrap_or(u32::MAX)),
-                bytes_per_second: limits.bytes_per_second.map(share),
-            },
-        }
+    let quotas = |publishes: u32, bytes: u64, workers: u8| Quotas {
+        connections: None,
+        publishes_per_second: (publishes > 0).then(|| publishes.div_ceil(workers.into())),
+        bytes_per_second: (bytes > 0).then(|| bytes.div_ceil(workers.into())),
+    };
+    let rates = config.listeners.iter().map(|it| it.limits).map(|limits| ListenerRates {
+        client: quotas(limits.client_publishes_per_second, limits.client_bytes_per_second, 1),
+        all: quotas(limits.publishes_per_second, limits.bytes_per_second, workers(config)),
     });
-    let rates: Vec<ListenerRates> = rates.collect();
-    match rates.iter().all(|rates| *rates == ListenerRates::default()) {
-        true => Arc::default(),
-        false => rates.into(),
-    }
+    unless_default(rates.collect())
 }
 
 /// Has the limits that the configuration leaves open follow from what the process may use of memory,
@@ -259,11 +221,7 @@ fn rewrite(configured: &broker_config::Rewrite) -> Rewrite {
 
 fn auto_subscription(configured: &broker_config::AutoSubscription) -> AutoSubscription {
     let options = SubscriptionOptions {
-        qos: match configured.qos {
-            0 => QoS::AtMostOnce,
-            1 => QoS::AtLeastOnce,
-            _ => QoS::ExactlyOnce,
-        },
+        qos: QoS::from_u8(configured.qos).unwrap_or(QoS::ExactlyOnce),
         no_local: configured.no_local,
         retain_as_published: configured.retain_as_published,
         retain_handling: match configured.send_retained {
@@ -271,12 +229,15 @@ fn auto_subscription(configured: &broker_config::AutoSubscription) -> AutoSubscr
             false => RetainHandling::DoNotSend,
         },
     };
-    AutoSubscription { filter: Arc::clone(&configured.filter), options }
+    AutoSubscription { filter: configured.filter.as_str().into(), options }
 }
 
 /// Each worker's share of what engines hold, and all that the replicated state keeps.
 fn delayed(config: &Config) -> DelayedLimits {
-    let Some(limits) = config.delayed else { return DelayedLimits::NONE };
+    let limits = config.delayed;
+    if limits.messages_max == 0 {
+        return DelayedLimits::NONE;
+    }
     let workers = u64::from(workers(config));
     let share = |total: u64| usize::try_from(total.div_ceil(workers)).unwrap_or(usize::MAX);
     DelayedLimits {
@@ -285,17 +246,6 @@ fn delayed(config: &Config) -> DelayedLimits {
         bytes_max: share(limits.bytes_max).max(config.mqtt.packet_bytes_max as usize),
         seconds_max: limits.seconds_max,
         kept: DelayLimits { messages_max: limits.messages_max.into(), bytes_max: limits.bytes_max },
-    }
-}
-
-const fn strategy(configured: Configured) -> SharedSubscriptionStrategy {
-    match configured {
-        Configured::RoundRobin => SharedSubscriptionStrategy::RoundRobin,
-        Configured::Random => SharedSubscriptionStrategy::Random,
-        Configured::Sticky => SharedSubscriptionStrategy::Sticky,
-        Configured::HashClient => SharedSubscriptionStrategy::HashClient,
-        Configured::HashTopic => SharedSubscriptionStrategy::HashTopic,
-        Configured::LocalFirst => SharedSubscriptionStrategy::LocalFirst,
     }
 }
 
@@ -329,7 +279,7 @@ pub(super) fn feature_level_max(config: &Config) -> u16 {
 pub(super) fn retained(config: &Config) -> RetainedLimits {
     RetainedLimits {
         messages_max: config.retained.messages_max,
-        bytes_max: config.retained.bytes_max.unwrap_or(u64::MAX),
+        bytes_max: config.retained.bytes_max,
     }
 }
 
@@ -341,7 +291,7 @@ pub(super) fn durable_sessions(config: &Config) -> SessionLimits {
         messages_max: u64::from(sessions.queued_messages_max),
         in_flight_max: u64::from(sessions.inflight_max),
         bytes_max: sessions.queued_bytes_max,
-        bytes_total_max: sessions.durable_bytes_max.unwrap_or(u64::MAX),
+        bytes_total_max: sessions.durable_bytes_max,
     }
 }
 
@@ -398,17 +348,30 @@ mod tests {
     }
 
     #[test]
+    fn listeners_without_options_cost_nothing_and_one_with_them_gives_all_theirs() {
+        assert!(engine(&config("", "")).listeners.is_empty());
+        let config = config("", "[listeners.mqtt]\nmount_point = 'm/'\nqos_max = 1");
+        let all = broker_config::ListenerMqtt::ALL;
+        let own = broker_config::ListenerMqtt {
+            mount_point: Some("m/".into()),
+            qos_max: 1,
+            ..all.clone()
+        };
+        assert_eq!(*engine(&config).listeners, [all, own]);
+    }
+
+    #[test]
     fn each_limit_of_what_is_kept_takes_what_is_configured_or_its_share_of_the_budget() {
         let of = |sessions, budget| {
             let config = within(config(sessions, ""), Some(budget));
             let engine = engine(&config);
-            (engine.queued_bytes_total_max, engine.queued_messages_total_max, config)
+            (engine.queued_bytes_share, engine.queued_messages_share, config)
         };
         let budget = 256 * 100_000;
         let (bytes, messages, config) = of("", budget);
         assert_eq!((bytes, messages), (budget / 5 / 4, 100_000 / 5 / 4), "of four workers");
         assert_eq!(durable_sessions(&config).bytes_total_max, budget / 5);
-        assert_eq!(engine(&config).durable_messages_max, 100_000 / 5);
+        assert_eq!(engine(&config).sessions.queued_messages_total_max, 100_000 / 5);
         assert_eq!(retained(&config).bytes_max, budget / 100 * 15);
         let written = "queued_bytes_total_max = 800\nqueued_messages_total_max = 80\n\
                        durable_bytes_max = 7000000";

@@ -17,7 +17,6 @@ mod earlier_data;
 mod error;
 mod file_store;
 mod limits;
-mod listeners;
 mod memory;
 mod mend;
 mod mosquitto;

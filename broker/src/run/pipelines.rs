@@ -13,11 +13,12 @@ use broker_cluster::threads::{Clock, Gate};
 
 /// Checks a file's SQL and templates, and that this build has the drivers. It connects to nothing.
 pub(super) fn check(config: &Config, path: &Path) -> Result<(), LoadError> {
-    let invalid = |reason| LoadError::Integration { path: path.to_owned(), reason };
-    broker_pipeline::check(&config.integrations).map_err(|error| invalid(error.to_string()))?;
+    let path = || path.to_owned();
+    broker_pipeline::check(&config.integrations)
+        .map_err(|error| LoadError::Rule { path: path(), error })?;
     for spec in &config.integrations.sinks {
         let sink = broker_sinks::Sink::new(spec);
-        sink.map_err(|fault| invalid(format!("sink {:?}: {fault}", spec.name)))?;
+        sink.map_err(|fault| LoadError::Sink { path: path(), name: spec.name.clone(), fault })?;
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! The `$SYS` topics as the main thread starts them.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use broker_config::Config;
 
@@ -12,7 +12,9 @@ use broker_cluster::threads::ListenerCounters;
 
 /// Puts the values in front of the workers' retained messages; `None`: there are to be none.
 pub(super) fn place(config: &Config, shared: &mut WorkerShared) -> Option<Arc<SysTree>> {
-    config.sys_interval?;
+    if config.sys.interval_seconds == 0 {
+        return None;
+    }
     let tree = Arc::new(SysTree::new(Arc::clone(&shared.retained)));
     shared.retained = Arc::clone(&tree) as _;
     Some(tree)
@@ -27,9 +29,9 @@ pub(super) fn start(
     started: Instant,
     listeners: Vec<Arc<ListenerCounters>>,
 ) {
-    let (Some(interval), Some(tree)) = (config.sys_interval, tree) else { return };
+    let Some(tree) = tree else { return };
     broker.tasks.spawn(run(SysParts {
-        interval,
+        interval: Duration::from_secs(config.sys.interval_seconds.into()),
         version,
         started,
         meta: broker.cluster.meta.clone(),

@@ -51,7 +51,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         let listener = &worker.shared.listeners[usize::from(id.0)];
         let time = ClientTime::new(accepted);
         let handshake = contained(shake_hands(&worker, stream, id, listener, &mut place, &time));
-        let timeout = Duration::from_millis(worker.shared.engine.connect_timeout_millis);
+        let timeout = Duration::from_millis(worker.shared.engine.connect_timeout_millis());
         match time.within(timeout, handshake).await {
             Some(Ok((transport, origin, certificate))) => {
                 let refusal = worker.refusal_of_revoked(&transport).or(place.refusal());

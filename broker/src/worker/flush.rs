@@ -200,7 +200,7 @@ impl Worker {
             let login = logins.by_certificate(certificate).map(|login| (login, None));
             return self.admit(&socket, &request, login, AuthProof::Certificate);
         }
-        ignore_given_name(proofs, self.shared.engine.profile, &mut request);
+        ignore_given_name(proofs, self.shared.engine.mqtt.profile, &mut request);
         let decision = decide(proofs, realm, &request);
         if logins.serves(socket.listener)
             && is_for_password_sources(proofs, realm, &request, &decision)
@@ -276,7 +276,9 @@ impl Worker {
         self.tell_refused(connection, request, reason.as_str());
         self.answer(
             connection,
-            AuthOutcome::Refused { reason_code: reason_code(reason, self.shared.engine.profile) },
+            AuthOutcome::Refused {
+                reason_code: reason_code(reason, self.shared.engine.mqtt.profile),
+            },
         );
     }
 
@@ -317,7 +319,7 @@ impl Worker {
             }
             _ => outcome,
         };
-        if self.shared.engine.profile == Profile::Mosquitto
+        if self.shared.engine.mqtt.profile == Profile::Mosquitto
             && let AuthOutcome::Accepted { username, .. } = &outcome
         {
             connection_log::tell_connected(socket.address(), request, username.as_deref());

@@ -41,7 +41,7 @@ pub(super) async fn shake_hands(
     first_byte(&stream).await?;
     let mut origin = ConnectionOrigin::default();
     if listener.proxy_protocol {
-        let needs_client = worker.shared.engine.profile == Profile::Mosquitto;
+        let needs_client = worker.shared.engine.mqtt.profile == Profile::Mosquitto;
         let proxied = read_header(&mut stream, needs_client).await?;
         match proxied.address {
             Some(client) => place.is_of_proxy(client),

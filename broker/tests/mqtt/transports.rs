@@ -173,7 +173,7 @@ fn where_no_page_is_named_all_may_connect() {
 #[test]
 fn a_packet_too_large_is_told_so_through_a_websocket_and_messages_may_be_larger_than_packets() {
     let node = node(Protocol::Ws, |_| {});
-    let limit = broker_core::engine::EngineConfig::default().packet_bytes_max as usize;
+    let limit = broker_core::engine::EngineConfig::default().mqtt.packet_bytes_max as usize;
     let tcp = connect_tcp(address(&node.places[2])).unwrap();
     let (mut websocket, _) = upgrade(tcp, Some("mqtt")).ok().unwrap();
     // CONNECT and more than a packet's worth of PUBLISH packets in one message.

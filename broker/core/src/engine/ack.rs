@@ -123,7 +123,7 @@ impl EngineConfig {
     /// What a step of an exchange is answered with that is over, or never began. Mosquitto makes nothing
     /// of it.
     const fn unknown_packet_id(&self) -> ReasonCode {
-        match self.profile {
+        match self.mqtt.profile {
             Profile::Dunlin => ReasonCode::PacketIdentifierNotFound,
             Profile::Mosquitto => ReasonCode::Success,
         }

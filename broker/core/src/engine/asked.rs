@@ -93,14 +93,15 @@ impl Engine {
     ) -> Result<(), Fault> {
         let Some(session) = self.sessions.get(slot) else { return Ok(()) };
         let (client, listener) = (&session.authorizer, self.listeners().options_of(slot_of(id)));
-        let topics: Vec<Box<str>> = (subscribe.filters.iter().take(self.config.subscriptions_max))
-            .map(|one| {
-                self.config
-                    .own_filter(listener, one.filter)
-                    .map_or_else(|| one.filter.into(), String::into_boxed_str)
-            })
-            .filter(|filter| client.is_asked(Action::Subscribe, filter))
-            .collect();
+        let topics: Vec<Box<str>> =
+            (subscribe.filters.iter().take(self.config.sessions.subscriptions_max as usize))
+                .map(|one| {
+                    self.config
+                        .own_filter(listener, one.filter)
+                        .map_or_else(|| one.filter.into(), String::into_boxed_str)
+                })
+                .filter(|filter| client.is_asked(Action::Subscribe, filter))
+                .collect();
         let asked = self.connections.get_mut(id).and_then(|state| state.asked.as_mut());
         let Some(asked) = asked else { return Ok(()) };
         if topics.iter().all(|one| asked.answer(now, client, Action::Subscribe, one).is_some()) {

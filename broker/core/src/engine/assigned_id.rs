@@ -9,10 +9,10 @@ use crate::types::ClientId;
 impl Engine {
     /// An identifier that no client chooses and none can foresee.
     pub(super) fn assign_client_id(&mut self, slot: ConnectionSlot) -> ClientId {
-        let prefix = self.listeners().options_of(slot).assigned_id_prefix.clone();
+        let prefix = self.listeners().options_of(slot).assigned_client_id_prefix.clone();
         loop {
             self.assigned_ids += 1;
-            let id = match (self.config.profile, prefix.as_deref()) {
+            let id = match (self.config.mqtt.profile, prefix.as_deref()) {
                 (Profile::Dunlin, prefix) => {
                     let prefix = prefix.unwrap_or("dunlin-");
                     format!("{prefix}{:016x}{:x}", self.draw(0), self.assigned_ids)

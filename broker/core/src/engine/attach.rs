@@ -154,7 +154,7 @@ impl Engine {
         mut pending: Box<PendingConnect>,
     ) {
         let expiry_seconds =
-            pending.session_expiry_seconds.min(self.config.session_expiry_seconds_max);
+            pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
         if let Some(session) = self.sessions.get_mut(slot) {
             session.connection = Some(slot_of(id));
             session.expiry_seconds = expiry_seconds;

@@ -150,7 +150,7 @@ impl Engine {
     fn end_before_will(&mut self, now: Millis, slot: SessionSlot) {
         let will = self.sessions.get(slot).and_then(|session| session.will.as_ref());
         let delay_seconds = will.map_or(0, |will| will.delay_seconds);
-        if delay_seconds == 0 || self.config.profile == Profile::Dunlin {
+        if delay_seconds == 0 || self.config.mqtt.profile == Profile::Dunlin {
             return self.end_session(now, slot);
         }
         let Some(session) = self.dissolve(now, slot) else { return };

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use super::close::WillFate;
+use super::listener::ListenerRules as _;
 use super::{Engine, EngineConfig, Profile};
 use crate::codec::packet::{ConnAck, ConnAckProperties, Packet, SITE_PROPERTY};
 use crate::codec::{ReasonCode, Sensitive, UserProperties};
@@ -35,14 +36,14 @@ impl Deliveries<'_> {
         let Some(session) = self.sessions.get(session) else { return false };
         let response_information = self.config.response_information(pending);
         let options = self.listeners().options_of(slot_of(id));
-        let maximum_qos = (options.qos_max != QoS::ExactlyOnce).then_some(options.qos_max);
+        let maximum_qos = (options.qos_max() != QoS::ExactlyOnce).then_some(options.qos_max());
         let retain_available = (!options.retain_available).then_some(false);
         let topic_alias_maximum = self.listeners().topic_alias_maximum(slot_of(id));
         let has_other_expiry = session.expiry_seconds != pending.session_expiry_seconds;
         self.counters.limits.session_expiry += u64::from(has_other_expiry);
         self.counters.limits.keep_alive += u64::from(keep_alive != pending.keep_alive_seconds);
         let packet_bytes_max =
-            self.connections.get(id).map_or(self.config.packet_bytes_max, |connection| {
+            self.connections.get(id).map_or(self.config.mqtt.packet_bytes_max, |connection| {
                 self.config.packet_bytes_max(connection)
             });
         let client_id = session.client_id.clone();
@@ -54,7 +55,7 @@ impl Deliveries<'_> {
         let properties = ConnAckProperties {
             user_properties: UserProperties::from_pairs(site.as_slice()),
             session_expiry_seconds: has_other_expiry.then_some(session.expiry_seconds),
-            receive_maximum: Some(self.config.receive_maximum),
+            receive_maximum: Some(self.config.mqtt.receive_maximum),
             packet_bytes_max: Some(packet_bytes_max),
             assigned_client_id: pending.is_client_id_assigned.then(|| client_id.as_str()),
             topic_alias_maximum: Some(topic_alias_maximum),
@@ -67,7 +68,7 @@ impl Deliveries<'_> {
             authentication_data: pending.authentication_data.as_deref().map(Sensitive),
             ..ConnAckProperties::default()
         };
-        let properties = match self.config.profile {
+        let properties = match self.config.mqtt.profile {
             Profile::Dunlin => properties,
             Profile::Mosquitto => properties.as_mosquitto(),
         };
@@ -86,7 +87,7 @@ impl EngineConfig {
         pending: &PendingConnect,
         version: ProtocolVersion,
     ) -> u16 {
-        let (asked, most) = (pending.keep_alive_seconds, self.keep_alive_seconds_max);
+        let (asked, most) = (pending.keep_alive_seconds, self.mqtt.keep_alive_max_seconds);
         match most {
             0 => asked,
             _ if !version.is_v5() => asked,
@@ -97,7 +98,7 @@ impl EngineConfig {
 
     /// Spec: MQTT 5.0 section 4.10.1 [MQTT-3.1.2-28].
     fn response_information(&self, pending: &PendingConnect) -> Option<String> {
-        let pattern = self.response_information.as_deref();
+        let pattern = self.mqtt.response_information.as_deref();
         let pattern = pattern.filter(|_| pending.wants_response_information)?;
         let text = pattern.replace("%c", pending.client_id.as_str());
         (text.len() <= usize::from(u16::MAX)).then_some(text)

@@ -9,10 +9,11 @@ use broker_policy::{Policy, realm};
 use super::close::WillFate;
 use super::events::Attempt;
 use super::exchange::check_method;
+use super::listener::ListenerRules as _;
 use super::publish::CONTROL_PREFIX;
 use super::reason::Fault;
 use super::{
-    AuthOutcome, AuthProof, AuthRequest, Effect, Engine, EngineConfig, ListenerOptions, Profile,
+    AuthOutcome, AuthProof, AuthRequest, Effect, Engine, EngineConfig, ListenerMqtt, Profile,
 };
 use crate::codec::packet::{ConnAck, Connect, Packet, Publish, PublishProperties, connect_version};
 use crate::codec::{DecodeError, ReasonCode, SubscriptionIds};
@@ -34,10 +35,10 @@ impl Engine {
             properties.request_problem_information.unwrap_or(true);
         connection.packet_bytes_max = properties.packet_bytes_max.unwrap_or(u32::MAX);
         let window = properties.receive_maximum.unwrap_or(u16::MAX);
-        connection.send_window = window.min(self.config.inflight_max);
+        connection.send_window = window.min(self.config.sessions.inflight_max);
         let aliases = properties.topic_alias_maximum.unwrap_or(0);
         let own = self.config.options(connection.listener).topic_alias_maximum_outbound;
-        let most = own.unwrap_or(self.config.topic_alias_maximum_outbound);
+        let most = own.unwrap_or(self.config.mqtt.topic_alias_maximum_outbound);
         connection.outbound_aliases = OutboundAliases::new(aliases.min(most));
         let certificate_name = connection.certificate_name.clone();
         let certificate_valid_from = connection.certificate_valid_from;
@@ -79,10 +80,12 @@ impl Engine {
         if let Some(reason_code) = refusal {
             return Err(reason_code.into());
         }
-        if self.config.refuses_connects {
+        if self.config.redirect.refuse_connects {
             return Err(self.departure(ReasonCode::ServerUnavailable).into());
         }
-        self.listeners().options_of(slot_of(id)).check_connect(connect, self.config.profile)?;
+        self.listeners()
+            .options_of(slot_of(id))
+            .check_connect(connect, self.config.mqtt.profile)?;
         check_method(connect)?;
         self.config.check_keep_alive(connect)?;
         let is_v5 = connect.version.is_v5();
@@ -95,7 +98,7 @@ impl Engine {
             true => self.assign_client_id(slot_of(id)),
             false => ClientId::new(connect.client_id),
         };
-        let prefix = self.listeners().options_of(slot_of(id)).required_id_prefix.as_deref();
+        let prefix = self.listeners().options_of(slot_of(id)).required_client_id_prefix.as_deref();
         if prefix.is_some_and(|prefix| !client_id.as_str().starts_with(prefix)) {
             return Err(Fault::IdPrefix);
         }
@@ -208,7 +211,7 @@ impl Engine {
         let fault = fault.into();
         self.counters.limits.count(fault.reason_code());
         self.emit_connack(now, id, Attempt::InStage, fault.reason_code());
-        let is_told = match self.config.profile {
+        let is_told = match self.config.mqtt.profile {
             Profile::Dunlin => true,
             // Mosquitto has no words for who is one too many.
             Profile::Mosquitto => fault.reason_code() != ReasonCode::QuotaExceeded,
@@ -227,10 +230,10 @@ impl EngineConfig {
     /// A client before 5.0 can't be told of another Keep Alive. Mosquitto refuses it; the native profile
     /// lets it keep the one that it asks for.
     fn check_keep_alive(&self, connect: &Connect<'_>) -> Result<(), ReasonCode> {
-        let (asked, most) = (connect.keep_alive_seconds, self.keep_alive_seconds_max);
+        let (asked, most) = (connect.keep_alive_seconds, self.mqtt.keep_alive_max_seconds);
         let is_refused = most > 0
             && !connect.version.is_v5()
-            && self.profile == Profile::Mosquitto
+            && self.mqtt.profile == Profile::Mosquitto
             && (asked == 0 || asked > most);
         if is_refused { Err(ReasonCode::ClientIdentifierNotValid) } else { Ok(()) }
     }
@@ -290,11 +293,11 @@ pub(super) fn recheck(
 /// The Will Message as it is kept, with the interval that starts when it is published.
 fn will(
     connect: &Connect<'_>,
-    options: &ListenerOptions,
+    options: &ListenerMqtt,
     config: &EngineConfig,
 ) -> Result<Option<Box<Will>>, ReasonCode> {
     let Some(will) = &connect.will else { return Ok(None) };
-    let topic = options.mounted(will.topic, config.topic_levels_max)?;
+    let topic = options.mounted(will.topic, config.mqtt.topic_levels_max as usize)?;
     if topic.starts_with(CONTROL_PREFIX) {
         // It could never be published: better said now than found out when it is needed.
         return Err(ReasonCode::NotAuthorized);
@@ -320,8 +323,8 @@ fn will(
     let message = Message::new(&publish, Millis::NEVER).map_err(|_| ReasonCode::PacketTooLarge)?;
     Ok(Some(Box::new(Will {
         message,
-        message_expiry_seconds: match config.message_expiry_seconds_max {
-            u32::MAX => will.properties.message_expiry_seconds,
+        message_expiry_seconds: match config.mqtt.message_expiry_max_seconds {
+            0 | u32::MAX => will.properties.message_expiry_seconds,
             max => Some(will.properties.message_expiry_seconds.unwrap_or(max).min(max)),
         },
         delay_seconds: will.properties.delay_seconds.unwrap_or(0),

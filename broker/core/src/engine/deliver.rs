@@ -16,8 +16,11 @@ use crate::router::Target;
 use crate::session::{Delivery, QueueLimits, Resend, SessionSlot, Sessions};
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
-pub(super) const fn queue_limits(config: &EngineConfig) -> QueueLimits {
-    QueueLimits { messages_max: config.queue_messages_max, bytes_max: config.queue_bytes_max }
+pub(super) fn queue_limits(config: &EngineConfig) -> QueueLimits {
+    QueueLimits {
+        messages_max: config.sessions.queued_messages_max as usize,
+        bytes_max: super::config::size(config.sessions.queued_bytes_max),
+    }
 }
 
 impl Engine {
@@ -116,7 +119,7 @@ impl Deliveries<'_> {
             return;
         };
         let slot = connection.id.0 as ConnectionSlot;
-        let is_behind = connection.output.len() > self.config.output_bytes_soft_max;
+        let is_behind = connection.output.len() > self.config.mqtt.output_bytes_max as usize;
         if let Some(asked) = &connection.asked
             && asked.stops(now, session, outgoing.publish.topic)
         {
@@ -175,7 +178,7 @@ impl Deliveries<'_> {
 
     /// Mosquitto gives a message its identifier before it finds that the client can't have it.
     fn use_up_packet_id(&mut self, slot: SessionSlot) {
-        if self.config.profile == Profile::Mosquitto
+        if self.config.mqtt.profile == Profile::Mosquitto
             && let Some(session) = self.sessions.get_mut(slot)
         {
             session.in_flight.skip_packet_id();
@@ -194,7 +197,7 @@ impl Deliveries<'_> {
     /// Whether all sessions together may hold so many more bytes.
     const fn has_room_in_total(&self, bytes: usize) -> bool {
         let held = self.counters.queued_bytes + self.counters.in_flight_bytes;
-        held + bytes as u64 <= self.config.queued_bytes_total_max
+        held + bytes as u64 <= self.config.queued_bytes_share
     }
 
     /// Brings the engine's total up to date with what a session keeps in flight.
@@ -214,7 +217,7 @@ impl Deliveries<'_> {
     ) {
         let Some(delivery) = delivery else { return };
         let has_room = self.has_room_in_total(delivery.message.bytes())
-            && self.counters.queued_messages < self.config.queued_messages_total_max;
+            && self.counters.queued_messages < self.config.queued_messages_share;
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let limits = queue_limits(self.config);
         let bytes = delivery.message.bytes() as u64;
@@ -363,7 +366,8 @@ impl Outputs<'_> {
     /// Whether a connection takes messages that can also wait.
     pub(super) fn has_room(&self, connection: ConnectionSlot) -> bool {
         self.connections.at(connection).is_some_and(|connection| {
-            connection.is_open() && connection.output.len() <= self.config.output_bytes_soft_max
+            connection.is_open()
+                && connection.output.len() <= self.config.mqtt.output_bytes_max as usize
         })
     }
 

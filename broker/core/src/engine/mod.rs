@@ -86,7 +86,6 @@ pub use effect::*;
 pub use events::LOOP_GUARD_PROPERTY;
 pub use forwarding::FORWARD_BATCH_BYTES_MAX;
 pub use inspect::{ClientPortion, ConnectionNames};
-pub use listener::ListenerOptions;
 pub use rate::ListenerRates;
 pub use sys::SysValue;
 pub use topics::AutoSubscription;
@@ -201,7 +200,7 @@ impl Engine {
     ) -> ConnectionId {
         let id = self.connections.open(accepted, origin);
         self.counters.connections = self.connections.len() as u64;
-        let at = accepted.plus(self.config.connect_timeout_millis);
+        let at = accepted.plus(self.config.connect_timeout_millis());
         self.arm_connection(id, at);
         id
     }

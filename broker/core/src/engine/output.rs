@@ -51,7 +51,7 @@ impl Engine {
             state.last_received = now;
         }
         let left = self.connections.consume(connection, bytes);
-        if left > self.config.output_bytes_soft_max / 2 {
+        if left > self.config.mqtt.output_bytes_max as usize / 2 {
             return;
         }
         let Some(state) = self.connections.get(connection) else { return };
@@ -107,7 +107,7 @@ impl Outputs<'_> {
 impl EngineConfig {
     /// Whether the connection owes too much output to take more input.
     pub(super) fn is_output_full(&self, bytes: usize) -> bool {
-        bytes > self.output_bytes_soft_max.saturating_mul(OUTPUT_PAUSE_FACTOR)
+        bytes > (self.mqtt.output_bytes_max as usize).saturating_mul(OUTPUT_PAUSE_FACTOR)
     }
 }
 

@@ -69,7 +69,7 @@ impl EngineConfig {
     pub(super) fn packet_bytes_max(&self, connection: &Connection) -> u32 {
         let by_quota =
             connection.rate_limit.as_ref().map_or(u32::MAX, |limit| limit.packet_bytes_max());
-        self.packet_bytes_max.min(by_quota)
+        self.mqtt.packet_bytes_max.min(by_quota)
     }
 }
 

@@ -156,7 +156,8 @@ fn of_subscription(
         (_, ReasonCode::NotAuthorized) => "not allowed to subscribe to this topic filter".into(),
         (_, ReasonCode::TopicFilterInvalid) => "this topic filter is not valid".into(),
         (_, ReasonCode::QuotaExceeded) => {
-            format!("a session has at most {} subscriptions", config.subscriptions_max).into()
+            format!("a session has at most {} subscriptions", config.sessions.subscriptions_max)
+                .into()
         }
         _ => return None,
     })
@@ -167,14 +168,14 @@ fn of_disconnect(reason_code: ReasonCode, config: &EngineConfig) -> Option<Cow<'
         ReasonCode::ReceiveMaximumExceeded => format!(
             "more than {} messages of qos 1 and 2 are not acknowledged: keep to the receive \
              maximum",
-            config.receive_maximum
+            config.mqtt.receive_maximum
         )
         .into(),
-        ReasonCode::TopicAliasInvalid if config.topic_alias_maximum == 0 => {
+        ReasonCode::TopicAliasInvalid if config.mqtt.topic_alias_maximum == 0 => {
             "topic aliases are not taken: send the topic name".into()
         }
         ReasonCode::TopicAliasInvalid => {
-            format!("a topic alias must lie in 1 to {}", config.topic_alias_maximum).into()
+            format!("a topic alias must lie in 1 to {}", config.mqtt.topic_alias_maximum).into()
         }
         ReasonCode::KeepAliveTimeout => {
             "nothing arrived for one and a half times the keep alive: send pingreq in time".into()
@@ -197,7 +198,7 @@ impl EngineConfig {
     /// Why a connection ends whose packet can't be read. Mosquitto has other codes for some of it.
     pub(super) fn fault_of_packet(&self, first_byte: u8, error: DecodeError) -> Fault {
         let code = match (PacketType::from_u8(first_byte >> 4), error) {
-            _ if self.profile == Profile::Dunlin => None,
+            _ if self.mqtt.profile == Profile::Dunlin => None,
             (_, DecodeError::NotAllowed { .. } | DecodeError::PacketTooLarge { .. }) => None,
             (Some(PacketType::Subscribe | PacketType::Unsubscribe), _)
             | (Some(PacketType::Publish), DecodeError::Topic { .. }) => {
@@ -242,7 +243,7 @@ impl Outputs<'_> {
 
     /// Mosquitto sends none; a client may not want them [MQTT-3.1.2-29].
     fn wants_reason(&self, slot: ConnectionSlot) -> bool {
-        self.config.profile != Profile::Mosquitto
+        self.config.mqtt.profile != Profile::Mosquitto
             && self.connections.at(slot).is_some_and(|connection| {
                 connection.version.is_v5() && connection.wants_problem_information
             })

@@ -179,7 +179,7 @@ impl Engine {
             if session.expiry_seconds == 0 && seconds > 0 {
                 return Err(Fault::State(reason::SESSION_ENDS));
             }
-            session.expiry_seconds = seconds.min(self.config.session_expiry_seconds_max);
+            session.expiry_seconds = seconds.min(self.config.sessions.expiry_max_seconds);
         }
         let is_normal = disconnect.reason_code == ReasonCode::Success;
         let will = if is_normal { WillFate::Dropped } else { WillFate::Published };
@@ -212,8 +212,8 @@ impl EngineConfig {
     fn decode_limits(&self, connection: &Connection) -> DecodeLimits {
         DecodeLimits {
             packet_bytes_max: self.packet_bytes_max(connection) as usize,
-            topic_levels_max: self.topic_levels_max,
-            as_mosquitto: self.profile == Profile::Mosquitto,
+            topic_levels_max: self.mqtt.topic_levels_max as usize,
+            as_mosquitto: self.mqtt.profile == Profile::Mosquitto,
             sender: Sender::Client,
             ..DecodeLimits::default()
         }

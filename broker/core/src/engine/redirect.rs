@@ -16,7 +16,7 @@ impl Engine {
     }
 
     fn server_reference(&self) -> Option<&Arc<str>> {
-        self.drain_reference.as_ref().or(self.config.server_reference.as_ref())
+        self.drain_reference.as_ref().or(self.config.redirect.server_reference.as_ref())
     }
 
     /// Why a client has to leave that this server does not keep: for another one, if one is named.

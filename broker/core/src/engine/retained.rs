@@ -78,7 +78,7 @@ impl Engine {
                 after.as_deref(),
                 now,
                 budget,
-                &mut |message| match self.is_withheld(message)
+                &mut |message| match self.withholds(message)
                     || self.proposals().offer_retained(now, slot, &cursor, message)
                 {
                     true => ControlFlow::Continue(()),
@@ -104,9 +104,12 @@ impl Engine {
         }
     }
 
-    /// Whether no new Subscription gets the message, since its publisher has lost the right.
-    pub(super) fn is_withheld(&self, message: &RetainedMessage) -> bool {
-        self.config.checks_retained_source && message.has_outlived_right(&self.policy)
+    /// Whether no new Subscription gets the message, since its publisher has lost the right. It is counted.
+    pub(super) fn withholds(&mut self, message: &RetainedMessage) -> bool {
+        let is_withheld =
+            self.config.retained.check_source && message.has_outlived_right(&self.policy);
+        self.counters.dropped.retained_withheld += u64::from(is_withheld);
+        is_withheld
     }
 
     fn search_later(&mut self, now: Millis, slot: SessionSlot) {
@@ -136,7 +139,7 @@ impl Engine {
                     return ControlFlow::Break(());
                 };
                 room = left;
-                if !self.is_withheld(message)
+                if !self.withholds(message)
                     && let Some(qos @ (QoS::AtLeastOnce | QoS::ExactlyOnce)) =
                         self.deliveries().receives_retained(slot, &cursor, message)
                 {
@@ -160,7 +163,7 @@ impl Proposals<'_> {
         publish: &Publish<'_>,
         author: Option<Author<'_>>,
     ) -> Option<Message> {
-        let is_named = self.config.checks_retained_source && self.durable.knows_authors();
+        let is_named = self.config.retained.check_source && self.durable.knows_authors();
         Some(Message::new(publish, Millis::NEVER).ok()?.by(author.filter(|_| is_named)))
     }
 
@@ -282,8 +285,8 @@ impl Outputs<'_> {
     /// When a retained message goes: by its own interval, or the broker's.
     pub(super) fn retained_expiry(&mut self, now: Millis, publish: &Publish<'_>) -> Millis {
         let asked = expiry(now, publish);
-        let granted = match self.config.retained_expiry_seconds_max {
-            u32::MAX => asked,
+        let granted = match self.config.retained.expiry_max_seconds {
+            0 | u32::MAX => asked,
             seconds => asked.min(now.plus_seconds(seconds)),
         };
         self.counters.limits.retained_expiry += u64::from(granted < asked);

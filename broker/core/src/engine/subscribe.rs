@@ -5,6 +5,7 @@
 use broker_policy::Action;
 
 use super::events::Event;
+use super::listener::ListenerRules as _;
 use super::reason::Fault;
 use super::{Claim, Effect, Engine, InterestSeq};
 use crate::codec::packet::{
@@ -74,7 +75,7 @@ impl Engine {
         let mut cursors = Vec::new();
         let mut seq = InterestSeq::default();
         for (position, filter) in subscribe.filters.iter().enumerate() {
-            if position >= self.config.subscriptions_max {
+            if position >= self.config.sessions.subscriptions_max as usize {
                 // More than a session may hold: not worth a look.
                 self.counters.limits.subscriptions += 1;
                 reason_codes.push(ReasonCode::QuotaExceeded);
@@ -199,7 +200,7 @@ impl Engine {
         let mut reason_codes = Vec::new();
         for (position, filter) in unsubscribe.filters.iter().enumerate() {
             // A session holds no more than that; the rest is not worth a look.
-            reason_codes.push(match position < self.config.subscriptions_max {
+            reason_codes.push(match position < self.config.sessions.subscriptions_max as usize {
                 true => self.unsubscribe_one(now, slot, filter),
                 false => ReasonCode::ImplementationSpecificError,
             });
@@ -280,7 +281,7 @@ impl Deliveries<'_> {
         let listener = self.listeners().options_of_session(slot);
         let other = self.config.own_filter(listener, filter.filter);
         let text = other.as_deref().unwrap_or(filter.filter);
-        TopicFilter::parse(text, self.config.topic_levels_max)
+        TopicFilter::parse(text, self.config.mqtt.topic_levels_max as usize)
             .map_err(|_| ReasonCode::TopicFilterInvalid)?;
         let is_refused = self.sessions.get(slot).is_some_and(|session| {
             let connection = session.connection.and_then(|slot| self.connections.at(slot));
@@ -294,10 +295,11 @@ impl Deliveries<'_> {
         }
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
         let is_new = session.subscription(text).is_none();
-        if is_new && session.subscriptions.len() >= self.config.subscriptions_max {
+        if is_new && session.subscriptions.len() >= self.config.sessions.subscriptions_max as usize
+        {
             return Err(ReasonCode::QuotaExceeded);
         }
-        let qos = filter.options.qos.min(listener.qos_max);
+        let qos = filter.options.qos.min(listener.qos_max());
         let mut options = SubscriptionOptions { qos, ..filter.options };
         let connection = session.connection.and_then(|slot| self.connections.at(slot));
         if connection.is_some_and(|connection| connection.is_bridge) {

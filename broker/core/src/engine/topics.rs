@@ -5,8 +5,9 @@ use std::sync::Arc;
 use broker_policy::Action;
 use broker_policy::realm::name_of;
 
+use super::listener::ListenerRules as _;
 use super::subscribe::Added;
-use super::{Engine, EngineConfig, InterestSeq, ListenerOptions};
+use super::{Engine, EngineConfig, InterestSeq, ListenerMqtt};
 use crate::codec::packet::{SubscribeFilter, SubscriptionOptions};
 use crate::session::{RetainedCursor, SessionSlot, Subscription, SubscriptionState};
 use crate::topic::{LEVELS_MAX, RewriteAction, TopicFilter, rewrite};
@@ -40,7 +41,7 @@ impl Engine {
     /// The Subscriptions that a client is given: those it has the right to.
     pub(super) fn auto_subscriptions_of(
         &self,
-        options: &ListenerOptions,
+        options: &ListenerMqtt,
         client_id: &str,
         username: Option<&str>,
     ) -> Vec<SubscriptionState> {
@@ -53,7 +54,7 @@ impl Engine {
             let text = self.config.own_filter(options, &own).unwrap_or(own);
             TopicFilter::parse(&text, LEVELS_MAX).ok()?;
             let may = authorizer.allows(Action::Subscribe, &text);
-            let qos = auto.options.qos.min(options.qos_max);
+            let qos = auto.options.qos.min(options.qos_max());
             let options = SubscriptionOptions { qos, ..auto.options };
             may.then(|| SubscriptionState { filter: text.into(), options, id: None })
         });
@@ -128,7 +129,7 @@ impl EngineConfig {
     }
 
     /// The filter to subscribe to in place of the one that a client names.
-    pub(super) fn own_filter(&self, options: &ListenerOptions, text: &str) -> Option<String> {
+    pub(super) fn own_filter(&self, options: &ListenerMqtt, text: &str) -> Option<String> {
         match options.mounted_filter(text) {
             None => self.rewritten_filter(text),
             Some(mounted) => Some(self.rewritten_filter(&mounted).unwrap_or(mounted)),

@@ -15,7 +15,7 @@ use std::sync::OnceLock;
 use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use broker_config::{Log, LogFormat, LogTime};
+use broker_config::{Log, LogFormat};
 use tracing_subscriber::fmt::layer;
 use tracing_subscriber::layer::{Layered, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -86,14 +86,14 @@ type Filtered = Layered<EnvFilter, Registry>;
 fn lines(log: &Log, places: &Places) -> Box<dyn Layer<Filtered> + Send + Sync> {
     // A terminal takes colours, a file that is written beside it does not.
     let is_terminal = places.are_only_stderr() && std::io::stderr().is_terminal();
-    let is_timed = log.time != LogTime::None && !places.are_only_syslog();
+    let is_timed = log.time_format.as_deref() != Some("") && !places.are_only_syslog();
     let plain = layer::<Filtered>().with_ansi(is_terminal).with_writer(Entrance(&QUEUE));
     match (log.format, is_timed) {
         (LogFormat::Json, true) => {
-            plain.json().flatten_event(true).with_timer(Clock::new(&log.time)).boxed()
+            plain.json().flatten_event(true).with_timer(Clock::new(log)).boxed()
         }
         (LogFormat::Json, false) => plain.json().flatten_event(true).without_time().boxed(),
-        (LogFormat::Text, true) => plain.with_timer(Clock::new(&log.time)).boxed(),
+        (LogFormat::Text, true) => plain.with_timer(Clock::new(log)).boxed(),
         (LogFormat::Text, false) => plain.without_time().boxed(),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use broker_config::LogTime;
+use broker_config::Log;
 use jiff::Zoned;
 use jiff::fmt::strtime::{BrokenDownTime, Config};
 use tracing_subscriber::fmt::format::Writer;
@@ -16,10 +16,10 @@ pub(super) enum Clock {
 }
 
 impl Clock {
-    pub(super) fn new(time: &LogTime) -> Self {
-        match time {
-            LogTime::Format(format) => Self::Format(format.clone()),
-            LogTime::Rfc3339 | LogTime::None => Self::Rfc3339,
+    pub(super) fn new(log: &Log) -> Self {
+        match log.time_format.as_deref() {
+            None | Some("") => Self::Rfc3339,
+            Some(format) => Self::Format(format.to_owned()),
         }
     }
 }

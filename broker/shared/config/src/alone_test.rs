@@ -1,7 +1,7 @@
 //! Rules of what a broker that stands alone has, of its listeners' pages, and of what is kept.
 
 use crate::validate_test::{ALONE, MINIMAL};
-use crate::{Config, ConfigError, ParseError, RawConfig};
+use crate::{Config, ConfigError, ListenerError, ParseError, RawConfig};
 
 #[test]
 fn numbers_are_told_alone_and_to_this_machine_unless_somebody_says_that_others_may_read_them() {
@@ -50,10 +50,19 @@ fn pages_are_named_as_browsers_name_them_and_where_they_connect() {
     }
     for origin in ["plant.example", "https://", "https://plant.example/", "https://a b", ""] {
         let error = with(ws, &[origin]).unwrap_err();
-        assert!(matches!(error, ConfigError::Origin { .. }), "{origin}: {error}");
+        assert!(
+            matches!(error, ConfigError::Listener { fault: ListenerError::Origin { .. }, .. }),
+            "{origin}: {error}"
+        );
     }
     let error = with(crate::Protocol::Mqtt, &["null"]).unwrap_err();
-    assert!(matches!(error, ConfigError::OriginsWithoutWebSocket { .. }), "{error}");
+    assert!(
+        matches!(
+            error,
+            ConfigError::Listener { fault: ListenerError::OriginsWithoutWebSocket { .. }, .. }
+        ),
+        "{error}"
+    );
 }
 
 #[test]
@@ -64,11 +73,11 @@ fn what_follows_from_the_memory_budget_is_left_open_and_not_written() {
     }
     assert!(!raw.render().contains("\nbytes_max = 0"), "of retained messages, too");
     let config = Config::try_from(raw).unwrap();
-    assert_eq!((config.sessions.durable_bytes_max, config.retained.bytes_max), (None, None));
+    assert_eq!((config.sessions.durable_bytes_max, config.retained.bytes_max), (0, 0));
     let text = format!(
         "{MINIMAL}[sessions]\ndurable_bytes_max = 7000000\n[mqtt]\nmessage_expiry_max_seconds = 9\n"
     );
     let config = Config::parse(&text).unwrap();
-    assert_eq!(config.sessions.durable_bytes_max, Some(7_000_000));
-    assert_eq!(config.mqtt.message_expiry_max, Some(std::time::Duration::from_secs(9)));
+    assert_eq!(config.sessions.durable_bytes_max, 7_000_000);
+    assert_eq!(config.mqtt.message_expiry_max_seconds, 9);
 }

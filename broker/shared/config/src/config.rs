@@ -2,17 +2,14 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::authentication::Source;
-use crate::discovery::Discovery;
-use crate::features::{AutoSubscription, Delayed, DurabilityRule, Redirect, Rewrite};
-use crate::limits::{Limits, Retained, Sessions};
-use crate::listener::Listener;
 use crate::name::{ORDINAL_PLACEHOLDER, ordinal_of};
+use crate::{
+    AutoSubscription, Delayed, Discovery, DurabilityRule, Limits, Listener, Log, Mqtt, PolicyPaths,
+    Redirect, Retained, Rewrite, Sessions, Source, Sys, TlsPaths,
+};
 
 /// A configuration that was checked as a whole. Made by [`Config::parse`] or from a
 /// [`crate::RawConfig`].
@@ -62,16 +59,16 @@ pub struct Config {
     pub retained: Retained,
     /// Limits of the whole process.
     pub limits: Limits,
-    /// Between two times that values below `$SYS` are told; `None`: there are none.
-    pub sys_interval: Option<Duration>,
+    /// What the broker says of itself under `$SYS`.
+    pub sys: Sys,
     /// Other topics in place of those that clients name; the first that is for one decides.
     pub rewrites: Vec<Rewrite>,
     /// Subscriptions that every client is given.
     pub auto_subscriptions: Vec<AutoSubscription>,
-    /// What is held for `$delayed` topics; `None`: nothing is delayed.
-    pub delayed: Option<Delayed>,
+    /// What is held for `$delayed` topics.
+    pub delayed: Delayed,
     /// Another server for clients that this one does not keep.
-    pub redirect: Option<Redirect>,
+    pub redirect: Redirect,
     /// What is logged, and how.
     pub log: Log,
 }
@@ -112,33 +109,6 @@ pub struct Peers {
     pub discovery: Discovery,
 }
 
-/// PEM files of MQTT listeners, or of one, and of the admin API.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsPaths {
-    /// Certificate chain.
-    pub server_certificate: PathBuf,
-    /// Its private key.
-    pub server_key: PathBuf,
-    /// Trust anchors of MQTT clients' certificates: a file, or a folder of files.
-    pub client_ca: Option<PathBuf>,
-    /// A folder with more of them.
-    pub client_ca_folder: Option<PathBuf>,
-    /// Revocation lists for them.
-    pub client_crl: Option<PathBuf>,
-    /// Their lists by URL, what a stale list means, and their OCSP responder.
-    pub client_revocation: crate::RevocationChecks,
-    /// Where the OCSP responses for the server's certificates come from; `None`: none is stapled.
-    pub ocsp_stapling: Option<crate::OcspStapling>,
-    /// Where the intermediates are looked for that `server_certificate` leaves out.
-    pub server_issuers: Vec<PathBuf>,
-    /// MQTT clients with TLS 1.2 are refused too.
-    pub tls13_only: bool,
-    /// Clients' certificates are taken whatever their dates.
-    pub client_dates_ignored: bool,
-    /// More chains, for MQTT clients that ask for certain server names.
-    pub named_certificates: Vec<crate::NamedCertificate>,
-}
-
 /// PEM files that only a member of a cluster has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterTlsPaths {
@@ -146,21 +116,6 @@ pub struct ClusterTlsPaths {
     pub admin_ca: PathBuf,
     /// Patterns of the files of links between brokers.
     pub peer: PeerTlsPaths,
-}
-
-/// Files that say who may connect and what they may do.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PolicyPaths {
-    /// Users and the hashes of their passwords.
-    pub password_file: Option<PathBuf>,
-    /// Who may do what.
-    pub acl_file: Option<PathBuf>,
-    /// A dynamic-security document. It is asked before the other two.
-    pub document: Option<PathBuf>,
-    /// Anonymous clients may do everything.
-    pub trust_anonymous: bool,
-    /// The password file and the ACL file are those of mosquitto-go-auth.
-    pub go_auth: Option<crate::GoAuthPolicy>,
 }
 
 /// PEM files of the links between brokers; the paths may hold [`ORDINAL_PLACEHOLDER`].
@@ -195,19 +150,6 @@ impl PeerTlsPaths {
     }
 }
 
-/// Whose habits the broker has where the specification leaves a choice.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum Profile {
-    /// Its own.
-    #[default]
-    Dunlin,
-    /// Mosquitto's: what a client can see of an answer is as Mosquitto sends it.
-    Mosquitto,
-}
-
 /// When an acknowledgement of QoS 1 and 2 may leave, where a session that outlives its connection
 /// is to get the message. The same on every broker of a cluster.
 #[derive(
@@ -236,135 +178,4 @@ pub enum PartitionPolicy {
     Fence,
     /// Serves what needs no quorum: QoS 0 and sessions that end with their connection.
     Serve,
-}
-
-/// Which member of a group gets a message of a Shared Subscription; the same on every broker of a
-/// cluster. Connected members come first, whatever it is. Spec: MQTT 5.0 section 4.8.2.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
-)]
-#[serde(rename_all = "snake_case")]
-pub enum SharedSubscriptionStrategy {
-    /// One after the other, over all brokers. The default: it needs no thought about publishers or
-    /// topics to spread the work, and Mosquitto does so too.
-    #[default]
-    RoundRobin,
-    /// Anyone.
-    Random,
-    /// The same member until it leaves.
-    Sticky,
-    /// By the publisher's Client Identifier: its messages go to one member as long as the members
-    /// stay.
-    HashClient,
-    /// By the Topic Name: a topic's messages go to one member as long as the members stay.
-    HashTopic,
-    /// In turn among the members on the publisher's broker; if there are none, among all.
-    LocalFirst,
-}
-
-/// Limits of a packet and of a Network Connection, and choices of the protocol.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mqtt {
-    /// Largest packet that is read, in bytes.
-    pub packet_bytes_max: u32,
-    /// Unacknowledged QoS 1 and 2 PUBLISH packets taken from one client at a time, at least 1.
-    pub receive_maximum: u16,
-    /// Topic Aliases a client may set.
-    pub topic_alias_maximum: u16,
-    /// Most Topic Aliases that the broker sets for a client; 0 for none.
-    pub topic_alias_maximum_outbound: u16,
-    /// Told to clients that ask for it, with `%c` for the Client Identifier.
-    pub response_information: Option<Arc<str>>,
-    /// Longest keep alive; zero: as long as the client asks.
-    pub keep_alive_max: Duration,
-    /// Longest Message Expiry Interval; `None`: as long as a message asks.
-    pub message_expiry_max: Option<Duration>,
-    /// Levels of a Topic Name or Topic Filter, at least 1.
-    pub topic_levels_max: u16,
-    /// From accept until CONNECT is answered, TLS included.
-    pub connect_timeout: Duration,
-    /// Bytes waiting in memory for one client's socket.
-    pub output_bytes_max: u32,
-    /// Which member of a group gets a message.
-    pub shared_subscription_strategy: SharedSubscriptionStrategy,
-    /// Whether the QoS of a Subscription raises that of its messages.
-    pub upgrade_outgoing_qos: bool,
-    /// Whose habits the broker has.
-    pub profile: Profile,
-}
-
-/// What is logged, how, and where to; to several places at once, or to none.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Log {
-    /// Shape of a line.
-    pub format: LogFormat,
-    /// Least severity that is written.
-    pub level: LogLevel,
-    /// How each line says when it was written.
-    pub time: LogTime,
-    /// Whether lines go to standard error.
-    pub stderr: bool,
-    /// Whether they go to standard output.
-    pub stdout: bool,
-    /// A file that they are appended to.
-    pub file: Option<PathBuf>,
-    /// The facility under which the system's log gets them, 0 to 23.
-    pub syslog_facility: Option<u8>,
-}
-
-/// How a log line says when it was written.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum LogTime {
-    /// RFC 3339, in UTC.
-    #[default]
-    Rfc3339,
-    /// As `strftime` has it, in local time.
-    Format(String),
-    /// Not at all.
-    None,
-}
-
-/// Shape of a log line.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum LogFormat {
-    /// One JSON object a line.
-    #[default]
-    Json,
-    /// Text for people.
-    Text,
-}
-
-/// Least severity that is written.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum LogLevel {
-    /// A person must look.
-    Error,
-    /// Unexpected, but work goes on.
-    Warn,
-    /// Changes of state.
-    #[default]
-    Info,
-    /// For finding faults.
-    Debug,
-    /// Everything.
-    Trace,
-}
-
-impl LogLevel {
-    /// The word in the file.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Error => "error",
-            Self::Warn => "warn",
-            Self::Info => "info",
-            Self::Debug => "debug",
-            Self::Trace => "trace",
-        }
-    }
 }

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::StaticPeer;
+
 /// How the other brokers are found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Discovery {
@@ -18,15 +20,6 @@ pub enum Discovery {
     Kubernetes(KubernetesPeers),
     /// What the brokers register in etcd.
     Etcd(EtcdPeers),
-}
-
-/// A broker named in the file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StaticPeer {
-    /// The broker's name, as in its certificate.
-    pub name: String,
-    /// `host:port` of its peer listener.
-    pub address: String,
 }
 
 /// A Service whose endpoints the brokers are; `None`: as the Pod has it.

@@ -2,10 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::authentication::SourceError;
-use crate::validate_discovery::DiscoveryError;
-use crate::validate_features::FeatureError;
-use crate::validate_listener::ListenerError;
+use crate::{DiscoveryError, EntryError, KeyPath, ListenerError, Mistake, ServerNameError, Step};
 
 /// The text could not become a [`crate::Config`].
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -59,44 +56,39 @@ fn suggestion(nearest: Option<&str>, valid: &[String]) -> String {
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// A table of what the broker does beside routing.
+    /// A source of identity, a rule, a sink or a bridge.
     #[error(transparent)]
-    Feature(#[from] FeatureError),
+    Entry(#[from] EntryError),
+    /// Revocation lists by URL, or OCSP.
+    #[error(transparent)]
+    RevocationChecks(#[from] Mistake),
+    /// Keys of a listener that do not fit together.
+    #[error("listener {name:?} {fault}")]
+    Listener {
+        /// The listener.
+        name: String,
+        /// What is wrong with it.
+        fault: ListenerError,
+    },
+    /// A text that has not the form that its key needs.
+    #[error("{path} is {value:?}: {advice}")]
+    Malformed {
+        /// Where it stands.
+        path: KeyPath,
+        /// As written.
+        value: String,
+        /// The change to make.
+        advice: &'static str,
+    },
     /// The table `[control]`.
     #[error(transparent)]
     Control(#[from] crate::ControlError),
-    /// A source of identity.
-    #[error(transparent)]
-    Source(#[from] SourceError),
-    /// Revocation lists by URL, or OCSP.
-    #[error(transparent)]
-    RevocationChecks(#[from] crate::RevocationChecksError),
-    /// A rule, a sink or a bridge.
-    #[error(transparent)]
-    Integration(#[from] crate::IntegrationError),
     /// How brokers find each other.
     #[error(transparent)]
     Discovery(#[from] DiscoveryError),
-    /// What a listener has for itself.
-    #[error(transparent)]
-    Listener(#[from] ListenerError),
     /// A name that a certificate is shown for.
     #[error(transparent)]
-    ServerName(#[from] crate::ServerNameError),
-    /// A name that is no DNS label.
-    #[error("{key} is {value:?}: use 1 to 63 lower-case letters, digits and \"-\" between them")]
-    Name {
-        /// Where it stands.
-        key: String,
-        /// As written.
-        value: String,
-    },
-    /// A cluster id with other than letters and digits.
-    #[error("cluster.id is {value:?}: use 1 to 63 letters and digits")]
-    ClusterId {
-        /// As written.
-        value: String,
-    },
+    ServerName(#[from] ServerNameError),
     /// Some of what a member of a cluster needs, and not all.
     #[error(
         "{given} is given and {missing} is not: a member of a cluster has [cluster], [peers], \
@@ -135,36 +127,16 @@ pub enum ConfigError {
     )]
     NoPolicy,
     /// Two sources of the policy.
-    #[error("{key}.document and {key}.go_auth exclude each other: keep one of the two")]
+    #[error("{path}.document and {path}.go_auth exclude each other: keep one of the two")]
     TwoPolicies {
         /// The table.
-        key: String,
-    },
-    /// A listener of a cluster that believes everybody.
-    #[error(
-        "listener {name:?} has authentication {way:?}, which is for a broker that stands alone: \
-         allow \"password\" or \"x509\""
-    )]
-    UnprovenInCluster {
-        /// The listener.
-        name: String,
-        /// What it allows.
-        way: &'static str,
-    },
-    /// Text that is no beginning of topics.
-    #[error(
-        "mqtt.response_information is {value:?}: write 1 to 1024 bytes of a topic name, \
-         without wildcards"
-    )]
-    ResponseInformation {
-        /// What is written.
-        value: String,
+        path: KeyPath,
     },
     /// A number outside its range.
-    #[error("{key} is {value}: use a number from {min} to {max}")]
+    #[error("{path} is {value}: use a number from {min} to {max}")]
     Range {
         /// Where it stands.
-        key: String,
+        path: KeyPath,
         /// As written.
         value: u64,
         /// Least.
@@ -173,10 +145,10 @@ pub enum ConfigError {
         max: u64,
     },
     /// A string that must not be empty, or is too long.
-    #[error("{key} is empty: write {expected}")]
+    #[error("{path} is empty: write {expected}")]
     Empty {
         /// Where it stands.
-        key: String,
+        path: KeyPath,
         /// What belongs there.
         expected: &'static str,
     },
@@ -207,117 +179,15 @@ pub enum ConfigError {
         /// The address of `second`.
         address: SocketAddr,
     },
-    /// A listener without TLS that does not say so twice.
+    /// A message that may be sent would not fit.
     #[error(
-        "listener {name:?} has protocol {protocol:?}, which is readable on the network, and \
-         acknowledge_plaintext = false: set it to true, or use protocol {secure:?}"
+        "{path} is {bytes} and mqtt.packet_bytes_max is {packet}: the former must not be smaller"
     )]
-    Plaintext {
-        /// The listener.
-        name: String,
-        /// Its protocol.
-        protocol: &'static str,
-        /// The same one with TLS.
-        secure: &'static str,
-    },
-    /// `acknowledge_plaintext` on a listener with TLS.
-    #[error(
-        "listener {name:?} has protocol {protocol:?} and acknowledge_plaintext = true: remove the \
-         latter, nothing is sent in plaintext"
-    )]
-    NeedlessAcknowledgement {
-        /// The listener.
-        name: String,
-        /// Its protocol.
-        protocol: &'static str,
-    },
-    /// Nowhere to bind.
-    #[error("listener {name:?} has no port: set port, or unix_socket")]
-    NoPort {
-        /// The listener.
-        name: String,
-    },
-    /// Two places to bind.
-    #[error("listener {name:?} has both port and unix_socket: leave one out")]
-    PortAndUnixSocket {
-        /// The listener.
-        name: String,
-    },
-    /// A proxy's header where there is no network.
-    #[error("listener {name:?} has proxy_protocol on a Unix socket: leave proxy_protocol out")]
-    ProxyOnUnixSocket {
-        /// The listener.
-        name: String,
-    },
-    /// Pages named where none connects.
-    #[error(
-        "listener {name:?} has protocol {protocol:?} and websocket_origins: they are for \"ws\" and \
-         \"wss\", remove them"
-    )]
-    OriginsWithoutWebSocket {
-        /// The listener.
-        name: String,
-        /// Its protocol.
-        protocol: &'static str,
-    },
-    /// A page that no browser names so.
-    #[error(
-        "listener {name:?} has {value:?} in websocket_origins: write scheme and host, with a port \
-         that is not the scheme's own, as https://plant.example or http://localhost:8080"
-    )]
-    Origin {
-        /// The listener.
-        name: String,
+    BelowPacket {
+        /// Where it stands.
+        path: KeyPath,
         /// As written.
-        value: String,
-    },
-    /// Nobody could log in.
-    #[error("listener {name:?} has authentication = []: allow \"password\" or \"x509\"")]
-    NoAuthentication {
-        /// The listener.
-        name: String,
-    },
-    /// Certificates asked for on a listener that has no handshake.
-    #[error(
-        "listener {name:?} has protocol {protocol:?} and client_certificates = {mode:?}: \
-         certificates need TLS, use protocol \"mqtts\" or client_certificates = \"none\""
-    )]
-    CertificatesWithoutTls {
-        /// The listener.
-        name: String,
-        /// Its protocol.
-        protocol: &'static str,
-        /// What it asks for.
-        mode: &'static str,
-    },
-    /// X.509 is a way in, but no certificate is asked for.
-    #[error(
-        "listener {name:?} allows authentication \"x509\" with client_certificates = \"none\": \
-         set the latter to \"optional\" or \"required\", or remove \"x509\""
-    )]
-    X509WithoutCertificates {
-        /// The listener.
-        name: String,
-    },
-    /// Certificates asked for, but nothing to check them by.
-    #[error(
-        "listener {name:?} has client_certificates = {mode:?} and tls.client_ca is not set: \
-         name the trust anchor of the clients' certificates"
-    )]
-    NoClientCa {
-        /// The listener.
-        name: String,
-        /// What it asks for.
-        mode: &'static str,
-    },
-    /// A Session could not queue a message that may be sent to it.
-    #[error(
-        "sessions.queued_bytes_max is {queued} and mqtt.packet_bytes_max is {packet}: the former \
-         must not be smaller"
-    )]
-    QueueBelowPacket {
-        /// Bytes queued for a Session.
-        queued: u64,
+        bytes: u64,
         /// Bytes of a packet.
         packet: u32,
     },
@@ -331,17 +201,6 @@ pub enum ConfigError {
         packet: u32,
         /// The most that may be set.
         max: u32,
-    },
-    /// A packet could not be sent.
-    #[error(
-        "mqtt.output_bytes_max is {output} and mqtt.packet_bytes_max is {packet}: the former must \
-         not be smaller"
-    )]
-    OutputBelowPacket {
-        /// Bytes waiting for a socket.
-        output: u32,
-        /// Bytes of a packet.
-        packet: u32,
     },
     /// More in flight than may be queued.
     #[error(
@@ -368,4 +227,110 @@ pub enum ConfigError {
         /// As written.
         address: String,
     },
+    /// Lists that nothing is checked by.
+    #[error("{path}.client_crl is set and {path}.client_ca is not: set both, or neither")]
+    RevocationWithoutCa {
+        /// The table.
+        path: KeyPath,
+    },
+    /// Clients are refused, and told nothing.
+    #[error(
+        "redirect.refuse_connects is true and redirect.server_reference is not set: name the \
+         server that clients are to use, or remove refuse_connects"
+    )]
+    NoServerReference,
+    /// A message that may be sent could not be held.
+    #[error(
+        "delayed.bytes_max is {bytes} and mqtt.packet_bytes_max is {packet}: the former must not \
+         be smaller; delayed.messages_max = 0 turns delays off"
+    )]
+    DelayedBelowPacket {
+        /// Bytes that are held.
+        bytes: u64,
+        /// Bytes of a packet.
+        packet: u32,
+    },
+    /// More entries than are looked at.
+    #[error(
+        "there are {count} [[{path}]]: at most {max} are taken, put some together by wildcards"
+    )]
+    TooMany {
+        /// The table.
+        path: KeyPath,
+        /// How many there are.
+        count: usize,
+        /// How many may be.
+        max: usize,
+    },
+    /// No topic, or more references than wildcards.
+    #[error(
+        "{path} is {value:?} and its source has {wildcards} wildcards: \
+         write a topic without + and #, in which $1 stands for what the first wildcard matches, $2 \
+         for the second, and so on"
+    )]
+    RewriteDestination {
+        /// Where it stands.
+        path: KeyPath,
+        /// As written.
+        value: String,
+        /// How many the source has.
+        wildcards: usize,
+    },
+    /// No QoS.
+    #[error("{path} is {value}: write 0, 1 or 2")]
+    Qos {
+        /// Where it stands.
+        path: KeyPath,
+        /// As written.
+        value: u8,
+    },
+    /// Spec: MQTT 5.0 section 3.8.3.1 [MQTT-3.8.3-4].
+    #[error(
+        "{path} is shared and has no_local = true: MQTT forbids it, remove \
+         no_local"
+    )]
+    SharedNoLocal {
+        /// Where it stands.
+        path: KeyPath,
+    },
+}
+
+impl ConfigError {
+    /// The key or table to change; `None` if the choice is between several tables.
+    #[must_use]
+    pub fn path(&self) -> Option<KeyPath> {
+        let entry = |list, name: &String| KeyPath::from(list).join(Step::Entry(name.clone()));
+        Some(match self {
+            Self::Entry(error) => entry(error.kind, &error.name).join(error.mistake.path.clone()),
+            Self::Listener { name, .. } | Self::DuplicateListener { name } => {
+                entry("listeners", name)
+            }
+            Self::RevocationChecks(Mistake { path, .. })
+            | Self::ServerName(
+                ServerNameError::Malformed { path, .. } | ServerNameError::Twice { path, .. },
+            )
+            | Self::Malformed { path, .. }
+            | Self::Range { path, .. }
+            | Self::Empty { path, .. }
+            | Self::BelowPacket { path, .. }
+            | Self::TwoPolicies { path }
+            | Self::RevocationWithoutCa { path }
+            | Self::TooMany { path, .. }
+            | Self::RewriteDestination { path, .. }
+            | Self::Qos { path, .. }
+            | Self::SharedNoLocal { path } => path.clone(),
+            Self::Control(_) => "control".into(),
+            Self::Discovery(_) | Self::DuplicatePeer { .. } | Self::PeerAddress { .. } => {
+                "peers.discovery".into()
+            }
+            Self::MetricsInCluster | Self::MetricsInPlaintext { .. } => "metrics".into(),
+            Self::PolicyInCluster | Self::NoPolicy => "policy".into(),
+            Self::NoListener | Self::TooManyListeners { .. } => "listeners".into(),
+            Self::PacketAboveFrame { .. } => "mqtt.packet_bytes_max".into(),
+            Self::QueueBelowInflight { .. } => "sessions.queued_messages_max".into(),
+            Self::NoServerReference => "redirect.server_reference".into(),
+            Self::DelayedBelowPacket { .. } => "delayed.bytes_max".into(),
+            Self::HalfACluster { .. } | Self::DuplicateAddress { .. } => return None,
+        })
+    }
 }

@@ -1,77 +1,91 @@
-//! What a broker does beside routing messages, checked. Pure.
+//! `[sys]`, `[redirect]` and `[delayed]`: what a broker does beside routing messages. Pure.
 
 use std::sync::Arc;
 
-use crate::config::Durability;
-
 use serde::{Deserialize, Serialize};
 
-/// When messages of some topics are acknowledged.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DurabilityRule {
-    /// The Topic Filter.
-    pub filter: String,
-    /// What holds for the topics that it matches.
-    pub durability: Durability,
+use crate::error::ConfigError;
+use crate::mqtt::Mqtt;
+use crate::validate::{range, well_formed};
+
+/// Far from what a Maximum Packet Size or a text may hold.
+const SERVER_REFERENCE_BYTES_MAX: usize = 1024;
+
+/// `[sys]`: topics below `$SYS`, by Mosquitto's names. Each broker of a cluster has its own values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Sys {
+    /// Between two times that changed values are told, in seconds; 0: there are no such topics.
+    pub interval_seconds: u16,
 }
 
-/// Another server for clients that this one does not keep.
-#[derive(Clone, Debug, PartialEq, Eq)]
+impl Default for Sys {
+    /// Mosquitto's interval.
+    fn default() -> Self {
+        Self { interval_seconds: 10 }
+    }
+}
+
+/// `[redirect]`: another server for clients that this one does not keep. MQTT 5.0 clients are told
+/// it with reason code 0x9C. Spec: MQTT 5.0 section 4.11.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields, default)]
 pub struct Redirect {
-    /// Server Reference, not empty.
-    pub server_reference: Arc<str>,
+    /// Server Reference: as the clients take it, for example `mqtt-b.example:8883`. Told at a drain
+    /// and at the end of the process, in place of "server shutting down".
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server_reference: Option<Arc<str>>,
     /// Whether every client is sent there that connects.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub refuse_connects: bool,
 }
 
-/// What is held for `$delayed` topics.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+impl Redirect {
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
+        let Some(text) = &self.server_reference else {
+            return if self.refuse_connects { Err(ConfigError::NoServerReference) } else { Ok(()) };
+        };
+        let is_sendable = (1..=SERVER_REFERENCE_BYTES_MAX).contains(&text.len())
+            && !text.contains(char::is_control);
+        let advice = "name the server that clients are to use, in 1 to 1024 bytes without control \
+                      characters, as in \"mqtt-b.example:8883\"";
+        well_formed(is_sendable, "redirect.server_reference", text, advice)
+    }
+}
+
+/// `[delayed]`: `$delayed/<seconds>/<topic>`, what of it is held.
+///
+/// QoS 1 and 2 are kept by the cluster, unless `durability` is `memory`; the rest by this broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields, default)]
 pub struct Delayed {
-    /// Messages at one time.
+    /// Messages held at one time by the cluster, and by this broker, there divided among the
+    /// workers; 0: nothing is delayed, and these topics
+    /// are like others.
     pub messages_max: u32,
-    /// Their bytes.
+    /// Bytes of these messages, divided likewise.
     pub bytes_max: u64,
     /// Longest delay, in seconds.
     pub seconds_max: u32,
 }
 
-/// Which packets a rewrite is for.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum RewriteAction {
-    /// PUBLISH, and wills.
-    Publish,
-    /// SUBSCRIBE and UNSUBSCRIBE.
-    Subscribe,
-    /// All of these.
-    #[default]
-    All,
+impl Default for Delayed {
+    /// A few for each of many devices, in a small part of the memory, for a month.
+    fn default() -> Self {
+        Self { messages_max: 10_000, bytes_max: 64 * 1024 * 1024, seconds_max: 30 * 24 * 3_600 }
+    }
 }
 
-/// Another topic in place of the one that a client names.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rewrite {
-    /// Which packets it is for.
-    pub action: RewriteAction,
-    /// A valid topic filter, not shared.
-    pub source: String,
-    /// The other topic; each `$1` to `$9` has its wildcard in the source.
-    pub destination: String,
-}
-
-/// A subscription that every client is given at CONNECT which has the right to it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AutoSubscription {
-    /// A valid topic filter, with `%c` and `%u`.
-    pub filter: Arc<str>,
-    /// Maximum QoS, 0 to 2.
-    pub qos: u8,
-    /// Whether the client is spared its own messages; not where it is shared.
-    pub no_local: bool,
-    /// Whether messages keep the RETAIN that they were published with.
-    pub retain_as_published: bool,
-    /// Whether retained messages are sent when it is made.
-    pub send_retained: bool,
+impl Delayed {
+    pub(crate) fn validate(&self, mqtt: &Mqtt) -> Result<(), ConfigError> {
+        if self.messages_max == 0 {
+            return Ok(());
+        }
+        range("delayed.seconds_max", self.seconds_max, 1, u32::MAX)?;
+        let (bytes, packet) = (self.bytes_max, mqtt.packet_bytes_max);
+        if bytes < u64::from(packet) {
+            return Err(ConfigError::DelayedBelowPacket { bytes, packet });
+        }
+        Ok(())
+    }
 }

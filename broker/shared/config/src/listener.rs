@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::{PolicyPaths, TlsPaths};
+use crate::{ListenerLimits, ListenerMqtt, PolicyPaths, TlsPaths};
 
 /// A place where clients connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,52 +51,6 @@ pub struct ListenerPolicy {
     pub realm: Arc<str>,
     /// The files.
     pub paths: PolicyPaths,
-}
-
-/// What of the protocol a listener's clients may use.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListenerMqtt {
-    /// Put before every topic that they name, and taken away again from what they get.
-    pub mount_point: Option<Arc<str>>,
-    /// Highest QoS, 0 to 2.
-    pub qos_max: u8,
-    /// Whether messages may be retained.
-    pub retain_available: bool,
-    /// Versions that are taken; at least one.
-    pub protocol_versions: Vec<ProtocolVersion>,
-    /// Whether a client without identifier is given one.
-    pub assign_client_ids: bool,
-    /// How an assigned identifier begins, if not as usual.
-    pub assigned_client_id_prefix: Option<Arc<str>>,
-    /// How the identifier of each client must begin.
-    pub required_client_id_prefix: Option<Arc<str>>,
-    /// Whether the user's name replaces the client's identifier.
-    pub username_as_client_id: bool,
-    /// Largest payload, in bytes, if it is less than a packet holds.
-    pub payload_bytes_max: Option<u32>,
-    /// Topic Aliases a client may set, if not as many as elsewhere.
-    pub topic_alias_maximum: Option<u16>,
-    /// Most Topic Aliases set for a client, if not as many as elsewhere.
-    pub topic_alias_maximum_outbound: Option<u16>,
-}
-
-impl Default for ListenerMqtt {
-    /// All of it.
-    fn default() -> Self {
-        Self {
-            mount_point: None,
-            qos_max: 2,
-            retain_available: true,
-            protocol_versions: ProtocolVersion::ALL.to_vec(),
-            assign_client_ids: true,
-            assigned_client_id_prefix: None,
-            required_client_id_prefix: None,
-            username_as_client_id: false,
-            payload_bytes_max: None,
-            topic_alias_maximum: None,
-            topic_alias_maximum_outbound: None,
-        }
-    }
 }
 
 /// A version of the protocol.
@@ -165,24 +119,6 @@ impl std::fmt::Display for Bind {
             Self::Unix(path) => write!(f, "unix:{}", path.display()),
         }
     }
-}
-
-/// How many clients a listener takes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ListenerLimits {
-    /// Network Connections at one time, at least 1.
-    pub connections: u32,
-    /// Network Connections accepted in a second, at least 1; `None`: as many as the machine takes in
-    /// beside its other work.
-    pub connections_per_second: Option<u32>,
-    /// PUBLISH packets a second that each client is read.
-    pub client_publishes_per_second: Option<u32>,
-    /// Bytes of them.
-    pub client_bytes_per_second: Option<u64>,
-    /// PUBLISH packets a second that all clients of the listener together are read.
-    pub publishes_per_second: Option<u32>,
-    /// Bytes of them.
-    pub bytes_per_second: Option<u64>,
 }
 
 /// Transport of a listener.

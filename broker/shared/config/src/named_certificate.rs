@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ConfigError;
 use crate::name::is_label;
+use crate::path::{KeyPath, Step};
+use crate::validate::named;
 
 /// Longest DNS name, in bytes. Source: RFC 1035 section 2.3.4.
 const SERVER_NAME_BYTES_MAX: usize = 253;
@@ -33,52 +35,49 @@ pub struct NamedCertificate {
 pub enum ServerNameError {
     /// No client can ask for it.
     #[error(
-        "{key} has {value:?}: write a DNS name, as \"mqtt.example.com\" or \"*.example.com\"; \
+        "{path} has {value:?}: write a DNS name, as \"mqtt.example.com\" or \"*.example.com\"; \
          clients send no address or port as their server name"
     )]
     Malformed {
         /// Where it stands.
-        key: String,
+        path: KeyPath,
         /// As written.
         value: String,
     },
     /// Two certificates are for one name.
-    #[error("{key} has {value:?}, as an earlier certificate has: give each name one certificate")]
+    #[error("{path} has {value:?}, as an earlier certificate has: give each name one certificate")]
     Twice {
         /// Where it stands the second time.
-        key: String,
+        path: KeyPath,
         /// The name.
         value: String,
     },
 }
 
-/// Checks the entries of the table called `table`.
+/// Checks the entries of the table at this path, and gives their names the plain form.
 pub(crate) fn validate(
-    table: &str,
-    mut entries: Vec<NamedCertificate>,
-) -> Result<Vec<NamedCertificate>, ConfigError> {
+    table: &KeyPath,
+    entries: &mut [NamedCertificate],
+) -> Result<(), ConfigError> {
     let mut taken = HashSet::new();
     for (at, entry) in entries.iter_mut().enumerate() {
-        let key = |name: &str| format!("{table}.named_certificates[{at}].{name}");
-        for (name, path) in [("certificate", &entry.certificate), ("key", &entry.key)] {
-            if path.as_os_str().is_empty() {
-                return Err(ConfigError::Empty { key: key(name), expected: "a PEM file" });
-            }
-        }
+        let at = table.join("named_certificates").join(Step::Index(at));
+        named(at.join("certificate"), Some(&entry.certificate), "a PEM file")?;
+        named(at.join("key"), Some(&entry.key), "a PEM file")?;
         for name in &mut entry.server_names {
-            let key = key("server_names");
+            let path = at.join("server_names");
             let plain = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
             if !is_server_name(&plain) {
-                return Err(ServerNameError::Malformed { key, value: name.clone() }.into());
+                return Err(ServerNameError::Malformed { path, value: name.clone() }.into());
             }
             if taken.contains(&plain) {
-                return Err(ServerNameError::Twice { key, value: plain }.into());
+                return Err(ServerNameError::Twice { path, value: plain }.into());
             }
             *name = plain;
         }
         taken.extend(entry.server_names.iter().cloned());
     }
-    Ok(entries)
+    Ok(())
 }
 
 /// Underscores are not in host names, but private zones have them and clients send them.

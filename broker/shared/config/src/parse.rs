@@ -3,8 +3,7 @@
 use crate::config::Config;
 use crate::error::ParseError;
 use crate::name::nearest;
-use crate::raw::RawConfig;
-use crate::raw_features::RawMetrics;
+use crate::raw::{RawConfig, RawMetrics};
 
 impl Config {
     /// Reads and checks the text of `broker.toml`.

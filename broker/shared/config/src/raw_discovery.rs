@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
 pub enum RawDiscovery {
     /// `[[peers.discovery.static]]`: every broker by name; this broker's own entry is ignored.
-    Static(Vec<RawStaticPeer>),
+    Static(Vec<StaticPeer>),
     /// `[peers.discovery.dns]`: the A and AAAA records of one name.
     Dns(RawDnsPeers),
     /// `[peers.discovery.kubernetes]`: the EndpointSlices of a Service.
@@ -21,7 +21,7 @@ pub enum RawDiscovery {
 /// One entry of `[[peers.discovery.static]]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct RawStaticPeer {
+pub struct StaticPeer {
     /// The broker's name, as in its certificate.
     pub name: String,
     /// `host:port` of its peer listener.

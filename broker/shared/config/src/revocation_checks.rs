@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::remote::scheme_and_host;
-use crate::table::Table;
+use crate::table::{Checked, Table};
+use crate::{KeyPath, TlsPaths};
 
 /// Most URLs of lists in one table.
 const URLS_MAX: usize = 16;
@@ -63,16 +64,6 @@ pub struct OcspStapling {
     pub url_from_certificate: bool,
 }
 
-/// A key about revocation that must change.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{key}: {advice}")]
-pub struct RevocationChecksError {
-    /// The key, such as `tls.client_revocation.crl_urls`.
-    pub key: String,
-    /// The change to make.
-    pub advice: String,
-}
-
 /// Whether a list or a response may be fetched from `url`. Both are signed, so plain HTTP will do.
 #[must_use]
 pub fn is_revocation_url(url: &str) -> bool {
@@ -81,7 +72,7 @@ pub fn is_revocation_url(url: &str) -> bool {
 
 impl RevocationChecks {
     /// `has_file`: a file of lists is named too.
-    pub(crate) fn check<E>(&self, table: &Table<'_, E>, has_file: bool) -> Result<(), E> {
+    pub(crate) fn check(&self, table: &Table, has_file: bool) -> Checked {
         let urls = &self.crl_urls;
         table.need(urls.len() <= URLS_MAX, "crl_urls", &format!("give at most {URLS_MAX} URLs"))?;
         table.need(urls.iter().all(|url| is_revocation_url(url)), "crl_urls", URL_ADVICE)?;
@@ -101,20 +92,16 @@ impl RevocationChecks {
     }
 }
 
-fn responder<E>(table: &Table<'_, E>, url: Option<&str>, is_named: bool) -> Result<(), E> {
+fn responder(table: &Table, url: Option<&str>, is_named: bool) -> Checked {
     let advice = "name the responder, or set url_from_certificate";
     table.need(url.is_some() || is_named, "url", advice)?;
     table.need(url.is_none_or(is_revocation_url), "url", URL_ADVICE)
 }
 
-/// Checks the tables below the TLS table called `key`.
-pub(crate) fn check_tls(key: &str, raw: &crate::RawTls) -> Result<(), RevocationChecksError> {
-    let table = Table::new(key, |table, key, advice| RevocationChecksError {
-        key: format!("{table}.{key}"),
-        advice,
-    });
-    let has_ca = raw.client_ca.is_some() || raw.client_ca_folder.is_some();
-    let is_used = has_ca || raw.client_revocation == RevocationChecks::default();
+/// Checks the tables below the TLS table at this path.
+pub(crate) fn check_tls(at: &KeyPath, raw: &TlsPaths) -> Checked {
+    let table = Table(at.clone());
+    let is_used = raw.has_client_ca() || raw.client_revocation == RevocationChecks::default();
     table.need(is_used, "client_revocation", "set client_ca too, or leave it out")?;
     raw.client_revocation.check(&table.inner("client_revocation"), raw.client_crl.is_some())?;
     let Some(stapling) = &raw.ocsp_stapling else { return Ok(()) };

@@ -1,60 +1,136 @@
-//! The checks that sources of identity and integrations share. Pure.
+//! The checks that sources of identity, rules, sinks and bridges share, and their errors. Pure.
+//!
+//! These errors hold no value, because that might be a secret.
+
+use std::fmt;
 
 use crate::RedisSink;
+use crate::path::{KeyPath, Step};
 use crate::remote::{RemoteTls, Secret, host_and_port};
 
 pub(crate) const ADDRESSES_MAX: usize = 16;
 
-/// A table of one named entry. Its errors hold no value, because that might be a secret.
-pub(crate) struct Table<'a, E> {
-    name: &'a str,
-    prefix: String,
-    /// Makes an error from the entry's name, a key and an advice.
-    make: fn(String, String, String) -> E,
+/// Why a key must change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// A rule's query can't be read: where, and why.
+    Sql(String),
+    /// An action names this sink, and there is none.
+    NoSink(String),
+    /// An action names this bridge, and there is none.
+    NoBridge(String),
+    /// A URL has credentials, or lacks TLS.
+    UnsafeUrl,
+    /// An address has TLS, but the mode turns it off.
+    TlsDisabled,
+    /// Any other value, with the change to make.
+    Value(String),
 }
 
-impl<'a, E> Table<'a, E> {
-    pub(crate) fn new(name: &'a str, make: fn(String, String, String) -> E) -> Self {
-        Self { name, prefix: String::new(), make }
+impl Cause {
+    /// The change to make. `disable` is how the reader writes the mode that turns TLS off.
+    #[must_use]
+    pub fn advice(&self, disable: &str) -> String {
+        match self {
+            Self::Sql(advice) | Self::Value(advice) => advice.clone(),
+            Self::NoSink(name) => format!("there is no sink {name:?}: create it, or name another"),
+            Self::NoBridge(name) => {
+                format!("there is no bridge {name:?}: create it, or name another")
+            }
+            Self::UnsafeUrl => format!(
+                "give an https:// URL without credentials; http:// to another machine needs \
+                 tls.mode {disable}"
+            ),
+            Self::TlsDisabled => format!("remove {disable}, or use mqtt:// or ws://"),
+        }
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.advice("\"disable\""))
+    }
+}
+
+/// A key that must change.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{path}: {cause}")]
+pub struct Mistake {
+    /// The key.
+    pub path: KeyPath,
+    /// What is wrong with it.
+    pub cause: Cause,
+}
+
+impl Mistake {
+    /// A value that must change as the advice says.
+    pub fn new(path: impl Into<KeyPath>, advice: impl fmt::Display) -> Self {
+        Self { path: path.into(), cause: Cause::Value(advice.to_string()) }
     }
 
-    pub(crate) fn inner(&self, name: &str) -> Self {
-        Self { prefix: format!("{}{name}.", self.prefix), ..*self }
+    /// The error of the entry that has this key.
+    #[must_use]
+    pub fn of(self, kind: &'static str, name: &str) -> EntryError {
+        EntryError { kind, name: name.to_owned(), mistake: self }
+    }
+}
+
+/// A key of a source of identity, a rule, a sink or a bridge that must change.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{kind} {name:?}, {mistake}")]
+pub struct EntryError {
+    /// Its list in the file: `authentication`, `rule`, `sink` or `bridge`.
+    pub kind: &'static str,
+    /// The entry's name.
+    pub name: String,
+    /// The key, from the entry on.
+    pub mistake: Mistake,
+}
+
+pub(crate) type Checked = Result<(), Mistake>;
+
+/// The table whose keys are being checked; by default the entry itself.
+#[derive(Default)]
+pub(crate) struct Table(pub(crate) KeyPath);
+
+impl Table {
+    pub(crate) fn inner(&self, key: &'static str) -> Self {
+        Self(self.0.join(key))
     }
 
-    pub(crate) fn error(&self, key: &str, advice: &str) -> E {
-        (self.make)(self.name.to_owned(), format!("{}{key}", self.prefix), advice.to_owned())
+    pub(crate) fn item(&self, list: &'static str, index: usize) -> Self {
+        Self(self.0.join(list).join(Step::Index(index)))
     }
 
-    pub(crate) fn need(&self, holds: bool, key: &str, advice: &str) -> Result<(), E> {
-        if holds { Ok(()) } else { Err(self.error(key, advice)) }
+    pub(crate) fn need(&self, holds: bool, key: &'static str, advice: &str) -> Checked {
+        self.unless(holds, key, Cause::Value(advice.to_owned()))
+    }
+
+    pub(crate) fn unless(&self, holds: bool, key: &'static str, cause: Cause) -> Checked {
+        if holds { Ok(()) } else { Err(Mistake { path: self.0.join(key), cause }) }
     }
 
     pub(crate) fn range(
         &self,
-        key: &str,
+        key: &'static str,
         value: Option<impl Into<u64>>,
         min: u32,
         max: u32,
-    ) -> Result<(), E> {
+    ) -> Checked {
         let holds = value.is_none_or(|value| (u64::from(min)..=max.into()).contains(&value.into()));
         self.need(holds, key, &format!("use a number from {min} to {max}"))
     }
 
-    pub(crate) fn url(&self, key: &str, url: Option<&str>, tls: &RemoteTls) -> Result<(), E> {
-        let advice = "give an https:// URL without credentials; http:// to another machine needs tls.mode \"disable\"";
-        self.need(url.is_none_or(|url| tls.allows_url(url)), key, advice)
+    pub(crate) fn url(&self, key: &'static str, url: Option<&str>, tls: &RemoteTls) -> Checked {
+        self.unless(url.is_none_or(|url| tls.allows_url(url)), key, Cause::UnsafeUrl)
     }
 
-    pub(crate) fn tls(&self, tls: &RemoteTls) -> Result<(), E> {
+    pub(crate) fn tls(&self, tls: &RemoteTls) -> Checked {
         let is_pair = tls.certificate_file.is_some() == tls.key_file.is_some();
         self.need(is_pair, "tls", "give both certificate_file and key_file, or neither")
     }
 
-    pub(crate) fn header_names<'n>(
-        &self,
-        mut names: impl Iterator<Item = &'n String>,
-    ) -> Result<(), E> {
+    pub(crate) fn header_names<'n>(&self, mut names: impl Iterator<Item = &'n String>) -> Checked {
         let is_name = |name: &String| {
             !name.is_empty()
                 && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
@@ -62,7 +138,7 @@ impl<'a, E> Table<'a, E> {
         self.need(names.all(is_name), "headers", "use letters, digits and \"-\" in names")
     }
 
-    pub(crate) fn redis_servers(&self, redis: &RedisSink) -> Result<(), E> {
+    pub(crate) fn redis_servers(&self, redis: &RedisSink) -> Checked {
         let count_max = if redis.cluster || redis.sentinel.is_some() { ADDRESSES_MAX } else { 1 };
         let holds = (1..=count_max).contains(&redis.addresses().count())
             && redis.addresses().all(|address| host_and_port(address, 1).is_some());
@@ -87,7 +163,7 @@ impl<'a, E> Table<'a, E> {
         address: &str,
         database: &str,
         username: Option<&Secret>,
-    ) -> Result<(), E> {
+    ) -> Checked {
         let is_address = address.starts_with('/') || host_and_port(address, 1).is_some();
         self.need(is_address, "address", "give host, host:port or the path of a socket")?;
         self.need(!database.is_empty(), "database", "name the database")?;

@@ -3,14 +3,13 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use crate::config::{Cluster, ClusterTlsPaths, PeerTlsPaths, Peers, PolicyPaths, TlsPaths};
-use crate::error::ConfigError;
-use crate::name::{is_cluster_id, is_label};
-use crate::raw::{RawConfig, RawPolicy, RawTls};
-use crate::raw_features::RawMetrics;
-use crate::validate::range;
+use crate::name::is_cluster_id;
+use crate::validate::{label, named, range, well_formed};
 use crate::validate_discovery::discovery;
-use crate::validate_listener::ListenerError;
+use crate::{
+    Cluster, ClusterTlsPaths, ConfigError, PeerTlsPaths, Peers, PolicyPaths, RawConfig, RawMetrics,
+    RawTls, TlsPaths,
+};
 
 /// The cluster; `None` when the broker stands alone.
 pub(crate) fn cluster(raw: &RawConfig) -> Result<Option<Cluster>, ConfigError> {
@@ -31,13 +30,9 @@ pub(crate) fn cluster(raw: &RawConfig) -> Result<Option<Cluster>, ConfigError> {
             return Err(ConfigError::HalfACluster { given, missing });
         }
     };
-    if !is_label(&cluster.name) {
-        let value = cluster.name.clone();
-        return Err(ConfigError::Name { key: "cluster.name".into(), value });
-    }
-    if !is_cluster_id(&cluster.id) {
-        return Err(ConfigError::ClusterId { value: cluster.id.clone() });
-    }
+    label("cluster.name", &cluster.name)?;
+    let advice = "use 1 to 63 letters and digits";
+    well_formed(is_cluster_id(&cluster.id), "cluster.id", &cluster.id, advice)?;
     if let Some(level) = cluster.feature_level_max {
         range("cluster.feature_level_max", level, 1, u16::MAX)?;
     }
@@ -73,11 +68,9 @@ fn alone(tls: &RawTls) -> Result<(), ConfigError> {
     }
 }
 
-fn pem(key: &str, path: Option<PathBuf>) -> Result<PathBuf, ConfigError> {
-    match path.filter(|path| !path.as_os_str().is_empty()) {
-        Some(path) => Ok(path),
-        None => Err(ConfigError::Empty { key: key.to_owned(), expected: "a PEM file" }),
-    }
+fn pem(key: &'static str, file: Option<PathBuf>) -> Result<PathBuf, ConfigError> {
+    let file = file.unwrap_or_default();
+    named(key, Some(&file), "a PEM file").map(|()| file)
 }
 
 /// The files of the listeners; `None` when none is named and none is needed.
@@ -86,33 +79,20 @@ pub(crate) fn tls(raw: RawTls, is_needed: bool) -> Result<Option<TlsPaths>, Conf
     if !is_needed && !is_named && raw.named_certificates.is_empty() {
         return Ok(None);
     }
-    tls_at("tls", raw).map(Some)
-}
-
-/// The files of the table called `key`.
-pub(crate) fn tls_at(key: &str, raw: RawTls) -> Result<TlsPaths, ConfigError> {
-    let optional = |name: &str, path: Option<PathBuf>| match path {
-        None => Ok(None),
-        Some(path) => pem(&format!("{key}.{name}"), Some(path)).map(Some),
-    };
-    let needed = |name: &str, path| pem(&format!("{key}.{name}"), path);
-    crate::revocation_checks::check_tls(key, &raw)?;
-    if raw.client_crl.is_some() && raw.client_ca.is_none() && raw.client_ca_folder.is_none() {
-        return Err(ListenerError::RevocationWithoutCa { key: key.to_owned() }.into());
-    }
-    Ok(TlsPaths {
-        server_certificate: needed("server_certificate", raw.server_certificate)?,
-        server_key: needed("server_key", raw.server_key)?,
-        client_ca: optional("client_ca", raw.client_ca)?,
-        client_ca_folder: optional("client_ca_folder", raw.client_ca_folder)?,
-        client_crl: optional("client_crl", raw.client_crl)?,
+    let files = TlsPaths {
+        server_certificate: raw.server_certificate.unwrap_or_default(),
+        server_key: raw.server_key.unwrap_or_default(),
+        client_ca: raw.client_ca,
+        client_ca_folder: raw.client_ca_folder,
+        client_crl: raw.client_crl,
         client_revocation: raw.client_revocation,
         ocsp_stapling: raw.ocsp_stapling,
         server_issuers: raw.server_issuers,
         tls13_only: raw.tls13_only,
         client_dates_ignored: raw.client_dates_ignored,
-        named_certificates: crate::named_certificate::validate(key, raw.named_certificates)?,
-    })
+        named_certificates: raw.named_certificates,
+    };
+    files.checked("tls".into()).map(Some)
 }
 
 /// Where a broker that stands alone tells its numbers.
@@ -131,7 +111,7 @@ pub(crate) fn metrics(
 
 /// The policy's files; there are some exactly where no operator gives the policy.
 pub(crate) fn policy(
-    raw: Option<RawPolicy>,
+    raw: Option<PolicyPaths>,
     is_clustered: bool,
     is_needed: bool,
 ) -> Result<Option<PolicyPaths>, ConfigError> {
@@ -140,30 +120,6 @@ pub(crate) fn policy(
         None if is_clustered => Ok(None),
         None if is_needed => Err(ConfigError::NoPolicy),
         None => Ok(Some(PolicyPaths::default())),
-        Some(policy) => policy_paths("policy", policy).map(Some),
+        Some(policy) => policy.validate("policy".into()).map(|()| Some(policy)),
     }
-}
-
-/// The files of the table called `key`.
-pub(crate) fn policy_paths(key: &str, policy: RawPolicy) -> Result<PolicyPaths, ConfigError> {
-    let files = [
-        ("password_file", &policy.password_file),
-        ("acl_file", &policy.acl_file),
-        ("document", &policy.document),
-    ];
-    for (name, path) in files {
-        if path.as_ref().is_some_and(|path| path.as_os_str().is_empty()) {
-            return Err(ConfigError::Empty { key: format!("{key}.{name}"), expected: "a file" });
-        }
-    }
-    if policy.document.is_some() && policy.go_auth.is_some() {
-        return Err(ConfigError::TwoPolicies { key: key.to_owned() });
-    }
-    Ok(PolicyPaths {
-        password_file: policy.password_file,
-        acl_file: policy.acl_file,
-        document: policy.document,
-        trust_anonymous: policy.trust_anonymous,
-        go_auth: policy.go_auth,
-    })
 }

@@ -2,27 +2,16 @@
 
 use std::path::PathBuf;
 
-use crate::discovery::{Discovery, EtcdPeers, KubernetesPeers, Server, StaticPeer};
-use crate::error::ConfigError;
-use crate::name::is_label;
-use crate::raw::RawPeers;
-use crate::raw_discovery::{
-    RawDiscovery, RawDnsPeers, RawEtcdPeers, RawKubernetesPeers, RawStaticPeer,
+use crate::validate::{label, range, well_formed};
+use crate::{
+    ConfigError, Discovery, EtcdPeers, KubernetesPeers, RawDiscovery, RawDnsPeers, RawEtcdPeers,
+    RawKubernetesPeers, RawPeers, Server, StaticPeer,
 };
-use crate::validate::range;
 
 /// What is wrong with how brokers are to find each other.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiscoveryError {
-    /// No URL of a server.
-    #[error("{key} is {value:?}: write \"https://HOST:PORT\", or \"http://HOST:PORT\" without TLS")]
-    Server {
-        /// Where it stands.
-        key: &'static str,
-        /// As written.
-        value: String,
-    },
     /// Nobody says whom to trust.
     #[error("{key} is missing: an endpoint begins with https, name the file of its authority")]
     NoTrust {
@@ -46,21 +35,6 @@ pub enum DiscoveryError {
         /// The endpoint.
         endpoint: String,
     },
-    /// Others can't use the address.
-    #[error(
-        "peers.discovery.etcd.advertise is {value:?}: write the HOST:PORT by which the other brokers \
-         reach this one; \"{{name}}\" stands for its name"
-    )]
-    Advertise {
-        /// As written, or `peers.listen`.
-        value: String,
-    },
-    /// Keys that would be nobody's.
-    #[error("peers.discovery.etcd.prefix is {value:?}: begin it with \"/\", in at most 256 bytes")]
-    Prefix {
-        /// As written.
-        value: String,
-    },
 }
 
 /// The table, checked. `cluster` is the cluster's name.
@@ -78,40 +52,31 @@ pub(crate) fn discovery(peers: RawPeers, cluster: &str) -> Result<Discovery, Con
 
 fn dns(raw: RawDnsPeers) -> Result<Discovery, ConfigError> {
     if raw.host.is_empty() {
-        let key = "peers.discovery.dns.host".to_owned();
-        return Err(ConfigError::Empty { key, expected: "a DNS name" });
+        let path = "peers.discovery.dns.host".into();
+        return Err(ConfigError::Empty { path, expected: "a DNS name" });
     }
     range("peers.discovery.dns.port", raw.port, 1, u16::MAX)?;
     Ok(Discovery::Dns { host: raw.host, port: raw.port })
 }
 
-fn fixed(entries: Vec<RawStaticPeer>) -> Result<Discovery, ConfigError> {
-    let mut peers: Vec<StaticPeer> = Vec::with_capacity(entries.len());
-    for entry in entries {
-        if !is_label(&entry.name) {
-            let key = "peers.discovery.static.name".to_owned();
-            return Err(ConfigError::Name { key, value: entry.name });
+fn fixed(peers: Vec<StaticPeer>) -> Result<Discovery, ConfigError> {
+    for (at, StaticPeer { name, address }) in peers.iter().cloned().enumerate() {
+        label("peers.discovery.static.name", &name)?;
+        if peers[..at].iter().any(|peer| peer.name == name) {
+            return Err(ConfigError::DuplicatePeer { name });
         }
-        if peers.iter().any(|peer| peer.name == entry.name) {
-            return Err(ConfigError::DuplicatePeer { name: entry.name });
-        }
-        if !is_host_and_port(&entry.address) {
-            let (name, address) = (entry.name, entry.address);
+        if !is_host_and_port(&address) {
             return Err(ConfigError::PeerAddress { name, address });
         }
-        peers.push(StaticPeer { name: entry.name, address: entry.address });
     }
     Ok(Discovery::Static(peers))
 }
 
 fn kubernetes(raw: RawKubernetesPeers) -> Result<Discovery, ConfigError> {
-    let namespace = raw.namespace.iter().map(|value| ("namespace", value));
-    for (key, value) in [("service", &raw.service)].into_iter().chain(namespace) {
-        if !is_label(value) {
-            let key = format!("peers.discovery.kubernetes.{key}");
-            return Err(ConfigError::Name { key, value: value.clone() });
-        }
-    }
+    label("peers.discovery.kubernetes.service", &raw.service)?;
+    raw.namespace
+        .iter()
+        .try_for_each(|name| label("peers.discovery.kubernetes.namespace", name))?;
     range("peers.discovery.kubernetes.port", raw.port, 1, u16::MAX)?;
     let server = raw.server.map(|url| server("peers.discovery.kubernetes.server", &url));
     Ok(Discovery::Kubernetes(KubernetesPeers {
@@ -133,7 +98,7 @@ fn etcd(
     const ENDPOINTS: &str = "peers.discovery.etcd.endpoints";
     if raw.endpoints.is_empty() {
         let expected = "the URL of at least one member of etcd";
-        return Err(ConfigError::Empty { key: ENDPOINTS.to_owned(), expected });
+        return Err(ConfigError::Empty { path: ENDPOINTS.into(), expected });
     }
     let endpoints = raw.endpoints.iter().map(|url| server(ENDPOINTS, url));
     let endpoints: Vec<Server> = endpoints.collect::<Result<_, _>>()?;
@@ -150,16 +115,19 @@ fn etcd(
     }
     range("peers.discovery.etcd.lease_seconds", raw.lease_seconds, 5, 3_600)?;
     let prefix = raw.prefix.unwrap_or_else(|| format!("/dunlin/{cluster}/brokers/"));
-    if !prefix.starts_with('/') || prefix.len() > 256 {
-        return Err(DiscoveryError::Prefix { value: prefix }.into());
-    }
-    let advertise = match (raw.advertise, listen) {
-        (Some(value), _) | (None, Some(value)) if is_host_and_port(&value) => value,
-        (value, _) => {
-            let value = value.unwrap_or_default();
-            return Err(DiscoveryError::Advertise { value }.into());
-        }
-    };
+    let is_prefix = prefix.starts_with('/') && prefix.len() <= 256;
+    let advice = "begin it with \"/\", in at most 256 bytes";
+    well_formed(is_prefix, "peers.discovery.etcd.prefix", &prefix, advice)?;
+    let advertise =
+        raw.advertise.or(listen.filter(|own| is_host_and_port(own))).unwrap_or_default();
+    let advice = "write the HOST:PORT by which the other brokers reach this one; \"{name}\" stands \
+                  for its name";
+    well_formed(
+        is_host_and_port(&advertise),
+        "peers.discovery.etcd.advertise",
+        &advertise,
+        advice,
+    )?;
     Ok(Discovery::Etcd(EtcdPeers {
         endpoints,
         prefix: if prefix.ends_with('/') { prefix } else { prefix + "/" },
@@ -189,18 +157,19 @@ fn pair<A>(
 
 /// `http` or `https`, a host and a port, and nothing behind it.
 fn server(key: &'static str, url: &str) -> Result<Server, ConfigError> {
-    let failed = || DiscoveryError::Server { key, value: url.to_owned() };
+    let advice = "write \"https://HOST:PORT\", or \"http://HOST:PORT\" without TLS";
+    let failed = || ConfigError::Malformed { path: key.into(), value: url.to_owned(), advice };
     let (is_tls, rest) = match (url.strip_prefix("https://"), url.strip_prefix("http://")) {
         (Some(rest), _) => (true, rest),
         (None, Some(rest)) => (false, rest),
-        (None, None) => return Err(failed().into()),
+        (None, None) => return Err(failed()),
     };
     let rest = rest.strip_suffix('/').unwrap_or(rest);
     let (host, port) = rest.rsplit_once(':').ok_or_else(failed)?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let port = port.parse().map_err(|_| failed())?;
     if host.is_empty() || host.contains('/') || port == 0 {
-        return Err(failed().into());
+        return Err(failed());
     }
     Ok(Server { is_tls, host: host.to_owned(), port })
 }

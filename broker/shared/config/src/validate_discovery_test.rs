@@ -1,14 +1,14 @@
 //! How peers are found: each rule, broken once.
 
 use crate::validate_test::{MINIMAL, refused};
-use crate::{Config, ConfigError, Discovery, RawDiscovery, RawStaticPeer};
+use crate::{Config, ConfigError, Discovery, RawDiscovery, StaticPeer};
 
 #[test]
 fn static_peers_have_their_own_names_and_ports() {
     let peers = |entries: &[(&str, &str)]| {
         let entries = entries
             .iter()
-            .map(|(name, address)| RawStaticPeer {
+            .map(|(name, address)| StaticPeer {
                 name: (*name).to_owned(),
                 address: (*address).to_owned(),
             })

@@ -3,109 +3,14 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::config::TlsPaths;
-use crate::error::ConfigError;
-use crate::listener::{
-    Authentication, Bind, CertificateUsername, ClientCertificates, Listener, ListenerLimits,
-    ListenerMqtt, ListenerPolicy,
+use crate::validate::{label, named};
+use crate::{
+    Authentication, Bind, CertificateUsername, ClientCertificates, ConfigError, KeyPath, Listener,
+    ListenerError, ListenerPolicy, RawConfig, RawListener, Step,
 };
-use crate::name::is_label;
-use crate::raw::{RawConfig, RawTls};
-use crate::raw_listener::RawListener;
-use crate::validate::{range, some};
-use crate::validate_cluster;
 
 /// Listeners of one broker.
 pub(crate) const LISTENERS_MAX: usize = 16;
-/// Connections of one listener.
-const CONNECTIONS_MAX: u32 = 10_000_000;
-/// Far below what a topic may hold.
-const MOUNT_POINT_BYTES_MAX: usize = 1024;
-/// Leaves most levels to clients.
-const MOUNT_POINT_LEVELS_MAX: usize = 16;
-/// Leaves room for what tells identifiers apart.
-const ID_PREFIX_BYTES_MAX: usize = 64;
-
-/// What is wrong with what a listener has for itself.
-#[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ListenerError {
-    /// Certificates of a listener that shows none.
-    #[error(
-        "listener {name:?} has [listeners.tls] and protocol {protocol:?}: use protocol \"mqtts\" or \
-         \"wss\", or remove the table"
-    )]
-    FilesWithoutTls {
-        /// The listener.
-        name: String,
-        /// Its protocol.
-        protocol: &'static str,
-    },
-    /// The operator and a file would both give the policy.
-    #[error(
-        "listener {name:?} has [listeners.policy], which is for a broker that stands alone: in a \
-         cluster the operator gives the policy, remove the table"
-    )]
-    PolicyInCluster {
-        /// The listener.
-        name: String,
-    },
-    /// The subject of certificates that prove nothing.
-    #[error(
-        "listener {name:?} has certificate_username = \"subject\" and does not allow authentication \
-         \"x509\": allow it, or remove certificate_username"
-    )]
-    SubjectWithoutX509 {
-        /// The listener.
-        name: String,
-    },
-    /// A proxy's word about TLS where there is no proxy, or where the listener has the certificate itself.
-    #[error(
-        "listener {name:?} has proxy_tls: set proxy_protocol, use protocol \"mqtt\" or \"ws\", and remove \
-         certificate_username, as a proxy tells only the common name"
-    )]
-    ProxyTls {
-        /// The listener.
-        name: String,
-    },
-    /// Nobody could connect.
-    #[error(
-        "listener {name:?} has mqtt.protocol_versions = []: allow \"3.1\", \"3.1.1\" or \"5.0\""
-    )]
-    NoVersion {
-        /// The listener.
-        name: String,
-    },
-    /// Text that is no beginning of topics.
-    #[error(
-        "listener {name:?} has mqtt.mount_point = {value:?}: write 1 to {MOUNT_POINT_BYTES_MAX} bytes \
-         of at most {MOUNT_POINT_LEVELS_MAX} levels, without $ at the beginning, wildcards and control \
-         characters, as in \"plant-7/\""
-    )]
-    MountPoint {
-        /// The listener.
-        name: String,
-        /// As written.
-        value: String,
-    },
-    /// Text that is no beginning of identifiers.
-    #[error(
-        "listener {name:?} has mqtt.assigned_client_id_prefix = {value:?}: write at most \
-         {ID_PREFIX_BYTES_MAX} bytes without control characters"
-    )]
-    IdPrefix {
-        /// The listener.
-        name: String,
-        /// As written.
-        value: String,
-    },
-    /// Lists that nothing is checked by.
-    #[error("{key}.client_crl is set and {key}.client_ca is not: set both, or neither")]
-    RevocationWithoutCa {
-        /// The table.
-        key: String,
-    },
-}
 
 pub(crate) fn listeners(raw: &RawConfig) -> Result<Vec<Listener>, ConfigError> {
     if raw.listeners.is_empty() {
@@ -133,12 +38,41 @@ pub(crate) fn listeners(raw: &RawConfig) -> Result<Vec<Listener>, ConfigError> {
 }
 
 fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigError> {
-    let name = raw.name.clone();
-    if !is_label(&name) {
-        return Err(ConfigError::Name { key: "listeners.name".into(), value: name });
-    }
-    transport(raw)?;
-    let client_certificates = client_certificates(raw, config)?;
+    let (name, is_alone) = (&raw.name, config.cluster.is_none());
+    label("listeners.name", name)?;
+    let at = KeyPath::from("listeners").join(Step::Entry(name.clone()));
+    let fault = |fault: ListenerError| fault.of(name);
+    transport(raw).map_err(fault)?;
+    let client_certificates = client_certificates(raw, config).map_err(fault)?;
+    let authentication = authentication(raw, is_alone).map_err(fault)?;
+    named(at.join("unix_socket"), raw.unix_socket.as_ref(), "a path")?;
+    let bind = bind(raw).map_err(fault)?;
+    own_keys(raw, is_alone).map_err(fault)?;
+    let tls = raw.tls.clone().map(|tls| tls.checked(at.join("tls"))).transpose()?;
+    raw.policy.iter().try_for_each(|policy| policy.validate(at.join("policy")))?;
+    raw.mqtt.validate(name, &at)?;
+    raw.limits.validate(&at)?;
+    Ok(Listener {
+        name: name.clone(),
+        protocol: raw.protocol,
+        bind,
+        more_addresses: raw.more_addresses.clone(),
+        proxy_protocol: raw.proxy_protocol,
+        proxy_tls: raw.proxy_tls,
+        authentication,
+        anonymous: raw.anonymous.unwrap_or(!is_alone),
+        client_certificates,
+        websocket_origins: raw.websocket_origins.clone(),
+        certificate_username: raw.certificate_username,
+        tls,
+        policy: raw.policy.clone().map(|paths| ListenerPolicy { realm: name[..].into(), paths }),
+        mqtt: raw.mqtt.clone(),
+        limits: raw.limits,
+    })
+}
+
+/// The ways in, each once.
+fn authentication(raw: &RawListener, is_alone: bool) -> Result<Vec<Authentication>, ListenerError> {
     let mut authentication = Vec::new();
     for way in &raw.authentication {
         if !authentication.contains(way) {
@@ -146,56 +80,41 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
         }
     }
     if authentication.is_empty() {
-        return Err(ConfigError::NoAuthentication { name });
+        return Err(ListenerError::NoAuthentication);
     }
-    let is_alone = config.cluster.is_none();
     let unproven =
         [(Authentication::Believed, "believed"), (Authentication::Anonymous, "anonymous")];
     if let Some((_, way)) = unproven.into_iter().find(|(way, _)| authentication.contains(way))
         && !is_alone
     {
-        return Err(ConfigError::UnprovenInCluster { name, way });
+        return Err(ListenerError::UnprovenInCluster { way });
     }
     let names_subject = raw.certificate_username != CertificateUsername::default();
     if names_subject && !authentication.contains(&Authentication::X509) {
-        return Err(ListenerError::SubjectWithoutX509 { name }.into());
+        return Err(ListenerError::SubjectWithoutX509);
     }
     if raw.proxy_tls && (!raw.proxy_protocol || raw.protocol.is_tls() || names_subject) {
-        return Err(ListenerError::ProxyTls { name }.into());
+        return Err(ListenerError::ProxyTls);
     }
-    Ok(Listener {
-        protocol: raw.protocol,
-        bind: bind(raw)?,
-        more_addresses: raw.more_addresses.clone(),
-        proxy_protocol: raw.proxy_protocol,
-        proxy_tls: raw.proxy_tls,
-        authentication,
-        anonymous: raw.anonymous.unwrap_or(!is_alone),
-        client_certificates,
-        websocket_origins: origins(raw)?,
-        certificate_username: raw.certificate_username,
-        tls: own_tls(raw)?,
-        policy: own_policy(raw, is_alone)?,
-        mqtt: mqtt(raw)?,
-        limits: limits(raw)?,
-        name,
-    })
+    Ok(authentication)
 }
 
-fn limits(raw: &RawListener) -> Result<ListenerLimits, ConfigError> {
-    let (name, limits) = (&raw.name, &raw.limits);
-    let key = format!("listeners[{name}].limits.connections");
-    range(&key, limits.connections, 1, CONNECTIONS_MAX)?;
-    let key = format!("listeners[{name}].limits.connections_per_second");
-    range(&key, limits.connections_per_second, 0, CONNECTIONS_MAX)?;
-    Ok(ListenerLimits {
-        connections: limits.connections,
-        connections_per_second: some(limits.connections_per_second),
-        client_publishes_per_second: some(limits.client_publishes_per_second),
-        client_bytes_per_second: some(limits.client_bytes_per_second),
-        publishes_per_second: some(limits.publishes_per_second),
-        bytes_per_second: some(limits.bytes_per_second),
-    })
+/// Keys that only some listeners may have.
+fn own_keys(raw: &RawListener, is_alone: bool) -> Result<(), ListenerError> {
+    let protocol = raw.protocol.as_str();
+    if !raw.websocket_origins.is_empty() && !raw.protocol.is_websocket() {
+        return Err(ListenerError::OriginsWithoutWebSocket { protocol });
+    }
+    if let Some(value) = raw.websocket_origins.iter().find(|value| !is_origin(value)) {
+        return Err(ListenerError::Origin { value: value.clone() });
+    }
+    if raw.tls.is_some() && !raw.protocol.is_tls() {
+        return Err(ListenerError::FilesWithoutTls { protocol });
+    }
+    if raw.policy.is_some() && !is_alone {
+        return Err(ListenerError::PolicyInCluster);
+    }
+    Ok(())
 }
 
 /// Whether this names pages as browsers do: a scheme, a host, and a port that is not the scheme's own;
@@ -211,121 +130,25 @@ pub fn is_origin(value: &str) -> bool {
     }
 }
 
-fn origins(raw: &RawListener) -> Result<Vec<String>, ConfigError> {
-    let name = raw.name.clone();
-    if !raw.websocket_origins.is_empty() && !raw.protocol.is_websocket() {
-        let protocol = raw.protocol.as_str();
-        return Err(ConfigError::OriginsWithoutWebSocket { name, protocol });
-    }
-    match raw.websocket_origins.iter().find(|value| !is_origin(value)) {
-        Some(value) => Err(ConfigError::Origin { name, value: value.clone() }),
-        None => Ok(raw.websocket_origins.clone()),
-    }
-}
-
-/// The files of a listener that has its own.
-fn own_tls(raw: &RawListener) -> Result<Option<TlsPaths>, ConfigError> {
-    let Some(tls) = &raw.tls else { return Ok(None) };
-    let name = raw.name.clone();
-    if !raw.protocol.is_tls() {
-        let protocol = raw.protocol.as_str();
-        return Err(ListenerError::FilesWithoutTls { name, protocol }.into());
-    }
-    let paths = RawTls {
-        server_certificate: Some(tls.server_certificate.clone()),
-        server_key: Some(tls.server_key.clone()),
-        client_ca: tls.client_ca.clone(),
-        client_ca_folder: tls.client_ca_folder.clone(),
-        client_crl: tls.client_crl.clone(),
-        client_revocation: tls.client_revocation.clone(),
-        ocsp_stapling: tls.ocsp_stapling.clone(),
-        server_issuers: tls.server_issuers.clone(),
-        tls13_only: tls.tls13_only,
-        client_dates_ignored: tls.client_dates_ignored,
-        named_certificates: tls.named_certificates.clone(),
-        ..RawTls::default()
-    };
-    validate_cluster::tls_at(&format!("listeners[{name}].tls"), paths).map(Some)
-}
-
-/// The policy of a listener that has its own.
-fn own_policy(raw: &RawListener, is_alone: bool) -> Result<Option<ListenerPolicy>, ConfigError> {
-    let Some(policy) = &raw.policy else { return Ok(None) };
-    let name = raw.name.clone();
-    if !is_alone {
-        return Err(ListenerError::PolicyInCluster { name }.into());
-    }
-    let key = format!("listeners[{name}].policy");
-    let paths = validate_cluster::policy_paths(&key, policy.clone())?;
-    Ok(Some(ListenerPolicy { realm: name.into(), paths }))
-}
-
-fn mqtt(raw: &RawListener) -> Result<ListenerMqtt, ConfigError> {
-    let (name, mqtt) = (&raw.name, &raw.mqtt);
-    range(&format!("listeners[{name}].mqtt.qos_max"), mqtt.qos_max, 0, 2)?;
-    if mqtt.protocol_versions.is_empty() {
-        return Err(ListenerError::NoVersion { name: name.clone() }.into());
-    }
-    if let Some(value) = mqtt.mount_point.as_ref().filter(|value| !is_mount_point(value)) {
-        let (name, value) = (name.clone(), value.clone());
-        return Err(ListenerError::MountPoint { name, value }.into());
-    }
-    let is_prefix = |value: &&String| {
-        value.len() <= ID_PREFIX_BYTES_MAX && !value.chars().any(char::is_control)
-    };
-    let prefix = mqtt.assigned_client_id_prefix.as_ref();
-    if let Some(value) = prefix.filter(|value| !is_prefix(value)) {
-        let (name, value) = (name.clone(), value.clone());
-        return Err(ListenerError::IdPrefix { name, value }.into());
-    }
-    Ok(ListenerMqtt {
-        mount_point: mqtt.mount_point.as_deref().map(Arc::from),
-        qos_max: mqtt.qos_max,
-        retain_available: mqtt.retain_available,
-        protocol_versions: mqtt.protocol_versions.clone(),
-        assign_client_ids: mqtt.assign_client_ids,
-        assigned_client_id_prefix: prefix.map(|prefix| prefix.as_str().into()),
-        required_client_id_prefix: mqtt.required_client_id_prefix.as_deref().map(Arc::from),
-        username_as_client_id: mqtt.username_as_client_id,
-        payload_bytes_max: some(mqtt.payload_bytes_max),
-        topic_alias_maximum: mqtt.topic_alias_maximum,
-        topic_alias_maximum_outbound: mqtt.topic_alias_maximum_outbound,
-    })
-}
-
-/// The beginning of a topic that clients can have.
-fn is_mount_point(text: &str) -> bool {
-    let levels = text.bytes().filter(|byte| *byte == b'/').count();
-    (1..=MOUNT_POINT_BYTES_MAX).contains(&text.len())
-        && levels <= MOUNT_POINT_LEVELS_MAX
-        && !text.starts_with('$')
-        && !text.chars().any(|c| matches!(c, '+' | '#') || c.is_control())
-}
-
 /// An address and a port, or a Unix socket.
-fn bind(raw: &RawListener) -> Result<Bind, ConfigError> {
-    let name = raw.name.clone();
+fn bind(raw: &RawListener) -> Result<Bind, ListenerError> {
     match (raw.port, &raw.unix_socket) {
         (Some(port), None) => Ok(Bind::Tcp(SocketAddr::new(raw.address, port))),
-        (None, Some(path)) if path.as_os_str().is_empty() => {
-            let key = format!("listeners[{name}].unix_socket");
-            Err(ConfigError::Empty { key, expected: "a path" })
-        }
-        (None, Some(_)) if raw.proxy_protocol => Err(ConfigError::ProxyOnUnixSocket { name }),
+        (None, Some(_)) if raw.proxy_protocol => Err(ListenerError::ProxyOnUnixSocket),
         (None, Some(path)) => Ok(Bind::Unix(path.clone())),
-        (Some(_), Some(_)) => Err(ConfigError::PortAndUnixSocket { name }),
-        (None, None) => Err(ConfigError::NoPort { name }),
+        (Some(_), Some(_)) => Err(ListenerError::PortAndUnixSocket),
+        (None, None) => Err(ListenerError::NoPort),
     }
 }
 
 /// Plain text crosses a network only where somebody has said that it may.
-fn transport(raw: &RawListener) -> Result<(), ConfigError> {
-    let (name, protocol) = (raw.name.clone(), raw.protocol.as_str());
+fn transport(raw: &RawListener) -> Result<(), ListenerError> {
+    let protocol = raw.protocol.as_str();
     let crosses_network = raw.unix_socket.is_none();
     let secure = if raw.protocol.is_websocket() { "wss" } else { "mqtts" };
     match (raw.protocol.is_tls(), raw.acknowledge_plaintext) {
-        (false, false) if crosses_network => Err(ConfigError::Plaintext { name, protocol, secure }),
-        (true, true) => Err(ConfigError::NeedlessAcknowledgement { name, protocol }),
+        (false, false) if crosses_network => Err(ListenerError::Plaintext { protocol, secure }),
+        (true, true) => Err(ListenerError::NeedlessAcknowledgement { protocol }),
         _ => Ok(()),
     }
 }
@@ -333,8 +156,7 @@ fn transport(raw: &RawListener) -> Result<(), ConfigError> {
 fn client_certificates(
     raw: &RawListener,
     config: &RawConfig,
-) -> Result<ClientCertificates, ConfigError> {
-    let name = raw.name.clone();
+) -> Result<ClientCertificates, ListenerError> {
     let x509 = raw.authentication.contains(&Authentication::X509);
     let asked = raw.client_certificates.unwrap_or(if x509 {
         ClientCertificates::Optional
@@ -343,7 +165,7 @@ fn client_certificates(
     });
     let mode = match asked {
         ClientCertificates::None if x509 => {
-            return Err(ConfigError::X509WithoutCertificates { name });
+            return Err(ListenerError::X509WithoutCertificates);
         }
         ClientCertificates::None => return Ok(asked),
         _ if raw.proxy_tls => return Ok(asked),
@@ -352,7 +174,7 @@ fn client_certificates(
     };
     if !raw.protocol.is_tls() {
         let protocol = raw.protocol.as_str();
-        return Err(ConfigError::CertificatesWithoutTls { name, protocol, mode });
+        return Err(ListenerError::CertificatesWithoutTls { protocol, mode });
     }
     let client_ca = match &raw.tls {
         Some(own) => own.client_ca.as_ref().or(own.client_ca_folder.as_ref()),
@@ -364,10 +186,10 @@ fn client_certificates(
     let has_source = x509
         && config.authentication.iter().any(|source| {
             source.certificates.is_some()
-                && (source.listeners.is_empty() || source.listeners.contains(&name))
+                && (source.listeners.is_empty() || source.listeners.contains(&raw.name))
         });
     if client_ca.is_none() && !has_source {
-        return Err(ConfigError::NoClientCa { name, mode });
+        return Err(ListenerError::NoClientCa { mode });
     }
     Ok(asked)
 }

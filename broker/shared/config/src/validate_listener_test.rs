@@ -24,7 +24,7 @@ fn refused(rest: &str) -> ConfigError {
 
 fn listener_error(rest: &str) -> ListenerError {
     match refused(rest) {
-        ConfigError::Listener(error) => error,
+        ConfigError::Listener { fault, .. } => fault,
         other => panic!("{other}"),
     }
 }
@@ -37,17 +37,23 @@ fn a_listener_with_files_of_its_own_needs_no_others() {
     assert_eq!(own.server_certificate.to_str(), Some("c"));
     assert_eq!(own.client_crl.as_ref().unwrap().to_str(), Some("r"));
     let error = refused(&format!("[policy]\n{SECURE}"));
-    assert!(matches!(error, ConfigError::NoClientCa { .. }), "{error}");
+    assert!(
+        matches!(error, ConfigError::Listener { fault: ListenerError::NoClientCa { .. }, .. }),
+        "{error}"
+    );
     let error = refused(&format!("[policy]\n{SECURE}{}", FILES.replace("client_ca = 'a'\n", "")));
-    assert!(matches!(error, ConfigError::NoClientCa { .. }), "its own say nothing of clients");
+    assert!(
+        matches!(error, ConfigError::Listener { fault: ListenerError::NoClientCa { .. }, .. }),
+        "its own say nothing of clients"
+    );
     let error = refused(&format!("[policy]\n{SECURE}{}", FILES.replace("'c'", "''")));
     assert!(error.to_string().contains("listeners[secure].tls.server_certificate"), "{error}");
     let error = listener_error(&format!("[policy]\n{PLAIN}{FILES}"));
     assert!(matches!(error, ListenerError::FilesWithoutTls { .. }), "{error}");
-    let error = listener_error(
+    let error = refused(
         "[policy]\n[tls]\nserver_certificate = 'c'\nserver_key = 'k'\nclient_crl = 'r'\n[[listeners]]\nname = 'a'\nport = 1\n",
     );
-    assert!(matches!(error, ListenerError::RevocationWithoutCa { .. }), "{error}");
+    assert!(matches!(error, ConfigError::RevocationWithoutCa { .. }), "{error}");
 }
 
 #[test]
@@ -87,8 +93,8 @@ fn what_is_rendered_of_a_listener_parses_to_the_same_value() {
     let listener = &config.listeners[0];
     assert_eq!(listener.certificate_username, CertificateUsername::Subject);
     let versions = [ProtocolVersion::V31, ProtocolVersion::V5];
-    assert_eq!(listener.mqtt.protocol_versions, versions);
-    assert_eq!((listener.mqtt.qos_max, listener.mqtt.payload_bytes_max), (0, Some(9)));
+    assert_eq!(*listener.mqtt.protocol_versions, versions);
+    assert_eq!((listener.mqtt.qos_max, listener.mqtt.payload_bytes_max), (0, 9));
     assert_eq!(config.listeners[1].mqtt, ListenerMqtt::default());
     let plain = RawConfig::parse(&format!("data_dir = '/d'\n[policy]\n{PLAIN}")).unwrap().render();
     assert!(!plain.contains("mqtt]\nqos") && !plain.contains("certificate_username"), "{plain}");
@@ -104,9 +110,9 @@ fn what_can_not_be_meant_is_refused_with_what_to_write() {
     let error = refused(&mqtt("qos_max = 3"));
     assert!(error.to_string().contains("listeners[plain].mqtt.qos_max is 3"), "{error}");
     let error = listener_error(&mqtt("protocol_versions = []"));
-    assert!(matches!(error, ListenerError::NoVersion { .. }), "{error}");
+    assert!(matches!(error, ListenerError::NoVersion), "{error}");
     let error = listener_error(&mqtt(&format!("assigned_client_id_prefix = '{}'", "x".repeat(65))));
     assert!(matches!(error, ListenerError::IdPrefix { .. }), "{error}");
     let error = listener_error(&format!("[policy]\n{PLAIN}certificate_username = 'subject'\n"));
-    assert!(matches!(error, ListenerError::SubjectWithoutX509 { .. }), "{error}");
+    assert!(matches!(error, ListenerError::SubjectWithoutX509), "{error}");
 }

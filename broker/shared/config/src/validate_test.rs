@@ -1,8 +1,8 @@
 //! Each rule of the file, broken once.
 
 use crate::{
-    Authentication, ClientCertificates, Config, ConfigError, FeatureError, ParseError, RawConfig,
-    RawDelayed, RawRedirect, RawRewrite, RewriteAction,
+    Authentication, ClientCertificates, Config, ConfigError, Delayed, KeyPath, ListenerError,
+    ParseError, RawConfig, Redirect, Rewrite, RewriteAction, Step,
 };
 
 pub(crate) const MINIMAL: &str = r#"
@@ -40,6 +40,12 @@ pub(crate) fn refused(change: impl FnOnce(&mut RawConfig)) -> ConfigError {
     let mut raw = RawConfig::parse(MINIMAL).unwrap();
     change(&mut raw);
     Config::try_from(raw).unwrap_err()
+}
+
+/// The key and the value of a malformed text.
+fn malformed(error: ConfigError) -> [String; 2] {
+    let ConfigError::Malformed { path, value, .. } = error else { panic!("{error}") };
+    [path.to_string(), value]
 }
 
 #[test]
@@ -131,9 +137,21 @@ fn plaintext_must_be_acknowledged_and_only_there() {
         raw.listeners[0].protocol = crate::Protocol::Mqtt;
         raw.listeners[0].authentication = vec![Authentication::Password];
     });
-    assert!(matches!(error, ConfigError::Plaintext { protocol: "mqtt", .. }), "{error}");
+    assert!(
+        matches!(
+            error,
+            ConfigError::Listener { fault: ListenerError::Plaintext { protocol: "mqtt", .. }, .. }
+        ),
+        "{error}"
+    );
     let error = refused(|raw| raw.listeners[0].acknowledge_plaintext = true);
-    assert!(matches!(error, ConfigError::NeedlessAcknowledgement { .. }), "{error}");
+    assert!(
+        matches!(
+            error,
+            ConfigError::Listener { fault: ListenerError::NeedlessAcknowledgement { .. }, .. }
+        ),
+        "{error}"
+    );
 }
 
 #[test]
@@ -142,20 +160,36 @@ fn certificates_need_tls_and_an_anchor() {
         raw.listeners[0].protocol = crate::Protocol::Mqtt;
         raw.listeners[0].acknowledge_plaintext = true;
     });
-    assert!(matches!(error, ConfigError::CertificatesWithoutTls { .. }), "{error}");
+    assert!(
+        matches!(
+            error,
+            ConfigError::Listener { fault: ListenerError::CertificatesWithoutTls { .. }, .. }
+        ),
+        "{error}"
+    );
     let error = refused(|raw| raw.tls.as_mut().unwrap().client_ca = None);
-    assert!(matches!(error, ConfigError::NoClientCa { mode: "optional", .. }), "{error}");
+    assert!(
+        matches!(
+            error,
+            ConfigError::Listener { fault: ListenerError::NoClientCa { mode: "optional", .. }, .. }
+        ),
+        "{error}"
+    );
     let error =
         refused(|raw| raw.listeners[0].client_certificates = Some(ClientCertificates::None));
-    assert!(matches!(error, ConfigError::X509WithoutCertificates { .. }), "{error}");
+    assert!(
+        matches!(
+            error,
+            ConfigError::Listener { fault: ListenerError::X509WithoutCertificates, .. }
+        ),
+        "{error}"
+    );
 }
 
 #[test]
 fn the_policy_of_a_listener_is_not_for_a_cluster() {
     let error = refused(|raw| raw.listeners[0].policy = Some(Default::default()));
-    let is_told =
-        matches!(error, ConfigError::Listener(crate::ListenerError::PolicyInCluster { .. }));
-    assert!(is_told, "{error}");
+    assert_eq!(error, ListenerError::PolicyInCluster.of("tls"));
 }
 
 #[test]
@@ -183,9 +217,12 @@ fn listeners_are_named_apart_and_bound_apart() {
     });
     assert_eq!(error, ConfigError::TooManyListeners { count: 17, max: 16 });
     let error = refused(|raw| raw.listeners[0].authentication.clear());
-    assert!(matches!(error, ConfigError::NoAuthentication { .. }), "{error}");
+    assert!(
+        matches!(error, ConfigError::Listener { fault: ListenerError::NoAuthentication, .. }),
+        "{error}"
+    );
     let error = refused(|raw| raw.listeners[0].name = "Tls".into());
-    assert!(matches!(error, ConfigError::Name { .. }), "{error}");
+    assert_eq!(malformed(error), ["listeners.name", "Tls"]);
 }
 
 #[test]
@@ -198,17 +235,23 @@ fn a_listener_is_bound_to_one_place() {
         raw.listeners[0].client_certificates = None;
     };
     let error = refused(|raw| raw.listeners[0].port = None);
-    assert!(matches!(error, ConfigError::NoPort { .. }), "{error}");
+    assert!(matches!(error, ConfigError::Listener { fault: ListenerError::NoPort, .. }), "{error}");
     let error = refused(|raw| {
         unix(raw);
         raw.listeners[0].port = Some(1883);
     });
-    assert!(matches!(error, ConfigError::PortAndUnixSocket { .. }), "{error}");
+    assert!(
+        matches!(error, ConfigError::Listener { fault: ListenerError::PortAndUnixSocket, .. }),
+        "{error}"
+    );
     let error = refused(|raw| {
         unix(raw);
         raw.listeners[0].proxy_protocol = true;
     });
-    assert!(matches!(error, ConfigError::ProxyOnUnixSocket { .. }), "{error}");
+    assert!(
+        matches!(error, ConfigError::Listener { fault: ListenerError::ProxyOnUnixSocket, .. }),
+        "{error}"
+    );
     let error = refused(|raw| {
         unix(raw);
         raw.listeners[0].unix_socket = None;
@@ -223,18 +266,23 @@ fn response_information_is_the_beginning_of_a_topic() {
     let long = "x".repeat(1025);
     for text in ["", "answers/#", "a\0", &long] {
         let error = refused(|raw| raw.mqtt.response_information = Some(text.to_owned()));
-        assert_eq!(error, ConfigError::ResponseInformation { value: text.to_owned() });
+        assert_eq!(malformed(error), ["mqtt.response_information", text]);
     }
 }
 
 #[test]
 fn limits_fit_together() {
+    let below = |key: &'static str, bytes| ConfigError::BelowPacket {
+        path: key.into(),
+        bytes,
+        packet: 1 << 20,
+    };
     let error = refused(|raw| raw.sessions.queued_bytes_max = 10);
-    assert_eq!(error, ConfigError::QueueBelowPacket { queued: 10, packet: 1_048_576 });
+    assert_eq!(error, below("sessions.queued_bytes_max", 10));
     let error = refused(|raw| raw.sessions.queued_messages_max = 50);
     assert_eq!(error, ConfigError::QueueBelowInflight { inflight: 1_024, queued: 50 });
     let error = refused(|raw| raw.mqtt.output_bytes_max = 4096);
-    assert_eq!(error, ConfigError::OutputBelowPacket { output: 4096, packet: 1_048_576 });
+    assert_eq!(error, below("mqtt.output_bytes_max", 4096));
     let error = refused(|raw| raw.mqtt.packet_bytes_max = 3);
     assert!(matches!(error, ConfigError::Range { value: 3, min: 1024, .. }), "{error}");
     let error = refused(|raw| {
@@ -249,9 +297,9 @@ fn limits_fit_together() {
 #[test]
 fn identity_values_are_checked() {
     let error = refused(|raw| raw.cluster.as_mut().unwrap().id = "a/b".into());
-    assert!(matches!(error, ConfigError::ClusterId { .. }), "{error}");
+    assert_eq!(malformed(error), ["cluster.id", "a/b"]);
     let error = refused(|raw| raw.cluster.as_mut().unwrap().name = String::new());
-    assert!(matches!(error, ConfigError::Name { .. }), "{error}");
+    assert_eq!(malformed(error), ["cluster.name", ""]);
     let error = refused(|raw| raw.data_dir = "".into());
     assert!(matches!(error, ConfigError::Empty { .. }), "{error}");
     let error = refused(|raw| raw.tls.as_mut().unwrap().admin_ca = Some("".into()));
@@ -289,13 +337,25 @@ fn half_a_cluster_is_refused_by_what_is_missing() {
     let error = refused(|raw| (raw.cluster, raw.peers, raw.admin) = (None, None, None));
     assert_eq!(error, half("tls.peer_certificate", "cluster"));
     let error = refused(|raw| raw.tls = None);
-    assert!(matches!(error, ConfigError::NoClientCa { .. }), "{error}");
+    assert!(
+        matches!(error, ConfigError::Listener { fault: ListenerError::NoClientCa { .. }, .. }),
+        "{error}"
+    );
 }
 
 #[test]
 fn a_name_is_believed_only_where_a_broker_stands_alone() {
     let error = refused(|raw| raw.listeners[0].authentication.push(Authentication::Believed));
-    assert!(matches!(error, ConfigError::UnprovenInCluster { way: "believed", .. }), "{error}");
+    assert!(
+        matches!(
+            error,
+            ConfigError::Listener {
+                fault: ListenerError::UnprovenInCluster { way: "believed", .. },
+                ..
+            }
+        ),
+        "{error}"
+    );
     let text = ALONE.replace("port = 1883", "port = 1883\nauthentication = [\"believed\"]");
     assert!(Config::parse(&text).unwrap().listeners[0].allows(Authentication::Believed));
 }
@@ -314,9 +374,9 @@ fn limits_are_written_where_they_say_something_and_have_ranges() {
     let config = Config::try_from(raw).unwrap();
     assert_eq!(config.limits.connections_per_address_max, 5);
     assert_eq!(config.mqtt.topic_levels_max, 9);
-    assert_eq!(config.retained.expiry_max, Some(std::time::Duration::from_secs(60)));
+    assert_eq!(config.retained.expiry_max_seconds, 60);
     let limits = config.listeners[0].limits;
-    assert_eq!((limits.bytes_per_second, limits.publishes_per_second), (Some(1000), None));
+    assert_eq!((limits.bytes_per_second, limits.publishes_per_second), (1000, 0));
 
     let errors = [
         refused(|raw| raw.limits.memory_bytes_max = 1 << 20),
@@ -331,11 +391,10 @@ fn limits_are_written_where_they_say_something_and_have_ranges() {
 
 #[test]
 fn sys_topics_are_told_every_ten_seconds_unless_another_interval_or_none_is_asked_for() {
-    let interval = |text: &str| Config::parse(text).map(|config| config.sys_interval);
-    let seconds = |seconds| Ok(Some(std::time::Duration::from_secs(seconds)));
-    assert_eq!(interval(MINIMAL), seconds(10));
-    assert_eq!(interval(&format!("{MINIMAL}\n[sys]\ninterval_seconds = 60\n")), seconds(60));
-    assert_eq!(interval(&format!("{MINIMAL}\n[sys]\ninterval_seconds = 0\n")), Ok(None));
+    let interval = |text: &str| Config::parse(text).map(|config| config.sys.interval_seconds);
+    assert_eq!(interval(MINIMAL), Ok(10));
+    assert_eq!(interval(&format!("{MINIMAL}\n[sys]\ninterval_seconds = 60\n")), Ok(60));
+    assert_eq!(interval(&format!("{MINIMAL}\n[sys]\ninterval_seconds = 0\n")), Ok(0));
     let text = format!("{MINIMAL}\n[sys]\ninterval = 60\n");
     assert!(Config::parse(&text).unwrap_err().to_string().contains("interval_seconds"));
 }
@@ -345,35 +404,37 @@ fn who_is_sent_elsewhere_must_be_told_where() {
     let with = |reference: Option<&str>, refuse_connects| {
         refused(|raw| {
             raw.redirect =
-                RawRedirect { server_reference: reference.map(str::to_owned), refuse_connects };
+                Redirect { server_reference: reference.map(Into::into), refuse_connects };
         })
     };
-    assert_eq!(with(None, true), FeatureError::NoServerReference.into());
+    assert_eq!(with(None, true), ConfigError::NoServerReference);
     for value in ["", "a\nb"] {
-        let value = value.to_owned();
-        assert_eq!(with(Some(&value), false), FeatureError::ServerReference { value }.into());
+        assert_eq!(malformed(with(Some(value), false)), ["redirect.server_reference", value]);
     }
     let text = format!("{MINIMAL}\n[redirect]\nserver_reference = \"b.example:8883\"\n");
-    let redirect = Config::parse(&text).unwrap().redirect.unwrap();
-    assert_eq!((&*redirect.server_reference, redirect.refuse_connects), ("b.example:8883", false));
+    let redirect = Config::parse(&text).unwrap().redirect;
+    assert_eq!(
+        redirect,
+        Redirect { server_reference: Some("b.example:8883".into()), refuse_connects: false }
+    );
 }
 
 #[test]
 fn what_may_be_sent_may_be_delayed_unless_nothing_is() {
     let with = |messages_max, bytes_max, seconds_max| {
-        refused(|raw| raw.delayed = RawDelayed { messages_max, bytes_max, seconds_max })
+        refused(|raw| raw.delayed = Delayed { messages_max, bytes_max, seconds_max })
     };
     let (bytes, packet) = (1_048_575, 1_048_576);
-    assert_eq!(with(1, bytes, 1), FeatureError::DelayedBelowPacket { bytes, packet }.into());
+    assert_eq!(with(1, bytes, 1), ConfigError::DelayedBelowPacket { bytes, packet });
     assert!(with(1, 1 << 30, 0).to_string().contains("delayed.seconds_max"));
     let text = format!("{MINIMAL}\n[delayed]\nmessages_max = 0\nbytes_max = 0\n");
-    assert_eq!(Config::parse(&text).unwrap().delayed, None);
-    assert_eq!(Config::parse(MINIMAL).unwrap().delayed.unwrap().messages_max, 10_000);
+    assert_eq!(Config::parse(&text).unwrap().delayed.messages_max, 0);
+    assert_eq!(Config::parse(MINIMAL).unwrap().delayed.messages_max, 10_000);
 }
 
 fn rewritten(source: &str, destination: &str) -> Result<(), ConfigError> {
     let mut raw = RawConfig::parse(MINIMAL).unwrap();
-    raw.rewrites = vec![RawRewrite {
+    raw.rewrites = vec![Rewrite {
         action: RewriteAction::All,
         source: source.to_owned(),
         destination: destination.to_owned(),
@@ -389,21 +450,20 @@ fn a_rewrite_leads_from_a_filter_to_a_topic_made_of_what_it_matches() {
         assert_eq!(rewritten(source, destination), Ok(()), "{source} -> {destination}");
     }
     for source in ["", "a/b+", "a/#/b", "$share/g/a", "a\0"] {
-        let value = source.to_owned();
-        let expected = FeatureError::RewriteSource { index: 0, value };
-        assert_eq!(rewritten(source, "b"), Err(expected.into()), "{source}");
+        assert_eq!(malformed(rewritten(source, "b").unwrap_err()), ["rewrites[0].source", source]);
     }
     for destination in ["", "b/$2", "b/+", "b/#", "$share/g/b", "b\n"] {
         let value = destination.to_owned();
-        let expected = FeatureError::RewriteDestination { index: 0, value, wildcards: 1 };
-        assert_eq!(rewritten("a/+", destination), Err(expected.into()), "{destination}");
+        let path = KeyPath::from("rewrites").join(Step::Index(0)).join("destination");
+        let expected = ConfigError::RewriteDestination { path, value, wildcards: 1 };
+        assert_eq!(rewritten("a/+", destination), Err(expected), "{destination}");
     }
     let text = format!("{MINIMAL}\n[[rewrites]]\nsource = \"a\"\ndestination = \"b\"\n");
     assert_eq!(Config::parse(&text).unwrap().rewrites[0].action, RewriteAction::All);
     let error = refused(|raw| {
         raw.rewrites = vec![RawConfig::parse(&text).unwrap().rewrites[0].clone(); 101]
     });
-    assert_eq!(error, FeatureError::TooMany { what: "rewrites", count: 101, max: 100 }.into());
+    assert_eq!(error, ConfigError::TooMany { path: "rewrites".into(), count: 101, max: 100 });
 }
 
 #[test]

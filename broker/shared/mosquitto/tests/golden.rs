@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
-use broker_config::{Config, LogFormat, LogLevel, RawConfig, RawLog};
+use broker_config::{Config, Log, LogFormat, LogLevel, RawConfig};
 use broker_mosquitto::{Options, Source, translate};
 
 struct Folder(PathBuf);
@@ -265,23 +265,23 @@ fn the_log_goes_where_it_is_sent_and_nowhere_where_it_is_turned_off() {
             .map(|all| (all.config.log, all.warnings.len()))
     };
     let log = |text: &str| of(text, options()).unwrap();
-    let text = RawLog { format: LogFormat::Text, ..RawLog::default() };
-    let nowhere = RawLog { stderr: false, ..text.clone() };
-    let file = RawLog { file: Some("/var/log/a b".into()), ..nowhere.clone() };
-    let syslog = |facility| RawLog { syslog_facility: Some(facility), ..nowhere.clone() };
+    let text = Log { format: LogFormat::Text, ..Log::default() };
+    let nowhere = Log { stderr: false, ..text.clone() };
+    let file = Log { file: Some("/var/log/a b".into()), ..nowhere.clone() };
+    let syslog = |facility| Log { syslog_facility: Some(facility), ..nowhere.clone() };
     assert_eq!(log(""), (text.clone(), 0));
     assert_eq!(log("log_dest file /var/log/a b"), (file.clone(), 0));
-    let both = RawLog { stdout: true, ..file };
+    let both = Log { stdout: true, ..file };
     assert_eq!(log("log_dest stdout\nlog_dest file /var/log/a b"), (both, 0));
     assert_eq!(log("log_dest syslog\nlog_facility 2"), (syslog(18), 0));
     assert_eq!(log("log_dest topic"), (text.clone(), 1));
     assert_eq!(log("log_dest topic\nlog_dest none"), (nowhere.clone(), 1));
     assert_eq!(log("log_type none"), (nowhere.clone(), 0));
-    let error = RawLog { level: LogLevel::Error, ..text.clone() };
+    let error = Log { level: LogLevel::Error, ..text.clone() };
     assert_eq!(log("log_type none\nlog_type error"), (error, 0));
-    let untimed = RawLog { time_format: Some(String::new()), ..text.clone() };
+    let untimed = Log { time_format: Some(String::new()), ..text.clone() };
     assert_eq!(log("log_timestamp false\nlog_timestamp_format %T"), (untimed, 0));
-    let timed = RawLog { time_format: Some("%F %T".to_owned()), ..text };
+    let timed = Log { time_format: Some("%F %T".to_owned()), ..text };
     assert_eq!(log("log_timestamp_format %F %T"), (timed, 0));
     assert_eq!(of("", Options { is_daemon: true, ..options() }).unwrap().0, syslog(3));
     assert_eq!(of("log_type all", Options { quiet: true, ..options() }).unwrap().0, nowhere);

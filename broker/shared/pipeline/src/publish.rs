@@ -147,7 +147,7 @@ enum Choice {
 impl Choice {
     fn compile(
         query: &Query,
-        key: &str,
+        key: &'static str,
         setting: &Setting<impl ToString>,
         words: &[&str],
     ) -> Result<Self, Mistake> {

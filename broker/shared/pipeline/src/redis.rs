@@ -1,5 +1,6 @@
 //! A Redis command. Each template is one argument, whatever its values hold.
 
+use broker_config::{KeyPath, Step};
 use broker_sql::{EvalError, Query, Row, Template, Value};
 
 use crate::templates::{Mistake, checked, need};
@@ -25,7 +26,7 @@ impl CommandTemplate {
         let words = texts
             .iter()
             .enumerate()
-            .map(|(at, text)| checked(query, &format!("{KEY}[{at}]"), text));
+            .map(|(at, text)| checked(query, KeyPath::from(KEY).join(Step::Index(at)), text));
         let words = words.collect::<Result<Vec<_>, _>>()?;
         let name =
             words.first().and_then(Template::constant).unwrap_or_default().to_ascii_uppercase();

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use broker_config::{
-    ActionSpec, BridgeAction, IntegrationError, Integrations, RepublishAction, RuleSpec,
-    SinkAction, SinkKind,
+    ActionSpec, BridgeAction, Cause, EntryError, Integrations, KeyPath, RepublishAction, RuleSpec,
+    SinkAction, SinkKind, Step,
 };
 use broker_sql::Query;
 
@@ -56,7 +56,7 @@ impl fmt::Display for Action {
 ///
 /// # Errors
 /// The first key that must change.
-pub fn check(all: &Integrations) -> Result<(), IntegrationError> {
+pub fn check(all: &Integrations) -> Result<(), EntryError> {
     let sink = |name: &str| all.sinks.iter().find(|sink| sink.name == name)?.kind();
     let has_bridge = |name: &str| all.bridges.iter().any(|bridge| bridge.name == name);
     all.rules.iter().try_for_each(|rule| Rule::compile(rule, sink, has_bridge).map(drop))
@@ -66,12 +66,12 @@ impl Rule {
     /// Checks the keys, the query, the templates, and that each action fits its target.
     ///
     /// # Errors
-    /// The first key that must change. It ends in `.name` if a sink or a bridge is missing.
+    /// The first key that must change.
     pub fn compile(
         spec: &RuleSpec,
         sink: impl Fn(&str) -> Option<SinkKind>,
         has_bridge: impl Fn(&str) -> bool,
-    ) -> Result<Self, IntegrationError> {
+    ) -> Result<Self, EntryError> {
         spec.validate()?;
         Self::build(spec, &|action| sink(&action.name), &has_bridge)
     }
@@ -80,10 +80,10 @@ impl Rule {
         spec: &RuleSpec,
         sink: &dyn Fn(&SinkAction) -> Option<SinkKind>,
         has_bridge: &dyn Fn(&str) -> bool,
-    ) -> Result<Self, IntegrationError> {
-        let error =
-            |key, advice| IntegrationError { kind: "rule", name: spec.name.clone(), key, advice };
-        let query = Query::parse(&spec.sql).map_err(|e| error("sql".to_owned(), e.to_string()))?;
+    ) -> Result<Self, EntryError> {
+        let error = |path, cause| Mistake { path, cause }.of("rule", &spec.name);
+        let query =
+            Query::parse(&spec.sql).map_err(|e| error("sql".into(), Cause::Sql(e.to_string())))?;
         let actions = spec.actions.iter().enumerate().map(|(index, action)| {
             let (table, compiled) = match action {
                 ActionSpec::Republish(action) => ("republish", republish(&query, action)),
@@ -92,7 +92,8 @@ impl Rule {
                 }
                 ActionSpec::Sink(action) => ("sink", to_sink(&query, action, sink(action))),
             };
-            compiled.map_err(|m| error(format!("actions[{index}].{table}.{}", m.key), m.advice))
+            let at = KeyPath::from("actions").join(Step::Index(index)).join(table);
+            compiled.map_err(|mistake| error(at.join(mistake.path), mistake.cause))
         });
         let actions = actions.collect::<Result<_, _>>()?;
         Ok(Self { query, actions })
@@ -108,7 +109,9 @@ fn republish(query: &Query, action: &RepublishAction) -> Result<Action, Mistake>
 
 fn to_bridge(query: &Query, action: &BridgeAction, exists: bool) -> Result<Action, Mistake> {
     let BridgeAction { name, topic, qos, retain, payload, user_properties } = action.clone();
-    need(exists, "name", format_args!("there is no bridge {name:?}: create it, or name another"))?;
+    if !exists {
+        return Err(Mistake { path: "name".into(), cause: Cause::NoBridge(name) });
+    }
     let message = RepublishAction { topic, qos, retain, payload, user_properties };
     Ok(Action::Bridge { name, template: PublishTemplate::compile(query, &message)? })
 }
@@ -116,10 +119,7 @@ fn to_bridge(query: &Query, action: &BridgeAction, exists: bool) -> Result<Actio
 fn to_sink(query: &Query, action: &SinkAction, kind: Option<SinkKind>) -> Result<Action, Mistake> {
     let name = action.name.clone();
     let Some(kind) = kind else {
-        return Err(Mistake::new(
-            "name",
-            format_args!("there is no sink {name:?}: create it, or name another"),
-        ));
+        return Err(Mistake { path: "name".into(), cause: Cause::NoSink(name) });
     };
     Ok(Action::Sink { name, template: RequestTemplate::compile(query, action, kind)? })
 }

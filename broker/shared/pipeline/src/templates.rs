@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
+pub(crate) use broker_config::Mistake;
+use broker_config::{KeyPath, Step};
 use broker_sql::{EvalError, Part, Query, Template};
 
 /// Most headers or user properties of one action.
@@ -11,19 +13,7 @@ const NAMED_MAX: usize = 64;
 /// The template of the whole row as JSON.
 pub(crate) const WHOLE_ROW: &str = "${.}";
 
-/// A key of an action that must change.
-pub(crate) struct Mistake {
-    pub(crate) key: String,
-    pub(crate) advice: String,
-}
-
-impl Mistake {
-    pub(crate) fn new(key: &str, advice: impl Display) -> Self {
-        Self { key: key.to_owned(), advice: advice.to_string() }
-    }
-}
-
-pub(crate) fn need(holds: bool, key: &str, advice: impl Display) -> Result<(), Mistake> {
+pub(crate) fn need(holds: bool, key: &'static str, advice: impl Display) -> Result<(), Mistake> {
     if holds { Ok(()) } else { Err(Mistake::new(key, advice)) }
 }
 
@@ -33,7 +23,11 @@ pub(crate) fn refuse_unless(holds: bool, reason: impl Display) -> Result<(), Eva
 }
 
 /// A template that names only what the query selects.
-pub(crate) fn checked(query: &Query, key: &str, text: &str) -> Result<Template, Mistake> {
+pub(crate) fn checked(
+    query: &Query,
+    key: impl Into<KeyPath>,
+    text: &str,
+) -> Result<Template, Mistake> {
     let template = Template::parse(text).and_then(|parsed| query.check(&parsed).map(|()| parsed));
     template.map_err(|error| Mistake::new(key, error))
 }
@@ -43,14 +37,15 @@ pub(crate) type Named<T> = Vec<(Arc<str>, T)>;
 
 pub(crate) fn named(
     query: &Query,
-    key: &str,
+    key: &'static str,
     texts: &BTreeMap<String, String>,
 ) -> Result<Named<Template>, Mistake> {
     need(texts.len() <= NAMED_MAX, key, format_args!("give at most {NAMED_MAX}"))?;
     texts
         .iter()
         .map(|(name, text)| {
-            Ok((name.as_str().into(), checked(query, &format!("{key}.{name}"), text)?))
+            let path = KeyPath::from(key).join(Step::Name(name.clone()));
+            Ok((name.as_str().into(), checked(query, path, text)?))
         })
         .collect()
 }

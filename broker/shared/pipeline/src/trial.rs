@@ -1,6 +1,6 @@
 //! Tries a rule on a sample, and shows what its actions would send.
 
-use broker_config::{IntegrationError, RuleSpec, SinkAction, SinkKind};
+use broker_config::{EntryError, RuleSpec, SinkAction, SinkKind};
 use broker_sql::{Context, EvalError, Message, Query, Row};
 
 use crate::publish::Publication;
@@ -26,7 +26,7 @@ impl Rule {
     pub fn compile_for_trial(
         spec: &RuleSpec,
         sink: impl Fn(&str) -> Option<SinkKind>,
-    ) -> Result<Self, IntegrationError> {
+    ) -> Result<Self, EntryError> {
         if !spec.name.is_empty() && !spec.actions.is_empty() {
             spec.validate()?;
         }

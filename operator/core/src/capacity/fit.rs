@@ -99,16 +99,16 @@ impl Allowed {
         let budget = budget.or(Some(0));
         let sessions = config.sessions.within(budget);
         let is_durable = config.durability != Durability::Memory;
-        let durable = |limit: Option<u64>| limit.filter(|_| is_durable).unwrap_or(0);
+        let durable = |limit: u64| if is_durable { limit } else { 0 };
         let index =
             durable(sessions.queued_messages_total_max).saturating_mul(MESSAGE_MEMORY_BYTES);
         Self {
             is_durable,
             one_queue: sessions.queued_bytes_max,
-            live_queues: sessions.queued_bytes_total_max.unwrap_or(0),
+            live_queues: sessions.queued_bytes_total_max,
             durable_queues: durable(sessions.durable_bytes_max),
             durable_in_memory: durable(sessions.durable_cache_bytes).saturating_add(index),
-            retained: config.retained.within(budget).bytes_max.unwrap_or(0),
+            retained: config.retained.within(budget).bytes_max,
         }
     }
 

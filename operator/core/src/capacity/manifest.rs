@@ -1,6 +1,6 @@
 //! A plan as an `MqttCluster`. Pure.
 
-use broker_config::{RawMqtt, RawSessions};
+use broker_config::{Mqtt, Sessions};
 use operator_api::cluster::{Listener, ListenerLimits};
 use operator_api::{GROUP, VERSION};
 use serde_json::{Value, json};
@@ -33,7 +33,7 @@ impl Plan {
             spec["listeners"] =
                 json!([{"name": name, "port": port, "limits": {"connections": size.connections}}]);
         }
-        let (packet, mqtt) = (self.fleet.packet_bytes().next_multiple_of(MIB), RawMqtt::default());
+        let (packet, mqtt) = (self.fleet.packet_bytes().next_multiple_of(MIB), Mqtt::default());
         if packet > u64::from(mqtt.packet_bytes_max) {
             let output = packet.max(mqtt.output_bytes_max.into());
             spec["brokerConfig"]["mqtt"] =
@@ -49,7 +49,7 @@ impl Plan {
     }
 
     fn raise_session_limits(&self, spec: &mut Value) {
-        let (fleet, defaults) = (self.fleet, RawSessions::default());
+        let (fleet, defaults) = (self.fleet, Sessions::default());
         let more = |need: u64| round_up(fleet.with_headroom(need as f64), 1);
         let length = more(fleet.queue_length()).min(QUEUE_LENGTH_MAX);
         if length > u64::from(defaults.queued_messages_max) {

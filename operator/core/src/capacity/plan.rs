@@ -156,9 +156,7 @@ impl Model<'_> {
         let usable = fleet.with_headroom(expected.memory_bytes as f64).max(2.0 * durable);
         let limit = usable * 1e4 / (USABLE_PERCENT * BUDGET_PERCENT) as f64;
         let memory_bytes = round_up(limit, if limit > (4 * GIB) as f64 { GIB } else { 512 * MIB });
-        let retained =
-            Retained { messages_max: 0, bytes_max: None, expiry_max: None, check_source: false };
-        let retained = retained.within(Some(default_budget(memory_bytes))).bytes_max.unwrap_or(0);
+        let retained = Retained::default().within(Some(default_budget(memory_bytes))).bytes_max;
         let stored = more(expected.disk_bytes, 1).max(bytes_max).saturating_add(retained);
         let curve = self.durable().map_or(self.live(), |at| &self.figures.traffic.durable[at]);
         Plan {

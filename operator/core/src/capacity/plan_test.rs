@@ -151,9 +151,9 @@ fn every_manifest_is_admitted_raises_no_warning_and_has_limits_that_hold_the_fle
         prop_assert!(u64::from(config.mqtt.packet_bytes_max) >= packet);
         prop_assert!(u64::from(sessions.queued_messages_max) >= length);
         prop_assert!(sessions.queued_bytes_max >= length * packet);
-        prop_assert!(sessions.expiry_max.as_secs() >= fleet.outage_seconds);
+        prop_assert!(u64::from(sessions.expiry_max_seconds) >= fleet.outage_seconds);
         prop_assert!(sessions.durable_max >= fleet.devices);
-        prop_assert!(sessions.durable_bytes_max >= Some(plan.queued_messages * packet));
-        prop_assert!(sessions.queued_messages_total_max >= Some(plan.queued_messages));
+        prop_assert!(sessions.durable_bytes_max >= plan.queued_messages * packet);
+        prop_assert!(sessions.queued_messages_total_max >= plan.queued_messages);
     });
 }

@@ -5,17 +5,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use broker_config::{
-    Config, ORDINAL_PLACEHOLDER, RawAdmin, RawCluster, RawConfig, RawDiscovery, RawDnsPeers,
-    RawDurabilityRule, RawKubernetesPeers, RawLimits, RawListener, RawListenerLimits, RawLog,
-    RawMqtt, RawPeers, RawRetained, RawSessions, RawTls,
+    Config, DurabilityRule, ListenerLimits, ORDINAL_PLACEHOLDER, RawAdmin, RawCluster, RawConfig,
+    RawDiscovery, RawDnsPeers, RawKubernetesPeers, RawListener, RawPeers, RawTls,
 };
 use operator_api::cluster as api;
 use sha2::{Digest, Sha256};
 
 use super::build::TOKEN_FOLDER;
 use super::names::{ADMIN_PORT, PEER_PORT};
-use super::overlay::merged;
-use super::{Problem, ProblemReason, SecretFiles, ValidatedCluster, authentication};
+use super::overlay::{merged, refused};
+use super::{Problem, SecretFiles, ValidatedCluster, authentication};
 
 /// Where a broker finds its files and which addresses it binds: what differs between platforms.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,13 +97,12 @@ pub struct Configuration {
 /// Renders the configuration file of a cluster's brokers.
 ///
 /// # Errors
-/// [`ProblemReason::InvalidConfiguration`] when `brokerConfig` holds what it may not, or the
+/// `InvalidConfiguration` when `brokerConfig` holds what it may not, or the
 /// broker would refuse the whole.
 pub fn render(cluster: &ValidatedCluster, placement: &Placement) -> Result<Configuration, Problem> {
     let mut raw = merged(raw(cluster, placement), &cluster.broker_config)?;
     super::enrolment::configure(&mut raw, cluster, placement);
-    Config::try_from(raw.clone())
-        .map_err(|error| Problem::new(ProblemReason::InvalidConfiguration, error.to_string()))?;
+    Config::try_from(raw.clone()).map_err(refused)?;
     let text = raw.render();
     let digest = Sha256::digest(text.as_bytes()).iter().map(|b| format!("{b:02x}")).collect();
     Ok(Configuration { text, digest })
@@ -120,12 +118,6 @@ fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
     let mut files = SecretFiles::within(&placement.copies_dir);
     RawConfig {
         data_dir: placement.data_dir.clone(),
-        workers: 0,
-        pid_file: None,
-        rules: Vec::new(),
-        sinks: Vec::new(),
-        bridges: Vec::new(),
-        user: None,
         durability: durability(cluster.durability),
         partition_policy: match cluster.partition_policy {
             api::PartitionPolicy::Fence => broker_config::PartitionPolicy::Fence,
@@ -144,42 +136,21 @@ fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
             listen: placement.admin_listen,
             metrics_need_viewer: cluster.metrics_token.is_some(),
         }),
-        metrics: None,
         tls: Some(raw_tls(cluster, placement)),
-        policy: None,
         listeners: cluster.listeners.iter().map(|l| raw_listener(l, placement)).collect(),
-        mqtt: RawMqtt::default(),
-        sessions: RawSessions {
-            expiry_max_seconds: u32::try_from(cluster.sessions.expiry_max.as_secs())
-                .unwrap_or(u32::MAX),
-            inflight_max: cluster.sessions.inflight_max,
-            queued_messages_max: cluster.sessions.queued_messages_max,
-            queued_bytes_max: cluster.sessions.queued_bytes_max,
-            ..RawSessions::default()
-        },
-        retained: RawRetained {
-            messages_max: cluster.retained.messages_max,
-            bytes_max: cluster.retained.bytes_max.unwrap_or(0),
-            ..RawRetained::default()
-        },
-        limits: RawLimits::default(),
-        sys: Default::default(),
-        redirect: Default::default(),
+        sessions: cluster.sessions,
+        retained: cluster.retained,
         durability_rules: cluster
             .durability_rules
             .iter()
-            .map(|rule| RawDurabilityRule {
+            .map(|rule| DurabilityRule {
                 filter: rule.filter.clone(),
                 durability: durability(rule.durability),
             })
             .collect(),
-        rewrites: Vec::new(),
-        auto_subscriptions: Vec::new(),
         authentication: authentication::sources(cluster, &mut files),
         control: authentication::control(cluster, &mut files),
-        enrolment: None,
-        delayed: Default::default(),
-        log: RawLog::default(),
+        ..RawConfig::default()
     }
 }
 
@@ -249,10 +220,10 @@ fn raw_listener(listener: &api::Listener, placement: &Placement) -> RawListener 
         policy: None,
         mqtt: Default::default(),
         acknowledge_plaintext: listener.acknowledge_plaintext && !listener.protocol.is_tls(),
-        limits: RawListenerLimits {
+        limits: ListenerLimits {
             connections: listener.limits.connections,
             connections_per_second: listener.limits.connections_per_second,
-            ..RawListenerLimits::default()
+            ..ListenerLimits::default()
         },
     }
 }

@@ -1,6 +1,6 @@
 //! What `brokerConfig` puts over the configuration that follows from the other fields. Pure.
 
-use broker_config::RawConfig;
+use broker_config::{ConfigError, KeyPath, RawConfig, Retained, Sessions, keys_of};
 use serde_json::{Map, Value};
 
 use super::{Problem, ProblemReason};
@@ -19,26 +19,21 @@ const OPEN_KEYS: [&str; 10] = [
     "durability_rules",
 ];
 
-/// Tables of which it may hold some keys; the spec or the operator decides the others.
-const PARTLY_OPEN: [(&str, &[&str]); 3] = [
-    ("cluster", &["feature_level_max"]),
-    (
-        "sessions",
-        &[
-            "inflight_bytes_max",
-            "queued_bytes_total_max",
-            "queued_messages_total_max",
-            "subscriptions_max",
-            "durable_max",
-            "durable_bytes_max",
-            "durable_cache_bytes",
-        ],
-    ),
-    ("retained", &["expiry_max_seconds", "check_source"]),
-];
+/// Tables of which it may hold some keys, with those keys. The spec or the operator decides the others.
+fn partly_open() -> [(&'static str, Vec<String>); 3] {
+    let without_field = |table: &'static str, mut keys: Vec<String>| {
+        keys.retain(|key| field(&format!("{table}.{key}")).is_none());
+        (table, keys)
+    };
+    [
+        ("cluster", vec!["feature_level_max".to_owned()]),
+        without_field("sessions", keys_of::<Sessions>()),
+        without_field("retained", keys_of::<Retained>()),
+    ]
+}
 
 /// Keys that a field of the spec stands for.
-const FIELDS: [(&str, &str); 15] = [
+const FIELDS: &[(&str, &str)] = &[
     ("authentication", "spec.authentication"),
     ("control", "spec.policy.dynamicSecurityAdministrators"),
     ("durability", "spec.durability"),
@@ -55,6 +50,19 @@ const FIELDS: [(&str, &str); 15] = [
     ("retained.messages_max", "spec.retained.messagesMax"),
     ("retained.bytes_max", "spec.retained.bytesMax"),
 ];
+
+fn field(key: &str) -> Option<&'static str> {
+    FIELDS.iter().find(|(own, _)| *own == key).map(|(_, field)| *field)
+}
+
+/// The broker's complaint, after the field of the spec that its key comes from.
+pub(super) fn refused(error: ConfigError) -> Problem {
+    let path = error.path().unwrap_or_default();
+    match FIELDS.iter().find(|(key, _)| path.steps().starts_with(KeyPath::from(*key).steps())) {
+        Some((_, field)) => invalid(format!("{field}: {error}")),
+        None => invalid(error.to_string()),
+    }
+}
 
 /// Puts what `brokerConfig` says over `raw`.
 ///
@@ -83,10 +91,11 @@ fn check(key: &str, value: &Value) -> Result<(), Problem> {
     if OPEN_KEYS.contains(&key) {
         return Ok(());
     }
-    let Some((_, open)) = PARTLY_OPEN.iter().find(|(table, _)| *table == key) else {
-        let tables = PARTLY_OPEN.iter().map(|(table, _)| *table);
+    let partly_open = partly_open();
+    let Some((_, open)) = partly_open.iter().find(|(table, _)| *table == key) else {
+        let tables = partly_open.iter().map(|(table, _)| *table);
         let open: Vec<&str> = OPEN_KEYS.into_iter().chain(tables).collect();
-        return Err(closed(key, &open));
+        return Err(closed(key, &open.join(", ")));
     };
     let Value::Object(table) = value else {
         return Err(invalid(format!(
@@ -94,17 +103,16 @@ fn check(key: &str, value: &Value) -> Result<(), Problem> {
             open.join(", ")
         )));
     };
-    match table.keys().find(|name| !open.contains(&name.as_str())) {
-        Some(name) => Err(closed(&format!("{key}.{name}"), open)),
+    match table.keys().find(|name| !open.contains(name)) {
+        Some(name) => Err(closed(&format!("{key}.{name}"), &open.join(", "))),
         None => Ok(()),
     }
 }
 
-fn closed(path: &str, open: &[&str]) -> Problem {
-    if let Some((_, field)) = FIELDS.iter().find(|(key, _)| *key == path) {
+fn closed(path: &str, open: &str) -> Problem {
+    if let Some(field) = field(path) {
         return invalid(format!("brokerConfig.{path} can't be set here: set {field} in its place"));
     }
-    let open = open.join(", ");
     invalid(format!(
         "brokerConfig.{path} can't be set here: the keys that can are {open}; the others follow \
          from the other fields of the spec"
@@ -182,10 +190,10 @@ mod tests {
         let sessions = config.sessions;
         assert_eq!(
             (sessions.subscriptions_max, sessions.durable_max, sessions.durable_cache_bytes),
-            (4, 5, Some(7_000_000))
+            (4, 5, 7_000_000)
         );
         assert_eq!(sessions.inflight_max, 7, "the field stays");
-        assert_eq!(config.retained.expiry_max.map(|most| most.as_secs()), Some(8));
+        assert_eq!(config.retained.expiry_max_seconds, 8);
         for (overlay, said) in [
             (
                 "{sessions: {expiry_max_seconds: 1}}",
@@ -199,37 +207,27 @@ mod tests {
         }
     }
 
-    /// Every key of these tables is open or is a field's: one that comes new is decided upon.
     #[test]
     fn each_key_of_a_table_that_is_partly_open_is_open_or_has_a_field() {
-        use broker_config::{RawRetained, RawSessions};
-        // Those that are left out while they have their default.
-        let sessions = RawSessions {
-            queued_bytes_total_max: 1,
-            queued_messages_total_max: 1,
-            subscriptions_max: 1,
-            durable_bytes_max: 1,
-            durable_cache_bytes: 1,
-            ..RawSessions::default()
-        };
-        let retained = RawRetained {
-            bytes_max: 1,
-            expiry_max_seconds: 1,
-            messages_max: 1,
-            check_source: true,
-        };
-        let tables = [
-            ("sessions", serde_json::to_value(sessions).unwrap()),
-            ("retained", serde_json::to_value(retained).unwrap()),
-        ];
-        for (table, keys) in tables {
-            let (_, open) = super::PARTLY_OPEN.iter().find(|(name, _)| *name == table).unwrap();
-            for key in keys.as_object().unwrap().keys() {
-                let path = format!("{table}.{key}");
-                let has_field = super::FIELDS.iter().any(|(name, _)| *name == path);
-                assert_ne!(open.contains(&&**key), has_field, "{path}");
-            }
-        }
+        let [_, (_, sessions), (_, retained)] = super::partly_open();
+        let keys =
+            super::keys_of::<super::Sessions>().len() + super::keys_of::<super::Retained>().len();
+        let fields = super::FIELDS
+            .iter()
+            .filter(|(key, _)| key.starts_with("sessions.") || key.starts_with("retained."));
+        assert_eq!(sessions.len() + retained.len() + fields.count(), keys, "a field names no key");
+        assert!(sessions.contains(&"inflight_bytes_max".to_owned()), "it is left out by default");
+    }
+
+    #[test]
+    fn the_brokers_complaint_names_the_field_that_its_key_comes_from() {
+        let mut cluster = validated("{version: 0.1.0}");
+        cluster.sessions.queued_bytes_max = 10;
+        let said = render(&cluster, &Placement::kubernetes(&cluster)).unwrap_err().message;
+        let expected = "spec.sessions.queuedBytesMax: sessions.queued_bytes_max is 10 and";
+        assert!(said.starts_with(expected), "{said}");
+        let said = refused("{sessions: {durable_max: 0}}");
+        assert!(said.starts_with("sessions.durable_max is 0"), "it has no field: {said}");
     }
 
     #[test]
@@ -241,8 +239,8 @@ mod tests {
         );
         let rendered = render(&cluster, &Placement::kubernetes(&cluster)).unwrap();
         let config = Config::parse(&rendered.text).unwrap();
-        assert_eq!((config.sys_interval, config.delayed.unwrap().messages_max), (None, 7));
-        assert_eq!(&*config.redirect.unwrap().server_reference, "b");
+        assert_eq!((config.sys.interval_seconds, config.delayed.messages_max), (0, 7));
+        assert_eq!(config.redirect.server_reference.as_deref(), Some("b"));
         assert_eq!(config.rewrites[0].destination, "b/$1");
         assert_eq!(&*config.auto_subscriptions[0].filter, "to/%c");
     }

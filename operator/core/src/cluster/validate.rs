@@ -8,7 +8,7 @@ use std::time::Duration;
 use operator_api::cluster::authentication::IdentitySource;
 use operator_api::cluster::{
     Discovery, Durability, DurabilityRule, FoundedFrom, Listener, PartitionPolicy, PolicySettings,
-    PullPolicy, Resources, Retained, WhenDeleted,
+    PullPolicy, Resources, Retained, Sessions, WhenDeleted,
 };
 use operator_api::{MqttCluster, SecretKeyRef, measure};
 
@@ -112,10 +112,10 @@ pub struct ValidatedCluster {
     pub discovery: Discovery,
     /// What brokers without a quorum do.
     pub partition_policy: PartitionPolicy,
-    /// Limits of sessions.
-    pub sessions: ValidatedSessions,
-    /// Limits of retained messages: number and bytes.
-    pub retained: ValidatedRetained,
+    /// Limits of sessions, without those of `brokerConfig`.
+    pub sessions: broker_config::Sessions,
+    /// Limits of retained messages, likewise.
+    pub retained: broker_config::Retained,
     /// Rights that hold where no MqttAcl speaks.
     pub policy: PolicySettings,
     /// How brokers are replaced.
@@ -137,28 +137,6 @@ pub struct ValidatedStorage {
     pub class_name: Option<String>,
     /// What becomes of the volumes when the cluster is deleted.
     pub when_deleted: WhenDeleted,
-}
-
-/// Limits of sessions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ValidatedSessions {
-    /// The longest time without a connection.
-    pub expiry_max: Duration,
-    /// Unacknowledged messages to one client.
-    pub inflight_max: u16,
-    /// Messages that wait for one client.
-    pub queued_messages_max: u32,
-    /// Bytes that wait for one client.
-    pub queued_bytes_max: u64,
-}
-
-/// Limits of retained messages.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ValidatedRetained {
-    /// How many.
-    pub messages_max: u64,
-    /// Bytes of all together; `None`: what follows from a broker's memory.
-    pub bytes_max: Option<u64>,
 }
 
 impl ValidatedCluster {
@@ -266,13 +244,7 @@ fn typed(
         durability_rules: spec.durability_rules.clone(),
         discovery: spec.discovery,
         partition_policy: spec.partition_policy,
-        sessions: ValidatedSessions {
-            expiry_max: read.duration("sessions.expiryMax", &spec.sessions.expiry_max),
-            inflight_max: u16::try_from(spec.sessions.inflight_max).unwrap_or(u16::MAX),
-            queued_messages_max: spec.sessions.queued_messages_max,
-            queued_bytes_max: read
-                .bytes("sessions.queuedBytesMax", &spec.sessions.queued_bytes_max),
-        },
+        sessions: sessions(&spec.sessions, &mut read),
         retained: retained(&spec.retained, &mut read),
         policy: spec.policy.clone(),
         rollout: ValidatedRollout::read(spec, &mut read),
@@ -299,10 +271,22 @@ fn check_account(cluster: &MqttCluster) -> Option<Problem> {
     ))
 }
 
-fn retained(spec: &Retained, read: &mut Reader) -> ValidatedRetained {
-    ValidatedRetained {
+fn sessions(spec: &Sessions, read: &mut Reader) -> broker_config::Sessions {
+    let expiry_max = read.duration("sessions.expiryMax", &spec.expiry_max);
+    broker_config::Sessions {
+        expiry_max_seconds: expiry_max.as_secs().try_into().unwrap_or(u32::MAX),
+        inflight_max: spec.inflight_max.try_into().unwrap_or(u16::MAX),
+        queued_messages_max: spec.queued_messages_max,
+        queued_bytes_max: read.bytes("sessions.queuedBytesMax", &spec.queued_bytes_max),
+        ..Default::default()
+    }
+}
+
+fn retained(spec: &Retained, read: &mut Reader) -> broker_config::Retained {
+    broker_config::Retained {
         messages_max: spec.messages_max.into(),
-        bytes_max: spec.bytes_max.as_ref().map(|text| read.bytes("retained.bytesMax", text)),
+        bytes_max: spec.bytes_max.as_ref().map_or(0, |text| read.bytes("retained.bytesMax", text)),
+        ..Default::default()
     }
 }
 
@@ -395,6 +379,15 @@ mod tests {
         assert!(validated.server_names.contains(&"fleet-tls.iot.svc".to_owned()));
         assert!(validated.server_names.contains(&"*.fleet-brokers.iot.svc".to_owned()));
         assert_eq!(validated.broker_host(2), "fleet-2.fleet-brokers.iot.svc");
+    }
+
+    /// The CRD shows its defaults, so they stand there too.
+    #[test]
+    fn the_defaults_of_the_resource_are_those_of_the_broker() {
+        let validated = validate(&cluster("{version: 0.1.0}"), &facts()).unwrap();
+        let config = configuration::effective(&validated).unwrap();
+        assert_eq!((config.sessions, config.retained), Default::default());
+        assert_eq!(config.listeners[0].limits, Default::default());
     }
 
     #[test]

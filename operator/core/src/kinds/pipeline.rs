@@ -1,8 +1,9 @@
 //! MqttSink, MqttBridge and MqttRule as declared kinds. Pure.
 
-use broker_config::{ActionSpec, IntegrationError, QueueSpec};
+use broker_config::{Cause, EntryError, Mistake, QueueSpec, Step};
 use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord};
 use broker_policy::RecordKey;
+use heck::ToLowerCamelCase as _;
 use operator_api::{MqttBridge, MqttRule, MqttSink};
 
 use super::credentials::FindSecret;
@@ -66,16 +67,15 @@ impl Declared for MqttRule {
         let sink = |name: &str| others.record::<SinkRecord>(name)?.read::<SinkRecord>()?.0.kind();
         let bridge = |name: &str| others.record::<BridgeRecord>(name).is_some();
         let Err(error) = Rule::compile(rule, sink, bridge) else { return Ok(()) };
-        let missing = rule.actions.iter().enumerate().find_map(|(index, action)| {
-            let advice = others.missing(&match action {
-                ActionSpec::Republish(_) => return None,
-                ActionSpec::Sink(to) => RecordKey::of::<SinkRecord>(&to.name),
-                ActionSpec::Bridge(to) => RecordKey::of::<BridgeRecord>(&to.name),
-            })?;
-            let message = format!("spec.actions[{index}]: {advice}");
-            Some(Problem::new(ProblemReason::TargetMissing, message))
-        });
-        Err(missing.filter(|_| error.key.ends_with(".name")).unwrap_or_else(|| invalid(error)))
+        let advice = match &error.mistake.cause {
+            Cause::NoSink(name) => others.missing(&RecordKey::of::<SinkRecord>(name)),
+            Cause::NoBridge(name) => others.missing(&RecordKey::of::<BridgeRecord>(name)),
+            _ => None,
+        };
+        let (Some(advice), [_, Step::Index(at), ..]) = (advice, error.mistake.path.steps()) else {
+            return Err(invalid(error));
+        };
+        Err(Problem::new(ProblemReason::TargetMissing, format!("spec.actions[{at}]: {advice}")))
     }
 
     fn queue(record: &RuleRecord) -> Option<&QueueSpec> {
@@ -83,23 +83,42 @@ impl Declared for MqttRule {
     }
 }
 
+/// The keys whose field is not the same name in camel case.
+const FIELDS: &[(&str, &str)] = &[
+    ("bearer_token", "bearerTokenSecretRef"),
+    ("client_id", "clientID"),
+    ("keep_alive_seconds", "keepAlive"),
+    ("linger_milliseconds", "linger"),
+    ("password", "credentialsSecretRef"),
+    ("timeout_milliseconds", "timeout"),
+    ("username", "credentialsSecretRef"),
+];
+
 /// The brokers' complaint, with the key as a manifest writes it.
-fn invalid(error: IntegrationError) -> Problem {
-    let reason =
-        if error.key == "sql" { ProblemReason::InvalidSql } else { ProblemReason::InvalidSpec };
-    let key = error.key.trim_end_matches("_milliseconds").trim_end_matches("_seconds");
-    let key = match key.rsplit_once('.') {
-        Some((target, "username" | "password")) => format!("{target}.credentialsSecretRef"),
-        Some((target, "bearer_token")) => format!("{target}.bearerTokenSecretRef"),
-        Some((target, "client_id")) => format!("{target}.clientID"),
-        _ => key.to_owned(),
+fn invalid(error: EntryError) -> Problem {
+    let Mistake { path, cause } = error.mistake;
+    let field = path.spelled(|key| match FIELDS.iter().find(|(own, _)| *own == key) {
+        Some((_, field)) => (*field).to_owned(),
+        None => key.to_lower_camel_case(),
+    });
+    let reason = match cause {
+        Cause::Sql(_) => ProblemReason::InvalidSql,
+        _ => ProblemReason::InvalidSpec,
     };
-    let mut words = key.split('_');
-    let mut field = words.next().unwrap_or_default().to_owned();
-    for mut letters in words.map(str::chars) {
-        field.extend(letters.next().map(|first| first.to_ascii_uppercase()));
-        field.extend(letters);
+    Problem::new(reason, format!("spec.{field}: {}", cause.advice("Disable")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_becomes_its_field_and_a_name_that_the_user_chose_stays() {
+        let said = |path, cause| invalid(Mistake { path, cause }.of("rule", "a")).message;
+        let name =
+            broker_config::KeyPath::from("user_properties").join(Step::Name("up_seconds".into()));
+        assert_eq!(said(name, Cause::Value("x".into())), "spec.userProperties.up_seconds: x");
+        let expected = "spec.remote.keepAlive: remove Disable, or use mqtt:// or ws://";
+        assert_eq!(said("remote.keep_alive_seconds".into(), Cause::TlsDisabled), expected);
     }
-    let advice = error.advice.replace("\"disable\"", "Disable");
-    Problem::new(reason, format!("spec.{field}: {advice}"))
 }

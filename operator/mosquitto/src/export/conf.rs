@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_config::RawMqtt;
+use broker_config::Mqtt;
 use broker_policy::Policy;
 use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Listener, Protocol};
 use operator_core::cluster::ValidatedCluster;
@@ -73,10 +73,10 @@ fn limits(cluster: &ValidatedCluster, report: &mut Report) -> String {
         sessions.inflight_max,
         sessions.queued_messages_max,
         sessions.queued_bytes_max.min(i32::MAX as u64),
-        packet.unwrap_or(RawMqtt::default().packet_bytes_max.into()),
+        packet.unwrap_or(Mqtt::default().packet_bytes_max.into()),
     );
-    let seconds = sessions.expiry_max.as_secs();
-    if seconds < u32::MAX.into() {
+    let seconds = sessions.expiry_max_seconds;
+    if seconds < u32::MAX {
         text += &format!("persistent_client_expiration {}h\n", seconds.div_ceil(3_600).max(1));
     }
     for (table, value) in &cluster.broker_config {

@@ -1,6 +1,6 @@
 //! The MqttCluster, with Mosquitto's limits.
 
-use broker_config::{RawLimits, RawMqtt, RawSessions, RawSys};
+use broker_config::{Limits, Mqtt, Sessions, Sys};
 use broker_mosquitto::Survey;
 use broker_policy::Policy;
 use operator_api::MqttCluster;
@@ -33,13 +33,12 @@ pub(super) fn build(
     let mqtt = mqtt(survey, report);
     let queued_bytes_max = match is_limited("max_queued_bytes") {
         true => sessions.queued_bytes_max.max(mqtt.packet_bytes_max.into()),
-        false => RawSessions::default().queued_bytes_max,
+        false => Sessions::default().queued_bytes_max,
     };
     let packet = mqtt.packet_bytes_max;
     report.add(Note, format!("A packet has at most {packet} bytes, and a queue {queued_bytes_max}. Limits of connections count for each broker"));
     let access = |is_allowed| if is_allowed { "Allow" } else { "Deny" };
-    let limits =
-        RawLimits { connections_max: config.limits.connections_max, ..RawLimits::default() };
+    let limits = Limits { connections_max: config.limits.connections_max, ..Limits::default() };
     let spec = json!({
         "version": options.version,
         "replicas": options.replicas,
@@ -61,9 +60,9 @@ pub(super) fn build(
             },
         },
         "brokerConfig": {
-            "mqtt": changed(json!(mqtt), &json!(RawMqtt::default())),
-            "limits": changed(json!(limits), &json!(RawLimits::default())),
-            "sys": changed(json!(config.sys), &json!(RawSys::default())),
+            "mqtt": changed(json!(mqtt), &json!(Mqtt::default())),
+            "limits": changed(json!(limits), &json!(Limits::default())),
+            "sys": changed(json!(config.sys), &json!(Sys::default())),
             "retained": {"check_source": config.retained.check_source.then_some(true)},
             "delayed": {"messages_max": config.delayed.messages_max},
             "sessions": {
@@ -83,7 +82,7 @@ pub(super) fn build(
     admitted.map_err(|refusals| Error::refused("MqttCluster", options.name, &refusals))
 }
 
-fn mqtt(survey: &Survey, report: &mut Report) -> RawMqtt {
+fn mqtt(survey: &Survey, report: &mut Report) -> Mqtt {
     let config = &survey.translation.config;
     let mut wanted = config.mqtt.packet_bytes_max;
     if survey.model.global.get("max_packet_size").is_none() {
@@ -95,7 +94,7 @@ fn mqtt(survey: &Survey, report: &mut Report) -> RawMqtt {
     }
     let packet_bytes_max = wanted.min(PACKET_BYTES_MAX);
     let output_bytes_max = config.mqtt.output_bytes_max.max(packet_bytes_max);
-    RawMqtt { packet_bytes_max, output_bytes_max, ..config.mqtt.clone() }
+    Mqtt { packet_bytes_max, output_bytes_max, ..config.mqtt.clone() }
 }
 
 /// The keys of a table that differ from their defaults, if any do.

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use broker_config::{RawDiscovery, RawStaticPeer};
+use broker_config::{RawDiscovery, StaticPeer};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::configuration::{Placement, render};
 use operator_core::cluster::names::REPLICAS_MAX;
@@ -127,7 +127,7 @@ fn placement(
     let loopback: IpAddr = Placement::loopback();
     let cluster = request.cluster;
     let secret = |name: String| request.store.secret_dir(&cluster.namespace, &name);
-    let peers = record.ports.iter().map(|(name, ports)| RawStaticPeer {
+    let peers = record.ports.iter().map(|(name, ports)| StaticPeer {
         name: name.clone(),
         address: SocketAddr::new(loopback, ports.peer).to_string(),
     });

@@ -56,7 +56,7 @@ impl Engine {
         let worker = self.durable.get().map_or(0, |durable| durable.worker);
         let username = pending.identity.as_ref().and_then(|identity| identity.username.clone());
         let expiry_seconds =
-            pending.session_expiry_seconds.min(self.config.session_expiry_seconds_max);
+            pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
         let will = self.config.will_of(pending.will.as_deref());
         let options = self.listeners().options_of(slot_of(id));
         let subscriptions =
@@ -228,7 +228,7 @@ impl Proposals<'_> {
     /// Whether the session of a client that connects is, or is to be, a durable one.
     pub(in crate::engine) fn is_durable(&self, pending: &PendingConnect) -> bool {
         self.durable.get().is_some_and(|durable| {
-            pending.session_expiry_seconds.min(self.config.session_expiry_seconds_max) > 0
+            pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds) > 0
                 || !pending.clean_start && durable.store.contains(pending.client_id.as_str())
         })
     }

@@ -161,10 +161,10 @@ impl Proposals<'_> {
     fn has_durable_room(&self, retained: Option<&Message>) -> bool {
         let Some(durable) = self.durable.get() else { return false };
         let (config, store) = (&self.config, &durable.store);
-        store.queued_messages() < config.durable_messages_max
+        store.queued_messages() < config.sessions.queued_messages_total_max
             && retained.is_none_or(|message| {
                 let bytes = store.queued_bytes().saturating_add(message.bytes() as u64);
-                bytes <= config.durable_bytes_max
+                bytes <= config.sessions.durable_bytes_max
             })
     }
 

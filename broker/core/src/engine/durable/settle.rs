@@ -196,7 +196,7 @@ impl Engine {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let is_v5 = connection.version.is_v5();
         // Mosquitto's publishers learn nothing of others' full queues.
-        let is_full_told = is_v5 && self.config.profile != Profile::Mosquitto;
+        let is_full_told = is_v5 && self.config.mqtt.profile != Profile::Mosquitto;
         let kind = connection.pending_acks.as_ref().and_then(|acks| acks.kind_of(proposal));
         let refusal = match verdict {
             Verdict::Done | Verdict::Attached { .. } => None,

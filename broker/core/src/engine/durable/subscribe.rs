@@ -43,7 +43,7 @@ impl Engine {
     ) {
         let mut filters = Vec::new();
         for (position, filter) in subscribe.filters.iter().enumerate() {
-            filters.push(match position < self.config.subscriptions_max {
+            filters.push(match position < self.config.sessions.subscriptions_max as usize {
                 true => {
                     self.deliveries().check_subscription(slot, &filter, subscribe.subscription_id)
                 }
@@ -185,7 +185,7 @@ impl Proposals<'_> {
         for (position, filter) in unsubscribe.filters.iter().enumerate() {
             let other = self.config.own_filter(self.listeners().options_of_session(slot), filter);
             let filter = other.as_deref().unwrap_or(filter);
-            filters.push(match position < self.config.subscriptions_max {
+            filters.push(match position < self.config.sessions.subscriptions_max as usize {
                 true if self.sessions.may_unsubscribe(slot, filter) => Ok(filter.into()),
                 true => Err(ReasonCode::NotAuthorized),
                 false => Err(ReasonCode::ImplementationSpecificError),

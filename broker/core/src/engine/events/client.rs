@@ -75,7 +75,7 @@ impl Engine {
     ) {
         self.emit_connack(now, id, Attempt::Pending(pending), ReasonCode::Success);
         let Some(stamp) = self.stamp_of_open(now, Event::Connected, id) else { return };
-        let expiry = pending.session_expiry_seconds.min(self.config.session_expiry_seconds_max);
+        let expiry = pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
         let mut fields = terms(pending.clean_start, keep_alive_seconds, expiry);
         fields["is_bridge"] = json!(self.connections.get(id).map(|state| state.is_bridge));
         fields["connected_at"] = json!(now.0);

@@ -70,7 +70,7 @@ impl Outputs<'_> {
             AckKind::PubAck => AckPacket::Ack,
             AckKind::PubRec => AckPacket::Rec,
         };
-        let reason_code = match (self.config.profile, ack.kind, ack.reason_code) {
+        let reason_code = match (self.config.mqtt.profile, ack.kind, ack.reason_code) {
             (Profile::Mosquitto, AckKind::PubRec, ReasonCode::NoMatchingSubscribers) => {
                 ReasonCode::Success
             }

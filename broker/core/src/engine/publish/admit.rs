@@ -66,7 +66,7 @@ impl Engine {
         if self.listeners().is_payload_too_large(slot, publish) {
             self.counters.dropped.count(DropReason::TooLarge);
             // Mosquitto's code is none of PUBACK's.
-            return Ok(Verdict::Answer(match self.config.profile {
+            return Ok(Verdict::Answer(match self.config.mqtt.profile {
                 Profile::Dunlin => ReasonCode::QuotaExceeded,
                 Profile::Mosquitto => ReasonCode::PacketTooLarge,
             }));
@@ -189,8 +189,8 @@ impl Deliveries<'_> {
             }
         };
         let mut expiry_seconds = publish.properties.message_expiry_seconds;
-        let max = self.config.message_expiry_seconds_max;
-        if expiry_seconds.unwrap_or(u32::MAX) > max {
+        let max = self.config.mqtt.message_expiry_max_seconds;
+        if max != 0 && expiry_seconds.unwrap_or(u32::MAX) > max {
             self.counters.limits.message_expiry += 1;
             (expiry_seconds, is_amended) = (Some(max), true);
         }
@@ -210,7 +210,8 @@ impl Deliveries<'_> {
         };
         let acks = connection.pending_acks.as_ref().map_or(0, |acks| acks.pubacks());
         let unacknowledged = acks + session.inbound_qos2.len_of_connection();
-        if connection.version.is_v5() && unacknowledged >= usize::from(self.config.receive_maximum)
+        if connection.version.is_v5()
+            && unacknowledged >= usize::from(self.config.mqtt.receive_maximum)
         {
             return Err(ReasonCode::ReceiveMaximumExceeded.into());
         }

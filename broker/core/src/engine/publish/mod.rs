@@ -67,7 +67,7 @@ impl Engine {
         };
         // Mosquitto sends a message on after PUBREL, so a client that receives its own expects PUBREC first.
         let is_pubrec_first =
-            publish.qos == QoS::ExactlyOnce && self.config.profile == Profile::Mosquitto;
+            publish.qos == QoS::ExactlyOnce && self.config.mqtt.profile == Profile::Mosquitto;
         let before = is_pubrec_first.then(|| self.connections.output_bytes(slot));
         let outcome = match self.admit_publish(now, slot, session, publish)? {
             Verdict::Accept(route) => self.route_publish(now, session, publish, route),

@@ -267,7 +267,7 @@ impl Sharing<'_> {
         if presence == Presence::Offline && draw.qos == QoS::AtMostOnce {
             return None;
         }
-        let place = match self.config.shared_subscription_strategy {
+        let place = match self.config.mqtt.shared_subscription_strategy {
             Strategy::Sticky => self.stick(draw, presence)?,
             _ => match self.position(draw, presence)? {
                 Position::Kept(pick) => return Some(Choice::State(pick)),
@@ -304,7 +304,7 @@ impl Sharing<'_> {
         if total == 0 {
             return None;
         }
-        let (position, pick) = match self.config.shared_subscription_strategy {
+        let (position, pick) = match self.config.mqtt.shared_subscription_strategy {
             Strategy::HashClient | Strategy::HashTopic => {
                 let position = scale(draw.hash, total);
                 (position, Pick::At(position))
@@ -335,7 +335,7 @@ impl Sharing<'_> {
 
     /// How the state chooses where nobody is connected.
     fn pick_away(&mut self, hash: u64) -> Pick {
-        match self.config.shared_subscription_strategy {
+        match self.config.mqtt.shared_subscription_strategy {
             Strategy::HashClient | Strategy::HashTopic => Pick::At((hash >> 32) as u32),
             Strategy::Random => Pick::At(self.random.below(u32::MAX)),
             Strategy::Sticky => Pick::Sticky,
@@ -356,7 +356,7 @@ impl Registry<'_> {
 impl Deliveries<'_> {
     /// What the strategies by hash go by.
     fn hash_of(&self, publisher: Publisher, route: &Route) -> u64 {
-        if self.config.shared_subscription_strategy != Strategy::HashClient {
+        if self.config.mqtt.shared_subscription_strategy != Strategy::HashClient {
             return route.hash;
         }
         match publisher {

@@ -29,7 +29,7 @@ impl Engine {}
 impl EngineConfig {
     /// The readiness that the strategy wants: a place that is meant is waited for.
     pub(super) const fn wanted_readiness(&self) -> Readiness {
-        match self.shared_subscription_strategy {
+        match self.mqtt.shared_subscription_strategy {
             Strategy::RoundRobin | Strategy::Random | Strategy::LocalFirst => Readiness::Takes,
             Strategy::Sticky | Strategy::HashClient | Strategy::HashTopic => Readiness::Waits,
         }
@@ -71,7 +71,7 @@ impl Deliveries<'_> {
         let Some(connection) = connection.filter(|connection| connection.is_open()) else {
             return if keeps { Readiness::Keeps } else { Readiness::None };
         };
-        let is_behind = connection.output.len() > self.config.output_bytes_soft_max;
+        let is_behind = connection.output.len() > self.config.mqtt.output_bytes_max as usize;
         let has_window =
             session.queue.is_empty() && session.in_flight.has_room(connection.send_window);
         match (is_behind, is_droppable) {

@@ -41,7 +41,7 @@ impl Sharing<'_> {
 
     /// The position here of the member that messages stick to.
     pub(super) fn stuck_to(&mut self, group: &SharedRoute, presence: Presence) -> Option<u32> {
-        if self.config.shared_subscription_strategy != Strategy::Sticky {
+        if self.config.mqtt.shared_subscription_strategy != Strategy::Sticky {
             return None;
         }
         let session = self.router.turn(group.group)?.session?;
@@ -50,7 +50,7 @@ impl Sharing<'_> {
     }
 
     pub(super) fn remember(&mut self, group: GroupIndex, target: &Target) {
-        if self.config.shared_subscription_strategy == Strategy::Sticky
+        if self.config.mqtt.shared_subscription_strategy == Strategy::Sticky
             && let Some(turn) = self.router.turn(group)
         {
             turn.session = Some(target.session);

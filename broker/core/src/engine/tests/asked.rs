@@ -173,7 +173,7 @@ fn a_connection_keeps_a_bounded_number_of_answers() {
 
 #[test]
 fn a_retained_message_that_a_source_has_allowed_is_not_withheld() {
-    let config = EngineConfig { checks_retained_source: true, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.retained.check_source = true);
     let mut rig = Rig::durable_with(config);
     let (ann, reader) = (enter(&mut rig, connect("ann")), rig.client("reader"));
     rig.send(ann, &Packet::Publish(Publish { retain: true, ..publish("a", AtMostOnce, 0, "x") }));

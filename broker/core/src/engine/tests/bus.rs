@@ -21,12 +21,11 @@ fn destination(engine: usize) -> Destination {
 impl Bus {
     pub(super) fn new(engines: usize, strategy: SharedSubscriptionStrategy) -> Self {
         let rig = |number: usize| {
-            let config = EngineConfig {
-                seed: number as u64,
-                node: NodeId(number as u64),
-                shared_subscription_strategy: strategy,
-                ..EngineConfig::default()
-            };
+            let config = EngineConfig::default().with(|it| {
+                it.seed = number as u64;
+                it.node = NodeId(number as u64);
+                it.mqtt.shared_subscription_strategy = strategy;
+            });
             let mut rig = Rig::with(config, open_policy());
             rig.answers.interest = false;
             rig

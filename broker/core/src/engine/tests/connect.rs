@@ -9,11 +9,10 @@ use crate::types::QoS;
 
 #[test]
 fn connack_tells_what_the_server_grants() {
-    let config = EngineConfig {
-        session_expiry_seconds_max: 100,
-        keep_alive_seconds_max: 30,
-        ..EngineConfig::default()
-    };
+    let config = EngineConfig::default().with(|it| {
+        it.sessions.expiry_max_seconds = 100;
+        it.mqtt.keep_alive_max_seconds = 30;
+    });
     let mut rig = Rig::with(config, open_policy());
     let id = rig.open();
     rig.send(id, &Packet::Connect(returning("a")));
@@ -23,14 +22,13 @@ fn connack_tells_what_the_server_grants() {
 
 #[test]
 fn under_mosquittos_profile_the_answers_are_mosquittos_byte_by_byte() {
-    let config = EngineConfig {
-        profile: Profile::Mosquitto,
-        packet_bytes_max: 2_000_000,
-        receive_maximum: 20,
-        topic_alias_maximum: 10,
-        keep_alive_seconds_max: 30,
-        ..EngineConfig::default()
-    };
+    let config = EngineConfig::default().with(|it| {
+        it.mqtt.profile = Profile::Mosquitto;
+        it.mqtt.packet_bytes_max = 2_000_000;
+        it.mqtt.receive_maximum = 20;
+        it.mqtt.topic_alias_maximum = 10;
+        it.mqtt.keep_alive_max_seconds = 30;
+    });
     let mut rig = Rig::with(config, open_policy());
     let id = rig.open();
     let asked = Connect { keep_alive_seconds: 60, ..connect("a") };
@@ -46,7 +44,7 @@ fn under_mosquittos_profile_the_answers_are_mosquittos_byte_by_byte() {
 #[test]
 fn response_information_is_for_clients_that_ask_and_goes_where_it_does_not_fit() {
     let information = Some("answers/%c".into());
-    let config = EngineConfig { response_information: information, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.response_information = information);
     for (asks, bytes_max, expected) in [
         (Some(true), None, "CONNACK 0x00 response=answers/a"),
         (Some(true), Some(27), "CONNACK 0x00"),
@@ -305,7 +303,7 @@ fn auth_is_an_error_where_connect_named_no_method() {
 
 #[test]
 fn a_311_client_keeps_its_keep_alive_as_it_cannot_be_told_of_another() {
-    let config = EngineConfig { keep_alive_seconds_max: 30, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.keep_alive_max_seconds = 30);
     let mut rig = Rig::with(config, open_policy());
     let a = rig.connect(Connect { version: V311, keep_alive_seconds: 60, ..connect("a") });
     rig.wait(89_999);
@@ -330,8 +328,10 @@ fn mosquittos_profile_refuses_a_keep_alive_above_the_limit_before_5_0() {
         (Profile::Mosquitto, V311, 0, "CONNACK 0x85"),
         (Profile::Dunlin, V311, 31, "CONNACK 0x00"),
     ] {
-        let config =
-            EngineConfig { profile, keep_alive_seconds_max: 30, ..EngineConfig::default() };
+        let config = EngineConfig::default().with(|it| {
+            it.mqtt.profile = profile;
+            it.mqtt.keep_alive_max_seconds = 30;
+        });
         let mut rig = Rig::with(config, open_policy());
         let id = rig.open();
         let connect = Connect { version, keep_alive_seconds: asked, ..connect("a") };

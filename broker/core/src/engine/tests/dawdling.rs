@@ -13,7 +13,7 @@ fn wire(packet: &Packet<'_>) -> Vec<u8> {
 
 #[test]
 fn a_connect_that_comes_a_byte_a_second_is_not_waited_for_longer_than_any_other() {
-    let config = EngineConfig { connect_timeout_millis: 10_000, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.connect_timeout_seconds = 10);
     let mut rig = Rig::with(config, open_policy());
     let bytes = wire(&Packet::Connect(connect("a-client-with-a-long-name")));
     assert!(bytes.len() > 20);

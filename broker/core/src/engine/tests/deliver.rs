@@ -42,7 +42,7 @@ fn no_more_than_the_clients_receive_maximum_is_in_flight() {
 
 #[test]
 fn the_queue_of_an_offline_session_is_bounded_and_keeps_the_oldest() {
-    let config = EngineConfig { queue_messages_max: 2, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.sessions.queued_messages_max = 2);
     let mut rig = Rig::with(config, open_policy());
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));
     rig.subscribe(a, "t", AtLeastOnce);
@@ -58,7 +58,7 @@ fn the_queue_of_an_offline_session_is_bounded_and_keeps_the_oldest() {
 
 #[test]
 fn bytes_in_a_queue_are_bounded_too() {
-    let config = EngineConfig { queue_bytes_max: 100, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.sessions.queued_bytes_max = 100);
     let mut rig = Rig::with(config, open_policy());
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));
     rig.subscribe(a, "t", AtLeastOnce);
@@ -171,7 +171,7 @@ fn a_message_larger_than_the_client_accepts_is_dropped_for_it() {
 
 #[test]
 fn a_client_that_does_not_read_loses_qos_0_only() {
-    let config = EngineConfig { output_bytes_soft_max: 1000, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.output_bytes_max = 1000);
     let mut rig = Rig::with(config, open_policy());
     let (a, b) = (rig.client("a"), rig.client("b"));
     rig.subscribe(a, "t", AtLeastOnce);
@@ -193,7 +193,7 @@ fn a_client_that_does_not_read_loses_qos_0_only() {
 
 #[test]
 fn a_client_that_does_not_read_answers_is_not_read_either() {
-    let config = EngineConfig { output_bytes_soft_max: 100, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.output_bytes_max = 100);
     let mut rig = Rig::with(config, open_policy());
     let a = rig.client("a");
     let pings = [0xC0, 0].repeat(500);
@@ -243,7 +243,7 @@ fn an_idle_connection_owns_no_buffer() {
 
 #[test]
 fn what_is_kept_until_it_is_acknowledged_is_bounded_in_bytes_too() {
-    let config = EngineConfig { queue_bytes_max: 200, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.sessions.queued_bytes_max = 200);
     let mut rig = Rig::with(config, open_policy());
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));
     rig.subscribe(a, "t", AtLeastOnce);
@@ -267,7 +267,7 @@ fn what_is_kept_until_it_is_acknowledged_is_bounded_in_bytes_too() {
 
 #[test]
 fn messages_in_flight_count_in_the_total_of_all_sessions() {
-    let config = EngineConfig { queued_bytes_total_max: 300, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.queued_bytes_share = 300);
     let mut rig = Rig::with(config, open_policy());
     let (a, b, c) = (rig.connect(returning("a")), rig.client("b"), rig.connect(returning("c")));
     rig.subscribe(a, "t", ExactlyOnce);
@@ -297,7 +297,7 @@ fn messages_in_flight_count_in_the_total_of_all_sessions() {
 
 #[test]
 fn a_client_that_loses_messages_is_named_once_until_its_queue_was_empty() {
-    let config = EngineConfig { queue_messages_max: 1, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.sessions.queued_messages_max = 1);
     let mut rig = Rig::with(config, open_policy());
     let (mut a, b) = (rig.connect(returning("a")), rig.client("b"));
     rig.subscribe(a, "t", AtLeastOnce);
@@ -324,7 +324,7 @@ fn a_client_that_loses_messages_is_named_once_until_its_queue_was_empty() {
 
 #[test]
 fn an_empty_queue_takes_a_message_of_any_size_and_what_is_in_flight_has_a_limit_of_its_own() {
-    let limits = EngineConfig { queue_bytes_max: 10, ..EngineConfig::default() };
+    let limits = EngineConfig::default().with(|it| it.sessions.queued_bytes_max = 10);
     let mut rig = Rig::with(limits.clone(), open_policy());
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));
     rig.subscribe(a, "t", AtLeastOnce);
@@ -333,8 +333,8 @@ fn an_empty_queue_takes_a_message_of_any_size_and_what_is_in_flight_has_a_limit_
     publish_many(&mut rig, b, &[&long, &long]);
     let counters = rig.engine.counters();
     assert_eq!((counters.queued_messages, counters.dropped.queue_full), (1, 1));
-    for (in_flight_bytes_max, in_flight) in [(None, 1), (Some(100), 1), (Some(1000), 3)] {
-        let config = EngineConfig { in_flight_bytes_max, ..limits.clone() };
+    for (in_flight_bytes_max, in_flight) in [(0, 1), (100, 1), (1000, 3)] {
+        let config = limits.clone().with(|it| it.sessions.inflight_bytes_max = in_flight_bytes_max);
         let mut rig = Rig::with(config, open_policy());
         let (a, b) = (rig.connect(returning("a")), rig.client("b"));
         rig.subscribe(a, "t", AtLeastOnce);
@@ -345,7 +345,7 @@ fn an_empty_queue_takes_a_message_of_any_size_and_what_is_in_flight_has_a_limit_
 
 #[test]
 fn the_limit_of_bytes_in_flight_holds_for_a_clean_session() {
-    let config = EngineConfig { in_flight_bytes_max: Some(100), ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.sessions.inflight_bytes_max = 100);
     let mut rig = Rig::with(config, open_policy());
     let (a, b, long) = (rig.client("a"), rig.client("b"), "x".repeat(60));
     rig.subscribe(a, "t", AtLeastOnce);

@@ -37,7 +37,7 @@ const QOS_2: SubscriptionOptions = SubscriptionOptions {
 
 #[test]
 fn a_session_expires_when_the_broker_says_though_its_client_asked_for_longer() {
-    let config = EngineConfig { session_expiry_seconds_max: 60, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.sessions.expiry_max_seconds = 60);
     let mut rig = Rig::durable_with(config);
     let id = rig.connect_returning("s");
     assert_eq!(rig.received(id), ["CONNACK 0x00 expiry=60"]);

@@ -108,7 +108,7 @@ fn what_is_not_retained_is_proposed_with_what_comes_behind_a_retained_message() 
 #[test]
 fn a_retained_message_that_no_durable_session_could_keep_is_refused_as_a_whole() {
     let most = 100;
-    let config = EngineConfig { durable_bytes_max: most, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.sessions.durable_bytes_max = most);
     let mut rig = Rig::durable_with(config);
     rig.state.as_mut().unwrap().limits.bytes_total_max = most;
     let subscriber = rig.connect(returning("s"));
@@ -135,7 +135,7 @@ fn a_retained_message_that_no_durable_session_could_keep_is_refused_as_a_whole()
 
 #[test]
 fn the_identifier_of_a_refused_qos_2_message_of_a_durable_publisher_is_free() {
-    let config = EngineConfig { durable_messages_max: 1, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.sessions.queued_messages_total_max = 1);
     let mut rig = Rig::durable_with(config);
     let subscriber = rig.connect(returning("s"));
     rig.subscribe(subscriber, "t", AtLeastOnce);

@@ -344,7 +344,7 @@ fn a_durable_session_has_the_subscriptions_of_every_client_while_it_is_away_too(
 
 #[test]
 fn what_a_client_has_not_released_of_earlier_connections_does_not_count_against_this_one() {
-    let config = EngineConfig { receive_maximum: 2, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.receive_maximum = 2);
     let mut rig = Rig::durable_with(config);
     let watcher = rig.connect(returning("watcher"));
     rig.subscribe(watcher, "t", AtLeastOnce);

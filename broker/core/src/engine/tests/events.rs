@@ -23,7 +23,10 @@ fn declare(rig: &mut Rig, serial: u64, filter: &str) {
 
 /// Sessions have room for one message.
 fn watching(filter: &str) -> Rig {
-    let config = EngineConfig { inflight_max: 1, queue_messages_max: 1, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| {
+        it.sessions.inflight_max = 1;
+        it.sessions.queued_messages_max = 1;
+    });
     let mut rig = Rig::durable_with(config);
     rig.state.as_mut().unwrap().limits.messages_max = 1;
     declare(&mut rig, 1, filter);

@@ -185,7 +185,7 @@ fn auth_out_of_turn_or_by_another_method_disconnects_a_client_that_is_in() {
 fn an_answer_that_comes_too_late_does_nothing() {
     let mut rig = Rig::new();
     let id = begin(&mut rig, exchanging("a"));
-    rig.wait(EngineConfig::default().connect_timeout_millis);
+    rig.wait(EngineConfig::default().connect_timeout_millis());
     assert_eq!(rig.received(id), ["CONNACK 0x88"]);
     for outcome in [go_on(), refused(), proved("pump")] {
         answer(&mut rig, id, outcome);

@@ -103,7 +103,7 @@ fn a_packet_that_a_quota_would_hold_up_for_minutes_is_too_large_and_5_0_clients_
 
 #[test]
 fn topics_and_filters_have_as_many_levels_as_the_configuration_says() {
-    let config = EngineConfig { topic_levels_max: 2, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.topic_levels_max = 2);
     let mut rig = Rig::with(config, open_policy());
     let id = rig.client("a");
     rig.subscribe(id, "a/b", AtMostOnce);
@@ -154,7 +154,7 @@ fn a_retained_message_too_many_is_refused_with_0x97_and_3_1_1_goes_on() {
 
 #[test]
 fn a_retained_message_is_kept_no_longer_than_the_configuration_says() {
-    let config = EngineConfig { retained_expiry_seconds_max: 60, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.retained.expiry_max_seconds = 60);
     let mut rig = Rig::with(config, open_policy());
     let id = rig.client("a");
     for (topic, asked) in [("never", None), ("late", Some(100)), ("soon", Some(10))] {
@@ -172,11 +172,10 @@ fn a_retained_message_is_kept_no_longer_than_the_configuration_says() {
 
 #[test]
 fn what_is_granted_less_than_asked_for_is_counted() {
-    let config = EngineConfig {
-        session_expiry_seconds_max: 60,
-        keep_alive_seconds_max: 30,
-        ..EngineConfig::default()
-    };
+    let config = EngineConfig::default().with(|it| {
+        it.sessions.expiry_max_seconds = 60;
+        it.mqtt.keep_alive_max_seconds = 30;
+    });
     let mut rig = Rig::with(config, open_policy());
     let modest = Connect { keep_alive_seconds: 30, ..connect("modest") };
     rig.connect(modest);
@@ -201,7 +200,7 @@ fn told(rig: &mut Rig, from: ConnectionId, to: ConnectionId, asked: Option<u32>)
 #[test]
 fn a_message_expires_no_later_than_the_configuration_says_and_receivers_are_told_so() {
     for max in [60, u32::MAX] {
-        let config = EngineConfig { message_expiry_seconds_max: max, ..EngineConfig::default() };
+        let config = EngineConfig::default().with(|it| it.mqtt.message_expiry_max_seconds = max);
         for mut rig in [Rig::with(config.clone(), open_policy()), Rig::durable_with(config)] {
             let to = rig.connect(returning("to"));
             rig.subscribe(to, "#", AtLeastOnce);
@@ -232,7 +231,7 @@ fn a_message_expires_no_later_than_the_configuration_says_and_receivers_are_told
 
 #[test]
 fn what_waits_longer_than_a_message_may_is_not_delivered() {
-    let config = EngineConfig { message_expiry_seconds_max: 60, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.message_expiry_max_seconds = 60);
     for mut rig in [Rig::with(config.clone(), open_policy()), Rig::durable_with(config)] {
         let to = rig.connect(returning("to"));
         rig.subscribe(to, "#", AtLeastOnce);
@@ -248,7 +247,7 @@ fn what_waits_longer_than_a_message_may_is_not_delivered() {
 
 #[test]
 fn a_retained_message_that_durable_sessions_want_is_kept_no_longer_than_others() {
-    let config = EngineConfig { retained_expiry_seconds_max: 60, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.retained.expiry_max_seconds = 60);
     let mut rig = Rig::durable_with(config);
     let to = rig.connect(returning("to"));
     rig.subscribe(to, "#", AtLeastOnce);
@@ -263,7 +262,7 @@ fn a_retained_message_that_durable_sessions_want_is_kept_no_longer_than_others()
 
 #[test]
 fn all_sessions_together_queue_no_more_messages_than_they_may() {
-    let config = EngineConfig { queued_messages_total_max: 3, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.queued_messages_share = 3);
     let mut rig = Rig::with(config, open_policy());
     for client_id in ["a", "b"] {
         let id = rig.connect(returning(client_id));
@@ -280,7 +279,7 @@ fn all_sessions_together_queue_no_more_messages_than_they_may() {
 
 #[test]
 fn all_durable_sessions_together_queue_no_more_messages_than_they_may() {
-    let config = EngineConfig { durable_messages_max: 2, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.sessions.queued_messages_total_max = 2);
     let mut rig = Rig::durable_with(config);
     let to = rig.connect(returning("to"));
     rig.subscribe(to, "t", AtLeastOnce);

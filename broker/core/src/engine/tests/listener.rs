@@ -9,19 +9,16 @@ use crate::types::ProtocolVersion;
 
 /// The clients of listener 0 see all topics, those of 1 and 2 what is below `m/` and `n/`.
 fn mounted() -> EngineConfig {
-    let listener = |mount: Option<&str>| ListenerOptions {
+    let listener = |mount: Option<&str>| ListenerMqtt {
         mount_point: mount.map(Into::into),
-        ..ListenerOptions::default()
+        ..ListenerMqtt::default()
     };
     let listeners = [None, Some("m/"), Some("n/")].map(listener);
     EngineConfig { listeners: listeners.into(), ..EngineConfig::default() }
 }
 
-fn with(options: ListenerOptions) -> EngineConfig {
-    EngineConfig {
-        listeners: [options, ListenerOptions::default()].into(),
-        ..EngineConfig::default()
-    }
+fn with(options: ListenerMqtt) -> EngineConfig {
+    EngineConfig { listeners: [options, ListenerMqtt::default()].into(), ..EngineConfig::default() }
 }
 
 fn v5(client_id: &str) -> Connect<'_> {
@@ -130,7 +127,7 @@ fn connect_as<'a>(client_id: &'a str, username: &'a str) -> Connect<'a> {
 
 #[test]
 fn a_topic_that_the_mount_point_makes_too_deep_is_refused() {
-    let mut rig = Rig::with(EngineConfig { topic_levels_max: 2, ..mounted() }, open_policy());
+    let mut rig = Rig::with(mounted().with(|it| it.mqtt.topic_levels_max = 2), open_policy());
     let m = rig.connect_by(1, connect("m"));
     rig.send(m, &subscribe(1, "a/b", AtMostOnce));
     assert!(rig.received(m)[0].starts_with("SUBACK #1 0x8f"));
@@ -166,7 +163,7 @@ fn a_session_that_comes_back_elsewhere_gets_what_it_can_see_there() {
 
 #[test]
 fn a_qos_above_the_listeners_ends_the_connection_and_a_subscription_is_granted_less() {
-    let config = with(ListenerOptions { qos_max: AtLeastOnce, ..ListenerOptions::default() });
+    let config = with(ListenerMqtt { qos_max: 1, ..ListenerMqtt::default() });
     let mut rig = Rig::with(config, open_policy());
     let a = rig.open();
     rig.send(a, &Packet::Connect(connect("a")));
@@ -190,7 +187,7 @@ fn a_qos_above_the_listeners_ends_the_connection_and_a_subscription_is_granted_l
 
 #[test]
 fn a_message_to_be_retained_ends_the_connection_where_none_may_be() {
-    let options = ListenerOptions { retain_available: false, ..ListenerOptions::default() };
+    let options = ListenerMqtt { retain_available: false, ..ListenerMqtt::default() };
     let mut rig = Rig::with(with(options), open_policy());
     let a = rig.open();
     rig.send(a, &Packet::Connect(connect("a")));
@@ -207,7 +204,7 @@ fn a_message_to_be_retained_ends_the_connection_where_none_may_be() {
 
 #[test]
 fn a_payload_above_the_listeners_is_refused_and_the_connection_stays() {
-    let options = ListenerOptions { payload_bytes_max: 3, ..ListenerOptions::default() };
+    let options = ListenerMqtt { payload_bytes_max: 3, ..ListenerMqtt::default() };
     let mut rig = Rig::with(with(options), open_policy());
     let (a, b) = (rig.client("a"), rig.connect_by(1, connect("b")));
     let old = rig.connect(Connect { version: V311, ..connect("old") });
@@ -232,10 +229,10 @@ fn a_payload_above_the_listeners_is_refused_and_the_connection_stays() {
 
 #[test]
 fn only_the_listeners_versions_and_identifiers_come_in() {
-    let options = ListenerOptions {
-        versions: [false, false, true],
-        assigns_client_ids: false,
-        ..ListenerOptions::default()
+    let options = ListenerMqtt {
+        protocol_versions: vec![broker_config::ProtocolVersion::V5].into(),
+        assign_client_ids: false,
+        ..ListenerMqtt::default()
     };
     let mut rig = Rig::with(with(options), open_policy());
     let answer = |rig: &mut Rig, version: ProtocolVersion, client_id: &str, listener| {
@@ -253,7 +250,8 @@ fn only_the_listeners_versions_and_identifiers_come_in() {
 
 #[test]
 fn a_listener_may_demand_the_beginning_of_an_identifier() {
-    let options = ListenerOptions { required_id_prefix: Some("p-".into()), ..Default::default() };
+    let options =
+        ListenerMqtt { required_client_id_prefix: Some("p-".into()), ..Default::default() };
     let mut rig = Rig::with(with(options), open_policy());
     for (client_id, code) in [("p-1", "0x00"), ("1-p-", "0x87"), ("", "0x87")] {
         let id = rig.open_by(0);
@@ -264,7 +262,7 @@ fn a_listener_may_demand_the_beginning_of_an_identifier() {
 
 #[test]
 fn with_user_names_as_identifiers_no_client_takes_the_session_of_another_user() {
-    let options = ListenerOptions { username_as_client_id: true, ..Default::default() };
+    let options = ListenerMqtt { username_as_client_id: true, ..Default::default() };
     let mut rig = Rig::with(with(options), policy(&["ann", "bob"], &[]));
     let ann = rig.connect_by(0, connect_as("x", "ann"));
     let bob = rig.connect_by(0, connect_as("ann", "bob"));
@@ -279,7 +277,7 @@ fn with_user_names_as_identifiers_no_client_takes_the_session_of_another_user() 
 #[test]
 fn assigned_identifiers_begin_as_the_listener_or_the_profile_says() {
     let prefix = Some("x-".into());
-    let own = ListenerOptions { assigned_id_prefix: prefix, ..ListenerOptions::default() };
+    let own = ListenerMqtt { assigned_client_id_prefix: prefix, ..ListenerMqtt::default() };
     let answer = |config, listener| {
         let mut rig = Rig::with(config, open_policy());
         let id = rig.open_by(listener);
@@ -288,13 +286,13 @@ fn assigned_identifiers_begin_as_the_listener_or_the_profile_says() {
     };
     assert!(answer(with(own.clone()), 0).contains(" id=x-"));
     assert!(answer(with(own), 1).contains(" id=dunlin-"));
-    let config = EngineConfig { profile: Profile::Mosquitto, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.profile = Profile::Mosquitto);
     assert!(answer(config, 0).contains(" id=auto-"));
 }
 
 #[test]
 fn topic_aliases_are_as_many_as_the_listener_takes() {
-    let options = ListenerOptions { topic_alias_maximum: Some(1), ..ListenerOptions::default() };
+    let options = ListenerMqtt { topic_alias_maximum: Some(1), ..ListenerMqtt::default() };
     let mut rig = Rig::with(with(options), open_policy());
     let alias = |rig: &mut Rig, client, value: u16| {
         let properties = PublishProperties { topic_alias: Some(value), ..Default::default() };

@@ -60,8 +60,10 @@ fn rows() -> impl Iterator<Item = Row<'static>> {
 
 /// A broker whose limits the rows reach.
 fn rig() -> Rig {
-    let config =
-        EngineConfig { packet_bytes_max: 4096, topic_alias_maximum: 2, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| {
+        it.mqtt.packet_bytes_max = 4096;
+        it.mqtt.topic_alias_maximum = 2;
+    });
     Rig::with(config, open_policy())
 }
 

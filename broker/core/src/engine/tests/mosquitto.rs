@@ -7,7 +7,7 @@ use crate::engine::{ConnectionOrigin, EngineConfig, Profile};
 use crate::types::ConnectionId;
 
 fn mosquitto() -> Rig {
-    let config = EngineConfig { profile: Profile::Mosquitto, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.profile = Profile::Mosquitto);
     Rig::with(config, open_policy())
 }
 
@@ -175,7 +175,7 @@ fn a_take_over_publishes_the_will_only_where_the_session_ends() {
 #[test]
 fn a_subscription_raises_the_qos_of_its_messages_where_that_is_asked_for() {
     for (upgrades_qos, expected) in [(true, "q1 #1"), (false, "q0")] {
-        let config = EngineConfig { upgrades_qos, ..EngineConfig::default() };
+        let config = EngineConfig::default().with(|it| it.mqtt.upgrade_outgoing_qos = upgrades_qos);
         let mut rig = Rig::with(config, open_policy());
         let (a, b) = (rig.client("a"), rig.client("b"));
         let message = publish("t", AtMostOnce, 0, "x");

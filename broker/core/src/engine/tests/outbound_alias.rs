@@ -58,7 +58,7 @@ fn a_client_that_takes_no_aliases_gets_none() {
         send(&mut rig, from, &["room/1", "room/1"]);
         assert_eq!(rig.received(to), [r#"PUBLISH room/1 q0 "x""#; 2]);
     }
-    let config = EngineConfig { topic_alias_maximum_outbound: 0, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.topic_alias_maximum_outbound = 0);
     let (mut rig, from, to) = pair(config, aliasing("to", 9));
     send(&mut rig, from, &["room/1", "room/1"]);
     assert_eq!(rig.received(to), [r#"PUBLISH room/1 q0 "x""#; 2]);
@@ -109,7 +109,7 @@ proptest! {
         own_max in 0..6_u16,
     ) {
         let config =
-            EngineConfig { topic_alias_maximum_outbound: own_max, ..EngineConfig::default() };
+            EngineConfig::default().with(|it| it.mqtt.topic_alias_maximum_outbound = own_max);
         let (mut rig, from, to) = pair(config, aliasing("to", client_max));
         let mut sent = Vec::new();
         for (number, &(topic, qos)) in (1..).zip(&topics) {

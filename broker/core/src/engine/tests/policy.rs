@@ -264,7 +264,7 @@ fn a_retained_message_is_withheld_while_its_publisher_lacks_the_right() {
     let retained =
         |topic, qos| Packet::Publish(Publish { retain: true, ..publish(topic, qos, 1, "x") });
     for is_checked in [true, false] {
-        let config = EngineConfig { checks_retained_source: is_checked, ..EngineConfig::default() };
+        let config = EngineConfig::default().with(|it| it.retained.check_source = is_checked);
         let mut rig = Rig::durable_with(config);
         rig.engine.set_policy(rig.now, Arc::new(policy(&["u", "v"], &[])));
         rig.state.as_mut().unwrap().policy = policy(&["u", "v"], &[]);
@@ -292,5 +292,6 @@ fn a_retained_message_is_withheld_while_its_publisher_lacks_the_right() {
         set_client(&mut rig, |client| client.disabled = false);
         set_acls(&mut rig, &[(AclType::PublishClientSend, "t/plain")]);
         assert_eq!(count(&mut rig), if is_checked { 4 } else { 5 });
+        assert_eq!(rig.engine.counters().dropped.retained_withheld, if is_checked { 5 } else { 0 });
     }
 }

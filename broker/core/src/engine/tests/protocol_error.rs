@@ -18,12 +18,11 @@ const fn case(statement: &'static str, bytes: &'static [u8], reason_code: u8) ->
 
 /// Sends each case to a broker with small limits, in a connection of its own.
 fn check(version: ProtocolVersion, cases: &[Case]) {
-    let config = EngineConfig {
-        packet_bytes_max: 64,
-        receive_maximum: 1,
-        topic_alias_maximum: 2,
-        ..EngineConfig::default()
-    };
+    let config = EngineConfig::default().with(|it| {
+        it.mqtt.packet_bytes_max = 64;
+        it.mqtt.receive_maximum = 1;
+        it.mqtt.topic_alias_maximum = 2;
+    });
     for Case { statement, bytes, reason_code } in cases {
         let mut rig = Rig::with(config.clone(), open_policy());
         let watch = rig.client("watch");

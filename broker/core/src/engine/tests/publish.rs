@@ -71,7 +71,7 @@ fn qos_2_is_routed_once_however_often_it_is_sent() {
 /// [MQTT-3.3.4-7]
 #[test]
 fn more_unacknowledged_messages_than_announced_end_the_connection() {
-    let config = EngineConfig { receive_maximum: 2, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.receive_maximum = 2);
     let mut rig = Rig::with(config, open_policy());
     let a = rig.client("a");
     for id in 1..=2 {

@@ -67,7 +67,10 @@ fn refused(config: EngineConfig, properties: ConnectProperties<'_>) -> Vec<(Stri
 }
 
 fn config() -> EngineConfig {
-    EngineConfig { packet_bytes_max: 90, subscriptions_max: 1, ..EngineConfig::default() }
+    EngineConfig::default().with(|it| {
+        it.mqtt.packet_bytes_max = 90;
+        it.sessions.subscriptions_max = 1;
+    })
 }
 
 #[test]
@@ -98,7 +101,7 @@ fn who_wants_no_problem_information_gets_none_and_mosquitto_has_none() {
         request_problem_information: Some(false),
         ..ConnectProperties::default()
     };
-    let mosquitto = EngineConfig { profile: Profile::Mosquitto, ..config() };
+    let mosquitto = config().with(|it| it.mqtt.profile = Profile::Mosquitto);
     for all in [refused(config(), unwanted), refused(mosquitto, ConnectProperties::default())] {
         assert_eq!(all.len(), 7);
         assert!(all.iter().all(|(_, _, text)| text.is_empty()), "{all:?}");

@@ -6,7 +6,10 @@ use crate::engine::EngineConfig;
 
 fn elsewhere(refuses_connects: bool) -> Rig {
     let server_reference = Some("b.example:8883".into());
-    let config = EngineConfig { server_reference, refuses_connects, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| {
+        it.redirect.server_reference = server_reference;
+        it.redirect.refuse_connects = refuses_connects;
+    });
     Rig::with(config, open_policy())
 }
 

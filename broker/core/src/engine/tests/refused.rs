@@ -4,7 +4,7 @@ use broker_policy::AclType;
 
 use super::rig::*;
 use crate::codec::packet::*;
-use crate::engine::{Effect, EngineConfig, ListenerOptions};
+use crate::engine::{Effect, EngineConfig, ListenerMqtt};
 
 fn told(rig: &mut Rig) -> Vec<String> {
     let line = |effect: &Effect| match effect {
@@ -37,7 +37,7 @@ fn a_missing_right_is_told_once_until_the_client_tries_another_topic() {
 
 #[test]
 fn whoever_is_not_let_in_is_told_with_the_reason() {
-    let listener = ListenerOptions { payload_bytes_max: 3, ..ListenerOptions::default() };
+    let listener = ListenerMqtt { payload_bytes_max: 3, ..ListenerMqtt::default() };
     let config = EngineConfig { listeners: [listener].into(), ..EngineConfig::default() };
     let mut rig = Rig::with(config, open_policy());
     let id = rig.open();

@@ -98,7 +98,7 @@ fn retained_messages_wait_for_the_window_and_go_on_where_they_stopped() {
 
 #[test]
 fn retained_messages_wait_for_a_slow_reader() {
-    let config = EngineConfig { output_bytes_soft_max: 200, ..EngineConfig::default() };
+    let config = EngineConfig::default().with(|it| it.mqtt.output_bytes_max = 200);
     let mut rig = Rig::with(config, open_policy());
     let topics: Vec<String> = (0..99).map(|n| format!("t/{n:02}")).collect();
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();

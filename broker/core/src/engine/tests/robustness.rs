@@ -61,12 +61,11 @@ struct World {
 
 impl World {
     fn new(is_durable: bool) -> Self {
-        let config = EngineConfig {
-            output_bytes_soft_max: 60,
-            queue_messages_max: 3,
-            receive_maximum: 3,
-            ..EngineConfig::default()
-        };
+        let config = EngineConfig::default().with(|it| {
+            it.mqtt.output_bytes_max = 60;
+            it.sessions.queued_messages_max = 3;
+            it.mqtt.receive_maximum = 3;
+        });
         let mut rig = match is_durable {
             true => Rig::durable_with(config),
             false => Rig::with(config, open_policy()),

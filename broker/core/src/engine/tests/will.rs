@@ -5,7 +5,7 @@ use broker_policy::AclType;
 use super::rig::*;
 use crate::codec::ReasonCode;
 use crate::codec::packet::*;
-use crate::engine::{EngineConfig, ListenerOptions};
+use crate::engine::{EngineConfig, ListenerMqtt};
 use crate::types::ConnectionId;
 
 fn watched() -> (Rig, ConnectionId) {
@@ -134,7 +134,7 @@ fn a_retained_will_is_proposed_and_its_expiry_starts_when_it_is_published() {
 /// Spec: MQTT 5.0 section 3.2.2.2; what could never be published is refused, not found out later.
 #[test]
 fn a_will_that_could_never_be_published_is_refused_with_its_connection() {
-    let listener = ListenerOptions { payload_bytes_max: 3, ..ListenerOptions::default() };
+    let listener = ListenerMqtt { payload_bytes_max: 3, ..ListenerMqtt::default() };
     let config = EngineConfig { listeners: [listener].into(), ..EngineConfig::default() };
     let mut rig = Rig::with(config, open_policy());
     let large = || Will { payload: b"four", ..will("t", 0) };

@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 pub use database::{RedisLayout, RedisSource, SaltEncoding, SqlSource};
 pub use ldap::{GroupNames, LdapFlavor, LdapSource};
+pub use validate::SOURCES_MAX;
 pub(crate) use validate::sources;
-pub use validate::{SOURCES_MAX, SourceError};
 pub use web::{HttpRequest, HttpResponse, HttpSource, JwtSource, TokenFrom};
 
 use crate::listener::CertificateUsername;

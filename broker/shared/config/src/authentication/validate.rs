@@ -8,74 +8,53 @@ use super::{
 use crate::listener::{Authentication, Listener};
 use crate::name::is_label;
 use crate::remote::{RemoteTls, scheme_and_host};
+use crate::table::{Checked, EntryError, Mistake, Table};
 
 /// Most sources of one broker.
 pub const SOURCES_MAX: usize = 16;
 const DAY_SECONDS: u32 = 86_400;
-
-/// A key of a source that must change. The message holds no value, because it might be a secret.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("authentication {name:?}, {key}: {advice}")]
-pub struct SourceError {
-    /// The source.
-    pub name: String,
-    /// The key, such as `jwt.issuer`.
-    pub key: String,
-    /// The change to make.
-    pub advice: String,
-}
-
-type Table<'a> = crate::table::Table<'a, SourceError>;
-type Checked = Result<(), SourceError>;
-
-fn table(name: &str) -> Table<'_> {
-    Table::new(name, |name, key, advice| SourceError { name, key, advice })
-}
+const KIND: &str = "authentication";
 
 pub(crate) fn sources(
     raw: &[RawSource],
     listeners: &[Listener],
-) -> Result<Vec<Source>, SourceError> {
-    let mut sources: Vec<Source> = Vec::new();
+) -> Result<Vec<Source>, EntryError> {
+    let mut sources = Vec::new();
     for raw in raw {
-        let table = table(&raw.name);
-        table.need(
-            sources.len() < SOURCES_MAX,
-            "name",
-            &format!("give at most {SOURCES_MAX} sources"),
-        )?;
-        table.need(
-            sources.iter().all(|s| s.name != raw.name),
-            "name",
-            "give each source its own name",
-        )?;
-        for name in &raw.listeners {
-            let exists = listeners.iter().any(|listener| *listener.name == **name);
-            table.need(
-                exists,
-                "listeners",
-                &format!("remove {name:?}, which names no listener"),
-            )?;
-        }
-        sources.push(raw.clone().try_into()?);
-        let takes_certificates = |listener: &Listener| {
-            listener.allows(Authentication::X509)
-                && (raw.listeners.is_empty() || raw.listeners.iter().any(|n| **n == *listener.name))
-        };
-        table.need(
-            raw.certificates.is_none() || listeners.iter().any(takes_certificates),
-            "certificates",
-            "add \"x509\" to the authentication of a TLS listener that asks this source",
-        )?;
+        sources.push(beside(raw, &sources, listeners).map_err(|error| error.of(KIND, &raw.name))?);
     }
     Ok(sources)
 }
 
-impl TryFrom<RawSource> for Source {
-    type Error = SourceError;
+/// A source that fits the earlier ones and the listeners.
+fn beside(raw: &RawSource, earlier: &[Source], listeners: &[Listener]) -> Result<Source, Mistake> {
+    let table = Table::default();
+    let advice = format!("give at most {SOURCES_MAX} sources");
+    table.need(earlier.len() < SOURCES_MAX, "name", &advice)?;
+    table.need(
+        earlier.iter().all(|s| s.name != raw.name),
+        "name",
+        "give each source its own name",
+    )?;
+    for name in &raw.listeners {
+        let exists = listeners.iter().any(|listener| listener.name == *name);
+        table.need(exists, "listeners", &format!("remove {name:?}, which names no listener"))?;
+    }
+    let source = Source::try_from(raw.clone())?;
+    let takes_certificates = |it: &Listener| it.allows(Authentication::X509) && it.asks(&source);
+    table.need(
+        raw.certificates.is_none() || listeners.iter().any(takes_certificates),
+        "certificates",
+        "add \"x509\" to the authentication of a TLS listener that asks this source",
+    )?;
+    Ok(source)
+}
 
-    fn try_from(raw: RawSource) -> Result<Self, SourceError> {
-        let table = table(&raw.name);
+impl TryFrom<RawSource> for Source {
+    type Error = Mistake;
+
+    fn try_from(raw: RawSource) -> Result<Self, Mistake> {
+        let table = Table::default();
         let advice = "use 1 to 63 lower-case letters, digits and \"-\" between them";
         table.need(is_label(&raw.name), "name", advice)?;
         table.range("cache_seconds", raw.cache_seconds, 0, DAY_SECONDS)?;
@@ -99,7 +78,7 @@ impl TryFrom<RawSource> for Source {
         let mut kinds = kinds.into_iter().flatten();
         let (Some(kind), None) = (kinds.next(), kinds.next()) else {
             let advice = "give exactly one of jwt, http, postgresql, mysql, redis, ldap, certificates and file";
-            return Err(table.error("its kind", advice));
+            return Err(Mistake::new("its kind", advice));
         };
         table.inner(kind.name()).kind(&kind)?;
         let cache = raw.cache_seconds.unwrap_or(60);
@@ -121,9 +100,9 @@ impl TryFrom<RawSource> for Source {
     }
 }
 
-impl Table<'_> {
+impl Table {
     /// A query or filter without the user name would give everybody the same answer.
-    fn names_user(&self, key: &str, text: Option<&str>, placeholder: &str) -> Checked {
+    fn names_user(&self, key: &'static str, text: Option<&str>, placeholder: &str) -> Checked {
         let advice = format!("write {placeholder} for the user name, without quotes");
         let has_it =
             |text: &str| text.replace(&format!("'{placeholder}'"), "").contains(placeholder);

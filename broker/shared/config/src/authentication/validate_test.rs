@@ -60,7 +60,7 @@ fn a_refusal_names_the_key_and_no_secret() {
         ("certificates.ca_file = '/ca'", "certificates"),
     ] {
         let error = sources(&[raw(text)], &[]).unwrap_err();
-        assert_eq!(error.key, key, "{text}");
+        assert_eq!(error.mistake.path.to_string(), key, "{text}");
         assert!(!error.to_string().contains("hunter2"));
     }
 }

@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 pub use tokens::{TokenFileError, TokenLine, TokenSecret, token_lines};
 
 use crate::error::ConfigError;
+use crate::path::{KeyPath, Step};
 use crate::raw::{RawConfig, is_default};
-use crate::validate::range;
+use crate::validate::{named, range};
 
 /// Ten years.
 const LIFETIME_SECONDS_MAX: u32 = 87_600 * 3_600;
@@ -86,16 +87,16 @@ impl Default for EnrolmentLimits {
 /// The checked table.
 pub(crate) fn enrolment(raw: &RawConfig) -> Result<Option<Enrolment>, ConfigError> {
     let Some(table) = &raw.enrolment else { return Ok(None) };
-    let need = |holds: bool, key: &str, expected: &'static str| match holds {
-        true => Ok(()),
-        false => Err(ConfigError::Empty { key: format!("enrolment.{key}"), expected }),
-    };
-    need(!table.ca_certificate.as_os_str().is_empty(), "ca_certificate", "a PEM file")?;
-    need(!table.ca_key.as_os_str().is_empty(), "ca_key", "a PEM file")?;
-    let has_issuer = table.factory_crl_file.is_none() || table.factory_ca_file.is_some();
-    need(has_issuer, "factory_ca_file", "the CA that signs factory_crl_file")?;
-    for (at, pattern) in table.names.iter().enumerate() {
-        need(!pattern.is_empty(), &format!("names[{at}]"), "a name, or a pattern like pump-*")?;
+    let at = KeyPath::from("enrolment");
+    named(at.join("ca_certificate"), Some(&table.ca_certificate), "a PEM file")?;
+    named(at.join("ca_key"), Some(&table.ca_key), "a PEM file")?;
+    if table.factory_crl_file.is_some() && table.factory_ca_file.is_none() {
+        let expected = "the CA that signs factory_crl_file";
+        return Err(ConfigError::Empty { path: at.join("factory_ca_file"), expected });
+    }
+    if let Some(index) = table.names.iter().position(String::is_empty) {
+        let path = at.join("names").join(Step::Index(index));
+        return Err(ConfigError::Empty { path, expected: "a name, or a pattern like pump-*" });
     }
     range("enrolment.lifetime_seconds", table.lifetime_seconds, 3_600, LIFETIME_SECONDS_MAX)?;
     let limits = &table.limits;
@@ -105,7 +106,7 @@ pub(crate) fn enrolment(raw: &RawConfig) -> Result<Option<Enrolment>, ConfigErro
         ("per_second", limits.per_second, 10_000),
         ("connections", limits.connections, CONNECTIONS_MAX),
     ] {
-        range(&format!("enrolment.limits.{key}"), value, 1, max)?;
+        range(at.join("limits").join(key), value, 1, max)?;
     }
     Ok(Some(table.clone()))
 }

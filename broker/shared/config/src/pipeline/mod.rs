@@ -21,7 +21,7 @@ pub use sink::{
     BatchSpec, HttpSink, KafkaCompression, KafkaSink, RedisSentinel, RedisSink, SaslMechanism,
     SinkKind, SinkSpec, SinkTarget, SqlSink,
 };
-pub use validate::{INTEGRATIONS_MAX, IntegrationError};
+pub use validate::INTEGRATIONS_MAX;
 
 /// The integrations of a stand-alone broker's file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,11 +6,11 @@ use super::{
     ActionSpec, BridgeSpec, HttpSink, Integrations, KafkaSink, QueueSpec, RuleSpec, SinkSpec,
     SinkTarget,
 };
+use crate::limits::QUEUED_MESSAGES_MAX;
 use crate::raw::RawConfig;
 use crate::remote::host_and_port;
-use crate::table::ADDRESSES_MAX;
-use crate::validate::QUEUED_MESSAGES_MAX;
-use crate::validate_topics::wildcards;
+use crate::table::{ADDRESSES_MAX, Checked, EntryError, Mistake, Table};
+use crate::topics::wildcards;
 
 /// Most rules, most sinks and most bridges of one broker.
 pub const INTEGRATIONS_MAX: usize = 1_000;
@@ -19,31 +19,14 @@ const NAME_BYTES_MAX: usize = 400;
 const ACTIONS_MAX: usize = 16;
 const BATCH_BYTES_MAX: u32 = 64 << 20;
 
-/// A key of an integration that must change. The message holds no secret.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{kind} {name:?}, {key}: {advice}")]
-pub struct IntegrationError {
-    /// `rule`, `sink` or `bridge`.
-    pub kind: &'static str,
-    /// The integration.
-    pub name: String,
-    /// The key, such as `actions[0].sink.statement`.
-    pub key: String,
-    /// The change to make.
-    pub advice: String,
-}
-
-pub(super) type Table<'a> = crate::table::Table<'a, IntegrationError>;
-pub(super) type Checked = Result<(), IntegrationError>;
-
 impl TryFrom<&RawConfig> for Integrations {
-    type Error = IntegrationError;
+    type Error = EntryError;
 
-    fn try_from(raw: &RawConfig) -> Result<Self, IntegrationError> {
+    fn try_from(raw: &RawConfig) -> Result<Self, EntryError> {
         let is_alone = raw.cluster.is_none();
-        list(raw.rules.iter().map(|rule| (&rule.name, rule.table())), is_alone)?;
-        list(raw.sinks.iter().map(|sink| (&sink.name, sink.table())), is_alone)?;
-        list(raw.bridges.iter().map(|bridge| (&bridge.name, bridge.table())), is_alone)?;
+        list("rule", raw.rules.iter().map(|rule| &rule.name), is_alone)?;
+        list("sink", raw.sinks.iter().map(|sink| &sink.name), is_alone)?;
+        list("bridge", raw.bridges.iter().map(|bridge| &bridge.name), is_alone)?;
         raw.rules.iter().try_for_each(RuleSpec::validate)?;
         raw.sinks.iter().try_for_each(SinkSpec::validate)?;
         raw.bridges.iter().try_for_each(BridgeSpec::validate)?;
@@ -55,34 +38,36 @@ impl TryFrom<&RawConfig> for Integrations {
     }
 }
 
-fn list<'a>(entries: impl Iterator<Item = (&'a String, Table<'a>)>, is_alone: bool) -> Checked {
+fn list<'a>(
+    kind: &'static str,
+    entries: impl Iterator<Item = &'a String>,
+    is_alone: bool,
+) -> Result<(), EntryError> {
     let mut names = BTreeSet::new();
-    for (name, table) in entries {
+    for name in entries {
+        let need = |holds, key, advice: &str| {
+            Table::default().need(holds, key, advice).map_err(|mistake| mistake.of(kind, name))
+        };
         let advice = "remove it; a cluster takes MqttRule, MqttSink and MqttBridge instead";
-        table.need(is_alone, "its table", advice)?;
-        table.need(names.insert(name), "name", "give each its own name")?;
+        need(is_alone, "its table", advice)?;
+        need(names.insert(name), "name", "give each its own name")?;
         let advice = format!("give at most {INTEGRATIONS_MAX} of this kind");
-        table.need(names.len() <= INTEGRATIONS_MAX, "its table", &advice)?;
+        need(names.len() <= INTEGRATIONS_MAX, "its table", &advice)?;
     }
     Ok(())
 }
 
 impl RuleSpec {
-    fn table(&self) -> Table<'_> {
-        Table::new(&self.name, |name, key, advice| IntegrationError {
-            kind: "rule",
-            name,
-            key,
-            advice,
-        })
-    }
-
     /// Checks everything but the query, the templates and the references.
     ///
     /// # Errors
     /// The first key that must change.
-    pub fn validate(&self) -> Result<(), IntegrationError> {
-        let table = self.table();
+    pub fn validate(&self) -> Result<(), EntryError> {
+        self.check().map_err(|mistake| mistake.of("rule", &self.name))
+    }
+
+    fn check(&self) -> Checked {
+        let table = Table::default();
         table.name(&self.name)?;
         table.need(
             !self.sql.trim().is_empty(),
@@ -93,7 +78,7 @@ impl RuleSpec {
         table.need((1..=ACTIONS_MAX).contains(&self.actions.len()), "actions", &advice)?;
         for (index, action) in self.actions.iter().enumerate() {
             if let ActionSpec::Sink(sink) = action {
-                table.inner(&format!("actions[{index}].sink")).header_names(sink.headers.keys())?;
+                table.item("actions", index).inner("sink").header_names(sink.headers.keys())?;
             }
         }
         table.queue(&self.queue, &self.dead_letter_topic())
@@ -101,21 +86,16 @@ impl RuleSpec {
 }
 
 impl SinkSpec {
-    fn table(&self) -> Table<'_> {
-        Table::new(&self.name, |name, key, advice| IntegrationError {
-            kind: "sink",
-            name,
-            key,
-            advice,
-        })
-    }
-
     /// Checks every key.
     ///
     /// # Errors
     /// The first key that must change.
-    pub fn validate(&self) -> Result<(), IntegrationError> {
-        let table = self.table();
+    pub fn validate(&self) -> Result<(), EntryError> {
+        self.check().map_err(|mistake| mistake.of("sink", &self.name))
+    }
+
+    fn check(&self) -> Checked {
+        let table = Table::default();
         table.name(&self.name)?;
         table.range("connections_max", Some(self.connections_max), 1, 256)?;
         table.range("timeout_milliseconds", Some(self.timeout_milliseconds), 1, 600_000)?;
@@ -129,7 +109,7 @@ impl SinkSpec {
         )?;
         let Some((kind, target)) = self.kind().zip(self.target()) else {
             let advice = "give exactly one of postgresql, mysql, redis, kafka and http";
-            return Err(table.error("its target", advice));
+            return Err(Mistake::new("its target", advice));
         };
         let table = table.inner(kind.name());
         match target {
@@ -148,13 +128,13 @@ fn is_host(address: &str) -> bool {
     host_and_port(address, 1).is_some()
 }
 
-impl Table<'_> {
+impl Table {
     pub(super) fn name(&self, name: &str) -> Checked {
         let advice = format!("use 1 to {NAME_BYTES_MAX} bytes without +, # and control characters");
         self.need(name.len() <= NAME_BYTES_MAX && wildcards(name) == Some(0), "name", &advice)
     }
 
-    pub(super) fn topic(&self, key: &str, topic: &str) -> Checked {
+    pub(super) fn topic(&self, key: &'static str, topic: &str) -> Checked {
         self.need(
             wildcards(topic) == Some(0),
             key,

@@ -1,32 +1,27 @@
 //! Checks `[[bridge]]`. Pure.
 
-use super::validate::{Checked, IntegrationError, Table};
 use super::{BridgeAddress, BridgeProfile, BridgeRemote, BridgeSpec, BridgeTopic, Notifications};
 use crate::listener::ProtocolVersion;
+use crate::mqtt::PACKET_BYTES_MAX;
 use crate::remote::TlsMode;
-use crate::validate::PACKET_BYTES_MAX;
-use crate::validate_topics::wildcards;
+use crate::table::{Cause, Checked, EntryError, Table};
+use crate::topics::wildcards;
 
 const TOPICS_MAX: usize = 1_000;
 const DAY_MILLISECONDS: u32 = 86_400_000;
 const YEAR_SECONDS: u32 = 365 * 86_400;
 
 impl BridgeSpec {
-    pub(super) fn table(&self) -> Table<'_> {
-        Table::new(&self.name, |name, key, advice| IntegrationError {
-            kind: "bridge",
-            name,
-            key,
-            advice,
-        })
-    }
-
     /// Checks every key.
     ///
     /// # Errors
     /// The first key that must change.
-    pub fn validate(&self) -> Result<(), IntegrationError> {
-        let table = self.table();
+    pub fn validate(&self) -> Result<(), EntryError> {
+        self.check().map_err(|mistake| mistake.of("bridge", &self.name))
+    }
+
+    fn check(&self) -> Checked {
+        let table = Table::default();
         table.name(&self.name)?;
         table.queue(&self.queue, &self.dead_letter_topic())?;
         if !self.remote.suspended {
@@ -49,8 +44,7 @@ impl BridgeSpec {
             &format!("give at most {TOPICS_MAX}"),
         )?;
         let mut topics = self.topics.iter().enumerate();
-        topics
-            .try_for_each(|(index, topic)| table.inner(&format!("topics[{index}]")).mapping(topic))
+        topics.try_for_each(|(index, topic)| table.item("topics", index).mapping(topic))
     }
 }
 
@@ -58,7 +52,7 @@ fn parsed(remote: &BridgeRemote) -> impl Iterator<Item = BridgeAddress<'_>> {
     remote.addresses.iter().filter_map(|url| BridgeAddress::parse(url))
 }
 
-impl Table<'_> {
+impl Table {
     fn remote(&self, remote: &BridgeRemote) -> Checked {
         let form = "mqtt://, mqtts://, ws:// or wss:// with a host, and without credentials";
         self.addresses(&remote.addresses, |url| BridgeAddress::parse(url).is_some(), form)?;
@@ -85,8 +79,11 @@ impl Table<'_> {
         self.range("reconnect_max_milliseconds", Some(max), min, DAY_MILLISECONDS)?;
         self.tls(&remote.tls)?;
         if parsed(remote).any(|address| address.is_tls) {
-            let advice = "remove \"disable\", or use mqtt:// or ws://";
-            return self.need(remote.tls.mode != TlsMode::Disable, "tls.mode", advice);
+            return self.unless(
+                remote.tls.mode != TlsMode::Disable,
+                "tls.mode",
+                Cause::TlsDisabled,
+            );
         }
         // Whoever names a certificate expects encryption.
         let files = [&remote.tls.ca_file, &remote.tls.certificate_file, &remote.ca_dir];

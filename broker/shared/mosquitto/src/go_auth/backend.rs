@@ -91,7 +91,7 @@ impl Backend {
             return None;
         }
         if let Err(error) = Source::try_from(own.source.clone()) {
-            let why = format!("{name} has an unusable {}: {}", error.key, error.advice);
+            let why = format!("{name} has an unusable {error}");
             options.refuse("backends", &why);
             return None;
         }

@@ -9,7 +9,7 @@ pub(crate) mod records;
 
 use std::path::PathBuf;
 
-use broker_config::{FileSource, GoAuthPolicy, RawPolicy, RawSource};
+use broker_config::{FileSource, GoAuthPolicy, PolicyPaths, RawSource};
 
 use crate::fault::Fault;
 use crate::model::{Plugin, Security};
@@ -29,7 +29,7 @@ pub struct GoAuth {
     /// The backends that check users, in the order in which they are asked.
     pub sources: Vec<RawSource>,
     /// The password file and the ACL file.
-    pub policy: RawPolicy,
+    pub policy: PolicyPaths,
     pub(crate) warnings: Vec<Warning>,
     pub(crate) faults: Vec<Fault>,
 }
@@ -53,11 +53,11 @@ impl GoAuth {
         let is_open = files.is_open || backends.iter().any(|own| own.rights == Rights::Open);
         let mosquitto_acl = is_open || own_acl.is_some();
         let acl = own_acl.map(|own| own.text.as_str()).or(files.acl.filter(|_| !is_open));
-        let policy = RawPolicy {
+        let policy = PolicyPaths {
             password_file: files.passwords.map(PathBuf::from),
             acl_file: acl.map(PathBuf::from),
             go_auth: Some(GoAuthPolicy { mosquitto_acl, ..files.policy }),
-            ..RawPolicy::default()
+            ..PolicyPaths::default()
         };
         let has_rights = mosquitto_acl
             || acl.is_some()

@@ -6,8 +6,8 @@
 use std::path::PathBuf;
 
 use broker_config::{
-    BridgeAddress, BridgeProfile, BridgeRemote, BridgeSpec, BridgeTopic, Direction, Notifications,
-    ProtocolVersion, QueueSpec, RemoteTls, Secret, TlsMode, WhenFull,
+    BridgeAddress, BridgeProfile, BridgeRemote, BridgeSpec, BridgeTopic, Direction, Mistake,
+    Notifications, ProtocolVersion, QueueSpec, RemoteTls, Secret, Step, TlsMode, WhenFull,
 };
 
 use super::Translator;
@@ -209,15 +209,17 @@ fn spec(bridge: &Bridge, global: &Settings, base: BridgeSpec) -> Result<BridgeSp
         spec.topics.sort_by_key(|t| t.local_prefix.is_empty() && t.remote_prefix.is_empty());
         return Ok(spec);
     };
-    let of_topic = error.key.strip_prefix("topics[").and_then(|rest| {
-        let (index, key) = rest.split_once("].")?;
-        Some((&lines.get(index.parse::<usize>().ok()?)?.at, key))
-    });
-    let (at, key) = of_topic.unwrap_or((&bridge.at, &error.key));
-    if !matches!(key, "qos" | "local_prefix" | "remote_prefix") {
-        return Err(suspend(at, &format!("{key}: {}", error.advice)));
+    let Mistake { path, cause } = error.mistake;
+    let (at, key) = match path.steps() {
+        [Step::Key("topics"), Step::Index(index), Step::Key(key)] => {
+            (lines.get(*index).map_or(&bridge.at, |line| &line.at), (*key).to_owned())
+        }
+        _ => (&bridge.at, path.to_string()),
+    };
+    if !matches!(&*key, "qos" | "local_prefix" | "remote_prefix") {
+        return Err(suspend(at, &format!("{key}: {cause}")));
     }
-    let problem = format!("connection {}, {key}: {}", bridge.name, error.advice);
+    let problem = format!("connection {}, {key}: {cause}", bridge.name);
     Err(Unusable::Fault(Fault::Line { at: at.clone(), problem }))
 }
 

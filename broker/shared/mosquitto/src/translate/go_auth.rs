@@ -1,6 +1,6 @@
 //! Gives each listener the sources and the policy of its mosquitto-go-auth. Pure.
 
-use broker_config::{RawPolicy, RawSource};
+use broker_config::{PolicyPaths, RawSource};
 
 use super::Translator;
 use crate::go_auth::GoAuth;
@@ -13,7 +13,7 @@ impl Translator<'_> {
         config: &MosquittoConfig,
         index: usize,
         name: &str,
-    ) -> Option<RawPolicy> {
+    ) -> Option<PolicyPaths> {
         let security = config.security(index);
         let plugin = &config.plugins[security.go_auth?];
         let (faults, warnings) = (self.faults.len(), self.warnings.len());

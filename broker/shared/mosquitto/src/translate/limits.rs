@@ -1,6 +1,6 @@
 //! Limits of packets and sessions, with Mosquitto's defaults. Pure.
 
-use broker_config::{RawLimits, RawMqtt, RawSessions};
+use broker_config::{Limits, Mqtt, Sessions};
 
 use super::Translator;
 use super::protocol::topic_aliases;
@@ -27,12 +27,12 @@ const SUBSCRIPTIONS_MAX: u32 = 10_000_000;
 const HOUR: u64 = 3_600;
 
 impl Translator<'_> {
-    pub(super) fn mqtt(&mut self, config: &MosquittoConfig) -> RawMqtt {
+    pub(super) fn mqtt(&mut self, config: &MosquittoConfig) -> Mqtt {
         let global = &config.global;
-        let defaults = RawMqtt::default();
+        let defaults = Mqtt::default();
         let asked = global.integer("max_packet_size").and_then(|bytes| u32::try_from(bytes).ok());
         let packet_bytes_max = asked.unwrap_or(PACKET_BYTES_MAX).min(PACKET_BYTES_PROTOCOL);
-        RawMqtt {
+        Mqtt {
             message_expiry_max_seconds: 0,
             packet_bytes_max,
             receive_maximum: inflight(config),
@@ -57,7 +57,7 @@ impl Translator<'_> {
     }
 
     /// `memory_limit`, `global_max_connections` and `global_max_clients`: of the whole process.
-    pub(super) fn limits(&mut self, config: &MosquittoConfig) -> RawLimits {
+    pub(super) fn limits(&mut self, config: &MosquittoConfig) -> Limits {
         let positive = |name| config.global.integer(name).filter(|count| *count > 0);
         let asked = positive("memory_limit").and_then(|bytes| u64::try_from(bytes).ok());
         let memory_bytes_max = asked.map_or(0, |bytes| bytes.max(MEMORY_BYTES_MIN));
@@ -71,18 +71,14 @@ impl Translator<'_> {
         // Sessions without connection count among the clients: `sessions` limits those.
         let connections = ["global_max_connections", "global_max_clients"];
         let connections = connections.into_iter().filter_map(positive).min();
-        RawLimits {
+        Limits {
             connections_max: connections.map_or(0, |n| u32::try_from(n).unwrap_or(u32::MAX)),
             memory_bytes_max,
-            ..RawLimits::default()
+            ..Limits::default()
         }
     }
 
-    pub(super) fn sessions(
-        &mut self,
-        config: &MosquittoConfig,
-        is_persistent: bool,
-    ) -> RawSessions {
+    pub(super) fn sessions(&mut self, config: &MosquittoConfig, is_persistent: bool) -> Sessions {
         let global = &config.global;
         let positive = |name| global.integer(name).filter(|count| *count > 0);
         // 0 and what is below it is no limit.
@@ -110,15 +106,15 @@ impl Translator<'_> {
             self.warn(Some(&setting.at), format!("max_inflight_bytes: {what}"));
         }
         let clients = positive("global_max_clients");
-        RawSessions {
+        Sessions {
             expiry_max_seconds: self.expiration(config),
             inflight_max: inflight(config),
             inflight_bytes_max: bytes("max_inflight_bytes"),
             queued_messages_max,
             queued_bytes_max: bytes("max_queued_bytes"),
             subscriptions_max: SUBSCRIPTIONS_MAX,
-            durable_max: clients.map_or(RawSessions::default().durable_max, i64::unsigned_abs),
-            ..RawSessions::default()
+            durable_max: clients.map_or(Sessions::default().durable_max, i64::unsigned_abs),
+            ..Sessions::default()
         }
     }
 
@@ -166,7 +162,7 @@ fn inflight(config: &MosquittoConfig) -> u16 {
 }
 
 /// Mosquitto 2.0 checks the source only when it is told to, whatever its manual says.
-pub(super) fn retained(config: &MosquittoConfig) -> broker_config::RawRetained {
+pub(super) fn retained(config: &MosquittoConfig) -> broker_config::Retained {
     let check_source = config.global.bool("check_retain_source") == Some(true);
-    broker_config::RawRetained { check_source, ..Default::default() }
+    broker_config::Retained { check_source, ..Default::default() }
 }

@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 
 use broker_config::{
-    Authentication, CertificateUsername, ClientCertificates, Protocol, RawListener,
-    RawListenerLimits, RawMqtt, RawPolicy, RawTls, is_origin,
+    Authentication, CertificateUsername, ClientCertificates, ListenerLimits, Mqtt, PolicyPaths,
+    Protocol, RawListener, RawTls, is_origin,
 };
 
 use super::Translator;
@@ -22,8 +22,8 @@ impl Translator<'_> {
     pub(super) fn listeners(
         &mut self,
         config: &MosquittoConfig,
-        mqtt: &RawMqtt,
-    ) -> (Vec<RawListener>, Option<RawTls>, Option<RawPolicy>) {
+        mqtt: &Mqtt,
+    ) -> (Vec<RawListener>, Option<RawTls>, Option<PolicyPaths>) {
         let mut listeners: Vec<RawListener> = Vec::new();
         for (index, listener) in config.listeners.iter().enumerate() {
             let place = listener.at.clone().or_else(|| first_line(listener));
@@ -202,14 +202,14 @@ impl Translator<'_> {
         found.map_err(|why| self.refuse(&line.at, "bind_interface", why)).ok()
     }
 
-    fn connections(listener: &Listener) -> RawListenerLimits {
-        let defaults = RawListenerLimits { connections: CONNECTIONS_MAX, ..Default::default() };
+    fn connections(listener: &Listener) -> ListenerLimits {
+        let defaults = ListenerLimits { connections: CONNECTIONS_MAX, ..Default::default() };
         let limit = |setting: Option<i64>| {
             setting.filter(|count| *count > 0).and_then(|count| u32::try_from(count).ok())
         };
         let own = limit(listener.settings.integer("max_connections"));
         let connections = own.unwrap_or(defaults.connections);
-        RawListenerLimits { connections, ..defaults }
+        ListenerLimits { connections, ..defaults }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use broker_config::{LogFormat, LogLevel, RawLog};
+use broker_config::{Log, LogFormat, LogLevel};
 
 use super::{Options, Translator};
 use crate::fault::Fault;
@@ -15,8 +15,8 @@ const SYSLOG_DAEMON: u8 = 3;
 const SYSLOG_LOCAL: u8 = 16;
 
 impl Translator<'_> {
-    pub(super) fn log(&mut self, config: &MosquittoConfig, options: Options<'_>) -> RawLog {
-        let nowhere = RawLog { stderr: false, format: LogFormat::Text, ..RawLog::default() };
+    pub(super) fn log(&mut self, config: &MosquittoConfig, options: Options<'_>) -> Log {
+        let nowhere = Log { stderr: false, format: LogFormat::Text, ..Log::default() };
         let (to, level) = (self.destinations(config, options), self.level(config));
         let time_format = match config.global.bool("log_timestamp") {
             Some(false) => Some(String::new()),
@@ -24,14 +24,14 @@ impl Translator<'_> {
         };
         match (options.quiet, options.verbose, level) {
             (true, ..) | (_, false, None) => nowhere,
-            (_, true, _) => RawLog { level: LogLevel::Debug, time_format, ..to },
-            (_, _, Some(level)) => RawLog { level, time_format, ..to },
+            (_, true, _) => Log { level: LogLevel::Debug, time_format, ..to },
+            (_, _, Some(level)) => Log { level, time_format, ..to },
         }
     }
 
     /// Where lines go. Each `log_dest` adds a place, and `none` takes those before it away.
-    fn destinations(&mut self, config: &MosquittoConfig, options: Options<'_>) -> RawLog {
-        let nowhere = RawLog { stderr: false, format: LogFormat::Text, ..RawLog::default() };
+    fn destinations(&mut self, config: &MosquittoConfig, options: Options<'_>) -> Log {
+        let nowhere = Log { stderr: false, format: LogFormat::Text, ..Log::default() };
         let facility = match config.global.integer("log_facility") {
             Some(local) => SYSLOG_LOCAL + u8::try_from(local).unwrap_or(0),
             None => SYSLOG_DAEMON,
@@ -67,8 +67,8 @@ impl Translator<'_> {
         match (is_set, options.is_daemon) {
             (true, _) => to,
             // Nobody reads a daemon's standard error.
-            (false, true) => RawLog { syslog_facility: Some(facility), ..nowhere },
-            (false, false) => RawLog { stderr: true, ..nowhere },
+            (false, true) => Log { syslog_facility: Some(facility), ..nowhere },
+            (false, false) => Log { stderr: true, ..nowhere },
         }
     }
 

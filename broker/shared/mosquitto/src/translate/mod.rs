@@ -15,9 +15,7 @@ mod tolerated;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use broker_config::{
-    Config, ConfigError, Durability, Profile, RawConfig, RawDelayed, RawMqtt, RawSys,
-};
+use broker_config::{Config, ConfigError, Delayed, Durability, Mqtt, Profile, RawConfig, Sys};
 
 use crate::conf::{self, Line, Position, Source};
 use crate::database::DatabaseFile;
@@ -195,20 +193,13 @@ impl Translator<'_> {
         self.tolerated(config);
         let data_dir = self.persistence(config);
         let is_persistent = data_dir.is_some();
-        let mqtt = RawMqtt { profile: Profile::Mosquitto, ..self.mqtt(config) };
+        let mqtt = Mqtt { profile: Profile::Mosquitto, ..self.mqtt(config) };
         let (listeners, tls, policy) = self.listeners(config, &mqtt);
         RawConfig {
             data_dir: data_dir.unwrap_or_else(|| options.transient_dir.to_owned()),
-            workers: 0,
             pid_file: config.global.text("pid_file").map(PathBuf::from),
             user: config.global.text("user").filter(|name| *name != "root").map(str::to_owned),
             durability: if is_persistent { Durability::Local } else { Durability::Memory },
-            partition_policy: Default::default(),
-            cluster: None,
-            peers: None,
-            admin: None,
-            enrolment: None,
-            metrics: None,
             tls,
             policy,
             listeners,
@@ -217,18 +208,13 @@ impl Translator<'_> {
             retained: limits::retained(config),
             limits: self.limits(config),
             sys: sys(config),
-            redirect: Default::default(),
-            durability_rules: Vec::new(),
-            rewrites: Vec::new(),
-            auto_subscriptions: Vec::new(),
-            rules: Vec::new(),
-            sinks: Vec::new(),
             bridges: self.bridges(config, is_persistent),
             authentication: self.sources(),
             control: self.control(config),
             // To Mosquitto these topics are like others.
-            delayed: RawDelayed { messages_max: 0, ..RawDelayed::default() },
+            delayed: Delayed { messages_max: 0, ..Delayed::default() },
             log: self.log(config, options),
+            ..RawConfig::default()
         }
     }
 
@@ -244,7 +230,7 @@ impl Translator<'_> {
     }
 }
 
-fn sys(config: &MosquittoConfig) -> RawSys {
+fn sys(config: &MosquittoConfig) -> Sys {
     let asked = config.global.integer("sys_interval").and_then(|n| u16::try_from(n).ok());
-    asked.map_or_else(RawSys::default, |interval_seconds| RawSys { interval_seconds })
+    asked.map_or_else(Sys::default, |interval_seconds| Sys { interval_seconds })
 }

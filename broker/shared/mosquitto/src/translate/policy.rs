@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use broker_config::{RawListener, RawPolicy};
+use broker_config::{PolicyPaths, RawListener};
 
 use super::Translator;
 use crate::model::{MosquittoConfig, Security, Setting};
@@ -10,9 +10,9 @@ use crate::model::{MosquittoConfig, Security, Setting};
 /// Where the policy comes from.
 pub(super) enum Policies {
     /// From the same files for all listeners.
-    Same(RawPolicy),
+    Same(PolicyPaths),
     /// For each listener, in their order.
-    Own(Vec<RawPolicy>),
+    Own(Vec<PolicyPaths>),
 }
 
 impl Translator<'_> {
@@ -21,7 +21,7 @@ impl Translator<'_> {
         config: &MosquittoConfig,
         listeners: &[RawListener],
     ) -> Policies {
-        let mut all: Vec<RawPolicy> = Vec::new();
+        let mut all: Vec<PolicyPaths> = Vec::new();
         for (index, listener) in listeners.iter().enumerate() {
             let security = config.security(index);
             all.push(
@@ -35,9 +35,9 @@ impl Translator<'_> {
     }
 }
 
-fn policy(security: &Security) -> RawPolicy {
+fn policy(security: &Security) -> PolicyPaths {
     let path = |setting: &Option<Setting>| setting.as_ref().map(|file| PathBuf::from(&file.text));
-    RawPolicy {
+    PolicyPaths {
         trust_anonymous: false,
         go_auth: None,
         password_file: path(&security.password_file),

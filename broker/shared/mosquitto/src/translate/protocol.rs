@@ -1,6 +1,6 @@
 //! What a listener's clients may use of the protocol. Pure.
 
-use broker_config::{ProtocolVersion, RawListenerMqtt, RawMqtt};
+use broker_config::{ListenerMqtt, Mqtt, ProtocolVersion};
 
 use super::Translator;
 use crate::fault::Fault;
@@ -11,8 +11,8 @@ impl Translator<'_> {
         &mut self,
         config: &MosquittoConfig,
         index: usize,
-        mqtt: &RawMqtt,
-    ) -> RawListenerMqtt {
+        mqtt: &Mqtt,
+    ) -> ListenerMqtt {
         let listener = &config.listeners[index];
         let (own, global) = (&listener.settings, &config.global);
         let security = config.security_settings(index);
@@ -21,13 +21,13 @@ impl Translator<'_> {
         let payload_bytes_max = global.integer("message_size_limit").unwrap_or(0);
         let in_place_of =
             |name, all: u16| Some(topic_aliases(listener, name)).filter(|n| *n != all);
-        RawListenerMqtt {
+        ListenerMqtt {
             mount_point: own.get("mount_point").map(|setting| self.mount_point(setting)),
             qos_max: qos_max.and_then(|qos| u8::try_from(qos).ok()).unwrap_or(2),
             retain_available: global.bool("retain_available").unwrap_or(true),
             protocol_versions: match own.get("accept_protocol_versions") {
-                None => ProtocolVersion::ALL.to_vec(),
-                Some(setting) => self.versions(setting),
+                None => ListenerMqtt::ALL.protocol_versions,
+                Some(setting) => self.versions(setting).into(),
             },
             assign_client_ids: security.bool("allow_zero_length_clientid").unwrap_or(true),
             assigned_client_id_prefix: prefix.map(str::to_owned),

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use broker_config::{RawListener, RawListenerTls, RawTls};
+use broker_config::{RawListener, RawTls, TlsPaths};
 
 use super::Translator;
 use crate::model::{Listener, Setting};
@@ -76,13 +76,13 @@ fn asking(listener: &Listener) -> Option<(&'static str, &Setting)> {
 
 /// The files of one listener. Without such a setting no client is asked for one; what the
 /// authorities' files are for is then to complete the chain that the listener shows.
-pub(super) fn own_files(listener: &Listener) -> Option<RawListenerTls> {
+pub(super) fn own_files(listener: &Listener) -> Option<TlsPaths> {
     let settings = &listener.settings;
     let file = |name: &str| settings.text(name).map(PathBuf::from);
     let authorities: Vec<PathBuf> = AUTHORITIES.into_iter().filter_map(file).collect();
     let asks = asking(listener).is_some();
     let mut trusted = authorities.clone().into_iter().filter(|_| asks);
-    Some(RawListenerTls {
+    Some(TlsPaths {
         server_certificate: file("certfile")?,
         server_key: file("keyfile")?,
         client_ca: trusted.next(),
@@ -101,16 +101,16 @@ pub(super) fn own_files(listener: &Listener) -> Option<RawListenerTls> {
 /// The files of all listeners, where those of each can be the same; they are then no longer the
 /// listeners' own.
 pub(super) fn shared_files(listeners: &mut [RawListener]) -> Option<RawTls> {
-    let own: Vec<&RawListenerTls> = listeners.iter().filter_map(|l| l.tls.as_ref()).collect();
+    let own: Vec<&TlsPaths> = listeners.iter().filter_map(|l| l.tls.as_ref()).collect();
     let first = own.first()?;
     let asking = own.iter().find(|files| files.client_ca.is_some()).unwrap_or(first);
-    let trusts_same = |files: &&RawListenerTls| {
+    let trusts_same = |files: &&TlsPaths| {
         files.client_ca.is_none()
             || files.client_dates_ignored == asking.client_dates_ignored
                 && (&files.client_ca, &files.client_ca_folder, &files.client_crl)
                     == (&asking.client_ca, &asking.client_ca_folder, &asking.client_crl)
     };
-    let shows_same = |files: &&RawListenerTls| {
+    let shows_same = |files: &&TlsPaths| {
         (&files.server_certificate, &files.server_key, files.tls13_only)
             == (&first.server_certificate, &first.server_key, first.tls13_only)
     };

@@ -77,35 +77,34 @@ fn config() -> EngineConfig {
         bytes_per_second: Some(bytes),
     };
     let limited = ListenerRates { client: quotas(2, 100), all: quotas(5, 300) };
-    EngineConfig {
-        listener_rates: [ListenerRates::default(), limited].into(),
-        topic_levels_max: 4,
-        retained_expiry_seconds_max: 500,
-        packet_bytes_max: 4096,
-        receive_maximum: 3,
-        inflight_max: 3,
-        topic_alias_maximum: 2,
-        topic_alias_maximum_outbound: 2,
-        session_expiry_seconds_max: 1000,
-        queue_messages_max: 8,
-        queue_bytes_max: 2048,
-        queued_bytes_total_max: 4096,
-        subscriptions_max: 8,
-        output_bytes_soft_max: 1024,
-        delayed: DelayedLimits {
+    EngineConfig::default().with(|it| {
+        it.listener_rates = [ListenerRates::default(), limited].into();
+        it.mqtt.topic_levels_max = 4;
+        it.retained.expiry_max_seconds = 500;
+        it.mqtt.packet_bytes_max = 4096;
+        it.mqtt.receive_maximum = 3;
+        it.sessions.inflight_max = 3;
+        it.mqtt.topic_alias_maximum = 2;
+        it.mqtt.topic_alias_maximum_outbound = 2;
+        it.sessions.expiry_max_seconds = 1000;
+        it.sessions.queued_messages_max = 8;
+        it.sessions.queued_bytes_max = 2048;
+        it.queued_bytes_share = 4096;
+        it.sessions.subscriptions_max = 8;
+        it.mqtt.output_bytes_max = 1024;
+        it.delayed = DelayedLimits {
             messages_max: 4,
             bytes_max: 2048,
             seconds_max: 60,
             ..DelayedLimits::NONE
-        },
-        rewrites: [Rewrite::new(RewriteAction::All, "b/+/#", "a/$2/$1")].into(),
-        auto_subscriptions: [AutoSubscription {
+        };
+        it.rewrites = [Rewrite::new(RewriteAction::All, "b/+/#", "a/$2/$1")].into();
+        it.auto_subscriptions = [AutoSubscription {
             filter: "a/%c".into(),
             options: SubscriptionOptions { qos: QoS::AtLeastOnce, ..Default::default() },
         }]
-        .into(),
-        ..EngineConfig::default()
-    }
+        .into();
+    })
 }
 
 /// Everybody may do everything, but for what `variant` denies.

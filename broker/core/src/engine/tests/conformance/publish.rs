@@ -107,7 +107,7 @@ fn aliases_up_to_the_announced_maximum_are_accepted() {
     let a = rig.client("a");
     rig.subscribe(a, "#", AtMostOnce);
     let with = |alias| PublishProperties { topic_alias: Some(alias), ..Default::default() };
-    for alias in 1..=crate::engine::EngineConfig::default().topic_alias_maximum {
+    for alias in 1..=crate::engine::EngineConfig::default().mqtt.topic_alias_maximum {
         let topic = format!("t/{alias}");
         let first = Publish { properties: with(alias), ..publish(&topic, AtMostOnce, 0, "x") };
         rig.send(a, &Packet::Publish(first));

@@ -82,7 +82,7 @@ fn with_limit(rig: &mut Rig, bytes_max: u32) -> ConnectionId {
 fn whatever_a_client_accepts_it_gets_nothing_longer_and_nothing_before_connack() {
     let acls = [(AclType::PublishClientSend, "no/#", false)];
     let config =
-        EngineConfig { response_information: Some("answers/%c".into()), ..Default::default() };
+        EngineConfig::default().with(|it| it.mqtt.response_information = Some("answers/%c".into()));
     let mut first_that_came_in = None;
     for bytes_max in 1..=64 {
         let mut rig = Rig::with(config.clone(), policy(&["u"], &acls));

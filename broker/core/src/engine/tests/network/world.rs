@@ -61,8 +61,10 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(seed: u64) -> Self {
         let mut chance = Chance(seed);
-        let config =
-            EngineConfig { receive_maximum: WINDOW as u16, seed, ..EngineConfig::default() };
+        let config = EngineConfig::default().with(|it| {
+            it.mqtt.receive_maximum = WINDOW as u16;
+            it.seed = seed;
+        });
         let rig = match chance.once_in(2) {
             true => Rig::durable_with(config),
             false => Rig::with(config, open_policy()),

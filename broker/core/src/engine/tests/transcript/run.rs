@@ -55,25 +55,23 @@ pub(super) fn replay(stated: &str, place: &str) -> String {
 
 /// What a `broker` line says.
 fn configured(text: &str, place: &str) -> (EngineConfig, Policy) {
-    let mut config = EngineConfig {
-        shared_subscription_strategy: SharedSubscriptionStrategy::RoundRobin,
-        ..EngineConfig::default()
-    };
+    let mut config = EngineConfig::default()
+        .with(|it| it.mqtt.shared_subscription_strategy = SharedSubscriptionStrategy::RoundRobin);
     let mut policy_of = policy(&["user"], &[]);
     for word in text.split_whitespace() {
         let (key, value) = word.split_once('=').unwrap_or((word, ""));
         let number = || value.parse::<u32>().unwrap_or_else(|e| panic!("{place}: {word}: {e}"));
         match key {
-            "keep_alive_max" => config.keep_alive_seconds_max = number() as u16,
-            "session_expiry_max" => config.session_expiry_seconds_max = number(),
-            "packet_bytes_max" => config.packet_bytes_max = number(),
-            "receive_maximum" => config.receive_maximum = number() as u16,
-            "alias_max" => config.topic_alias_maximum = number() as u16,
-            "alias_max_outbound" => config.topic_alias_maximum_outbound = number() as u16,
-            "response_information" => config.response_information = Some(value.into()),
+            "keep_alive_max" => config.mqtt.keep_alive_max_seconds = number() as u16,
+            "session_expiry_max" => config.sessions.expiry_max_seconds = number(),
+            "packet_bytes_max" => config.mqtt.packet_bytes_max = number(),
+            "receive_maximum" => config.mqtt.receive_maximum = number() as u16,
+            "alias_max" => config.mqtt.topic_alias_maximum = number() as u16,
+            "alias_max_outbound" => config.mqtt.topic_alias_maximum_outbound = number() as u16,
+            "response_information" => config.mqtt.response_information = Some(value.into()),
             "profile" => {
                 assert_eq!(value, "mosquitto", "{place}: {word}");
-                config.profile = Profile::Mosquitto;
+                config.mqtt.profile = Profile::Mosquitto;
             }
             "denies" => {
                 let acls = [
