@@ -7,6 +7,7 @@ pub mod bench;
 pub mod chaos;
 pub mod device;
 pub mod exactly_once;
+pub mod exchange;
 pub mod kind;
 pub mod local;
 pub mod outside_users;

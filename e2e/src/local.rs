@@ -1,13 +1,13 @@
 //! `mqtt-operator local up` as a child process, in a folder of its own.
 
-use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use serde_json::Value;
+use test_kit::Process;
 
 use crate::program::{eventually, run};
 
@@ -15,26 +15,11 @@ use crate::program::{eventually, run};
 #[derive(Debug)]
 pub struct LocalUp {
     operator: PathBuf,
-    child: Child,
+    process: Process,
     /// The manifests' folder.
     pub manifests: PathBuf,
     /// The state's folder.
     pub state: PathBuf,
-}
-
-impl Drop for LocalUp {
-    fn drop(&mut self) {
-        test_kit::signal("TERM", self.child.id());
-        let deadline = Instant::now() + Duration::from_secs(20);
-        while Instant::now() < deadline {
-            if matches!(self.child.try_wait(), Ok(Some(_))) {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl LocalUp {
@@ -56,22 +41,14 @@ impl LocalUp {
         state: &Path,
         flags: &[&str],
     ) -> Result<Self> {
-        let out = std::fs::File::create(state.with_extension("out"))?;
-        let child = Command::new(operator)
-            .args(["local", "up", "-f"])
-            .arg(manifests)
-            .arg("--state")
-            .arg(state)
-            .arg(format!("--listener-port-base={}", test_kit::free_ports(8)))
-            .args(flags)
-            .stdin(Stdio::null())
-            .stdout(out.try_clone()?)
-            .stderr(out)
-            .spawn()
-            .with_context(|| format!("start {}", operator.display()))?;
+        let mut command = Command::new(operator);
+        command.args(["local", "up", "-f"]).arg(manifests).arg("--state").arg(state);
+        command.arg(format!("--listener-port-base={}", test_kit::free_ports(8))).args(flags);
+        let process =
+            Process::logged(&mut command, &state.with_extension("out"))?.ending_in_order();
         Ok(Self {
             operator: operator.to_owned(),
-            child,
+            process,
             manifests: manifests.to_owned(),
             state: state.to_owned(),
         })
@@ -80,17 +57,13 @@ impl LocalUp {
     /// The operator's process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.id()
     }
 
     /// What it printed so far.
     #[must_use]
     pub fn printed(&self) -> String {
-        let mut text = String::new();
-        if let Ok(mut file) = std::fs::File::open(self.state.with_extension("out")) {
-            let _ = file.read_to_string(&mut text);
-        }
-        text
+        self.process.printed()
     }
 
     /// `mqtt-operator local status --wait`: until every object is Ready.
@@ -149,15 +122,4 @@ impl LocalUp {
             .await
             .map_err(|error| error.context(format!("local up printed:\n{}", self.printed())))
     }
-}
-
-/// Resident memory of a process in bytes.
-///
-/// # Errors
-/// No such process, or no /proc.
-pub fn resident_bytes(pid: u32) -> Result<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).context("VmRSS")?;
-    let kib: u64 = line.split_whitespace().nth(1).context("VmRSS")?.parse()?;
-    Ok(kib * 1024)
 }

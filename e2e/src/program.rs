@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
@@ -46,18 +46,10 @@ pub fn run_with_input(program: &str, arguments: &[&str], input: &str) -> Result<
 pub async fn eventually<T>(
     what: &str,
     within: Duration,
-    mut probe: impl AsyncFnMut() -> Result<T>,
+    probe: impl AsyncFnMut() -> Result<T>,
 ) -> Result<T> {
-    let started = Instant::now();
-    loop {
-        let asked = Instant::now();
-        let error = match probe().await {
-            Ok(found) => return Ok(found),
-            Err(error) => error,
-        };
-        if started.elapsed() > within {
-            return Err(error.context(format!("{what}: not within {within:?}")));
-        }
-        tokio::time::sleep(test_kit::pause_after(asked).max(Duration::from_millis(100))).await;
-    }
+    test_kit::within(within)
+        .at_most_every(Duration::from_millis(100))
+        .until_async(what, probe)
+        .await
 }

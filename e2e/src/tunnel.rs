@@ -2,12 +2,10 @@
 //! client needs no TLS stack of its own, and the test decides which certificates are shown and trusted.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::pki_types::ServerName;
+use test_kit::certificates::tls_client;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
@@ -41,7 +39,8 @@ impl Tunnel {
     /// # Errors
     /// Credentials that are not PEM, or no free port on loopback.
     pub async fn open(broker: SocketAddr, server_name: &str, with: &Credentials) -> Result<Self> {
-        let connector = TlsConnector::from(Arc::new(client_config(with)?));
+        let shows = with.certificate.as_ref().map(|(chain, key)| (&chain[..], &key[..]));
+        let connector = TlsConnector::from(tls_client(&with.ca, shows)?);
         let name = ServerName::try_from(server_name.to_owned()).context("server name")?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let port = listener.local_addr()?.port();
@@ -52,24 +51,6 @@ impl Tunnel {
         });
         Ok(Self { port, task })
     }
-}
-
-fn client_config(with: &Credentials) -> Result<ClientConfig> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(&with.ca) {
-        roots.add(certificate?)?;
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots);
-    Ok(match &with.certificate {
-        None => builder.with_no_client_auth(),
-        Some((chain, key)) => builder.with_client_auth_cert(
-            CertificateDer::pem_slice_iter(chain).collect::<Result<Vec<_>, _>>()?,
-            PrivateKeyDer::from_pem_slice(key)?,
-        )?,
-    })
 }
 
 async fn carry(

@@ -11,18 +11,17 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use broker_policy::{Record, RecordKey};
 use futures::StreamExt as _;
-use k8s_openapi::api::core::v1::{Namespace, Pod};
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
-use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Client, Config, ResourceExt as _};
-use operator::health::Readiness;
-use operator::kubernetes::{AdminFactory, Process, Settings, run_scope};
+use operator::kubernetes::Settings;
 use operator::metrics::Metrics;
-use operator::test_support::{FakeBrokers, give_finalizers};
+use operator::test_support::{
+    FakeBrokers, Running, create_namespace, give_finalizers, install_crds, read_kubeconfig,
+    settings,
+};
 use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use serde_json::json;
-use tokio::sync::watch;
 
 const CREATES_AT_ONCE: usize = 16;
 const OLD_USER: &str = "old";
@@ -32,23 +31,22 @@ const BROKER: &str = "fleet-0";
 async fn main() -> anyhow::Result<()> {
     let count = std::env::args().nth(1).map_or(Ok(25_000), |count| count.parse::<usize>())?;
     let path = std::env::var("DUNLIN_TEST_APISERVER").context("DUNLIN_TEST_APISERVER")?;
-    let options = KubeConfigOptions::default();
-    let config = Config::from_custom_kubeconfig(Kubeconfig::read_from(path)?, &options).await?;
-    let client = Client::try_from(config)?;
+    let client = Client::try_from(read_kubeconfig(path).await)?;
     let namespace = format!("many-users-{}", std::process::id());
     prepare(&client, &namespace).await?;
     let is_given = give_finalizers(&client, &namespace).await?;
     println!("finalizers are given by the {}", if is_given { "API server" } else { "operator" });
     let brokers = Arc::new(FakeBrokers::new("", &[BROKER]));
     tokio::spawn(kubelet(client.clone(), namespace.clone(), Arc::clone(&brokers)));
-    let (_stop, metrics) = start(&client, &namespace, &brokers)?;
+    let settings = Settings { concurrency: 8, ..settings() };
+    let operator = Running::start(client.clone(), Some(&namespace), &brokers, settings);
 
     let users: Api<MqttUser> = Api::namespaced(client, &namespace);
     create(&users, OLD_USER.to_owned()).await?;
     while is_suspended(&brokers) != Some(false) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let before = written(&metrics);
+    let before = written(&operator.metrics);
     println!("before: {}, {before}", memory());
     let started = Instant::now();
     let all = (0..count).map(|number| create(&users, format!("device-{number}")));
@@ -77,22 +75,19 @@ async fn main() -> anyhow::Result<()> {
     };
     let ((), slowest) = futures::future::try_join(making, watching).await?;
     println!("in force and Ready after {:.0} s, {}", started.elapsed().as_secs_f64(), memory());
-    println!("slowest suspension {:.2} s; written: {}", slowest.as_secs_f64(), written(&metrics));
+    println!(
+        "slowest suspension {:.2} s; written: {}",
+        slowest.as_secs_f64(),
+        written(&operator.metrics)
+    );
     Ok(())
 }
 
 /// The resources, a namespace, a cluster of one broker and a rule for all.
 async fn prepare(client: &Client, namespace: &str) -> anyhow::Result<()> {
-    let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
-    for crd in operator_api::crds() {
-        let params = PatchParams::apply("bench").force();
-        crds.patch(&crd.name_any(), &params, &Patch::Apply(&crd)).await?;
-        let established = kube::runtime::wait::conditions::is_crd_established();
-        kube::runtime::wait::await_condition(crds.clone(), &crd.name_any(), established).await?;
-    }
+    install_crds(client).await;
+    create_namespace(client, namespace).await;
     let params = PostParams::default();
-    let object: Namespace = serde_json::from_value(json!({"metadata": {"name": namespace}}))?;
-    Api::all(client.clone()).create(&params, &object).await?;
     let cluster: MqttCluster = serde_json::from_value(json!({"metadata": {"name": "fleet"},
         "spec": {"version": "0.1.0", "replicas": 1}}))?;
     Api::namespaced(client.clone(), namespace).create(&params, &cluster).await?;
@@ -101,32 +96,6 @@ async fn prepare(client: &Client, namespace: &str) -> anyhow::Result<()> {
         "rules": [{"effect": "Allow", "actions": ["Publish"], "topics": ["fleet/%u/#"]}]}}))?;
     Api::namespaced(client.clone(), namespace).create(&params, &acl).await?;
     Ok(())
-}
-
-fn start(
-    client: &Client,
-    namespace: &str,
-    brokers: &Arc<FakeBrokers>,
-) -> anyhow::Result<(watch::Sender<bool>, Metrics)> {
-    let metrics = Metrics::new()?;
-    let brokers = Arc::clone(brokers);
-    let factory: AdminFactory = Arc::new(move |_| brokers.clone());
-    let readiness = Readiness::default();
-    let process = Process { metrics: metrics.clone(), readiness, factory };
-    let settings = Settings {
-        operator_namespace: "dunlin-system".into(),
-        identity: "operator-0".into(),
-        cluster_domain: "cluster.local".into(),
-        signs_personal_certificates: false,
-        monitoring: Default::default(),
-        concurrency: 8,
-        fleet: Default::default(),
-        clock: operator::kubernetes::Clock::system(),
-    };
-    let (stop, stopped) = watch::channel(false);
-    let namespace = Some(namespace.to_owned());
-    tokio::spawn(run_scope(client.clone(), namespace, settings, process, stopped));
-    Ok((stop, metrics))
 }
 
 /// Says of each pod that it runs, as there is no kubelet.

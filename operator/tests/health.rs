@@ -1,18 +1,16 @@
 //! `/healthz`, `/readyz` and `/metrics` over HTTP, of an operator that runs.
 
-use std::time::Duration;
-
 use mock_api::MockApi;
 use operator::health::{Readiness, serve_on};
 use operator::kubernetes::{Clients, Options, Settings, run};
 use operator::metrics::Metrics;
+use operator::test_support::settings;
 use serde_json::json;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use test_kit::{DEADLINE, soon, within};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-const DEADLINE: Duration = Duration::from_secs(60);
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/dunlin-system/leases/mqtt-operator";
 
 struct Operator {
@@ -27,16 +25,7 @@ impl Operator {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let options = Options {
-            settings: Settings {
-                operator_namespace: "dunlin-system".into(),
-                identity: "operator-0".into(),
-                cluster_domain: "cluster.local".into(),
-                signs_personal_certificates: false,
-                monitoring: Default::default(),
-                concurrency: 1,
-                fleet: Default::default(),
-                clock: operator::kubernetes::Clock::system(),
-            },
+            settings: Settings { concurrency: 1, ..settings() },
             namespaces: vec!["a".into(), "b".into()],
             lease: Some("mqtt-operator".into()),
         };
@@ -51,27 +40,20 @@ impl Operator {
         Self { address, _stop: stop, _tasks: tasks }
     }
 
-    /// The status line and the body.
-    async fn get(&self, path: &str) -> (String, String) {
-        let mut stream = TcpStream::connect(self.address).await.expect("connected");
-        let request = format!("GET {path} HTTP/1.1\r\nHost: operator\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.expect("sent");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.expect("an answer");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
-        (head.lines().next().expect("a status line").to_owned(), body.to_owned())
+    /// The status and the body.
+    async fn get(&self, path: &'static str) -> (u16, String) {
+        let address = self.address;
+        let answer = tokio::task::spawn_blocking(move || test_kit::http::get(address, path));
+        answer.await.expect("no panic").expect("an answer")
     }
 
-    async fn until(&self, path: &str, part: &str) {
-        let started = tokio::time::Instant::now();
-        loop {
+    async fn until(&self, path: &'static str, part: &str) {
+        let says = async || {
             let (status, body) = self.get(path).await;
-            if status.contains(part) || body.contains(part) {
-                return;
-            }
-            assert!(started.elapsed() < DEADLINE, "{path} never says {part}: {status}\n{body}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+            anyhow::ensure!(status == 200 && body.contains(part), "{status}\n{body}");
+            Ok(())
+        };
+        within(DEADLINE).until_async(&format!("{path} says {part}"), says).await.expect("in time");
     }
 }
 
@@ -92,16 +74,12 @@ async fn a_leader_is_ready_once_everything_was_read_and_alive_before() {
     put_user(&server, "a");
     let operator = Operator::start(&server).await;
     operator.until("/metrics", "mqtt_operator_leader 1").await;
-    let started = tokio::time::Instant::now();
-    while !server.refusals().iter().any(|refusal| refusal == lists) {
-        assert!(started.elapsed() < DEADLINE, "nothing was asked for");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    assert!(operator.get("/readyz").await.0.contains("503"));
-    assert_eq!(operator.get("/healthz").await, ("HTTP/1.1 200 OK".into(), "ok\n".into()));
+    soon("the list is asked for", || server.refusals().iter().any(|it| it == lists)).await;
+    assert_eq!(operator.get("/readyz").await.0, 503);
+    assert_eq!(operator.get("/healthz").await, (200, "ok\n".into()));
 
     server.allow_all();
-    operator.until("/readyz", "200 OK").await;
+    operator.until("/readyz", "").await;
     operator.until("/metrics", "mqtt_operator_objects{kind=\"MqttUser\"} 1").await;
     put_user(&server, "b");
     operator.until("/metrics", "mqtt_operator_objects{kind=\"MqttUser\"} 2").await;
@@ -117,13 +95,9 @@ async fn a_candidate_is_ready_once_the_api_server_has_answered() {
     });
     server.refuse("GET ");
     let operator = Operator::start(&server).await;
-    let started = tokio::time::Instant::now();
-    while server.refusals().is_empty() {
-        assert!(started.elapsed() < DEADLINE, "the lease was never asked for");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    assert!(operator.get("/readyz").await.0.contains("503"));
+    soon("the lease is asked for", || !server.refusals().is_empty()).await;
+    assert_eq!(operator.get("/readyz").await.0, 503);
     server.allow_all();
-    operator.until("/readyz", "200 OK").await;
+    operator.until("/readyz", "").await;
     operator.until("/metrics", "mqtt_operator_leader 0").await;
 }

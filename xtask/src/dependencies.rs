@@ -11,11 +11,10 @@ use serde_json::Value;
 use crate::tidy::{code_of, files_of_type, is_test};
 
 /// Dependencies that stand though no source names them, by package, each with its reason.
-const UNNAMED: [(&str, &str); 5] = [
-    // A macro names the curves, and a file that other crates share names the kit.
+const UNNAMED: [(&str, &str); 4] = [
+    // A macro names the curves.
     ("broker-certificates", "p384"),
     ("broker-certificates", "p521"),
-    ("broker-certificates", "test-kit"),
     // Its library is called webpki.
     ("broker-certificates", "rustls-webpki"),
     // Chooses the Kubernetes version where the crate is built alone.

@@ -28,7 +28,7 @@ fn aws_takes_a_signature_or_a_certificate_and_never_sees_a_breach_of_its_limits(
         }
         publish(near.address, &[message("up/2/3/4/5/6/7/8", &large[1..])]);
         publish(near.address, &[message("up/a", "1"); 150]);
-        eventually("all messages arrive", || (cloud.log().topics.len() == 151).then_some(()));
+        eventually("all messages arrive", || cloud.log().topics.len() == 151);
         assert_eq!(cloud.log().logins, 1);
     }
 }
@@ -44,12 +44,12 @@ fn azure_gets_new_tokens_from_a_changed_key_and_topics_as_properties() {
          azure = {shared_access_key = {file = 'FILES/key'}, token_seconds = 2}",
     );
     start_with_bridge(&mut near, topics, &remote);
-    until_logged(&near, "check the credentials");
+    near.log("check the credentials");
     let (mut dead, mut down) =
         (Watcher::new(near.address, "dead-letter/link"), Watcher::new(near.address, "down/#"));
     cloud.pki.write("key", b"a2V5\n");
     assert_eq!(down.next().text, "down/a=b hello");
-    eventually("the token is renewed", || (cloud.log().logins > 1).then_some(()));
+    eventually("the token is renewed", || cloud.log().logins > 1);
     publish(near.address, &[message("up/a", &"x".repeat(256 << 10)), retained("up/a&b=c", "1")]);
     dead.expect_property("the far side takes 262144");
     let topic = eventually("the message arrives", || cloud.log().topics.pop());

@@ -60,7 +60,7 @@ impl Flow {
     fn until_more_are_published(&self) {
         let before = self.last.fetch_add(BURST, Ordering::Relaxed);
         let acknowledged = || self.publisher.acknowledged.load(Ordering::Relaxed);
-        eventually("more messages are published", || (acknowledged() > before).then_some(()));
+        eventually("more messages are published", || acknowledged() > before);
     }
 
     fn until_more_cross(&self) {
@@ -68,7 +68,7 @@ impl Flow {
             || self.subscriber.received.lock().unwrap().values().map(Vec::len).sum::<usize>();
         let before = count();
         self.last.fetch_add(BURST, Ordering::Relaxed);
-        eventually("more messages cross", || (count() > before + 100).then_some(()));
+        eventually("more messages cross", || count() > before + 100);
     }
 
     /// Checks that everything has arrived in order. Returns the number of duplicates.
@@ -157,7 +157,7 @@ fn another_broker_of_the_cluster_takes_the_bridge_over() {
     let Some(far) = RealMosquitto::start("") else { return };
     let brokers = Broker::cluster(3);
     eventually("the level is raised", || {
-        brokers.iter().all(|it| it.status().cluster_feature_level >= 5).then_some(())
+        brokers.iter().all(|it| it.status().cluster_feature_level >= 5)
     });
     let spec = json!({
         "name": "link", "notifications": "both", "notification_topic": "state",
@@ -207,7 +207,7 @@ fn the_queue_drains_on_a_full_disk_while_incoming_messages_wait() {
     disk.fill();
     eventually("the disk is full", || {
         publish(near.address, &[message("out", "more")]);
-        (number(near.metrics, "disk_low") == 1).then_some(())
+        number(near.metrics, "disk_low") == 1
     });
     link.heal();
     assert_eq!(there.until("out 2"), ["out 1"]);

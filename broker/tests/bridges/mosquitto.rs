@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::Publish;
 use mqtt_client::QoS;
+use test_kit::Openssl;
 use test_kit::free_port;
+use test_servers::Pki;
 use test_servers::Proxy;
 
 use super::rig::*;
 use crate::support::alone::Alone;
 use crate::support::mosquitto::Mosquitto;
-use crate::support::openssl::{AUTHORITY, Openssl};
-use crate::support::pki::Pki;
 
 const BOTH: &str =
     "{direction = 'both', filter = '#', qos = 2, local_prefix = 'here/', remote_prefix = 'there/'}";
@@ -53,6 +53,27 @@ fn messages_cross_once_with_prefixes_qos_and_retain_in_every_version() {
             keeps_retain(near.address, far.address);
         }
     }
+}
+
+/// thin-edge.io tests its connection in this way.
+#[test]
+fn a_message_that_returns_under_another_local_topic_is_delivered() {
+    let Some(far) = RealMosquitto::start("") else { return };
+    let line = |direction, local| {
+        format!(
+            "{{direction = '{direction}', filter = '#', qos = 1, local_prefix = '{local}/', \
+             remote_prefix = 'there/'}}"
+        )
+    };
+    let remote =
+        format!("address = 'mqtt://{}'\nprotocol = '3.1.1'\ntry_private = false", far.address);
+    let near = bridged(&[line("out", "ask"), line("in", "answer")].join(", "), &remote);
+    let mut answers = Watcher::new(near.address, "answer/#");
+    // The bridge looks for echoes only once it has subscribed.
+    publish(far.address, &[retained("there/ready", "1")]);
+    assert_eq!(answers.next().text, "answer/ready 1");
+    publish(near.address, &[message("ask/a", "ping")]);
+    assert_eq!(answers.next().text, "answer/a ping");
 }
 
 #[test]
@@ -227,18 +248,16 @@ fn tls_checks_the_name_of_the_host() {
     let mut misled = Alone::new("");
     let remote = format!("address = 'mqtts://127.0.0.2:{port}'\ntls.ca_file = '{files}/root.crt'");
     start_with_bridge(&mut misled, BOTH, &remote);
-    until_logged(&misled, "not valid for name");
+    misled.log("not valid for name");
 }
 
 #[test]
 fn an_appliance_is_trusted_by_its_own_certificate_and_takes_one_of_version_1() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(openssl) = Openssl::new(folder.path()) else { return };
-    openssl.run(&format!(
-        "{AUTHORITY}issue bridge
+    let Some(openssl) = Openssl::as_for_mosquitto(
+        "issue bridge
         openssl req -new -x509 -nodes -newkey rsa:2048 -keyout own.key -out own.crt -subj /CN=appliance"
-    ));
-    let (port, files) = (free_port(), folder.path().display());
+    ) else { return };
+    let (port, files) = (free_port(), openssl.folder().display());
     let Some(far) = RealMosquitto::start(&format!(
         "listener {port} 127.0.0.1\ncertfile {files}/own.crt\nkeyfile {files}/own.key\n\
          cafile {files}/ca.crt\nrequire_certificate true"
@@ -257,7 +276,7 @@ fn an_appliance_is_trusted_by_its_own_certificate_and_takes_one_of_version_1() {
     ] {
         let mut misled = Alone::new("");
         start_with_bridge(&mut misled, BOTH, &remote);
-        until_logged(&misled, advice);
+        misled.log(advice);
     }
     // `bridge_insecure true` becomes this mode.
     let near = bridged(BOTH, &remote("verify_ca", "own"));

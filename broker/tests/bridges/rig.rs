@@ -2,13 +2,13 @@
 
 use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use broker_core::codec::packet::{Publish, PublishProperties};
 use mqtt_client::{
     Ack, BlockingConnection, Options, Packet, PacketId, ProtocolVersion::V5, QoS, request,
 };
-use test_kit::free_port;
+use test_kit::{Process, free_port};
 
 use crate::support::alone::Alone;
 use crate::support::client::connect_tcp;
@@ -17,8 +17,8 @@ use crate::support::eventually;
 /// The real Mosquitto.
 pub(crate) struct RealMosquitto {
     pub(crate) address: SocketAddr,
+    child: Process,
     folder: tempfile::TempDir,
-    child: Child,
 }
 
 impl RealMosquitto {
@@ -35,25 +35,18 @@ impl RealMosquitto {
         Some(Self { address, folder, child })
     }
 
-    fn spawn(folder: &tempfile::TempDir) -> Option<Child> {
+    fn spawn(folder: &tempfile::TempDir) -> Option<Process> {
         let mut command = Command::new(test_kit::program("mosquitto")?);
         command.args(["-c", "mosquitto.conf"]).current_dir(folder).stderr(Stdio::null());
-        Some(command.spawn().unwrap())
+        Some(Process::spawn(&mut command).unwrap())
     }
 
     pub(crate) fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.child.kill();
     }
 
     pub(crate) fn restart(&mut self) {
         self.child = Self::spawn(&self.folder).unwrap();
-    }
-}
-
-impl Drop for RealMosquitto {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 
@@ -81,12 +74,6 @@ pub(crate) fn bridged(topics: &str, remote: &str) -> Alone {
 pub(crate) fn until_state(broker: SocketAddr, topic: &str, state: &str) {
     let mut watcher = Watcher::new(broker, topic);
     while watcher.next().text != format!("{topic} {state}") {}
-}
-
-pub(crate) fn until_logged(broker: &Alone, text: &str) {
-    eventually(text, || {
-        broker.lines.lock().unwrap().iter().any(|line| line.contains(text)).then_some(())
-    });
 }
 
 fn connect(broker: SocketAddr) -> BlockingConnection<TcpStream> {

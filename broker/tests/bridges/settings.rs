@@ -44,7 +44,7 @@ fn a_changed_password_file_needs_no_restart() {
     let remote =
         format!("address = 'mqtt://{address}'\nusername = 'pump'\npassword.file = {file:?}");
     start_with_bridge(&mut near, "", &remote);
-    until_logged(&near, "check the credentials");
+    near.log("check the credentials");
     std::fs::write(&file, "secret\n").unwrap();
     until_state(near.address, "state", "1");
 }

@@ -8,7 +8,7 @@ use broker_admin_api::BrokerState;
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, connect_with_will};
 use crate::support::durable::{
-    Places, Publisher, Role, Subscriber, check_complete, until_flows, until_received,
+    Places, Publisher, Role, Subscriber, check_load, until_flows, until_received,
 };
 use crate::support::eventually;
 
@@ -37,8 +37,7 @@ fn any_node_resumes_any_session_after_the_death_of_any_one() {
     // Each broker has the subscriber's session, or a publisher's, at some time.
     for victim in &mut brokers {
         until_flows(&counts);
-        victim.process.signal("KILL");
-        victim.process.wait();
+        victim.process.kill();
         until_flows(&counts);
         let before = victim.process.listener("plain");
         victim.restart();
@@ -51,14 +50,7 @@ fn any_node_resumes_any_session_after_the_death_of_any_one() {
     until_flows(&counts);
     stop.store(true, Ordering::Relaxed);
     let last = publishers.map(Publisher::finish);
-    until_received(&subscriber.received, "load/1", last[0]);
-    until_received(&subscriber.received, "load/2", last[1]);
-    assert!(subscriber.resumed.load(Ordering::Relaxed) >= 1, "it has moved");
-    stop_subscriber.store(true, Ordering::Relaxed);
-    let received = subscriber.finish();
-    check_complete(&received["load/1"], last[0]);
-    check_complete(&received["load/2"], last[1]);
-    assert_eq!(received["load/2"].len() as u64, last[1], "QoS 2: once each");
+    assert!(check_load(subscriber, &stop_subscriber, last) >= 1, "it has moved");
     eprintln!("{last:?} messages acknowledged, none lost");
 }
 
@@ -71,18 +63,13 @@ fn a_delayed_will_of_a_session_whose_broker_is_killed_comes_once() {
     let mut mourned = Client::plain(brokers[0].process.listener("plain"));
     mourned.send(&connect_with_will("mourned", "wills/mourned", &7_u64.to_be_bytes(), 1));
     assert_eq!(mourned.expect(CONNACK).body[1], 0);
-    brokers[0].process.signal("KILL");
-    brokers[0].process.wait();
+    brokers[0].process.kill();
     until_received(&watcher.received, "wills/mourned", 7);
     // Neither the process that starts anew nor who leads by then has it come again.
     brokers[0].restart();
-    eventually("it serves again", || {
-        (brokers[0].status().state == BrokerState::Serving).then_some(())
-    });
+    eventually("it serves again", || brokers[0].status().state == BrokerState::Serving);
     let publisher = Publisher::start(role("publisher", &brokers, [0, 1, 2], &stop), "wills/x", 2);
-    eventually("a message is acknowledged", || {
-        (publisher.acknowledged.load(Ordering::Relaxed) > 0).then_some(())
-    });
+    eventually("a message is acknowledged", || publisher.acknowledged.load(Ordering::Relaxed) > 0);
     stop.store(true, Ordering::Relaxed);
     until_received(&watcher.received, "wills/x", publisher.finish());
     stop_watcher.store(true, Ordering::Relaxed);
@@ -102,8 +89,7 @@ fn a_durable_group_gives_each_message_to_one_member_over_the_death_of_a_broker()
     let publishers = [Publisher::start(one, "jobs/1", 1), Publisher::start(two, "jobs/2", 2)];
     let counts = publishers.each_ref().map(|publisher| &*publisher.acknowledged);
     until_flows(&counts);
-    brokers[0].process.signal("KILL");
-    brokers[0].process.wait();
+    brokers[0].process.kill();
     until_flows(&counts);
     stop.store(true, Ordering::Relaxed);
     let last = publishers.map(Publisher::finish);
@@ -118,7 +104,7 @@ fn a_durable_group_gives_each_message_to_one_member_over_the_death_of_a_broker()
             let mut all = numbers_of(topic).concat();
             all.sort_unstable();
             all.dedup();
-            (all.len() as u64 == last).then_some(())
+            all.len() as u64 == last
         });
     }
     stop_members.store(true, Ordering::Relaxed);

@@ -3,20 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use crate::support::broker::Broker;
-use crate::support::client::Client;
 use crate::support::eventually;
 use crate::support::node::policy;
 
 const TOPIC: &str = "traffic";
 const LAST: &[u8] = b"last";
-/// Between two messages: some hundred a second say as much as all that the machine can do.
-const PACE: Duration = Duration::from_millis(2);
 
-/// Numbered messages from a client of one broker to a client of another, each acknowledged before
-/// the next one.
+/// Numbered messages from a client of one broker to a client of another, each acknowledged and
+/// received before the next one.
 struct Traffic {
     stop: Arc<AtomicBool>,
     received: Arc<AtomicU64>,
@@ -29,13 +25,13 @@ impl Traffic {
         let (stop, received) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
         let (mut publisher, mut subscriber) = (from.plain("traffic-out"), to.plain("traffic-in"));
         subscriber.subscribe(TOPIC, 1);
-        let stopped = Arc::clone(&stop);
+        let (stopped, arrived) = (Arc::clone(&stop), Arc::clone(&received));
         let publisher = std::thread::spawn(move || {
             let mut count = 0u64;
             while !stopped.load(Ordering::Relaxed) {
                 count += 1;
                 assert_eq!(publisher.publish_acknowledged(TOPIC, &count.to_be_bytes()), 0);
-                std::thread::sleep(PACE);
+                eventually("the message arrives", || arrived.load(Ordering::Relaxed) == count);
             }
             assert_eq!(publisher.publish_acknowledged(TOPIC, LAST), 0);
             count
@@ -60,7 +56,7 @@ impl Traffic {
         eventually("messages arrive", || {
             let has_ended = self.publisher.is_finished() || self.subscriber.is_finished();
             assert!(!has_ended, "the connections of others are not touched");
-            (self.received.load(Ordering::Relaxed) > before + 10).then_some(())
+            self.received.load(Ordering::Relaxed) > before + 10
         });
     }
 
@@ -74,10 +70,7 @@ impl Traffic {
 }
 
 fn comes_in(broker: &Broker, username: &str) {
-    eventually(&format!("{username} is let in"), || {
-        let mut client = Client::try_plain(broker.process.listener("plain")).ok()?;
-        (client.connect(username, Some(username), b"secret") == 0).then_some(())
-    });
+    eventually(&format!("{username} is let in"), || broker.try_log_in(username, username));
 }
 
 #[test]
@@ -88,8 +81,7 @@ fn any_broker_may_be_killed_the_others_serve_and_take_changes_and_it_catches_up(
         let others = [(victim + 1) % 3, (victim + 2) % 3];
         let traffic = Traffic::start(&brokers[others[0]], &brokers[others[1]]);
         traffic.flows();
-        brokers[victim].process.signal("KILL");
-        brokers[victim].process.wait();
+        brokers[victim].process.kill();
         traffic.flows();
 
         let before = policy(&users);

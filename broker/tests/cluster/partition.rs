@@ -2,7 +2,7 @@
 //! the same client id.
 
 use broker_admin_api::path;
-use broker_config::{Durability, PartitionPolicy, RawDurabilityRule};
+use broker_config::{Durability, DurabilityRule, PartitionPolicy};
 
 use crate::support::broker::Broker;
 use crate::support::client::{
@@ -34,11 +34,8 @@ fn a_broker_that_no_quorum_reaches_sends_its_clients_away_until_one_does() {
     for other in others {
         other.process.signal("CONT");
     }
-    eventually("ready again", || (readiness(alone).0 == 200).then_some(()));
-    eventually("clients come in again", || {
-        let mut client = Client::try_plain(alone.process.listener("plain")).ok()?;
-        (client.connect("c", Some("pump"), b"secret") == 0).then_some(())
-    });
+    eventually("ready again", || readiness(alone).0 == 200);
+    eventually("clients come in again", || alone.try_log_in("c", "pump"));
 }
 
 #[test]
@@ -63,7 +60,7 @@ fn of_many_connections_with_one_client_id_one_stays() {
     assert!(!granted.is_empty());
     eventually("one connection is left", || {
         let open: u64 = brokers.iter().map(|broker| broker.status().connections).sum();
-        (open == 1).then_some(())
+        open == 1
     });
     let sessions: u64 = brokers.iter().map(|broker| broker.status().sessions).sum();
     assert_eq!(sessions, 1);
@@ -126,13 +123,9 @@ fn a_broker_told_to_serve_lets_clients_in_that_need_no_quorum_and_no_others() {
         other.process.signal("CONT");
     }
     alone.process.log("this broker serves with the cluster again");
-    eventually("it serves with the cluster", || {
-        (enter(alone, "durable", false).0 == 0).then_some(())
-    });
+    eventually("it serves with the cluster", || enter(alone, "durable", false).0 == 0);
     // The cluster hears who is here: a newer connection elsewhere takes the identifier over.
-    eventually("the other broker lets clients in", || {
-        (enter(&brokers[1], "device", true).0 == 0).then_some(())
-    });
+    eventually("the other broker lets clients in", || enter(&brokers[1], "device", true).0 == 0);
     assert_eq!(publisher.expect(DISCONNECT).body[0], 0x8E);
 }
 
@@ -169,7 +162,7 @@ fn without_a_quorum_a_topic_of_durability_memory_is_acknowledged_and_another_one
     let brokers = Broker::cluster_with(3, |raw| {
         raw.partition_policy = PartitionPolicy::Serve;
         let (filter, durability) = ("telemetry/#".to_owned(), Durability::Memory);
-        raw.durability_rules = vec![RawDurabilityRule { filter, durability }];
+        raw.durability_rules = vec![DurabilityRule { filter, durability }];
     });
     let (code, mut reader) = enter(&brokers[0], "reader", false);
     assert_eq!(code, 0);
@@ -187,9 +180,7 @@ fn without_a_quorum_a_topic_of_durability_memory_is_acknowledged_and_another_one
     for other in &brokers[1..] {
         other.process.signal("CONT");
     }
-    eventually("a message is committed again", || {
-        (publish(&mut slow, "orders/3", false) < 0x80).then_some(())
-    });
+    eventually("a message is committed again", || publish(&mut slow, "orders/3", false) < 0x80);
 }
 
 #[test]
@@ -200,8 +191,6 @@ fn a_leader_without_a_quorum_answers_its_clients_although_a_forwarded_proposal_c
     for other in &brokers[2..] {
         other.process.signal("STOP");
     }
-    eventually("the quorum is gone", || {
-        (publish(&mut at_follower, "kept", true) == 0x83).then_some(())
-    });
+    eventually("the quorum is gone", || publish(&mut at_follower, "kept", true) == 0x83);
     assert_eq!(publish(&mut at_leader, "kept", true), 0x83);
 }

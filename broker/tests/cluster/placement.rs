@@ -75,8 +75,7 @@ impl World {
 
     fn kill(&mut self, ordinal: usize) {
         let mut killed = self.brokers.remove(ordinal);
-        killed.process.signal("KILL");
-        killed.process.wait();
+        killed.process.kill();
         self.load.flows();
     }
 }
@@ -89,13 +88,13 @@ fn votes_move(size: usize) {
     assert_eq!(world.voters(), ["fleet-0", "fleet-1", "fleet-2"]);
     eventually("all serve, with a vote or without", || {
         let serves = |broker: &Broker| broker.status().state == BrokerState::Serving;
-        world.brokers.iter().all(serves).then_some(())
+        world.brokers.iter().all(serves)
     });
     let last = size - 1;
     world.promote(last);
     world.demote(1);
     let plays = |ordinal: usize, part| world.brokers[ordinal].status().raft.role == part;
-    eventually("it follows on", || plays(1, Part::Learner).then_some(()));
+    eventually("it follows on", || plays(1, Part::Learner));
     let to = Some(world.node_id(last));
     eventually("the last broker leads", || {
         world.step(path::TRANSFER, &TransferRequest { to }, None);

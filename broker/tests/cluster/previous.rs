@@ -9,6 +9,7 @@ use broker_policy::document::{DocumentForm, export};
 use broker_policy::{Policy, Record};
 use broker_records::Opaque;
 use mqtt_client::{Message, Options, QoS, Session};
+use test_servers::{CLUSTER_ID, Pki};
 
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, PUBACK, connect_with, delayed_will, packet};
@@ -16,7 +17,6 @@ use crate::support::eventually;
 use crate::support::load::Load;
 use crate::support::mosquitto::{Mosquitto, publish};
 use crate::support::node::policy;
-use crate::support::pki::{CLUSTER_ID, Pki};
 use crate::support::process::PROGRAM;
 
 /// The feature level from which brokers store records of kinds that they don't know.
@@ -36,8 +36,7 @@ impl Mixed {
     fn change(&mut self, number: usize, program: &Path, feature_level_max: Option<u16>) {
         let broker = &mut self.brokers[number];
         let before = broker.process.listener("plain");
-        broker.process.signal("TERM");
-        broker.process.wait();
+        broker.process.stop();
         broker.program = program.to_owned();
         broker.raw.cluster.as_mut().unwrap().feature_level_max = feature_level_max;
         broker.restart();
@@ -82,8 +81,7 @@ impl Mixed {
     }
 
     fn client(&self, number: usize, client_id: &str) -> Option<Client> {
-        let mut client = Client::try_plain(self.brokers[number].process.listener("plain")).ok()?;
-        (client.connect(client_id, Some("pump"), b"secret") == 0).then_some(client)
+        self.brokers[number].try_log_in(client_id, "pump")
     }
 
     /// Sends a record of a kind that no broker knows, and gives the HTTP status.
@@ -149,7 +147,7 @@ fn upgrade_twice(held: Option<u16>) {
 
     let (known, newest) = (mixed.brokers[0].status().feature_level, u32::from(FEATURE_LEVEL_MAX));
     let before = held.map_or(known, u32::from);
-    eventually("its own level", || (mixed.levels() == [before; 3]).then_some(()));
+    eventually("its own level", || mixed.levels() == [before; 3]);
     mixed.restores_into(today);
     let kept = u16::try_from(before).unwrap();
     (0..3).for_each(|number| mixed.change(number, today, Some(kept)));
@@ -162,7 +160,7 @@ fn upgrade_twice(held: Option<u16>) {
     (0..2).for_each(|number| mixed.change(number, today, None));
     assert!(mixed.levels().iter().all(|level| *level <= known), "a member knows no higher one");
     mixed.change(2, today, None);
-    eventually("the feature level rises", || (mixed.levels() == [newest; 3]).then_some(()));
+    eventually("the feature level rises", || mixed.levels() == [newest; 3]);
     mixed.load.flows();
     mixed.change_policy(1);
     assert_eq!(mixed.add_unknown_kind(), 200);

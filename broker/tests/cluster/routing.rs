@@ -48,7 +48,7 @@ fn a_client_id_is_live_on_one_broker_and_its_session_follows() {
     eventually("the session receives where it is now", || {
         publisher.publish("orders", b"go");
         publisher.ping();
-        brokers[1].status().sessions.gt(&0).then_some(())
+        brokers[1].status().sessions.gt(&0)
     });
     assert_eq!(second.message().1, b"go");
 }
@@ -74,8 +74,7 @@ fn the_others_go_on_when_the_leader_is_killed_and_it_comes_back() {
     let mut brokers = Broker::cluster(3);
     let lost = leader(&brokers);
     let mut subscriber = brokers[(lost + 1) % 3].plain("subscriber");
-    brokers[lost].process.signal("KILL");
-    brokers[lost].process.wait();
+    brokers[lost].process.kill();
     let mut lost_broker = brokers.swap_remove(lost);
     leader(&brokers);
     // Who is in stays in, and new clients come in: their claims need a leader.
@@ -98,8 +97,7 @@ fn the_others_go_on_when_the_leader_is_killed_and_it_comes_back() {
 fn a_leader_that_is_told_to_stop_hands_over_first() {
     let mut brokers = Broker::cluster(3);
     let old = leader(&brokers);
-    brokers[old].process.signal("TERM");
-    assert_eq!(brokers[old].process.wait().code(), Some(0));
+    assert_eq!(brokers[old].process.stop().code(), Some(0));
     brokers.swap_remove(old);
     let status = brokers[leader(&brokers)].status();
     assert!(status.raft.leader.is_some());
@@ -115,9 +113,7 @@ fn every_broker_tells_of_the_whole_cluster() {
             let (_, page) = broker.call("GET", path::METRICS, "");
             number_in(&page, name)
         };
-        eventually("it has heard the others' clients", || {
-            (number("cluster_clients_connected") == 3).then_some(())
-        });
+        eventually("it has heard the others' clients", || number("cluster_clients_connected") == 3);
         assert_eq!(number("cluster_nodes{state=\"heard\"}"), 3);
         assert_eq!(number("cluster_nodes{state=\"member\"}"), 3);
     }

@@ -39,7 +39,7 @@ fn hear(members: &mut [Client], count: usize) -> Vec<Vec<u32>> {
         for (member, heard) in members.iter_mut().zip(&mut heard) {
             heard.extend(numbers(member));
         }
-        (heard.iter().map(Vec::len).sum::<usize>() >= count).then_some(())
+        heard.iter().map(Vec::len).sum::<usize>() >= count
     });
     heard
 }
@@ -83,22 +83,19 @@ fn the_others_of_a_group_go_on_when_members_leave_and_when_a_broker_is_lost() {
         (0..).zip(&brokers[..2]).map(|(n, b)| b.plain(&format!("publisher-{n}"))).collect();
     let left = members.remove(1);
     drop(left);
-    eventually("its broker knows that the member has left", || {
-        (brokers[1].status().sessions == 1).then_some(())
-    });
+    eventually("its broker knows that the member has left", || brokers[1].status().sessions == 1);
     publish(&mut publishers, 0..60);
     let heard = hear(&mut members, 60);
     assert_once_each(&heard, 0..60);
     assert!(heard.iter().all(|heard| !heard.is_empty()), "{heard:?}");
 
-    brokers[2].process.signal("KILL");
-    brokers[2].process.wait();
+    brokers[2].process.kill();
     brokers.truncate(2);
     drop(members.pop());
     for broker in &brokers {
         eventually("the link is seen to break", || {
             let is_it = |line: &Value| line["message"] == "link down" && line["name"] == "fleet-2";
-            broker.process.lines().iter().any(is_it).then_some(())
+            broker.process.lines().iter().any(is_it)
         });
     }
     // Nobody waits until the lost broker's interest is given up.

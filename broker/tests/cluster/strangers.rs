@@ -4,12 +4,12 @@ use std::path::Path;
 
 use broker_config::RawDiscovery;
 use serde_json::Value;
+use test_servers::{CLUSTER_ID, Pki};
 
 use crate::support::broker::Broker;
 use crate::support::client::Client;
 use crate::support::eventually;
 use crate::support::node::policy;
-use crate::support::pki::{CLUSTER_ID, Pki};
 use crate::support::process::PROGRAM;
 
 const OTHER_CLUSTER_ID: &str = "01KOTHER";
@@ -46,8 +46,7 @@ fn peers_of_another_cluster_or_authority_are_named_in_the_log_and_the_cluster_go
     let peers = brokers[2].raw.peers.as_mut().unwrap();
     let RawDiscovery::Static(peers) = &mut peers.discovery else { panic!("static") };
     peers.extend([foreigner.as_peer(), impostor.as_peer()]);
-    brokers[2].process.signal("TERM");
-    brokers[2].process.wait();
+    brokers[2].process.stop();
     brokers[2].restart();
 
     let refused = |name: &str| {

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
 use crate::support::eventually;
 use crate::support::mosquitto::{Mosquitto, publish};
-use crate::support::pki::Pki;
 use broker_config::{Authentication, RawConfig};
 use test_kit::free_port;
+use test_servers::Pki;
 
 /// `mosquitto_passwd -b passwd bob bob`, of version 2.0.11.
 const BOB: &str = "bob:$7$101$DlWyOvsiGlykPezo$BtZGV7GZpfOKqyc5T2OKbE2gycsJkYI9wvq6ZyIg/HRPHKLmeyRZI0PZ0/pYmNrs8npSiRhd8ef/LD/9SUJkjg==\n";
@@ -45,7 +45,7 @@ fn password_and_acl_files_decide_and_hang_up_reads_them_again() {
     broker.write("acl", "user bob\ntopic b\n");
     broker.signal("HUP");
     eventually("the new rights are enforced on the connection that stands", || {
-        (publish(&mut bob, "b", false) == NO_MATCHING_SUBSCRIBERS).then_some(())
+        publish(&mut bob, "b", false) == NO_MATCHING_SUBSCRIBERS
     });
     assert_eq!(publish(&mut bob, "a", false), NOT_AUTHORIZED);
     assert_eq!(publish(&mut nobody, "open", false), NOT_AUTHORIZED);

@@ -3,9 +3,11 @@
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
+use test_kit::Openssl;
+use test_kit::Process;
+
 use crate::support::client::{SUBACK, subscribe_to};
 use crate::support::mosquitto::{Mosquitto, publish};
-use crate::support::openssl::{AUTHORITY, Openssl};
 
 const NOT_AUTHORIZED: u8 = 0x87;
 const LISTENER: &str = "listener PORT 127.0.0.1\nallow_anonymous true\n";
@@ -208,8 +210,7 @@ fn revocation_lists_hold_at_the_real_time_where_dates_of_certificates_are_ignore
     if !test_kit::has(&["mosquitto_pub"]) {
         return;
     }
-    let Some(openssl) = Openssl::new(broker.folder.path()) else { return };
-    openssl.run(&[AUTHORITY, EXPIRED].concat());
+    let Some(_) = Openssl::as_for_mosquitto_in(broker.folder.path(), EXPIRED) else { return };
     let tls = "certfile server.crt\nkeyfile server.key\ncafile ca.crt\nrequire_certificate true\n\
                disable_client_cert_date_checks true\n";
     let admitted = ["both", "newer", "version2", "outdated"].map(|list| {
@@ -238,10 +239,8 @@ fn readiness_reaches_a_socket_that_only_the_starting_user_may_write() {
     socket.set_read_timeout(Some(crate::support::DEADLINE)).unwrap();
     broker.write("m.conf", &format!("{LISTENER}user nobody\n"));
     let mut command = broker.command(&["-q", "-c", "m.conf"]);
-    let mut child = command.env("NOTIFY_SOCKET", broker.path("notify")).spawn().unwrap();
+    let _child = Process::spawn(command.env("NOTIFY_SOCKET", broker.path("notify"))).unwrap();
     let mut state = [0; 64];
     let length = socket.recv(&mut state);
-    child.kill().unwrap();
-    child.wait().unwrap();
     assert_eq!(&state[..length.unwrap()], b"READY=1");
 }

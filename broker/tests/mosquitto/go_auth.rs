@@ -103,9 +103,7 @@ fn home_assistant_enforces_its_acl_file_when_nobody_is_a_superuser() {
     assert_eq!(publish(&mut addons, "lamp", false), NOT_AUTHORIZED);
     broker.write("acl", "user addons\ntopic lamp\n");
     broker.signal("HUP");
-    eventually("the new right", || {
-        (publish(&mut addons, "lamp", false) != NOT_AUTHORIZED).then_some(())
-    });
+    eventually("the new right", || publish(&mut addons, "lamp", false) != NOT_AUTHORIZED);
 }
 
 #[test]

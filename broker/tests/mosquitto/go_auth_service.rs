@@ -116,6 +116,11 @@ fn the_users_of_the_password_file_ask_the_service_what_the_acl_file_does_not_all
     assert_eq!(publish(&mut log_in(&service.broker, "ann"), "a&b", false), NOT_AUTHORIZED);
     let form = json!("username=ann&clientid=device&topic=a%26b&acc=2");
     assert_eq!(service.take_checks(), [(String::new(), form)]);
+    service.answer(&[("*", 500)]);
+    let mut ann = log_in(&service.broker, "ann");
+    ann.send(&publish_qos1("ann/a", b"", false));
+    let line = eventually("the failure", || service.broker.lines_with("has failed").pop());
+    assert!(line.contains("files+http") && line.contains("500"), "{line}");
 }
 
 #[test]
@@ -124,9 +129,7 @@ fn a_revoked_right_ends_with_its_cached_answer() {
     let mut ann = log_in(&service.broker, "ann");
     assert_ne!(publish(&mut ann, "ann/a", false), NOT_AUTHORIZED);
     service.answer(&[("ann/a", 403)]);
-    eventually("the refusal", || {
-        (publish(&mut ann, "ann/a", false) == NOT_AUTHORIZED).then_some(())
-    });
+    eventually("the refusal", || publish(&mut ann, "ann/a", false) == NOT_AUTHORIZED);
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! The broker in place of Mosquitto: bridges that announce themselves, and clients whose slips
 //! Mosquitto lets pass.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use test_kit::free_port;
+use test_kit::{Process, free_port};
 
 use crate::support::client::{CONNACK, Client, PINGRESP, PUBLISH, SUBACK, packet};
 use crate::support::eventually;
@@ -57,16 +57,6 @@ fn slips_that_mosquitto_lets_pass_are_no_reason_to_close() {
     }
 }
 
-/// Ends the program when a test ends.
-struct Ended(Child);
-
-impl Drop for Ended {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// With Mosquitto itself, where it is installed.
 #[test]
 fn what_is_retained_here_is_retained_at_the_other_end_of_mosquittos_bridge() {
@@ -78,13 +68,9 @@ fn what_is_retained_here_is_retained_at_the_other_end_of_mosquittos_bridge() {
          topic state/# both 1\nrestart_timeout 1\n"
     );
     broker.write("other.conf", &conf);
-    let other = Command::new(program)
-        .args(["-c", "other.conf"])
-        .current_dir(broker.folder.path())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let _other = Ended(other);
+    let mut other = Command::new(program);
+    other.args(["-c", "other.conf"]).current_dir(&broker.folder).stderr(Stdio::null());
+    let _other = Process::spawn(&mut other).unwrap();
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
     let connected = |id: &str| {
         let mut client = Client::try_plain(address).ok()?;

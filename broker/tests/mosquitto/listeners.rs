@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::process::{Command, Output};
 
 use test_kit::free_port;
+use test_servers::Pki;
 
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect, packet};
 use crate::support::eventually;
 use crate::support::mosquitto::{Mosquitto, publish};
-use crate::support::pki::Pki;
 
 /// `mosquitto_passwd -b passwd bob bob`, of version 2.0.11.
 const BOB: &str = "bob:$7$101$DlWyOvsiGlykPezo$BtZGV7GZpfOKqyc5T2OKbE2gycsJkYI9wvq6ZyIg/HRPHKLmeyRZI0PZ0/pYmNrs8npSiRhd8ef/LD/9SUJkjg==\n";
@@ -133,13 +133,13 @@ fn hang_up_reads_the_files_of_each_listener_again_and_sessions_keep_to_their_own
     two.inner.issue_server();
     two.broker.signal("HUP");
     eventually("the inner listener's new rights are enforced", || {
-        (publish(&mut inner, "b", false) == NO_MATCHING_SUBSCRIBERS).then_some(())
+        publish(&mut inner, "b", false) == NO_MATCHING_SUBSCRIBERS
     });
     assert_eq!(publish(&mut inner, "a", false), NOT_AUTHORIZED);
     assert_eq!(publish(&mut outer, "plant/a", false), NO_MATCHING_SUBSCRIBERS);
     eventually("the inner listener shows its new certificate", || {
         let (_, client) = client(two.inner_port(), &two.inner, "new", "bob");
-        (client.server_certificate() != before).then_some(())
+        client.server_certificate() != before
     });
     let (_, other) = client(two.outer_port, &two.outer, "other", "bob");
     assert_eq!(other.server_certificate(), outers);

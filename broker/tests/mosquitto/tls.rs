@@ -2,15 +2,15 @@
 
 use std::process::{Command, Output};
 
+use test_kit::Openssl;
+
 use crate::support::mosquitto::Mosquitto;
-use crate::support::openssl::{AUTHORITY, Openssl};
 
 /// A broker's folder with certificates in it; `None` where a program is not installed.
 fn with_certificates(lines: &str) -> Option<(Mosquitto, Openssl)> {
     let broker = Mosquitto::new();
     test_kit::program("mosquitto_pub")?;
-    let openssl = Openssl::new(broker.folder.path())?;
-    openssl.run(&format!("{AUTHORITY}{lines}"));
+    let openssl = Openssl::as_for_mosquitto_in(broker.folder.path(), lines)?;
     Some((broker, openssl))
 }
 

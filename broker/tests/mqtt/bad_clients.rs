@@ -10,7 +10,7 @@ const QUOTA_EXCEEDED: u8 = 0x97;
 
 /// Memory of the process when it has settled to less than `bytes` more than before.
 fn until_grown_by_less(broker: &Broker, before: u64, bytes: u64) {
-    eventually("memory is bounded", || (resident(broker) < before + bytes).then_some(()));
+    eventually("memory is bounded", || resident(broker) < before + bytes);
 }
 
 fn resident(broker: &Broker) -> u64 {
@@ -63,7 +63,7 @@ fn who_stops_reading_costs_a_queue_and_a_buffer_and_nobody_waits() {
     eventually("what is too much is dropped", || {
         let dropped = ["slow_consumer", "queue_full"]
             .map(|reason| broker.metric(&format!("messages_dropped_total{{reason=\"{reason}\"}}")));
-        dropped.into_iter().all(|count| count > 100).then_some(())
+        dropped.into_iter().all(|count| count > 100)
     });
     assert!(broker.metric(r#"memory_bytes{of="queued"}"#) <= MIB);
     assert!(broker.metric(r#"memory_bytes{of="in_flight"}"#) <= MIB);
@@ -96,12 +96,12 @@ fn ten_thousand_half_finished_connections_cost_some_kilobytes_each_and_end_in_ti
         }
     }
     let open = || broker.metric(r#"listener_connections{listener="plain"}"#);
-    eventually("they are all there", || (open() > COUNT).then_some(()));
+    eventually("they are all there", || open() > COUNT);
     let grown = resident(&broker).saturating_sub(before);
     assert!(grown < COUNT * 8 * KIB, "{grown} bytes for {COUNT} connections");
     bystander.is_served();
     let mut late = broker.plain("late");
-    eventually("they are gone", || (open() <= 2).then_some(()));
+    eventually("they are gone", || open() <= 2);
     assert_eq!(broker.metric(r#"connects_total{outcome="refused"}"#), 0);
     late.ping();
     bystander.is_served();
@@ -130,7 +130,7 @@ fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand() {
             .map(|worker| broker.metric(&format!("subscriptions{{worker=\"{worker}\"}}")))
             .into_iter()
             .sum();
-        (refused == 99_000 && held == 1_001).then_some(())
+        refused == 99_000 && held == 1_001
     });
     until_grown_by_less(&broker, before, 16 * MIB);
 }
@@ -158,7 +158,7 @@ fn who_sends_byte_by_byte_costs_what_was_sent_and_a_connect_is_not_waited_for() 
         bystander.is_served();
         number += 1;
         let open = broker.metric(r#"listener_connections{listener="plain"}"#);
-        (number > 5 && open == COUNT as u64 + 1).then_some(())
+        number > 5 && open == COUNT as u64 + 1
     });
     until_grown_by_less(&broker, before, 2 * COUNT as u64 * 16 * KIB);
     bystander.is_served();

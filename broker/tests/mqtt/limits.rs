@@ -32,7 +32,7 @@ fn who_is_one_too_many_in_all_is_told_so_and_comes_in_when_another_leaves() {
     third.until_closed();
     assert_eq!(node.admission.read().connections, 1);
     drop(first);
-    eventually("a place is free again", || (enter(&node, "fourth").0 == 0).then_some(()));
+    eventually("a place is free again", || enter(&node, "fourth").0 == 0);
     second.1.ping();
 }
 
@@ -52,7 +52,7 @@ fn who_is_one_too_many_on_a_listener_is_told_so_over_tls_too_and_takes_no_place(
     old.until_closed();
     assert_eq!((node.plain_reading().connections, node.plain_reading().refused), (2, 3));
     drop(first);
-    eventually("a place is free again", || (enter(&node, "fourth").0 == 0).then_some(()));
+    eventually("a place is free again", || enter(&node, "fourth").0 == 0);
     assert_eq!(dawdling.connect("dawdling", Some("pump"), b"secret"), QUOTA_EXCEEDED);
     second.1.ping();
 
@@ -106,7 +106,7 @@ fn a_user_has_as_many_connections_as_the_quota_says_and_may_take_its_own_over() 
     assert_eq!(enter(&node, "second").0, QUOTA_EXCEEDED);
     again.ping();
     drop((first, again));
-    eventually("a place is free again", || (enter(&node, "second").0 == 0).then_some(()));
+    eventually("a place is free again", || enter(&node, "second").0 == 0);
     assert!(node.admission.read().per_user >= 2);
 }
 
@@ -137,7 +137,7 @@ fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand_and_the_others_a
             readings.iter().map(get).sum::<u64>()
         };
         let found = (sum(|r| r.engine.subscriptions), sum(|r| r.engine.limits.subscriptions));
-        (found == (1_001, 99_000)).then_some(())
+        found == (1_001, 99_000)
     });
 }
 
@@ -148,7 +148,7 @@ fn two_thousand_half_finished_connections_take_nobodys_place_and_end_in_time() {
         return;
     }
     let mut options = Options { limits: limits(10_000, 100_000), ..Options::default() };
-    options.engine.connect_timeout_millis = 3_000;
+    options.engine.mqtt.connect_timeout_seconds = 3;
     let node = Node::start(options);
     let (_, mut other) = enter(&node, "other");
     other.subscribe("news", 0);
@@ -164,7 +164,7 @@ fn two_thousand_half_finished_connections_take_nobodys_place_and_end_in_time() {
     assert_eq!(other.message().1, b"still here");
     let (code, _late) = enter(&node, "late");
     assert_eq!(code, 0, "others come in");
-    eventually("they are gone", || (node.plain_reading().connections <= 2).then_some(()));
+    eventually("they are gone", || node.plain_reading().connections <= 2);
     assert!(node.plain_reading().accepted >= COUNT as u64);
     other.ping();
     drop(half);
@@ -176,7 +176,7 @@ fn two_thousand_half_finished_connections_take_nobodys_place_and_end_in_time() {
 #[test]
 fn the_time_that_a_handshake_takes_is_part_of_the_connect_timeout() {
     let mut options = Options { workers: 1, ..Options::default() };
-    options.engine.connect_timeout_millis = 4_000;
+    options.engine.mqtt.connect_timeout_seconds = 4;
     let node = Node::start(options);
     // Takes some milliseconds.
     let visit = |name: &str| Client::secure(node.secure, &node.pki.device()).log_in(name).ping();
@@ -184,7 +184,7 @@ fn the_time_that_a_handshake_takes_is_part_of_the_connect_timeout() {
     visit("one that comes later");
     // The time of this one begins after that of the one that waits, and before its handshake.
     let mut silent = Client::plain(node.plain);
-    eventually("it is accepted", || (node.plain_reading().connections == 1).then_some(()));
+    eventually("it is accepted", || node.plain_reading().connections == 1);
     (0..5).for_each(|number| visit(&format!("visitor-{number}")));
     let mut waited = Client::try_secure_over(waiting, &node.pki.device()).unwrap();
     assert_eq!(silent.receive(), None);

@@ -8,9 +8,7 @@ use std::sync::{Arc, Mutex};
 use crate::support::alone::Alone;
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, connect};
-use crate::support::durable::{
-    Places, Publisher, Role, Subscriber, check_complete, until_received,
-};
+use crate::support::durable::{Places, Publisher, Role, Subscriber, check_load};
 use crate::support::eventually;
 use broker_config::Durability;
 
@@ -54,7 +52,7 @@ fn check(addresses: &[SocketAddr], username: Option<&'static str>) {
                 let received = received.get(topic).map_or(0, Vec::len) as u64;
                 last.store(received + WAITING_MAX, Ordering::Relaxed);
             }
-            (acknowledged() > before).then_some(())
+            acknowledged() > before
         });
         let mut rival = Client::plain(addresses[number % addresses.len()]);
         let password: &[u8] = if username.is_some() { b"secret" } else { b"" };
@@ -68,13 +66,7 @@ fn check(addresses: &[SocketAddr], username: Option<&'static str>) {
     }
     stop.store(true, Ordering::Relaxed);
     let last = publishers.map(Publisher::finish);
-    until_received(&subscriber.received, "load/1", last[0]);
-    until_received(&subscriber.received, "load/2", last[1]);
-    stop_subscriber.store(true, Ordering::Relaxed);
-    let received = subscriber.finish();
-    check_complete(&received["load/1"], last[0]);
-    check_complete(&received["load/2"], last[1]);
-    assert_eq!(received["load/2"].len() as u64, last[1], "QoS 2: once each");
+    check_load(subscriber, &stop_subscriber, last);
 }
 
 #[test]
@@ -82,7 +74,7 @@ fn a_client_that_comes_back_to_one_broker_misses_nothing() {
     let mut broker =
         Alone::new("durability = \"memory\"\n[sessions]\nqueued_messages_max = 1000000");
     broker.start();
-    eventually("it listens", || Client::try_plain(broker.address).ok());
+    Client::plain(broker.address);
     check(&[broker.address], None);
 }
 

@@ -77,7 +77,7 @@ fn scarce_memory_stops_the_heaviest_publishers_then_refuses_newcomers_and_passes
     let mut publishers = vec![fill_to_the_first_mark(&broker, &is_held_back)];
     broker.process.log("memory is scarce: the heaviest publishers are not read");
     let held_back = r#"publishers_held_back_total{reason="memory"}"#;
-    eventually("the heaviest publisher waits", || (broker.metric(held_back) > 0).then_some(()));
+    eventually("the heaviest publisher waits", || broker.metric(held_back) > 0);
     is_held_back.store(true, Ordering::Relaxed);
     // Nobody is refused before that, and the others are served.
     assert_eq!(broker.metric(r#"limits_applied_total{limit="memory"}"#), 0);
@@ -111,7 +111,7 @@ fn scarce_memory_stops_the_heaviest_publishers_then_refuses_newcomers_and_passes
     broker.process.log("memory is not scarce any more");
     eventually("newcomers come in again", || {
         let mut client = Client::plain(broker.process.listener("plain"));
-        (client.connect("late", Some("pump"), b"secret") == 0).then_some(())
+        client.connect("late", Some("pump"), b"secret") == 0
     });
     assert!(broker.metric("memory_pressure_changes_total") >= 2);
     watch.ping();

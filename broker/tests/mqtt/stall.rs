@@ -42,18 +42,18 @@ fn stuck(node: &Node, publisher: &mut Client) -> Client {
 #[test]
 fn a_client_that_does_not_read_gives_its_place_back_when_its_connection_ends() {
     let mut options = single();
-    options.engine.output_bytes_soft_max = 64 * 1024;
+    options.engine.mqtt.output_bytes_max = 64 * 1024;
     let node = Node::start(options);
     let mut publisher = plain(&node, "publisher");
     let older = stuck(&node, &mut publisher);
     assert_eq!(sockets(&node), 2);
     // Another connection takes the identifier. The older one still reads nothing.
     let newer = stuck(&node, &mut publisher);
-    eventually("the older one is forgotten", || (sockets(&node) == 2).then_some(()));
+    eventually("the older one is forgotten", || sockets(&node) == 2);
     // The client says that it sends no more, and reads nothing.
     let Client::Plain(tcp) = &newer else { unreachable!("it is plain") };
     tcp.shutdown(Shutdown::Write).unwrap();
-    eventually("the newer one is forgotten", || (sockets(&node) == 1).then_some(()));
+    eventually("the newer one is forgotten", || sockets(&node) == 1);
     assert_eq!((node.plain_reading().connections, node.admission.read().open), (1, 1));
     publisher.ping();
     drop((older, newer));
@@ -130,7 +130,7 @@ fn a_subscriber_that_reads_loses_nothing_when_many_full_sockets_are_read_after_a
     const MESSAGES: usize = 8;
     let retained = Arc::new(Broken::default());
     let mut options = Options { retained: retained.clone(), ..single() };
-    options.engine.output_bytes_soft_max = 2 * 1024 * 1024;
+    options.engine.mqtt.output_bytes_max = 2 * 1024 * 1024;
     let node = Node::start(options);
     let mut subscriber = plain(&node, "subscriber");
     subscriber.subscribe("news/+", 0);
@@ -157,9 +157,7 @@ fn a_storm_is_let_in_as_fast_as_the_broker_answers_and_silent_clients_keep_nobod
     let limits = limits(3 * STORM as u32, 1_000_000);
     let mut node = Node::start(Options { limits, hub_runs: false, ..Options::default() });
     let silent: Vec<_> = (0..STORM).map(|_| Client::plain(node.plain)).collect();
-    eventually("silent clients are all in", || {
-        (node.plain_reading().connections == STORM as u64).then_some(())
-    });
+    eventually("silent clients are all in", || node.plain_reading().connections == STORM as u64);
     let paused = node.plain_reading().paused;
     let mut storm: Vec<_> = (0..STORM)
         .map(|number| {
@@ -169,7 +167,7 @@ fn a_storm_is_let_in_as_fast_as_the_broker_answers_and_silent_clients_keep_nobod
         })
         .collect();
     // Nobody answers for the cluster: who comes last waits outside.
-    eventually("accepting waits", || (node.plain_reading().paused > paused).then_some(()));
+    eventually("accepting waits", || node.plain_reading().paused > paused);
     assert!(node.plain_reading().connections < 2 * STORM as u64, "some are outside");
     node.run_hub();
     for client in &mut storm {

@@ -144,7 +144,7 @@ fn a_new_certificate_is_shown_to_new_clients_and_ends_no_connection() {
     node.pki.issue_server();
     eventually("the new certificate is shown", || {
         let shown = Client::secure(node.secure, &node.pki.device()).server_certificate();
-        (shown != first).then_some(())
+        shown != first
     });
     assert_eq!(node.tls.status().last_reload_error, None);
     before.ping();
@@ -153,7 +153,7 @@ fn a_new_certificate_is_shown_to_new_clients_and_ends_no_connection() {
 #[test]
 fn a_slow_reader_holds_nobody_up_and_loses_only_qos_0() {
     let mut options = Options { workers: 1, ..Options::default() };
-    options.engine.output_bytes_soft_max = 256 * 1024;
+    options.engine.mqtt.output_bytes_max = 256 * 1024;
     let node = Node::start(options);
     let mut slow = plain(&node, "slow");
     slow.subscribe("flood", 0);
@@ -166,7 +166,7 @@ fn a_slow_reader_holds_nobody_up_and_loses_only_qos_0() {
         assert_eq!(quick.message().1.len(), payload.len());
     }
     eventually("messages to the slow reader are dropped", || {
-        (node.worker_readings()[0].engine.dropped.slow_consumer > 0).then_some(())
+        node.worker_readings()[0].engine.dropped.slow_consumer > 0
     });
     // What was not dropped arrives whole and in frames, once it reads.
     assert_eq!(slow.message().1.len(), payload.len());
@@ -263,12 +263,12 @@ fn packets_may_come_in_any_pieces() {
 #[test]
 fn a_client_that_says_nothing_is_closed() {
     let mut options = Options::default();
-    options.engine.connect_timeout_millis = 100;
+    options.engine.mqtt.connect_timeout_seconds = 1;
     let node = Node::start(options);
     let mut silent = Client::plain(node.plain);
     assert_eq!(silent.receive(), None);
     // The listener's places are given back.
-    eventually("nobody is connected", || (node.plain_reading().connections == 0).then_some(()));
+    eventually("nobody is connected", || node.plain_reading().connections == 0);
 }
 
 #[test]
@@ -286,7 +286,7 @@ fn clients_that_dawdle_in_the_handshake_take_nobodys_place() {
         .collect();
     Client::secure(node.secure, &node.pki.device()).log_in("in time").ping();
     drop(dawdlers);
-    eventually("their places are free", || (node.worker_readings()[0].sockets == 0).then_some(()));
+    eventually("their places are free", || node.worker_readings()[0].sockets == 0);
 }
 
 #[test]
@@ -326,9 +326,7 @@ fn random_bytes_at_any_stage_leave_the_others_alone() {
         let _ = client.try_send(&bytes);
     }
     bystander.ping();
-    eventually("only the bystander is left", || {
-        (node.plain_reading().connections == 1).then_some(())
-    });
+    eventually("only the bystander is left", || node.plain_reading().connections == 1);
 }
 
 #[test]
@@ -342,13 +340,13 @@ fn a_worker_reads_nothing_while_the_hub_does_not_take_and_loses_nothing() {
     let waiting = |node: &Node| node.worker_readings()[0].forwards_waiting;
     // Two claims find room with the hub, the others wait in the worker.
     clients.iter_mut().take(5).enumerate().for_each(|(n, client)| ask(n, client));
-    eventually("claims wait in the worker", || (waiting(&node) > 0).then_some(()));
+    eventually("claims wait in the worker", || waiting(&node) > 0);
     clients.iter_mut().enumerate().skip(5).for_each(|(n, client)| ask(n, client));
     // Newcomers are taken in, so the worker has had a look at its sockets.
     let newcomers = [31, 32].map(|expected| {
         let newcomer = Client::plain(node.plain);
         eventually("the newcomer is in", || {
-            (node.worker_readings()[0].engine.connections == expected).then_some(())
+            node.worker_readings()[0].engine.connections == expected
         });
         newcomer
     });
@@ -371,7 +369,7 @@ fn a_drain_moves_clients_away_at_its_pace_until_it_is_ended() {
     let gone = |node: &Node| 20 - node.plain_reading().connections;
     let began = Instant::now();
     node.tell_workers(|| drain_at(10));
-    eventually("a second's clients have gone", || (gone(&node) >= 10).then_some(()));
+    eventually("a second's clients have gone", || gone(&node) >= 10);
     assert!(began.elapsed() >= Duration::from_millis(900), "not before a second is over");
     node.tell_workers(|| drain_at(10_000));
     for client in &mut clients {

@@ -1,21 +1,23 @@
 //! Peers that are found by way of a Kubernetes API server, or of etcd.
 
-use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 
 use broker_cluster::{Discovery, NodeId};
 use broker_config::{EtcdPeers, KubernetesPeers, Server};
+use test_kit::http::{Http, connect_tcp};
+use test_kit::soon;
+use test_kit::{DEADLINE, Process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::certificates::PeerCa;
 use super::links::{ECHO, End, end};
-use super::node::{CLUSTER_ID, eventually};
+use super::node::CLUSTER_ID;
 
 fn server(address: SocketAddr) -> Server {
     Server { is_tls: false, host: address.ip().to_string(), port: address.port() }
@@ -121,17 +123,17 @@ async fn a_role_that_may_list_but_not_watch_is_named_and_a_list_that_works_does_
     );
     api.watch.store(403, Ordering::Relaxed);
     let discovery = slices_of(&api, 7000);
-    eventually("a watch is asked for", || api.watches() == 1).await;
+    soon("a watch is asked for", || api.watches() == 1).await;
     let Discovery::Watched(found) = &discovery else { panic!("no watch") };
     let found = || found.clone().now();
-    eventually("what is listed counts", || found().0.contains("127.0.0.9:7000")).await;
+    soon("what is listed counts", || found().0.contains("127.0.0.9:7000")).await;
     assert!(problem(&discovery).contains("has not answered yet"), "no watch is open yet");
     api.events.send_replace(String::new());
-    eventually("the missing right is named", || {
+    soon("the missing right is named", || {
         problem(&discovery).contains("may not watch endpointslices.discovery.k8s.io")
     })
     .await;
-    eventually("it lists again and asks again", || api.watches() == 2).await;
+    soon("it lists again and asks again", || api.watches() == 2).await;
     assert!(problem(&discovery).contains("may not watch"), "{}", problem(&discovery));
 }
 
@@ -142,7 +144,7 @@ async fn peers_are_found_by_the_endpoint_slices_of_a_service_and_stay_when_its_s
     let api = FakeApi::start().await;
     let discovery = slices_of(&api, b.address.port());
     a.links.set_discovery(discovery.clone());
-    eventually("the missing right is named", || {
+    soon("the missing right is named", || {
         let problem = problem(&discovery);
         problem.contains("may not list endpointslices.discovery.k8s.io in namespace iot")
             && problem.contains("get, list and watch")
@@ -151,8 +153,8 @@ async fn peers_are_found_by_the_endpoint_slices_of_a_service_and_stay_when_its_s
     assert_eq!(a.links.status().discovery_problems, 1);
     *api.list.lock().unwrap() =
         (200, r#"{"metadata":{"resourceVersion":"7"},"items":[]}"#.to_owned());
-    eventually("the list is read", || problem(&discovery).is_empty()).await;
-    eventually("the watch is on", || {
+    soon("the list is read", || problem(&discovery).is_empty()).await;
+    soon("the watch is on", || {
         let asked = api.asked.lock().unwrap();
         asked.iter().any(|line| line.contains("watch=true") && line.contains("resourceVersion=7"))
     })
@@ -164,16 +166,16 @@ async fn peers_are_found_by_the_endpoint_slices_of_a_service_and_stay_when_its_s
     let added = r#"{"type":"ADDED","object":{"metadata":{"name":"s","resourceVersion":"8"},
         "endpoints":[{"addresses":["127.0.0.1"],"conditions":{"ready":false}}]}}"#;
     api.events.send_replace(added.replace('\n', ""));
-    eventually("link", || a.links.is_live(NodeId(2))).await;
+    soon("link", || a.links.is_live(NodeId(2))).await;
     *api.list.lock().unwrap() = (500, "out of order".to_owned());
     drop(api.events);
-    eventually("the trouble is named", || problem(&discovery).contains("out of order")).await;
+    soon("the trouble is named", || problem(&discovery).contains("out of order")).await;
     assert_eq!(a.links.request(NodeId(2), ECHO, b"x").await.unwrap()[..], *b"x");
 }
 
 /// A member of etcd. Killed when dropped.
 pub(crate) struct Etcd {
-    child: Child,
+    _process: Process,
     address: SocketAddr,
     _folder: tempfile::TempDir,
 }
@@ -182,8 +184,7 @@ impl Etcd {
     /// With an empty disk.
     async fn start(program: &Path, address: SocketAddr, peers: SocketAddr) -> Self {
         let etcd = Self::spawn(program, address, peers, &[]);
-        eventually("etcd answers", || etcd.try_post("/v3/kv/range", r#"{"key":"YQ=="}"#).is_some())
-            .await;
+        soon("etcd answers", || etcd.try_post("/v3/kv/range", r#"{"key":"YQ=="}"#).is_some()).await;
         etcd
     }
 
@@ -197,41 +198,26 @@ impl Etcd {
         let folder = tempfile::tempdir().unwrap();
         let scheme = if tls.is_empty() { "http" } else { "https" };
         let (url, peer_url) = (format!("{scheme}://{address}"), format!("http://{peers}"));
-        let child = Command::new(program)
+        let mut command = Command::new(program);
+        command
             .args(["--data-dir", folder.path().to_str().unwrap()])
             .args(["--listen-client-urls", &url, "--advertise-client-urls", &url])
             .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
             .args(["--initial-cluster", &format!("default={peer_url}")])
             .args(tls)
             .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        Self { child, address, _folder: folder }
+            .stderr(Stdio::null());
+        Self { _process: Process::spawn(&mut command).unwrap(), address, _folder: folder }
     }
 
     fn try_post(&self, path: &str, body: &str) -> Option<String> {
-        let mut tcp = std::net::TcpStream::connect(self.address).ok()?;
-        let length = body.len();
-        let request = format!(
-            "POST {path} HTTP/1.1\r\nhost: etcd\r\nconnection: close\r\n\
-             content-length: {length}\r\n\r\n{body}"
-        );
-        tcp.write_all(request.as_bytes()).ok()?;
-        let mut answer = String::new();
-        tcp.read_to_string(&mut answer).ok()?;
-        answer.starts_with("HTTP/1.1 200").then_some(answer)
+        let http = Http::over(connect_tcp(self.address, DEADLINE).ok()?);
+        let (status, answer) = http.call("POST", path, body).ok()?;
+        (status == 200).then_some(answer)
     }
 
     fn post(&self, path: &str, body: &str) {
         self.try_post(path, body).unwrap();
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -258,16 +244,16 @@ async fn peers_register_in_etcd_find_each_other_and_stay_when_it_goes_and_comes_
     for (end, name) in [(&a, "a"), (&b, "b")] {
         end.links.set_discovery(Discovery::etcd(registered(address, end), name));
     }
-    eventually("links", || a.links.is_live(NodeId(2)) && b.links.is_live(NodeId(1))).await;
+    soon("links", || a.links.is_live(NodeId(2)) && b.links.is_live(NodeId(1))).await;
     drop(etcd);
-    eventually("its loss is noticed", || a.links.status().discovery_problems > 0).await;
+    soon("its loss is noticed", || a.links.status().discovery_problems > 0).await;
     assert_eq!(a.links.request(NodeId(2), ECHO, b"x").await.unwrap()[..], *b"x");
     // With nothing of what was registered.
     let _etcd = Etcd::start(&program, address, peers).await;
     let c = peer(&ca, 3, "c").await;
     c.links.set_discovery(Discovery::etcd(registered(address, &c), "c"));
     let others = [&a, &b];
-    eventually("all find the new one and it finds them", || {
+    soon("all find the new one and it finds them", || {
         let finds = |end: &&End| end.links.is_live(NodeId(3));
         others.iter().all(finds) && c.links.is_live(NodeId(1)) && c.links.is_live(NodeId(2))
     })
@@ -296,9 +282,8 @@ async fn who_asks_etcd_logs_in_and_a_wrong_password_is_named() {
     };
     let discovery = Discovery::etcd(with_login(&a), "a");
     a.links.set_discovery(discovery.clone());
-    eventually("the refusal is named", || problem(&discovery).contains("authentication failed"))
-        .await;
+    soon("the refusal is named", || problem(&discovery).contains("authentication failed")).await;
     std::fs::write(&file, "secret\n").unwrap();
     b.links.set_discovery(Discovery::etcd(with_login(&b), "b"));
-    eventually("links", || a.links.is_live(NodeId(2)) && b.links.is_live(NodeId(1))).await;
+    soon("links", || a.links.is_live(NodeId(2)) && b.links.is_live(NodeId(1))).await;
 }

@@ -1,18 +1,13 @@
 //! Peers that are found by way of a real Kubernetes API server, over TLS and with a token.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use broker_cluster::Discovery;
 use broker_config::{KubernetesPeers, Server};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-
-use super::node::eventually;
+use test_kit::DEADLINE;
+use test_kit::certificates::tls_client;
+use test_kit::http::{Http, connect_tcp};
+use test_kit::soon;
 
 /// What `e2e/apiserver.sh` writes into its kubeconfig.
 struct Admin {
@@ -34,31 +29,12 @@ impl Admin {
     }
 
     /// Asks as the administrator; the status.
-    async fn ask(&self, method: &str, path: &str, body: &str) -> u16 {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(&self.ca).unwrap()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let tcp = TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
-        let name = ServerName::try_from("127.0.0.1").unwrap();
-        let mut tls = TlsConnector::from(Arc::new(config)).connect(name, tcp).await.unwrap();
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\nhost: api\r\nconnection: close\r\n\
-             authorization: Bearer {}\r\ncontent-type: application/json\r\n\
-             content-length: {}\r\n\r\n{body}",
-            self.token,
-            body.len()
-        );
-        tls.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = Vec::new();
-        // Not every server says goodbye.
-        let _ = tls.read_to_end(&mut answer).await;
-        let answer = String::from_utf8_lossy(&answer).into_owned();
-        answer.split(' ').nth(1).unwrap().parse().unwrap()
+    fn ask(&self, method: &str, path: &str, body: &str) -> u16 {
+        let config = tls_client(&std::fs::read(&self.ca).unwrap(), None).unwrap();
+        let tcp = connect_tcp(([127, 0, 0, 1], self.port).into(), DEADLINE).unwrap();
+        let http = Http::secure(tcp, "127.0.0.1", &config).unwrap();
+        let http = http.with_header("authorization", &format!("Bearer {}", self.token));
+        http.call(method, path, body).unwrap().0
     }
 }
 
@@ -79,21 +55,21 @@ async fn a_real_api_server_is_listed_and_watched_and_a_wrong_token_is_named() {
         ca_file: Some(admin.ca.clone()),
     });
     let Discovery::Watched(found) = &mut discovery else { panic!("no watch") };
-    eventually("the wrong token is named", || {
+    soon("the wrong token is named", || {
         found.now().1.is_some_and(|problem| problem.contains("does not take the broker's token"))
     })
     .await;
     std::fs::write(&token_file, format!("{}\n", admin.token)).unwrap();
-    eventually("the list is read", || found.now().1.is_none()).await;
+    soon("the list is read", || found.now().1.is_none()).await;
     let slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
     let slice = format!(
         r#"{{"apiVersion":"discovery.k8s.io/v1","kind":"EndpointSlice","addressType":"IPv4",
         "metadata":{{"name":"{service}","labels":{{"kubernetes.io/service-name":"{service}"}}}},
         "endpoints":[{{"addresses":["10.1.2.3"],"conditions":{{"ready":false}}}}],"ports":[]}}"#
     );
-    assert_eq!(admin.ask("POST", slices, &slice).await, 201);
-    eventually("it is found", || found.now().0.contains("10.1.2.3:7000")).await;
-    assert_eq!(admin.ask("DELETE", &format!("{slices}/{service}"), "").await, 200);
-    eventually("it is gone", || found.now().0.is_empty()).await;
+    assert_eq!(admin.ask("POST", slices, &slice), 201);
+    soon("it is found", || found.now().0.contains("10.1.2.3:7000")).await;
+    assert_eq!(admin.ask("DELETE", &format!("{slices}/{service}"), ""), 200);
+    soon("it is gone", || found.now().0.is_empty()).await;
     assert_eq!(found.now().1, None);
 }

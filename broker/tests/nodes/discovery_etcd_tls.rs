@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use broker_cluster::{Discovery, NodeId};
 use broker_config::{EtcdPeers, Server};
+use test_kit::soon;
 
 use super::certificates::PeerCa;
 use super::discovery::{Etcd, peer, problem, registered};
 use super::links::End;
-use super::node::eventually;
 
 /// A file of this name and content.
 fn file(folder: &Path, name: &str, content: &str) -> PathBuf {
@@ -17,22 +17,16 @@ fn file(folder: &Path, name: &str, content: &str) -> PathBuf {
     path
 }
 
-/// Certificate and key for this machine.
-fn identity(folder: &Path, name: &str, ca: &PeerCa) -> (PathBuf, PathBuf) {
-    let (certificate, key) = ca.host_pem("127.0.0.1");
-    (file(folder, &format!("{name}.crt"), &certificate), file(folder, &format!("{name}.key"), &key))
-}
-
 #[tokio::test]
 async fn etcd_with_tls_is_asked_with_a_certificate_and_what_is_wrong_with_either_is_named() {
     let Some(program) = test_kit::program("etcd") else { return };
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let (etcd_ca, foreign_ca) = (PeerCa::new(), PeerCa::new());
-    let trusted = file(folder, "ca.crt", &etcd_ca.anchor_pem());
-    let foreign = file(folder, "foreign-ca.crt", &foreign_ca.anchor_pem());
+    let trusted = file(folder, "ca.crt", &etcd_ca.0.pem);
+    let foreign = file(folder, "foreign-ca.crt", &foreign_ca.0.pem);
     let [etcd, mine, other] = [("etcd", &etcd_ca), ("mine", &etcd_ca), ("other", &foreign_ca)]
-        .map(|(name, ca)| identity(folder, name, ca));
+        .map(|(name, ca)| ca.issue(name, "127.0.0.1").write(folder, name));
     let [address, peers] = [(); 2].map(|()| test_kit::free_address());
     let options =
         [("--cert-file", &etcd.0), ("--key-file", &etcd.1), ("--trusted-ca-file", &trusted)];
@@ -61,12 +55,12 @@ async fn etcd_with_tls_is_asked_with_a_certificate_and_what_is_wrong_with_either
         (&trusted, Some(&other), distrusted),
     ] {
         let discovery = Discovery::etcd(asked_by(&a, ca_file, identity), "a");
-        eventually("what is wrong is named", || problem(&discovery).contains(says)).await;
+        soon("what is wrong is named", || problem(&discovery).contains(says)).await;
         assert!(problem(&discovery).contains(&address.to_string()), "{}", problem(&discovery));
     }
     for (end, name) in [(&a, "a"), (&b, "b")] {
         let discovery = Discovery::etcd(asked_by(end, &trusted, Some(&mine)), name);
         end.links.set_discovery(discovery);
     }
-    eventually("links", || a.links.is_live(NodeId(2)) && b.links.is_live(NodeId(1))).await;
+    soon("links", || a.links.is_live(NodeId(2)) && b.links.is_live(NodeId(1))).await;
 }

@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 
 use broker_cluster::meta::{MetaGroup, MetaPhase, MetaRole, MetaTiming};
 use broker_core::types::Millis;
+use test_kit::soon;
 
 use super::meta::{propose, three};
-use super::node::{Cluster, Node, eventually};
+use super::node::{Cluster, Node};
 use super::retained::{payload_of, retain};
 
 /// Last acknowledged value of each topic.
@@ -67,7 +68,7 @@ async fn what_was_acknowledged_is_neither_lost_nor_undone_while_nodes_are_killed
         let victim = if round % 2 == 0 { leader.unwrap_or(0) } else { round * 2 % 3 };
         let node = nodes[victim].take().unwrap();
         node.kill().await;
-        eventually("progress of the two", || {
+        soon("progress of the two", || {
             acknowledged.lock().unwrap().values().sum::<u64>() > before + 50
         })
         .await;
@@ -85,7 +86,7 @@ async fn what_was_acknowledged_is_neither_lost_nor_undone_while_nodes_are_killed
     let expected = acknowledged.lock().unwrap().clone();
     assert!(expected.len() >= 12);
     for node in &nodes {
-        eventually("end", || value_of(node, "end") == 1).await;
+        soon("end", || value_of(node, "end") == 1).await;
         for (topic, value) in &expected {
             let found = value_of(node, topic);
             assert!(found >= *value, "{topic}: acknowledged {value}, found {found}");

@@ -6,9 +6,10 @@ use broker_cluster::threads::Clock;
 use broker_core::cluster_state::Command;
 use broker_core::feed::{Accepted, FeedError, FeedMember, FeedSpec, Publication, Stamp};
 use broker_core::types::Millis;
+use test_kit::soon;
 
 use super::meta::{found, propose, three};
-use super::node::{Cluster, DEADLINE, Node, eventually};
+use super::node::{Cluster, DEADLINE, Node};
 use super::retained::retain;
 
 fn bridge() -> Vec<FeedSpec> {
@@ -24,7 +25,7 @@ fn bridge() -> Vec<FeedSpec> {
 }
 
 async fn feeds_at(level: u16, node: &Node) -> Feeds {
-    eventually("the level rises", || *node.meta.feature_level().borrow() >= level).await;
+    soon("the level rises", || *node.meta.feature_level().borrow() >= level).await;
     Feeds::new(node.meta.clone(), Clock::start())
 }
 
@@ -64,7 +65,7 @@ async fn an_ordered_feed_starts_with_retained_messages_and_moves_when_a_broker_l
     let (accepted, events) = (tokio::spawn(feeds.publish(&sent)), a.meta.session_events());
     let unacknowledged = next(&second).await;
     assert!(!accepted.is_finished());
-    eventually("the answer waits for a worker", || !events.take().routed.is_empty()).await;
+    soon("the answer waits for a worker", || !events.take().routed.is_empty()).await;
     assert_eq!(accepted.await.unwrap().unwrap(), [Accepted::Yes, Accepted::Invalid, Accepted::Yes]);
     assert_eq!(unacknowledged.1, "t/1");
     b.kill().await;

@@ -12,12 +12,13 @@ use broker_cluster::{
 };
 use broker_tls::PeerTls;
 use bytes::Bytes;
+use test_kit::soon;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::certificates::PeerCa;
-use super::node::{CLUSTER_ID, eventually};
+use super::node::CLUSTER_ID;
 
 pub(crate) const ECHO: u8 = 40;
 const KEEP: u8 = 41;
@@ -139,7 +140,7 @@ async fn pair() -> (End, End, watch::Sender<bool>) {
     let b = end(ca.tls(CLUSTER_ID, "b"), 2, "b", None).await;
     let (address, passes, _) = network(b.address).await;
     let a = end(ca.tls(CLUSTER_ID, "a"), 1, "a", Some(address)).await;
-    eventually("link", || a.links.is_live(NodeId(2))).await;
+    soon("link", || a.links.is_live(NodeId(2))).await;
     (a, b, passes)
 }
 
@@ -173,7 +174,7 @@ async fn one_way_frames_arrive_in_order_and_long_ones_are_refused() {
         a.links.send(NodeId(2), KEEP, &number.to_le_bytes()).unwrap();
     }
     a.links.send(NodeId(2), KEEP, &large).unwrap();
-    eventually("frames", || b.recorder.kept.lock().unwrap().len() == 1001).await;
+    soon("frames", || b.recorder.kept.lock().unwrap().len() == 1001).await;
     let kept = b.recorder.kept.lock().unwrap().clone();
     for (number, body) in kept[..1000].iter().enumerate() {
         assert_eq!(body[..], (number as u32).to_le_bytes());
@@ -189,16 +190,16 @@ async fn one_way_frames_arrive_in_order_and_long_ones_are_refused() {
 async fn a_silent_link_is_closed_its_calls_fail_and_a_new_one_takes_its_place() {
     let (a, b, passes) = pair().await;
     let waiting = a.links.request(NodeId(2), NEVER, b"");
-    eventually("request", || !b.recorder.held.lock().unwrap().is_empty()).await;
+    soon("request", || !b.recorder.held.lock().unwrap().is_empty()).await;
     passes.send_replace(false);
     assert_eq!(waiting.await.unwrap_err(), LinkError::Closed { node: NodeId(2) });
-    eventually("down", || !a.links.is_live(NodeId(2))).await;
+    soon("down", || !a.links.is_live(NodeId(2))).await;
     let error = a.links.send(NodeId(2), KEEP, b"x").unwrap_err();
     assert_eq!(error, LinkError::NoLink { node: NodeId(2) });
-    eventually("closed there too", || b.links.status().accepted.is_empty()).await;
+    soon("closed there too", || b.links.status().accepted.is_empty()).await;
 
     passes.send_replace(true);
-    eventually("up again", || a.links.is_live(NodeId(2))).await;
+    soon("up again", || a.links.is_live(NodeId(2))).await;
     assert_eq!(a.links.request(NodeId(2), ECHO, b"back").await.unwrap()[..], *b"back");
     let (node, name) = (NodeId(2), "b".to_owned());
     let up = LinkEvent::Up { node, name: name.clone() };
@@ -215,10 +216,10 @@ async fn a_handler_that_panics_costs_the_link_and_not_the_next_one() {
     let (a, b, _passes) = pair().await;
     let error = a.links.request(NodeId(2), PANIC, b"").await.unwrap_err();
     assert_eq!(error, LinkError::Closed { node: NodeId(2) });
-    eventually("down", || !a.links.is_live(NodeId(2))).await;
-    eventually("up again", || a.links.is_live(NodeId(2))).await;
+    soon("down", || !a.links.is_live(NodeId(2))).await;
+    soon("up again", || a.links.is_live(NodeId(2))).await;
     assert_eq!(a.links.request(NodeId(2), ECHO, b"x").await.unwrap()[..], *b"x");
-    eventually("one link", || b.links.status().accepted == [NodeId(1)]).await;
+    soon("one link", || b.links.status().accepted == [NodeId(1)]).await;
 }
 
 #[tokio::test]
@@ -237,7 +238,7 @@ async fn a_slow_peer_costs_droppable_frames_first_and_then_its_link() {
     let overload = (0..200).find_map(|_| a.links.send(NodeId(2), KEEP, &frame).err());
     assert_eq!(overload, Some(LinkError::Overloaded { node: NodeId(2) }));
     assert_eq!(a.links.status().links_overloaded, 1);
-    eventually("down", || !a.links.is_live(NodeId(2))).await;
+    soon("down", || !a.links.is_live(NodeId(2))).await;
 }
 
 #[tokio::test]
@@ -249,12 +250,12 @@ async fn new_certificates_are_used_from_the_next_connection_on() {
     assert_eq!(a.links.request(NodeId(2), ECHO, b"1").await.unwrap()[..], *b"1");
     let (gone, b_address) = (b.links.clone(), b.address);
     gone.stop();
-    eventually("down", || !a.links.is_live(NodeId(2))).await;
+    soon("down", || !a.links.is_live(NodeId(2))).await;
     a.tls.store(Arc::new(other.tls(CLUSTER_ID, "a")));
     let b = end(other.tls(CLUSTER_ID, "b"), 2, "b", None).await;
     assert_ne!(b.address, b_address);
     a.links.set_discovery(Discovery::Static { peers: vec![b.address.to_string()] });
-    eventually("up", || a.links.is_live(NodeId(2))).await;
+    soon("up", || a.links.is_live(NodeId(2))).await;
 }
 
 #[tokio::test]
@@ -264,7 +265,7 @@ async fn peers_are_found_behind_a_dns_name() {
     let a = end(ca.tls(CLUSTER_ID, "a"), 1, "a", None).await;
     let (host, port) = ("localhost".to_owned(), b.address.port());
     a.links.set_discovery(Discovery::Dns { host, port });
-    eventually("link", || a.links.is_live(NodeId(2))).await;
+    soon("link", || a.links.is_live(NodeId(2))).await;
     // A name that no longer resolves does not cost the link.
     let (host, port) = ("nowhere.invalid".to_owned(), b.address.port());
     a.links.set_discovery(Discovery::Dns { host, port });
@@ -280,15 +281,15 @@ async fn a_node_leaves_itself_alone_and_links_a_peer_once_under_two_addresses() 
     let (second_way, _second, by_second) = network(b.address).await;
     let peers = [a.address, first_way, second_way].map(|address| address.to_string());
     a.links.set_discovery(Discovery::Static { peers: peers.to_vec() });
-    eventually("link", || a.links.is_live(NodeId(2))).await;
+    soon("link", || a.links.is_live(NodeId(2))).await;
     // The way that came second is tried now and then, in case the first one falls.
     let tries = || by_first.load(Ordering::Relaxed) + by_second.load(Ordering::Relaxed);
-    eventually("more tries", || tries() >= 4).await;
+    soon("more tries", || tries() >= 4).await;
     let up = LinkEvent::Up { node: NodeId(2), name: "b".to_owned() };
     assert_eq!(*a.recorder.events.lock().unwrap(), [up]);
     assert!(a.links.status().live.iter().map(|live| live.node).eq([NodeId(2)]));
     let copied = end(ca.tls(CLUSTER_ID, "c"), 2, "c", Some(b.address)).await;
-    eventually("a copied data directory is refused", || {
+    soon("a copied data directory is refused", || {
         let refusals = copied.links.status().refusals;
         refusals.iter().any(|refusal| refusal.reason.contains("copied data directory"))
     })

@@ -8,8 +8,11 @@ use broker_cluster::meta::{
 };
 use broker_core::cluster_state::{Command, Outcome};
 use broker_policy::{Client, PolicyChange, Record, RecordKey, Revision};
+use test_kit::soon;
+use test_kit::within;
 
-use super::node::{CLUSTER_ID, Cluster, Node, eventually};
+use super::node::DEADLINE;
+use super::node::{CLUSTER_ID, Cluster, Node};
 
 /// The kind of a follower's question whether its copy of the state is new enough.
 const CONFIRM: u8 = FrameKind::CONSENSUS_FIRST + 7;
@@ -48,7 +51,7 @@ pub(crate) async fn add_user(name: &str, node: &Node, all: &[&Node]) -> Revision
 async fn wait_revision(revision: Revision, nodes: &[&Node]) {
     for node in nodes {
         let policy = node.meta.policy();
-        eventually("policy", || policy.borrow().policy.revision() == revision).await;
+        soon("policy", || policy.borrow().policy.revision() == revision).await;
     }
 }
 
@@ -83,16 +86,13 @@ async fn step(
     leader: &Node,
     take: impl AsyncFn() -> Result<MetaStatus, MembershipError>,
 ) -> MetaStatus {
-    for _ in 0..600 {
-        match take().await {
-            Ok(status) => return status,
-            Err(MembershipError::Unsettled | MembershipError::NotCaughtUp { .. }) => {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-            Err(error) => panic!("{error}"),
+    let taken = within(DEADLINE).until_async("the step is taken", async || match take().await {
+        Err(MembershipError::Unsettled | MembershipError::NotCaughtUp { .. }) => {
+            Err(anyhow::anyhow!("{:?}", leader.meta.status()))
         }
-    }
-    panic!("step was not taken: {:?}", leader.meta.status())
+        outcome => Ok(outcome.unwrap()),
+    });
+    taken.await.unwrap()
 }
 
 pub(crate) async fn three(cluster: &Cluster) -> [Node; 3] {
@@ -141,7 +141,7 @@ async fn changes_go_on_without_one_node_which_catches_up_from_its_disk() {
     let a = cluster.start(0).await;
     assert_eq!(a.id, id);
     a.wait_for("caught up", is_serving).await;
-    eventually("policy", || has_user(&a, "while-away")).await;
+    soon("policy", || has_user(&a, "while-away")).await;
     assert!(has_user(&a, "before"));
     add_user("after", &a, &[&a, &b, &c]).await;
 }
@@ -179,7 +179,7 @@ async fn a_node_with_a_lost_disk_joins_anew_and_its_old_id_is_removed() {
     let status = leader.meta.status();
     assert!(status.member(old).is_none(), "{status:?}");
     assert_eq!(status.members.len(), 3);
-    eventually("policy", || has_user(&c, "pump")).await;
+    soon("policy", || has_user(&c, "pump")).await;
     add_user("valve", &c, &[&a, &b, &c]).await;
 }
 
@@ -203,7 +203,7 @@ async fn leadership_is_handed_over_on_request_and_on_shutdown() {
     let is_leader = |node: &Node| node.meta.status().role == MetaRole::Leader;
     assert!(is_leader(&a) || is_leader(&c), "{:?}", a.meta.status());
     let other_leads = || leads(&a.meta.status()) || leads(&c.meta.status());
-    eventually("another leader", other_leads).await;
+    soon("another leader", other_leads).await;
     add_user("pump", &a, &[&a, &c]).await;
 }
 
@@ -294,7 +294,7 @@ async fn a_learner_that_is_away_gets_no_vote_and_the_cluster_goes_on() {
     add_user("pump", &a, &[&a, &b]).await;
     let id = b.id;
     b.kill().await;
-    eventually("the link is gone", || !a.links.is_live(id)).await;
+    soon("the link is gone", || !a.links.is_live(id)).await;
     // Its log is known to be as long as the leader's: with its vote the quorum would be two.
     assert_eq!(a.meta.promote(id, None).await, Err(MembershipError::NotLinked { node: id }));
     add_user("valve", &a, &[&a]).await;
@@ -312,18 +312,15 @@ async fn no_vote_is_given_while_too_few_voters_are_linked_to_confirm_it() {
     add_user("pump", &a, &[&a, &b, &c]).await;
     let id = b.id;
     b.kill().await;
-    eventually("the link is gone", || !a.links.is_live(id)).await;
+    soon("the link is gone", || !a.links.is_live(id)).await;
     assert_eq!(a.meta.promote(c.id, None).await, Err(MembershipError::NoQuorum));
     let b = cluster.start(1).await;
     // Either of the two may lead now.
-    for _ in 0..600 {
-        let by_a = a.meta.promote(c.id, None).await;
-        if by_a.is_ok() || b.meta.promote(c.id, None).await.is_ok() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("no vote is given: {:?} {:?}", a.meta.status(), b.meta.status());
+    let is_promoted = async || {
+        a.meta.promote(c.id, None).await.is_ok() || b.meta.promote(c.id, None).await.is_ok()
+    };
+    let given = within(DEADLINE).until_async("a vote is given", is_promoted).await;
+    assert!(given.is_ok(), "no vote is given: {:?} {:?}", a.meta.status(), b.meta.status());
 }
 
 #[tokio::test]
@@ -368,9 +365,9 @@ async fn peers_of_another_cluster_or_authority_are_refused_by_name() {
     };
     // The stray's certificate is good here, so the HELLO tells; the other way round it is the
     // server's name that is wrong.
-    eventually("foreign cluster", refused("stray-1", "certificate refused")).await;
-    eventually("foreign authority", refused("stray-2", "certificate refused")).await;
-    eventually("foreign name", refused("stray-3", "calls itself fleet-3")).await;
+    soon("foreign cluster", refused("stray-1", "certificate refused")).await;
+    soon("foreign authority", refused("stray-2", "certificate refused")).await;
+    soon("foreign name", refused("stray-3", "calls itself fleet-3")).await;
     assert_eq!(a.links.status().live, []);
     for node in [b, c, d] {
         assert_eq!(node.links.status().live, []);

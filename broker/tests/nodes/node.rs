@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use broker_cluster::meta::{COMMAND_BYTES_MAX, MetaConfig, MetaGroup, MetaStatus, MetaTiming};
@@ -14,6 +14,8 @@ use broker_cluster::{Discovery, LinkTiming, Links, LinksConfig, NodeId, Speaks};
 use broker_core::cluster_state::RetainedLimits;
 use broker_core::durable_sessions::SessionLimits;
 use broker_tls::PeerTls;
+use test_kit::soon;
+use test_kit::within;
 
 use super::certificates::PeerCa;
 
@@ -98,14 +100,8 @@ impl Cluster {
 
 /// The port may be held for a moment yet by the node before.
 async fn bind(address: SocketAddr) -> tokio::net::TcpListener {
-    let started = Instant::now();
-    loop {
-        match tokio::net::TcpListener::bind(address).await {
-            Ok(listener) => return listener,
-            Err(error) if started.elapsed() > DEADLINE => panic!("bind {address}: {error}"),
-            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-        }
-    }
+    let bind = async || Ok(tokio::net::TcpListener::bind(address).await?);
+    within(DEADLINE).until_async("the port is free", bind).await.unwrap()
 }
 
 /// A running node. Dropped without `stop`, it ends as if its process had been killed, save for
@@ -167,16 +163,7 @@ impl Node {
 
     pub(crate) async fn wait_linked(&self, others: &[&Node]) {
         for other in others {
-            eventually("link", || self.links.is_live(other.id)).await;
+            soon("link", || self.links.is_live(other.id)).await;
         }
-    }
-}
-
-/// Polls until it holds.
-pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < DEADLINE, "not in time: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

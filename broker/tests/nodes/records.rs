@@ -5,9 +5,10 @@ use broker_cluster::meta::{CheckedState, MetaTiming, ProposeError};
 use broker_cluster::records::{Records, RecordsError, SyncError};
 use broker_policy::{Client, Edit, PasswordHash, Policy, Record, RecordKey, RecordSet};
 use broker_records::{Actor, Opaque, Owner, Provenance, Via};
+use test_kit::soon;
 
 use super::meta::{found, join};
-use super::node::{Cluster, Node, eventually};
+use super::node::{Cluster, Node};
 
 fn actor() -> Actor {
     Actor::new(Via::Control, "ann")
@@ -24,7 +25,7 @@ fn unknown() -> Record {
 
 async fn records(node: &Node) -> Records {
     let records = Records::new(node.meta.clone());
-    eventually("feature level", || records.is_writable()).await;
+    soon("feature level", || records.is_writable()).await;
     records
 }
 

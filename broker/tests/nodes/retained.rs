@@ -10,9 +10,10 @@ use broker_core::durable_sessions::{MessageForm, Operation, OperationOutcome};
 use broker_core::retained::{RetainedChange, RetainedMessage, RetainedSource};
 use broker_core::types::{Millis, QoS};
 use bytes::Bytes;
+use test_kit::soon;
 
 use super::meta::{found, join, propose, three};
-use super::node::{Cluster, DEADLINE, Node, eventually};
+use super::node::{Cluster, DEADLINE, Node};
 
 pub(crate) fn retain(topic: &str, payload: &[u8], expires_at: Millis) -> Command {
     let publish = Publish {
@@ -76,7 +77,7 @@ async fn the_largest_packet_is_committed_by_way_of_a_follower_and_reaches_all() 
         assert_eq!(outcome.unwrap().outcomes, [OperationOutcome::Done]);
     }
     for node in &nodes {
-        eventually("it is everywhere", || count(node, "+") == 2).await;
+        soon("it is everywhere", || count(node, "+") == 2).await;
         assert!(payload_of(node, "large").unwrap() == payload);
     }
 }
@@ -98,9 +99,9 @@ async fn many_messages_share_log_entries_and_the_last_of_a_topic_stays() {
         assert_eq!(outcome.await.unwrap().outcome, Outcome::Retained);
     }
     for node in &nodes {
-        eventually("messages", || count(node, "t/+") == 500).await;
+        soon("messages", || count(node, "t/+") == 500).await;
         let is_last = |topic| payload_of(node, &format!("t/{topic}")) == Some(vec![2]);
-        eventually("last payloads", || (0..500).all(is_last)).await;
+        soon("last payloads", || (0..500).all(is_last)).await;
     }
     let entries = nodes[0].meta.status().last_log_index.unwrap() - before;
     assert!(entries < 100, "{entries} log entries for 1500 messages");
@@ -120,7 +121,7 @@ async fn a_new_node_gets_a_snapshot_in_parts_and_a_restarted_one_reads_its_own()
     a.wait_for("purge", has_purged).await;
     let b = cluster.start(1).await;
     join(&a, &b).await;
-    eventually("messages", || count(&b, "t/+") == 60).await;
+    soon("messages", || count(&b, "t/+") == 60).await;
     assert_eq!(payload_of(&b, "t/3"), Some(payload.clone()));
     assert!(b.meta.status().purged_index > Some(20), "it got the log instead of a snapshot");
 
@@ -128,10 +129,10 @@ async fn a_new_node_gets_a_snapshot_in_parts_and_a_restarted_one_reads_its_own()
     b.kill().await;
     let (a, b) = (cluster.start(0).await, cluster.start(1).await);
     for node in [&a, &b] {
-        eventually("messages", || count(node, "t/+") == 60).await;
+        soon("messages", || count(node, "t/+") == 60).await;
     }
     propose(&b, retain("t/60", b"x", Millis::NEVER)).await;
-    eventually("message", || count(&a, "t/+") == 61).await;
+    soon("message", || count(&a, "t/+") == 61).await;
 }
 
 #[tokio::test]
@@ -144,9 +145,9 @@ async fn a_follower_that_was_away_gets_more_log_than_fits_one_frame() {
         propose(&a, retain(&format!("t/{topic}"), &payload, Millis::NEVER)).await;
     }
     let c = cluster.start(2).await;
-    eventually("messages", || count(&c, "t/+") == 40).await;
+    soon("messages", || count(&c, "t/+") == 40).await;
     assert_eq!(c.meta.status().purged_index, None);
-    eventually("messages", || count(&b, "t/+") == 40).await;
+    soon("messages", || count(&b, "t/+") == 40).await;
 }
 
 #[tokio::test]
@@ -158,7 +159,7 @@ async fn expired_messages_give_their_room_back() {
     propose(&a, retain("stays", b"x", Millis::NEVER)).await;
     propose(&a, retain("goes", b"x", Millis(1))).await;
     let retained = a.meta.retained();
-    eventually("expiry", || retained.totals().messages == 1).await;
+    soon("expiry", || retained.totals().messages == 1).await;
     assert_eq!(payload_of(&a, "stays"), Some(b"x".to_vec()));
     assert!(a.meta.wait_for(DEADLINE, |status| status.is_caught_up).await);
 }

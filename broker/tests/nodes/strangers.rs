@@ -3,6 +3,7 @@
 use broker_cluster::{FRAME_BODY_BYTES_MAX, NodeId, RefusalKind};
 use broker_tls::{PeerTls, peer_server_name};
 use rustls::pki_types::ServerName;
+use test_kit::soon;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -10,7 +11,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::certificates::PeerCa;
 use super::links::{ECHO, End, end};
-use super::node::{CLUSTER_ID, eventually};
+use super::node::CLUSTER_ID;
 use super::versions::refused_by;
 
 const HELLO: u8 = 0;
@@ -72,7 +73,7 @@ impl Scene {
         let ca = PeerCa::new();
         let here = end(ca.tls(CLUSTER_ID, "here"), 2, "here", None).await;
         let good = end(ca.tls(CLUSTER_ID, "good"), 3, "good", Some(here.address)).await;
-        eventually("link", || good.links.is_live(NodeId(2))).await;
+        soon("link", || good.links.is_live(NodeId(2))).await;
         Self { ca, here, good }
     }
 

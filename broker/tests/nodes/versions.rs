@@ -5,11 +5,12 @@ use std::time::Duration;
 use broker_cluster::meta::{MembershipError, MetaTiming};
 use broker_cluster::{Links, NodeId, RefusalKind, Speaks};
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
+use test_kit::soon;
 
 use super::certificates::PeerCa;
 use super::links::{ECHO, End, end, end_that_speaks};
 use super::meta::{add_user, found, join, leads};
-use super::node::{CLUSTER_ID, Cluster, Node, eventually};
+use super::node::{CLUSTER_ID, Cluster, Node};
 
 fn wire(from: u16, to: u16) -> Speaks {
     Speaks { wire: (from, to), ..Speaks::default() }
@@ -32,7 +33,7 @@ async fn pair(a: Speaks, b: Speaks) -> (End, End) {
 async fn a_link_has_the_newest_version_that_both_ends_speak() {
     for (a, b, agreed) in [((1, 2), (1, 2), 2), ((1, 1), (1, 2), 1), ((1, 2), (1, 1), 1)] {
         let (a, _b) = pair(wire(a.0, a.1), wire(b.0, b.1)).await;
-        eventually("link", || a.links.is_live(NodeId(2))).await;
+        soon("link", || a.links.is_live(NodeId(2))).await;
         assert_eq!(a.links.status().live[0].version, agreed);
         assert_eq!(a.links.request(NodeId(2), ECHO, b"x").await.unwrap()[..], *b"x");
     }
@@ -44,7 +45,7 @@ pub(crate) async fn refused_by(links: &Links, kind: RefusalKind) -> String {
         let refusals = links.status().refusals;
         refusals.into_iter().rev().find(|refusal| refusal.kind == kind)
     };
-    eventually(&format!("a refusal for its {kind:?}"), || found().is_some()).await;
+    soon(&format!("a refusal for its {kind:?}"), || found().is_some()).await;
     assert!(links.status().refused[kind as usize] > 0);
     found().unwrap().reason
 }
@@ -71,13 +72,13 @@ async fn a_peer_that_does_not_know_the_clusters_feature_level_is_let_go_and_refu
     let b = end(ca.tls(CLUSTER_ID, "b"), 2, "b", None).await;
     let tls = ca.tls(CLUSTER_ID, "a");
     let a = end_that_speaks(of_before(), tls, 1, "a", Some(b.address)).await;
-    eventually("link", || a.links.is_live(NodeId(2))).await;
+    soon("link", || a.links.is_live(NodeId(2))).await;
     b.links.set_feature_level(2);
     let reason = refused_by(&b.links, RefusalKind::FeatureLevel).await;
     for part in ["version 0.0.9", "up to 1", "the cluster is at 2", "run the version there"] {
         assert!(reason.contains(part), "{reason}");
     }
-    eventually("down", || !a.links.is_live(NodeId(2))).await;
+    soon("down", || !a.links.is_live(NodeId(2))).await;
 }
 
 fn level(node: &Node) -> u16 {
@@ -105,12 +106,12 @@ async fn the_feature_level_rises_once_every_member_knows_the_next_and_older_ones
     old.stop().await;
     let renewed = cluster.start(0).await;
     for node in [&first, &second, &renewed] {
-        eventually("the level rises", || level(node) == FEATURE_LEVEL_MAX).await;
+        soon("the level rises", || level(node) == FEATURE_LEVEL_MAX).await;
     }
     // What is on the disk says so too.
     second.stop().await;
     let second = cluster.start(2).await;
-    eventually("the level is read", || level(&second) == FEATURE_LEVEL_MAX).await;
+    soon("the level is read", || level(&second) == FEATURE_LEVEL_MAX).await;
     let late = cluster.start_speaking(3, of_before()).await;
     let named = refused_by(&first.links, RefusalKind::FeatureLevel).await;
     let newest = format!("the cluster is at {FEATURE_LEVEL_MAX}");

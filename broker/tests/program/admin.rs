@@ -178,14 +178,10 @@ fn a_drain_moves_clients_away_lets_none_in_and_can_be_taken_back() {
     assert_eq!(code, 503);
     assert!(why.contains("drained"), "{why}");
     assert_eq!(broker.status().state, BrokerState::Draining);
-    eventually("no connection is left", || (broker.status().connections == 0).then_some(()));
+    eventually("no connection is left", || broker.status().connections == 0);
     assert_eq!(broker.call("POST", path::DRAIN, &drain(false)).0, 200);
-    eventually("ready again", || (probe().0 == 200).then_some(()));
-    eventually("clients come in again", || {
-        let address = broker.process.listener("plain");
-        let mut client = crate::support::client::Client::try_plain(address).ok()?;
-        (client.connect("d", Some("pump"), b"secret") == 0).then_some(())
-    });
+    eventually("ready again", || probe().0 == 200);
+    eventually("clients come in again", || broker.try_log_in("d", "pump"));
 }
 
 #[test]
@@ -211,7 +207,7 @@ fn a_drain_names_another_server_and_tells_how_far_it_is() {
         let name = b"other.example:8883";
         assert!(told.windows(name.len()).any(|part| part == name), "{told:?}");
     }
-    eventually("nobody is left", || (broker.status().drain.seconds_left == Some(0)).then_some(()));
+    eventually("nobody is left", || broker.status().drain.seconds_left == Some(0));
 }
 
 #[test]
@@ -257,7 +253,7 @@ fn the_shards_of_durable_sessions_and_their_queues_are_told() {
     };
     let of_away =
         |view: &ShardsView| view.shards.iter().find(|shard| shard.sessions > 0).cloned().unwrap();
-    eventually("its client is away", || (of_away(&shards(broker)).connected == 0).then_some(()));
+    eventually("its client is away", || of_away(&shards(broker)).connected == 0);
     assert_eq!(publisher.publish_acknowledged("news", b"hello"), 0);
     let leader = eventually("one leads", || {
         let mut statuses = brokers.iter().map(Broker::status);
@@ -282,5 +278,5 @@ fn the_status_counts_accepted_and_failed_connections() {
     let mut refused = crate::support::client::Client::plain(broker.process.listener("plain"));
     assert_ne!(refused.connect("three", Some("pump"), b"wrong"), 0);
     let counted = Some(broker_admin_api::Connects { accepted: 2, failed: 1 });
-    eventually("they are counted", || (broker.status().connects == counted).then_some(()));
+    eventually("they are counted", || broker.status().connects == counted);
 }

@@ -1,6 +1,7 @@
 //! What the program says when it is called in the wrong way or asked about itself.
 
-use crate::support::pki::Pki;
+use test_servers::Pki;
+
 use crate::support::process::{config, program, write_config};
 
 fn run(arguments: &[&str]) -> (Option<i32>, String, String) {

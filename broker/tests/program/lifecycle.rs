@@ -14,8 +14,7 @@ use crate::support::{DEADLINE, eventually};
 #[test]
 fn a_terminated_broker_exits_0_founded_or_not() {
     let mut broker = Broker::start();
-    broker.process.signal("TERM");
-    assert_eq!(broker.process.wait().code(), Some(0));
+    assert_eq!(broker.process.stop().code(), Some(0));
     broker.process.log("stopped");
     assert_eq!(broker.process.complaints(), Vec::<serde_json::Value>::new());
 }
@@ -54,7 +53,7 @@ fn listeners_stay_closed_until_the_broker_belongs_to_a_cluster() {
     assert!(!broker.process.lines().iter().any(is_listening));
     broker.found();
     broker.process.listener("plain");
-    eventually("ready", || (probe(path::READYZ).0 == 200).then_some(()));
+    eventually("ready", || probe(path::READYZ).0 == 200);
 }
 
 #[test]
@@ -82,8 +81,7 @@ fn a_restarted_broker_has_its_policy_and_retained_messages() {
     let body = [&[0, 1, b'r'][..], &[0, 7, 0], b"kept"].concat();
     publisher.send(&crate::support::client::packet(0x33, &body));
     publisher.expect(crate::support::client::PUBACK);
-    broker.process.signal("TERM");
-    assert_eq!(broker.process.wait().code(), Some(0));
+    assert_eq!(broker.process.stop().code(), Some(0));
     broker.restart();
     let mut subscriber = broker.plain("subscriber");
     subscriber.subscribe("r", 0);
@@ -129,8 +127,7 @@ fn a_client_that_is_in_the_middle_of_connecting_does_not_hold_up_the_stop() {
     let mut late = Client::plain(broker.process.listener("plain"));
     late.send(&connect("late", Some("pump"), b"secret", true));
     late.expect(CONNACK);
-    broker.process.signal("TERM");
-    assert_eq!(broker.process.wait().code(), Some(0));
+    assert_eq!(broker.process.stop().code(), Some(0));
     drop((silent, half));
 }
 

@@ -22,9 +22,7 @@ fn started(tables: &str) -> Mosquitto {
 
 /// Waits until a number is this one: workers tell theirs at the end of a pass.
 fn until(broker: &Mosquitto, name: &str, value: u64) {
-    eventually(&format!("{name} is {value}"), || {
-        (number(broker.metrics, name) == value).then_some(())
-    });
+    eventually(&format!("{name} is {value}"), || number(broker.metrics, name) == value);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
 use std::process::{Command, Stdio};
 
+use test_kit::Process;
 use test_kit::free_port;
 
 use crate::support::client::Client;
@@ -34,7 +35,7 @@ fn systemd_is_told_when_clients_can_connect_at_a_reload_and_at_the_end() {
         };
         let broker = Mosquitto::new();
         let mut command = broker.command(&["-p", "PORT"]);
-        let mut child = command.env("NOTIFY_SOCKET", variable).spawn().unwrap();
+        let mut child = Process::spawn(command.env("NOTIFY_SOCKET", variable)).unwrap();
         assert_eq!(told(), "READY=1");
         Client::try_plain(broker.address).unwrap();
         let signal = |name: &str| assert!(test_kit::signal(name, child.id()));
@@ -58,14 +59,12 @@ fn systemds_watchdog_hears_that_the_broker_is_alive() {
     let broker = Mosquitto::new();
     let mut command = broker.command(&["-p", "PORT"]);
     command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "100000");
-    let mut child = command.spawn().unwrap();
+    let _child = Process::spawn(&mut command).unwrap();
     for expected in ["READY=1", "WATCHDOG=1", "WATCHDOG=1", "WATCHDOG=1"] {
         let mut bytes = [0; 200];
         let length = socket.recv(&mut bytes).unwrap();
         assert_eq!(&bytes[..length], expected.as_bytes());
     }
-    child.kill().unwrap();
-    child.wait().unwrap();
 }
 
 #[test]
@@ -98,7 +97,7 @@ fn a_daemon_lets_its_command_end_once_it_listens_or_has_failed() {
     let session = std::fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap();
     let session = session.rsplit(") ").next().unwrap().split(' ').nth(3).unwrap().to_owned();
     assert!(test_kit::signal("TERM", pid.trim()));
-    eventually("it ends", || (!broker.path("pid").exists()).then_some(()));
+    eventually("it ends", || !broker.path("pid").exists());
     assert_eq!(session, pid.trim(), "it has a session of its own");
 
     broker.write("m.conf", &format!("password_file missing\n{OPEN}"));
@@ -116,7 +115,7 @@ fn each_port_of_the_command_line_is_open_to_this_machine_by_ipv4_and_ipv6() {
     for port in [port, second] {
         for host in ["127.0.0.1", "::1"].into_iter().take(if has_ipv6 { 2 } else { 1 }) {
             let address = SocketAddr::new(host.parse().unwrap(), port);
-            let mut client = eventually("it listens", || Client::try_plain(address).ok());
+            let mut client = Client::plain(address);
             assert_eq!(client.connect("c", None, b""), 0, "{address}");
         }
     }
@@ -153,11 +152,11 @@ fn what_a_process_just_ended_holds_is_waited_for_and_who_goes_on_holding_it_is_n
     assert!(output.status.code() == Some(1) && end.contains(&holder), "{text}");
 
     let mut command = broker.command(&["-c", "m.conf"]);
-    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+    let mut child = Process::spawn(command.stderr(Stdio::piped())).unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
     assert!(lines.any(|line| line.contains("waiting for up to")));
     drop(lock);
-    eventually("it listens", || Client::try_plain(broker.address).ok());
+    Client::plain(broker.address);
     assert!(test_kit::signal("TERM", child.id()));
     assert!(child.wait().unwrap().success());
 }
@@ -215,7 +214,7 @@ fn a_broker_that_root_starts_becomes_the_user_that_is_named_and_goes_on_as_befor
     std::fs::rename(broker.path("log/m.log"), broker.path("log/old")).unwrap();
     broker.signal("HUP");
     broker.log_with(&["passwd", "policy files are refused, the old policy stays"]);
-    eventually("a new log file", || broker.path("log/m.log").exists().then_some(()));
+    eventually("a new log file", || broker.path("log/m.log").exists());
     for name in ["log/old", "log/m.log", "data/dunlin", "data/dunlin/lock"] {
         assert_eq!(std::fs::metadata(broker.path(name)).unwrap().uid(), nobody, "{name}");
     }
@@ -260,8 +259,7 @@ fn a_broker_that_root_starts_without_a_user_becomes_mosquitto_where_the_data_fol
     }
     broker.signal("HUP");
     broker.log("policy files are in force");
-    broker.signal("TERM");
-    broker.wait();
+    broker.stop();
     assert!(broker.lines_with("at the next start").is_empty(), "nothing has changed");
 
     // As that user, a reload could not see that somebody was removed.

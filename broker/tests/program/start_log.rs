@@ -3,6 +3,8 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 
+use test_kit::Process;
+
 use crate::support::client::Client;
 use crate::support::eventually;
 use crate::support::mosquitto::Mosquitto;
@@ -24,19 +26,17 @@ fn everything_is_logged_of_the_broker_and_of_a_library_what_is_asked_for_by_name
 
     let mut named = broker.command(&["-p", "PORT"]);
     named.env("RUST_LOG", "info,openraft=debug").stderr(Stdio::piped());
-    let mut child = named.spawn().unwrap();
+    let mut child = Process::spawn(&mut named).unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
     assert!(lines.any(|line| line.contains("DEBUG") && line.contains("openraft")));
-    child.kill().unwrap();
-    child.wait().unwrap();
 }
 
 #[test]
 fn a_log_that_nobody_reads_stops_no_client_and_says_later_how_much_is_missing() {
     let broker = Mosquitto::new();
     let mut command = broker.command(&["-v", "-p", "PORT"]);
-    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-    eventually("it listens", || Client::try_plain(broker.address).ok());
+    let mut child = Process::spawn(command.stderr(Stdio::piped())).unwrap();
+    Client::plain(broker.address);
     // Each of these stands in a line: together more than the pipe and the queue hold.
     let long = "c".repeat(60_000);
     for _ in 0..60 {

@@ -82,7 +82,7 @@ fn a_rule_republishes_what_matches_and_keeps_what_is_not_json() {
 
     assert_eq!(broker.take(path::DEAD_LETTERS_DISCARD, "hot"), (1, 0));
     assert_eq!(broker.dead_letters("hot"), []);
-    broker.logs("discarded 1 dead letters of the rule hot");
+    broker.alone.log("discarded 1 dead letters of the rule hot");
     let refusal: ErrorBody = broker.call("POST", path::DEAD_LETTERS_LIST, r#"{"name":"cold"}"#);
     assert!(refusal.message.contains("cold"), "{refusal:?}");
     assert_eq!(
@@ -132,7 +132,7 @@ fn a_broken_rule_is_refused_with_its_place_and_the_old_one_stays() {
 fn threads_metrics_and_the_queue_exist_only_while_the_rule_does() {
     let (broker, service) = (Single::started(""), Service::start(503));
     let threads = || {
-        let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.alone.pid())).unwrap();
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.alone.id())).unwrap();
         let names =
             tasks.flatten().flat_map(|task| std::fs::read_to_string(task.path().join("comm")));
         names.filter(|name| name.contains('/')).count()
@@ -147,8 +147,8 @@ fn threads_metrics_and_the_queue_exist_only_while_the_rule_does() {
     broker.until_problem("r", "503");
     assert_eq!((threads(), has_metrics()), (2, true));
     broker.edit("");
-    broker.logs("a queue is deleted");
-    eventually("the threads end", || (threads() == 0 && !has_metrics()).then_some(()));
+    broker.alone.log("a queue is deleted");
+    eventually("the threads end", || threads() == 0 && !has_metrics());
     broker.edit(&service.tables(ALL, &[POST]));
     broker.drained("r");
 }
@@ -178,13 +178,13 @@ fn a_full_queue_drops_as_told_and_the_rest_outlives_an_edit_and_a_restart() {
             pump.publish("in", payload);
         }
         broker.until("r", |status| status.queue.unwrap().dropped == 2 && status.counts.retries > 0);
-        broker.logs("a queue is nearly full");
-        broker.logs("a full queue has dropped messages");
+        broker.alone.log("a queue is nearly full");
+        broker.alone.log("a full queue has dropped messages");
         let alerting = ["up", "queue_messages", "queue_messages_max", "dropped_total"];
         assert_eq!(alerting.map(|name| metric(&broker, "r", name)), [0, 2, 2, 2]);
         broker.edit(&service.tables(r#"SELECT payload FROM "+""#, &[POST]));
-        broker.signal("TERM");
-        broker.logs("stopped");
+        broker.alone.signal("TERM");
+        broker.alone.log("stopped");
         broker.alone.kill();
         service.answer(200);
         broker.start();
@@ -201,8 +201,8 @@ fn a_replay_pushes_no_waiting_message_out() {
     assert_eq!(broker.dead_letters("r").len(), 2);
     service.answer(503);
     broker.publish("in", &["3"]);
-    broker.logs("a message became a dead letter");
-    broker.logs("sink web: the service answered 503");
+    broker.alone.log("a message became a dead letter");
+    broker.alone.log("sink web: the service answered 503");
     assert_eq!(broker.take(path::DEAD_LETTERS_REPLAY, "r"), (1, 1));
     service.answer(200);
     assert_eq!(broker.dead_letters("r")[0].payload, "2");

@@ -34,7 +34,7 @@ fn messages_wait_through_a_wrong_host_a_wrong_password_and_a_missing_column() {
             .success()
     };
     assert_eq!(["INSERT INTO t", PASSWORD].map(is_stored), [true, false]);
-    assert!(!broker.alone.lines.lock().unwrap().concat().contains(PASSWORD));
+    assert!(!broker.alone.lines().concat().contains(PASSWORD));
 
     let file = broker.path("password");
     std::fs::write(&file, "next").unwrap();

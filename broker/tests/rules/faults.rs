@@ -131,7 +131,7 @@ fn every_message_arrives_once_while_the_target_the_link_and_a_broker_fail() {
     }
     let (proxy, mut brokers) = (Proxy::start(&postgres.server.address()), Broker::cluster(3));
     eventually("the level is raised", || {
-        brokers.iter().all(|it| it.status().cluster_feature_level >= 5).then_some(())
+        brokers.iter().all(|it| it.status().cluster_feature_level >= 5)
     });
     // The rules come before their sink, and collect messages without it.
     let with_rules = add(&brokers[0], &policy(&["pump"]), RULES.map(rule).into());

@@ -1,12 +1,12 @@
 //! A stand-alone broker with rules, and its socket.
 
-use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
 use broker_admin_api::{DeadLetter, DeadLetterList, DeadLettersTaken, IntegrationStatus, path};
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use test_kit::http::Http;
 
 use crate::support::alone::Alone;
 use crate::support::client::Client;
@@ -46,32 +46,20 @@ impl Single {
         std::fs::write(self.path("broker.toml"), self.rest.replace("# tables", tables)).unwrap();
     }
 
-    pub(crate) fn signal(&self, name: &str) {
-        assert!(test_kit::signal(name, self.alone.pid()));
-    }
-
     /// Replaces the tables, sends HUP, and waits for a new log line with this text.
     pub(crate) fn reload(&self, tables: &str, logged: &str) {
         self.write(tables);
-        self.alone.lines.lock().unwrap().clear();
-        self.signal("HUP");
-        self.logs(logged);
+        self.alone.forget_lines();
+        self.alone.signal("HUP");
+        self.alone.log(logged);
     }
 
     pub(crate) fn edit(&self, tables: &str) {
         self.reload(tables, "policy files are in force");
     }
 
-    pub(crate) fn logs(&self, text: &str) {
-        let lines = &self.alone.lines;
-        eventually(text, || {
-            lines.lock().unwrap().iter().any(|line| line.contains(text)).then_some(())
-        });
-    }
-
     pub(crate) fn client(&self, client_id: &str) -> Client {
-        let mut client =
-            eventually("the broker listens", || Client::try_plain(self.alone.address).ok());
+        let mut client = Client::plain(self.alone.address);
         assert_eq!(client.connect(client_id, None, b""), 0);
         client
     }
@@ -92,13 +80,9 @@ impl Single {
 
     pub(crate) fn call<T: DeserializeOwned>(&self, method: &str, path: &str, body: &str) -> T {
         let connect = || UnixStream::connect(self.path("data/admin.sock")).ok();
-        let (mut socket, mut answer) = (eventually("the socket is open", connect), String::new());
-        let headers = format!("content-type: application/json\r\ncontent-length: {}", body.len());
-        socket
-            .write_all(format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes())
-            .unwrap();
-        socket.read_to_string(&mut answer).unwrap();
-        serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).expect(&answer)
+        let socket = Http::over(eventually("the socket is open", connect));
+        let (_, answer) = socket.call(method, path, body).unwrap();
+        serde_json::from_str(&answer).expect(&answer)
     }
 
     /// Waits until the status of the integration meets a condition.
@@ -107,15 +91,10 @@ impl Single {
         name: &str,
         is_met: impl Fn(&IntegrationStatus) -> bool,
     ) -> IntegrationStatus {
-        let mut last = None;
-        eventually("the status meets the condition", || {
+        eventually(&format!("the status of {name} meets the condition"), || {
             let all: Vec<IntegrationStatus> = self.call("GET", path::INTEGRATIONS, "");
-            let status = all.into_iter().find(|status| status.name == name);
-            if status != last {
-                eprintln!("{status:?}");
-                last.clone_from(&status);
-            }
-            status.filter(&is_met)
+            let found = all.iter().find(|status| status.name == name && is_met(status));
+            found.cloned().ok_or_else(|| anyhow::anyhow!("{all:?}"))
         })
     }
 

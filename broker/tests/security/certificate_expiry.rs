@@ -4,7 +4,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::support::mosquitto::Mosquitto;
 use crate::support::{eventually, metrics};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
+use rcgen::{BasicConstraints, IsCa};
+use test_kit::certificates::{ALWAYS, Leaf, named};
 
 const DAY: u64 = 86_400;
 
@@ -12,16 +13,12 @@ const DAY: u64 = 86_400;
 fn write(broker: &Mosquitto, name: &str, days_left: u64) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let at = |second| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(second);
-    let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
-    params.distinguished_name.push(DnType::CommonName, name);
+    let mut params = named(name, &["localhost"], ALWAYS);
     (params.not_before, params.not_after) = (at(now - 365 * DAY), at(now + days_left * DAY));
     if name == "ca" {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     }
-    let key = KeyPair::generate().unwrap();
-    std::fs::write(broker.path(&format!("{name}.key")), key.serialize_pem()).unwrap();
-    let pem = params.self_signed(&key).unwrap().pem();
-    std::fs::write(broker.path(&format!("{name}.crt")), pem).unwrap();
+    Leaf::self_signed(&params).write(broker.folder.path(), name);
     now + days_left * DAY
 }
 

@@ -9,17 +9,16 @@ use broker_revocation::{
     IssuerId, List, REVOCATION_LEVEL, Reason, Revocation, RevokeRequest, Revoked, Shard,
 };
 use broker_tls::revoked::{CertificateId, RevokedSet};
-use operator_pki::{LeafRequest, ensure_leaf};
+use operator_pki::LeafRequest;
 use rustls::ClientConfig;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::CertificateDer;
 use serde_json::json;
+use test_servers::Pki;
 
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
 use crate::support::eventually;
 use crate::support::node::{Node, Options, policy};
-use crate::support::pki::Pki;
 
 const NOT_AUTHORIZED: u8 = 0x87;
 const ADMINISTRATIVE_ACTION: u8 = 0x98;
@@ -33,16 +32,9 @@ struct Device {
 impl Device {
     fn new(pki: &Pki) -> Self {
         let wanted = LeafRequest::client("pump", Duration::from_hours(24));
-        let leaf = ensure_leaf(None, &pki.authority, &wanted, jiff::Timestamp::now());
-        let pair = leaf.unwrap().into_value().pair;
-        let chain = CertificateDer::pem_slice_iter(pair.certificate.as_bytes());
-        let chain: Vec<_> = chain.map(Result::unwrap).collect();
-        let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).unwrap();
-        let certificate = chain[0].clone();
-        Self {
-            config: Arc::new(pki.trusting().with_client_auth_cert(chain, key).unwrap()),
-            certificate,
-        }
+        let pair = pki.issue(&wanted).pair;
+        let config = pki.showing(&pair.certificate, pair.key.as_bytes());
+        Self { config, certificate: test_kit::certificates::der(&pair.certificate) }
     }
 
     fn entry(&self) -> Revocation {
@@ -71,7 +63,7 @@ impl Device {
 fn cluster(size: usize) -> Vec<Broker> {
     let brokers = Broker::cluster(size);
     let is_raised = |broker: &Broker| broker.status().cluster_feature_level >= REVOCATION_LEVEL;
-    eventually("the feature level is raised", || brokers.iter().all(is_raised).then_some(()));
+    eventually("the feature level is raised", || brokers.iter().all(is_raised));
     brokers
 }
 
@@ -150,12 +142,11 @@ fn a_client_between_its_handshake_and_its_connect_does_not_get_in() {
 fn a_broker_that_was_down_or_is_restored_refuses_from_its_first_answer() {
     let mut brokers = cluster(3);
     let device = Device::new(&brokers[0].pki);
-    brokers[2].process.signal("KILL");
-    brokers[2].process.wait();
+    brokers[2].process.kill();
     let body =
         json!(RevokeRequest { certificates: vec![device.entry()], no_wait: true }).to_string();
     eventually("two brokers commit it", || {
-        (brokers[1].call("POST", path::REVOCATIONS, &body).0 == 200).then_some(())
+        brokers[1].call("POST", path::REVOCATIONS, &body).0 == 200
     });
     brokers[2].restart();
     assert_eq!(device.knock(&brokers[2], "thief").0, NOT_AUTHORIZED);
@@ -167,7 +158,7 @@ fn a_broker_that_was_down_or_is_restored_refuses_from_its_first_answer() {
     let pki = brokers[0].pki.same_authority(folder.path());
     let program = brokers[0].program.clone();
     drop(brokers);
-    let restored = Broker::stranger(&program, folder, pki, 0, crate::support::pki::CLUSTER_ID, &[]);
+    let restored = Broker::stranger(&program, folder, pki, 0, test_servers::CLUSTER_ID, &[]);
     assert_eq!(restored.call_bytes("POST", path::RESTORE, &backup.1).0, 200);
     assert_eq!(device.knock(&restored, "thief").0, NOT_AUTHORIZED);
     Device::new(&restored.pki).enter(&restored, "other");

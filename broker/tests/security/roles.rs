@@ -1,42 +1,34 @@
 //! Roles of the admin API: by certificate, by token and by binding.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::AdminRole::{self, Administrator, Operator, Viewer};
 use broker_admin_api::{AuditLine, AuditPage, TokenCreated, cluster_organisation, path};
 use operator_pki::{Holder, SigningRequest, sign_personal};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use rustls::ClientConfig;
 use serde_json::{Value, json};
+use test_kit::http::Http;
+use test_servers::CLUSTER_ID;
 
 use crate::support::broker::Broker;
-use crate::support::client::connect_tcp;
 use crate::support::eventually;
-use crate::support::pki::CLUSTER_ID;
+use crate::support::process::connection;
 
 /// A connection that is kept between requests.
-struct Caller {
-    stream: BufReader<StreamOwned<ClientConnection, TcpStream>>,
-    headers: String,
-}
+struct Caller(Http);
 
 impl Caller {
-    fn connect(broker: &Broker, config: Arc<ClientConfig>, headers: String) -> Self {
-        let tls = ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
-        let tcp = connect_tcp(broker.process.admin).unwrap();
-        Self { stream: BufReader::new(StreamOwned::new(tls, tcp)), headers }
+    fn connect(broker: &Broker, config: &Arc<ClientConfig>) -> Self {
+        Self(connection(broker.process.admin, config).unwrap())
     }
 
     fn stranger(broker: &Broker) -> Self {
-        Self::connect(broker, broker.pki.device(), String::new())
+        Self::connect(broker, &broker.pki.device())
     }
 
     fn bearer(broker: &Broker, token: &str) -> Self {
-        Self::connect(broker, broker.pki.device(), format!("authorization: Bearer {token}\r\n"))
+        Self(Self::stranger(broker).0.with_header("authorization", &format!("Bearer {token}")))
     }
 
     /// Has a personal certificate, as the operator signs them.
@@ -50,26 +42,13 @@ impl Caller {
         let (request, now) = (SigningRequest::new().unwrap(), jiff::Timestamp::now());
         let chain = sign_personal(&broker.pki.authority, &request.pem, &holder, now).unwrap();
         let data = request.secret_data(&chain).unwrap();
-        let chain = CertificateDer::pem_slice_iter(&data["tls.crt"]).map(Result::unwrap).collect();
-        let key = PrivateKeyDer::from_pem_slice(&data["tls.key"]).unwrap();
-        let config = broker.pki.trusting().with_client_auth_cert(chain, key).unwrap();
-        Self::connect(broker, Arc::new(config), String::new())
+        Self::connect(broker, &broker.pki.showing(&data["tls.crt"], &data["tls.key"]))
     }
 
     /// The status, and the answer with its head.
     fn call(&mut self, method: &str, path: &str, body: &str) -> (u16, String) {
-        let (headers, length) = (&self.headers, body.len());
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
-             content-length: {length}\r\n{headers}\r\n{body}"
-        );
-        self.stream.get_mut().write_all(request.as_bytes()).unwrap();
-        let mut answer = String::new();
-        while self.stream.read_line(&mut answer).unwrap() > 2 {}
-        let length = answer.lines().find_map(|line| line.strip_prefix("content-length: "));
-        let length = length.map_or(0, |length| length.parse().unwrap());
-        self.stream.by_ref().take(length).read_to_string(&mut answer).unwrap();
-        (answer[9..12].parse().unwrap(), answer)
+        let answer = self.0.ask(method, path, body.as_bytes()).unwrap();
+        (answer.status(), format!("{}{}", answer.head, answer.text()))
     }
 
     #[track_caller]
@@ -82,7 +61,7 @@ impl Caller {
 fn with_roles(brokers: Vec<Broker>) -> Vec<Broker> {
     let has_roles =
         |broker: &Broker| broker.status().cluster_feature_level >= AdminRole::FEATURE_LEVEL;
-    eventually("the feature level is raised", || brokers.iter().all(has_roles).then_some(()));
+    eventually("the feature level is raised", || brokers.iter().all(has_roles));
     brokers
 }
 
@@ -218,7 +197,7 @@ fn a_wrong_token_or_binding_is_told_what_to_change() {
     }
     post(broker, path::TOKENS, &lasting(1), 200, "");
     eventually("the name of an expired token is free", || {
-        (broker.call("POST", path::TOKENS, &lasting(3_600).to_string()).0 == 200).then_some(())
+        broker.call("POST", path::TOKENS, &lasting(3_600).to_string()).0 == 200
     });
     post(broker, path::TOKENS, &lasting(1), 409, "revoke it");
 }
@@ -227,13 +206,10 @@ fn a_wrong_token_or_binding_is_told_what_to_change() {
 fn metrics_can_need_a_viewer_whose_token_survives_a_restart() {
     let broker = &mut with_roles(Broker::cluster(1))[0];
     let prometheus = token(broker, "prometheus", Viewer);
-    broker.process.signal("TERM");
-    broker.process.wait();
+    broker.process.stop();
     broker.raw.admin.as_mut().unwrap().metrics_need_viewer = true;
     broker.restart();
-    eventually("ready", || {
-        (Caller::stranger(broker).call("GET", path::READYZ, "").0 == 200).then_some(())
-    });
+    eventually("ready", || Caller::stranger(broker).call("GET", path::READYZ, "").0 == 200);
     Caller::stranger(broker).gets(path::METRICS, 401, "www-authenticate: Bearer");
     Caller::bearer(broker, &prometheus).gets(path::METRICS, 200, "mqtt_broker_connections");
 }

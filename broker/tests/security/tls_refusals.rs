@@ -3,13 +3,14 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
+use test_kit::Openssl;
+
 use crate::support::mosquitto::Mosquitto;
-use crate::support::openssl::{AUTHORITY, Openssl};
 
 fn start(lines: &str, conf: &str) -> Option<(Mosquitto, Openssl)> {
     let mut broker = Mosquitto::new();
-    let openssl = Openssl::new(broker.folder.path())?;
-    openssl.run(&format!("{AUTHORITY}issue server\n{lines}"));
+    let lines = format!("issue server\n{lines}");
+    let openssl = Openssl::as_for_mosquitto_in(broker.folder.path(), &lines)?;
     let listener =
         "listener PORT 127.0.0.1\nallow_anonymous true\ncertfile server.crt\nkeyfile server.key\n";
     broker.write("m.conf", &format!("{listener}{conf}"));
@@ -106,7 +107,7 @@ fn of_many_refused_clients_a_few_have_a_line_and_the_others_are_counted() {
     };
     crate::support::eventually("all are told or counted", || {
         let (lines, counted) = told();
-        (lines + counted == CLIENTS).then_some(())
+        lines + counted == CLIENTS
     });
     assert!(told().1 > 0, "nobody was left out");
 }

@@ -9,12 +9,12 @@ use broker_core::durable_sessions::shard_of;
 use broker_pipeline::RuleRecord;
 use broker_policy::{Policy, Record};
 use serde_json::{Value, json};
+use test_servers::Pki;
 
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, connect};
 use crate::support::durable::{self, Places, Publisher, until_flows};
 use crate::support::eventually;
-use crate::support::pki::Pki;
 use crate::support::process::PROGRAM;
 
 const FOREIGN_ALLOWED: &str = "/v1/cluster/restore?allow_foreign=true";
@@ -67,10 +67,7 @@ fn full() -> Broker {
 
 /// It has what [`full`] had, and works.
 fn has_all(broker: &Broker) {
-    let mut reader = eventually("clients are let in", || {
-        let mut client = Client::try_plain(broker.process.listener("plain")).ok()?;
-        (client.connect("reader", Some("pump"), b"secret") == 0).then_some(client)
-    });
+    let mut reader = eventually("clients are let in", || broker.try_log_in("reader", "pump"));
     reader.subscribe("kept", 0);
     assert_eq!(reader.message().1, b"for ever");
     let (mut away, was_there) = durable(broker);
@@ -94,10 +91,9 @@ fn a_cluster_is_founded_from_a_backup_with_all_it_had_and_keeps_it() {
     let status = broker.status();
     assert_eq!((status.raft.role, status.node_id), (Role::Leader, restored.members[0].node_id));
     has_all(&broker);
-    broker.process.signal("KILL");
-    broker.process.wait();
+    broker.process.kill();
     broker.restart();
-    eventually("it serves again", || (broker.status().state == BrokerState::Serving).then_some(()));
+    eventually("it serves again", || broker.status().state == BrokerState::Serving);
     broker.plain("reader").ping();
 }
 
@@ -119,7 +115,7 @@ fn a_backup_that_is_made_while_messages_come_ends_at_one_of_them_for_all_session
     };
     let publisher = Publisher::start(role, "news", 1);
     let come = || publisher.acknowledged.load(Ordering::Relaxed);
-    eventually("messages come", || (come() > 100).then_some(()));
+    eventually("messages come", || come() > 100);
     let backups: Vec<Vec<u8>> = (0..4)
         .map(|_| {
             let backup = backup(&before);
@@ -134,10 +130,7 @@ fn a_backup_that_is_made_while_messages_come_ends_at_one_of_them_for_all_session
     for backup in backups {
         let broker = Broker::start();
         restored(&broker, path::RESTORE, &backup);
-        let mut marker = eventually("clients are let in", || {
-            let mut client = Client::try_plain(broker.process.listener("plain")).ok()?;
-            (client.connect("marker", Some("pump"), b"secret") == 0).then_some(client)
-        });
+        let mut marker = eventually("clients are let in", || broker.try_log_in("marker", "pump"));
         assert_eq!(marker.publish_acknowledged("news", b"end"), 0);
         let lasts = sessions.map(|client_id| last_of(&broker, client_id));
         assert!(lasts[0] > 100 && lasts.iter().all(|last| *last == lasts[0]), "{lasts:?}");
@@ -166,9 +159,7 @@ fn a_backup_is_the_same_on_a_learner_and_founds_a_cluster_that_grows() {
     let brokers = Broker::cluster_with_voters(4, 3);
     brokers[0].plain("publisher").publish_acknowledged("news", b"x");
     let applied = |broker: &Broker| broker.status().raft.last_applied_index;
-    eventually("the learner has all", || {
-        (applied(&brokers[3]) == applied(&brokers[0])).then_some(())
-    });
+    eventually("the learner has all", || applied(&brokers[3]) == applied(&brokers[0]));
     let backup = backup(&brokers[3]);
     let revision = brokers[0].status().policy.applied_revision;
     drop(brokers);
@@ -177,7 +168,7 @@ fn a_backup_is_the_same_on_a_learner_and_founds_a_cluster_that_grows() {
     });
     for broker in &next {
         eventually("each has the rights of before", || {
-            (broker.status().policy.enforced_revision == revision).then_some(())
+            broker.status().policy.enforced_revision == revision
         });
     }
 }
@@ -274,7 +265,7 @@ fn set_rule(broker: &Broker, before: &Policy, action: &Value) -> Policy {
     let body = serde_json::to_string(&change).unwrap();
     eventually("the rule is set", || {
         broker.call("POST", path::POLICY_CHANGES, &body);
-        (broker.status().policy.applied_revision == change.to.to_string()).then_some(())
+        broker.status().policy.applied_revision == change.to.to_string()
     });
     before.apply(&change).unwrap()
 }
@@ -286,7 +277,7 @@ fn the_queue_of_a_rule_outlives_a_restore_and_reaches_brokers_that_join() {
         eventually("the messages wait", || queue().filter(|queue| queue.messages == count));
     };
     let before = Broker::founded();
-    eventually("the level rises", || (before.status().cluster_feature_level >= 5).then_some(()));
+    eventually("the level rises", || before.status().cluster_feature_level >= 5);
     let policy = crate::support::node::policy(&["pump"]);
     let policy = set_rule(&before, &policy, &json!({"sink": {"name": "missing"}}));
     has_queued(&before, 0);

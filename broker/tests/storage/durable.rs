@@ -8,7 +8,7 @@ use mqtt_client::{Options, ProtocolVersion, Session};
 
 /// Connects a client whose session outlives the connection.
 fn connect(broker: &Alone, client_id: &str) -> Client {
-    let mut client = eventually("the broker listens", || Client::try_plain(broker.address).ok());
+    let mut client = Client::plain(broker.address);
     let options = Options::new(client_id).session(Session::Resumed { seconds: 3600 });
     let mut connect = Vec::new();
     options.encode(ProtocolVersion::V5, &mut connect).unwrap();
@@ -35,9 +35,9 @@ fn the_largest_packet_that_is_permitted_is_kept_over_a_kill() {
     eventually("the message is kept", || {
         assert!(matches!(publisher.publish_acknowledged("t", &payload), 0 | 0x83));
         eventually("the log goes on", || {
-            (publisher.publish_acknowledged("$delayed/3600/other", b"") == 0).then_some(())
+            publisher.publish_acknowledged("$delayed/3600/other", b"") == 0
         });
-        (number(broker.metrics, r#"durable_queued{unit="messages"}"#) == 2).then_some(())
+        number(broker.metrics, r#"durable_queued{unit="messages"}"#) == 2
     });
     broker.kill();
     broker.start();

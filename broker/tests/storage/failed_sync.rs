@@ -71,8 +71,7 @@ fn a_failed_fsync_ends_the_process_and_what_it_did_not_keep_is_not_acknowledged(
     let folder = tempfile::tempdir().unwrap();
     let switch = folder.path().join("fails");
     let mut broker = Broker::founded();
-    broker.process.signal("TERM");
-    broker.process.wait();
+    broker.process.stop();
     broker.program = program(folder.path(), &switch);
     broker.restart();
     let enter = |broker: &Broker| {

@@ -12,22 +12,13 @@ use crate::support::disk::SmallDisk;
 use crate::support::eventually;
 use crate::support::metrics::number;
 
-fn client(broker: &Alone, client_id: &str) -> Client {
-    eventually("the broker lets a client in", || {
-        let mut client = Client::try_plain(broker.address).ok()?;
-        client.try_send(&connect(client_id, None, b"", false)).ok()?;
-        let answer = client.receive()?;
-        (answer.kind() == CONNACK && answer.body[1] == 0).then_some(client)
-    })
-}
-
 #[test]
 fn a_full_disk_refuses_what_must_be_kept_and_all_else_goes_on_until_there_is_room() {
     let mut broker = Alone::new("");
     let data = broker.folder.path().join("data");
     let Some(disk) = SmallDisk::mount(&data) else { return };
     broker.start();
-    let mut durable = client(&broker, "durable");
+    let mut durable = broker.resume("durable");
     durable.subscribe("kept", 1);
     durable.ping();
     drop(durable);
@@ -35,7 +26,7 @@ fn a_full_disk_refuses_what_must_be_kept_and_all_else_goes_on_until_there_is_roo
     live.send(&connect("live", None, b"", true));
     live.expect(CONNACK);
     live.subscribe("live", 0);
-    let mut publisher = client(&broker, "publisher");
+    let mut publisher = broker.resume("publisher");
     let mut kept = Vec::new();
     let mut number_of = 0..;
     let mut publish = |publisher: &mut Client| {
@@ -51,24 +42,24 @@ fn a_full_disk_refuses_what_must_be_kept_and_all_else_goes_on_until_there_is_roo
     assert_eq!(metric("disk_low"), 0);
 
     disk.fill();
-    eventually("what must be kept is refused", || (publish(&mut publisher) == 0x97).then_some(()));
+    eventually("what must be kept is refused", || publish(&mut publisher) == 0x97);
     assert_eq!(metric("disk_low"), 1);
     assert!(metric("messages_dropped_total{reason=\"disk_full\"}") > 0);
     assert_eq!(publisher.publish_acknowledged("live", b"on"), 0);
     assert_eq!(live.message(), ("live".to_owned(), b"on".to_vec()));
     // A session is found, and what it fetches is done with.
-    let mut durable = client(&broker, "durable");
+    let mut durable = broker.resume("durable");
     assert_eq!(durable.acknowledged_message(), b"message 0");
     durable.ping_behind_messages();
     drop(durable);
 
     disk.empty();
-    eventually("messages are kept again", || (publish(&mut publisher) == 0).then_some(()));
+    eventually("messages are kept again", || publish(&mut publisher) == 0);
     assert_eq!(publish(&mut publisher), 0);
     assert_eq!(metric("disk_low"), 0);
     broker.kill();
     broker.start();
-    let mut durable = client(&broker, "durable");
+    let mut durable = broker.resume("durable");
     for payload in &kept[1..] {
         assert_eq!(durable.acknowledged_message(), *payload);
     }
@@ -88,8 +79,7 @@ fn a_leader_whose_disk_is_full_hands_over_and_the_others_go_on_acknowledging() {
     let Some(disk) = SmallDisk::mount(&data.path().join("small")) else { return };
     // The first broker's data goes to the small disk; then it leads.
     let full = &mut brokers[0];
-    full.process.signal("TERM");
-    full.process.wait();
+    full.process.stop();
     let copied =
         Command::new("cp").arg("-a").arg(full.raw.data_dir.join(".")).arg(&disk.0).status();
     assert!(copied.unwrap().success());
@@ -133,7 +123,7 @@ fn a_leader_whose_disk_is_full_hands_over_and_the_others_go_on_acknowledging() {
     disk.empty();
     eventually("it follows again", || {
         let status = brokers[0].status();
-        (status.raft.caught_up && brokers[0].metric("disk_low") == 0).then_some(())
+        status.raft.caught_up && brokers[0].metric("disk_low") == 0
     });
     for payload in &kept {
         // One that was not acknowledged may have come as well.

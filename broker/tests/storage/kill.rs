@@ -7,7 +7,7 @@ use crate::support::alone::Alone;
 use crate::support::client::{
     Client, PUBACK, PUBLISH, connect, connect_with, delayed_will, publish_qos1,
 };
-use crate::support::durable::{Publisher, Subscriber, check_complete, until_received};
+use crate::support::durable::{Publisher, Subscriber, check_load};
 use crate::support::eventually;
 use crate::support::metrics::number;
 use mqtt_client::{Message, Options, QoS, Session};
@@ -37,21 +37,14 @@ fn a_broker_killed_a_hundred_times_under_load_loses_nothing_that_it_acknowledged
         // Of both kinds.
         eventually("messages are acknowledged", || {
             let now = count();
-            (0..2).all(|kind| now[kind] >= before[kind] + more).then_some(())
+            (0..2).all(|kind| now[kind] >= before[kind] + more)
         });
         broker.kill();
         broker.start();
     }
     stop.store(true, Ordering::Relaxed);
     let last = publishers.map(Publisher::finish);
-    until_received(&subscriber.received, "load/1", last[0]);
-    until_received(&subscriber.received, "load/2", last[1]);
-    assert!(subscriber.resumed.load(Ordering::Relaxed) >= KILLS / 2, "it was really cut off");
-    stop_subscriber.store(true, Ordering::Relaxed);
-    let received = subscriber.finish();
-    check_complete(&received["load/1"], last[0]);
-    check_complete(&received["load/2"], last[1]);
-    assert_eq!(received["load/2"].len() as u64, last[1], "QoS 2: once each");
+    assert!(check_load(subscriber, &stop_subscriber, last) >= KILLS / 2, "it was really cut off");
     eprintln!("{KILLS} kills, {last:?} messages acknowledged, none lost");
 }
 
@@ -65,7 +58,7 @@ fn what_is_damaged_on_the_disk_is_set_aside_and_the_broker_serves() {
     let flows = |more: u64| {
         let before = acknowledged.load(Ordering::Relaxed);
         eventually("messages are acknowledged", || {
-            (acknowledged.load(Ordering::Relaxed) > before + more).then_some(())
+            acknowledged.load(Ordering::Relaxed) > before + more
         });
     };
     flows(50);
@@ -78,7 +71,7 @@ fn what_is_damaged_on_the_disk_is_set_aside_and_the_broker_serves() {
     std::fs::write(&segment, &bytes).unwrap();
     broker.start();
     flows(50);
-    let lines = broker.lines.lock().unwrap().join("\n");
+    let lines = broker.lines().join("\n");
     assert!(lines.contains("damaged and set aside"), "{lines}");
     let kept = data.join("damaged-1/log").join(segment.file_name().unwrap());
     assert_eq!(std::fs::read(kept).unwrap(), bytes);
@@ -93,9 +86,7 @@ fn with_durability_memory_a_session_goes_with_the_process_and_the_log_stays_empt
     let stop = Arc::<AtomicBool>::default();
     let publisher = Publisher::start(broker.role("p", &stop), "t", 1);
     let acknowledged = Arc::<AtomicU64>::clone(&publisher.acknowledged);
-    eventually("messages are acknowledged", || {
-        (acknowledged.load(Ordering::Relaxed) > 10).then_some(())
-    });
+    eventually("messages are acknowledged", || acknowledged.load(Ordering::Relaxed) > 10);
     broker.kill();
     broker.start();
     let present = eventually("it is let in", || {
@@ -169,9 +160,7 @@ fn a_killed_broker_has_its_delayed_wills_its_retained_messages_and_its_expiring_
     wills.sort_unstable();
     assert_eq!(wills, ["will/left", "will/stays"]);
     // The watcher's and those of the wills are left.
-    eventually("the sessions have ended", || {
-        (number(broker.metrics, "durable_sessions") == 3).then_some(())
-    });
+    eventually("the sessions have ended", || number(broker.metrics, "durable_sessions") == 3);
     let (_brief, is_present) = enter(&broker, &connect_with_will("brief", 1, None));
     assert!(!is_present);
 }
@@ -197,7 +186,7 @@ fn damaged_small_files_are_set_aside_and_nothing_else_is_lost() {
             let (mut watcher, is_present) = enter(&broker, &watch);
             assert!(is_present, "{file}");
             assert_eq!(watcher.acknowledged_message(), b"kept");
-            let lines = broker.lines.lock().unwrap().join("\n");
+            let lines = broker.lines().join("\n");
             assert!(lines.contains(said), "{lines}");
             assert_eq!(std::fs::read(data.join("damaged-1").join(file)).unwrap(), damage);
             assert_eq!(number(broker.metrics, "damaged_set_aside"), 1);
@@ -231,7 +220,7 @@ fn a_damaged_identity_without_a_log_that_says_whose_it_is_begins_anew() {
     broker.start();
     let (_client, is_present) = enter(&broker, &connect_with_will("a", 3600, None));
     assert!(!is_present);
-    let lines = broker.lines.lock().unwrap().join("\n");
+    let lines = broker.lines().join("\n");
     assert!(lines.contains("the identity and the log are damaged and set aside"), "{lines}");
     assert_eq!(number(broker.metrics, "damaged_set_aside"), 2);
 }

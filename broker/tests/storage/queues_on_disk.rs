@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::support::alone::Alone;
-use crate::support::client::{CONNACK, Client, PUBACK, connect, publish_qos1};
+use crate::support::client::{Client, PUBACK, connect, publish_qos1};
 use crate::support::eventually;
 use crate::support::metrics::number;
 
@@ -13,7 +13,7 @@ const BYTES: usize = 1000;
 
 /// A client whose session is kept, and has nothing that waits.
 fn returning(broker: &Alone, client_id: &str) -> Client {
-    let mut client = returning_with(broker, client_id);
+    let mut client = broker.resume(client_id);
     client.ping();
     client
 }
@@ -55,27 +55,25 @@ fn messages_on_the_disk_come_in_order_and_survive_kill_9() {
     let mut publisher = returning(&broker, "publisher");
     fill(&mut publisher, 0..MESSAGES);
     let metric = |name: &str| number(broker.metrics, name);
-    eventually("the cache is within its limit", || {
-        (metric("durable_cache_bytes") <= 300_000).then_some(())
-    });
+    eventually("the cache is within its limit", || metric("durable_cache_bytes") <= 300_000);
     assert!(metric("durable_spilled_bytes_total") > 3_000_000);
     // Some of them at once, from the files.
-    let mut client = returning_with(&broker, "s-3");
+    let mut client = broker.resume("s-3");
     fetch(&mut client, 3, 0..MESSAGES / 2);
     client.ping_behind_messages();
     drop(client);
     // What the client has acknowledged is kept a moment later; what is not by then comes again.
     let waiting = (SESSIONS * MESSAGES - MESSAGES / 2) as u64;
     eventually("the acknowledgements are kept", || {
-        (metric("durable_queued{unit=\"messages\"}") == waiting).then_some(())
+        metric("durable_queued{unit=\"messages\"}") == waiting
     });
 
     broker.kill();
     broker.start();
-    let mut client = returning_with(&broker, "s-3");
+    let mut client = broker.resume("s-3");
     fetch(&mut client, 3, MESSAGES / 2..MESSAGES);
     for session in (0..SESSIONS).filter(|session| *session != 3) {
-        let mut client = returning_with(&broker, &format!("s-{session}"));
+        let mut client = broker.resume(&format!("s-{session}"));
         fetch(&mut client, session, 0..MESSAGES);
     }
     let mut publisher = returning(&broker, "publisher");
@@ -106,16 +104,6 @@ fn a_broker_ends_when_a_message_on_its_disk_is_damaged_and_has_it_again_after_a_
     client.until_closed();
     broker.wait_for_end("can't be read back");
     broker.start();
-    let mut client = returning_with(&broker, "s-0");
+    let mut client = broker.resume("s-0");
     fetch(&mut client, 0, 0..1);
-}
-
-/// As [`returning`]; what waits for the session stays to be received.
-fn returning_with(broker: &Alone, client_id: &str) -> Client {
-    eventually("the broker lets a client in", || {
-        let mut client = Client::try_plain(broker.address).ok()?;
-        client.try_send(&connect(client_id, None, b"", false)).ok()?;
-        let answer = client.receive()?;
-        (answer.kind() == CONNACK && answer.body[1] == 0).then_some(client)
-    })
 }

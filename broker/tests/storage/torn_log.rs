@@ -42,8 +42,7 @@ fn tail(broker: &Broker) -> Tail {
 }
 
 fn kill(broker: &mut Broker) {
-    broker.process.signal("KILL");
-    broker.process.wait();
+    broker.process.kill();
 }
 
 /// The line that says what was cut.

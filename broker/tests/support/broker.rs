@@ -6,15 +6,16 @@ use std::sync::Arc;
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerState, BrokerStatus, PromoteRequest, Role, path,
 };
-use broker_config::{RawConfig, RawDiscovery, RawStaticPeer};
+use broker_config::{RawConfig, RawDiscovery, StaticPeer};
 use broker_policy::{Policy, PolicyChange, Record};
 use rustls::ClientConfig;
+use test_servers::{CLUSTER_ID, Pki};
 
 use super::client::Client;
 use super::eventually;
+use super::metrics::number_in;
 use super::node::policy;
-use super::pki::{CLUSTER_ID, Pki};
-use super::process::{PROGRAM, Process, config, request, request_bytes, write_config};
+use super::process::{PROGRAM, Process, config, connection, request, write_config};
 
 /// One broker of a cluster called `fleet`.
 pub(crate) struct Broker {
@@ -97,7 +98,7 @@ impl Broker {
         let folder = Arc::new(tempfile::tempdir().unwrap());
         let pki = Arc::new(Pki::new(folder.path(), size));
         let mut raws: Vec<RawConfig> = (0..size).map(|_| config(&pki)).collect();
-        let peers: Vec<RawStaticPeer> =
+        let peers: Vec<StaticPeer> =
             (0..).zip(&raws).map(|(ordinal, raw)| peer(ordinal, raw)).collect();
         for (ordinal, raw) in raws.iter_mut().enumerate() {
             change(raw);
@@ -117,7 +118,7 @@ impl Broker {
             eventually("the policy is enforced everywhere", || {
                 let status = broker.status();
                 let serves = status.state == BrokerState::Serving;
-                (serves && status.policy.enforced_revision == wanted).then_some(())
+                serves && status.policy.enforced_revision == wanted
             });
         }
         brokers
@@ -149,9 +150,9 @@ impl Broker {
     }
 
     /// How others find it.
-    pub(crate) fn as_peer(&self) -> RawStaticPeer {
+    pub(crate) fn as_peer(&self) -> StaticPeer {
         let address = self.raw.peers.as_ref().unwrap().listen.to_string();
-        RawStaticPeer { name: self.name.clone(), address }
+        StaticPeer { name: self.name.clone(), address }
     }
 
     /// A cluster of one, whose policy has the user `pump`.
@@ -165,8 +166,7 @@ impl Broker {
     /// The same with another configuration.
     pub(crate) fn founded_with(change: impl FnOnce(&mut RawConfig)) -> Self {
         let mut broker = Self::founded();
-        broker.process.signal("TERM");
-        broker.process.wait();
+        broker.process.stop();
         change(&mut broker.raw);
         broker.restart();
         broker
@@ -197,16 +197,15 @@ impl Broker {
 
     /// The same for bodies of any bytes.
     pub(crate) fn call_bytes(&self, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
-        request_bytes(self.process.admin, &self.administrator, method, path, body).unwrap()
+        let connection = connection(self.process.admin, &self.administrator).unwrap();
+        connection.once(method, path, body).map(|answer| (answer.status(), answer.body)).unwrap()
     }
 
     /// The value of a metric, with its labels.
     pub(crate) fn metric(&self, name: &str) -> u64 {
         let (code, text) = self.call("GET", "/metrics", "");
         assert_eq!(code, 200);
-        let prefix = format!("mqtt_broker_{name} ");
-        let value = text.lines().find_map(|line| line.strip_prefix(&prefix));
-        value.unwrap_or_else(|| panic!("no {name} in:\n{text}")).parse().unwrap()
+        number_in(&text, name)
     }
 
     pub(crate) fn status(&self) -> BrokerStatus {
@@ -237,11 +236,10 @@ impl Broker {
     }
 
     fn until_accepted(&self, path: &str, body: &str) {
-        let mut last = String::new();
         eventually(&format!("{path} accepts {body}"), || {
             let (code, answer) = self.call("POST", path, body);
-            last = answer;
-            (code == 200).then_some(())
+            anyhow::ensure!(code == 200, answer);
+            Ok(())
         });
     }
 
@@ -263,14 +261,22 @@ impl Broker {
         eventually("the policy is changed", || {
             let (code, _) = self.call("POST", path::POLICY_CHANGES, &body);
             // What could not be answered may have been done all the same.
-            (code == 200 || self.status().policy.applied_revision == revision).then_some(())
+            code == 200 || self.status().policy.applied_revision == revision
         });
     }
 
     pub(crate) fn until_enforced(&self, revision: &str) {
-        eventually("the policy is enforced", || {
-            (self.status().policy.enforced_revision == revision).then_some(())
-        });
+        eventually("the policy is enforced", || self.status().policy.enforced_revision == revision);
+    }
+
+    pub(crate) fn until_feature_level(&self, level: u64) {
+        eventually("the feature level rises", || self.metric("feature_level") >= level);
+    }
+
+    /// A client on the listener without TLS, if the broker lets it in now.
+    pub(crate) fn try_log_in(&self, client_id: &str, username: &str) -> Option<Client> {
+        let mut client = Client::try_plain(self.process.listener("plain")).ok()?;
+        (client.connect(client_id, Some(username), b"secret") == 0).then_some(client)
     }
 
     /// A client on the listener without TLS, logged in as `pump`.
@@ -279,8 +285,8 @@ impl Broker {
     }
 }
 
-fn peer(ordinal: usize, raw: &RawConfig) -> RawStaticPeer {
-    RawStaticPeer {
+fn peer(ordinal: usize, raw: &RawConfig) -> StaticPeer {
+    StaticPeer {
         name: format!("fleet-{ordinal}"),
         address: raw.peers.as_ref().unwrap().listen.to_string(),
     }

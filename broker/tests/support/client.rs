@@ -52,11 +52,7 @@ pub(crate) enum Client {
 }
 
 pub(crate) fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
-    let tcp = TcpStream::connect_timeout(&address, DEADLINE)?;
-    tcp.set_read_timeout(Some(DEADLINE))?;
-    tcp.set_write_timeout(Some(DEADLINE))?;
-    tcp.set_nodelay(true)?;
-    Ok(tcp)
+    test_kit::http::connect_tcp(address, DEADLINE)
 }
 
 /// A broker opens its listeners one by one.

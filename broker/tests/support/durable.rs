@@ -6,14 +6,15 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{
     Ack, BlockingConnection, Frame, InFlightMessages, Inbox, Message, Outcome, Packet, PacketId,
     QoS, ReasonCode, request,
 };
+use test_kit::within;
 
 use super::client::{connect, connect_tcp, subscribe_to};
 use super::eventually;
@@ -47,21 +48,17 @@ pub(crate) struct Role {
 impl Role {
     /// Connects to whichever broker lets it in; `None` when it is to stop, and may.
     fn open(&self, may_stop: bool) -> Option<(Link, bool)> {
-        let started = Instant::now();
-        for attempt in 0usize.. {
-            assert!(started.elapsed() < LETS_IN_WITHIN, "{}: no broker lets it in", self.client_id);
+        let mut attempt = 0;
+        let opened = within(LETS_IN_WITHIN).every(RETRY_PAUSE).until("a broker lets it in", || {
             if may_stop && self.is_stopped() {
-                return None;
+                return Ok(None);
             }
             let places = self.places.lock().unwrap().clone();
-            let place = places.get(attempt % places.len().max(1));
-            let opened = place.map(|place| self.open_at(*place));
-            if let Some(Ok(opened)) = opened {
-                return Some(opened);
-            }
-            std::thread::sleep(RETRY_PAUSE);
-        }
-        None
+            let place = places.get(attempt % places.len().max(1)).context("no broker runs")?;
+            attempt += 1;
+            self.open_at(*place).map(Some)
+        });
+        opened.expect(self.client_id)
     }
 
     /// Connects to the session; says whether there was one.
@@ -279,8 +276,22 @@ pub(crate) fn until_flows(counts: &[&AtomicU64]) {
     let before: Vec<u64> = acknowledged().collect();
     eventually("messages are acknowledged", || {
         let mut all = acknowledged().zip(&before);
-        all.all(|(now, before)| now > before + 100).then_some(())
+        all.all(|(now, before)| now > before + 100)
     });
+}
+
+/// Waits for the last messages of `load/1` and `load/2`, and stops the subscriber. None is lost, and
+/// none of `load/2`, which has QoS 2, has come twice. Returns how often the session was resumed.
+pub(crate) fn check_load(subscriber: Subscriber, stop: &AtomicBool, last: [u64; 2]) -> u64 {
+    until_received(&subscriber.received, "load/1", last[0]);
+    until_received(&subscriber.received, "load/2", last[1]);
+    let resumed = subscriber.resumed.load(Ordering::Relaxed);
+    stop.store(true, Ordering::Relaxed);
+    let received = subscriber.finish();
+    check_complete(&received["load/1"], last[0]);
+    check_complete(&received["load/2"], last[1]);
+    assert_eq!(received["load/2"].len() as u64, last[1], "QoS 2: once each");
+    resumed
 }
 
 /// Every number up to the last has come, in order; what came twice did so behind its first time.

@@ -18,11 +18,11 @@ use broker_core::engine::EngineConfig;
 use broker_core::retained::RetainedSource;
 use broker_policy::{Acl, AclType, Client, PasswordHash, Policy, Record, Role, RoleAssignment};
 use broker_tls::{TlsFiles, TlsStore};
+use test_servers::Pki;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 
 use super::eventually;
-use super::pki::Pki;
 
 /// A running node. Stops when dropped.
 pub(crate) struct Node {
@@ -78,14 +78,7 @@ impl Default for Options {
 
 /// So many connections of a listener, and so many new ones a second.
 pub(crate) fn limits(connections: u32, connections_per_second: u32) -> ListenerLimits {
-    ListenerLimits {
-        connections,
-        connections_per_second: Some(connections_per_second),
-        client_publishes_per_second: None,
-        client_bytes_per_second: None,
-        publishes_per_second: None,
-        bytes_per_second: None,
-    }
+    ListenerLimits { connections, connections_per_second, ..ListenerLimits::default() }
 }
 
 /// Users who may do anything, with the password `secret` or a certificate.
@@ -223,9 +216,7 @@ impl Node {
                 let reading = listener.read();
                 reading.accepted + reading.refused > 0 && reading.connections == 0
             };
-            let is_gone =
-                self.admission.read().open == 0 && self.listeners[..2].iter().all(is_gone);
-            is_gone.then_some(())
+            self.admission.read().open == 0 && self.listeners[..2].iter().all(is_gone)
         });
     }
 

@@ -1,10 +1,11 @@
 //! A web server on loopback for lists and OCSP responses.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-use crate::support::ca::Ca;
+use test_kit::Openssl;
+use test_kit::http::HttpMessage;
 
 /// What it does with a request.
 #[derive(Clone)]
@@ -12,7 +13,7 @@ pub(crate) enum Serves {
     /// Answers with this status and body.
     Page(u16, Vec<u8>),
     /// Answers as `openssl ocsp` does, with this signer.
-    Ocsp(Arc<Ca>, &'static str),
+    Ocsp(Arc<Openssl>, &'static str),
     /// Closes the connection.
     Nothing,
     /// Leaves it open, and says nothing.
@@ -55,15 +56,7 @@ impl Server {
 }
 
 fn answer(mut stream: &TcpStream, serves: Serves) -> std::io::Result<()> {
-    let mut reader = BufReader::new(stream);
-    let mut length = 0;
-    for line in reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()) {
-        if let Some(value) = line.to_lowercase().strip_prefix("content-length: ") {
-            length = value.parse().unwrap();
-        }
-    }
-    let mut request = vec![0; length];
-    reader.read_exact(&mut request)?;
+    let request = HttpMessage::read(&mut BufReader::new(stream))?.body;
     let (status, body) = match serves {
         Serves::Page(status, body) => (status, body),
         Serves::Ocsp(ca, signer) if !request.is_empty() => (200, ca.respond(&request, signer)),

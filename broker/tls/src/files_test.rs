@@ -5,41 +5,25 @@ use std::path::PathBuf;
 use broker_config::{ClientCertificates, TlsPaths};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use test_kit::Openssl;
 
-use super::openssl::{AUTHORITY, Openssl};
 use super::{TlsError, TlsFiles, TlsStore};
 
 struct Files {
-    folder: tempfile::TempDir,
     openssl: Openssl,
 }
 
 impl Files {
     fn new(lines: &str) -> Option<Self> {
-        let folder = tempfile::tempdir().unwrap();
-        let openssl = Openssl::new(folder.path())?;
-        openssl.run(&format!("{AUTHORITY}{lines}"));
-        Some(Self { folder, openssl })
+        Some(Self { openssl: Openssl::as_for_mosquitto(lines)? })
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.openssl.path(name)
     }
 
     fn paths(&self, certificate: &str, key: &str) -> TlsPaths {
-        TlsPaths {
-            server_certificate: self.path(certificate),
-            server_key: self.path(key),
-            client_ca: None,
-            client_ca_folder: None,
-            client_crl: None,
-            client_revocation: Default::default(),
-            ocsp_stapling: None,
-            server_issuers: Vec::new(),
-            tls13_only: false,
-            client_dates_ignored: false,
-            named_certificates: Vec::new(),
-        }
+        test_servers::tls_paths(self.path(certificate), self.path(key))
     }
 
     fn error(&self, certificate: &str, key: &str) -> String {

@@ -34,9 +34,6 @@ mod watch;
 #[cfg(test)]
 mod files_test;
 #[cfg(test)]
-#[path = "../../tests/support/openssl.rs"]
-mod openssl;
-#[cfg(test)]
 mod own_test;
 #[cfg(test)]
 mod store_test;

@@ -4,102 +4,51 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_config::{ClientCertificates, TlsPaths};
-use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer,
-    KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber, date_time_ymd,
-};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection};
+use rcgen::DnType;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
+use test_kit::certificates::{self, ALWAYS, DAY, Leaf, der, params, tls_client};
 
 use super::{TlsFiles, TlsStore, common_name, subject_name};
 
 /// An authority with its folder.
 struct Ca {
     folder: PathBuf,
-    certificate: CertificateDer<'static>,
-    issuer: Issuer<'static, KeyPair>,
+    ca: certificates::Ca,
 }
 
 impl Ca {
     fn new(folder: &Path, name: &str) -> Self {
-        let folder = folder.join(name);
-        std::fs::create_dir(&folder).unwrap();
-        let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        params.distinguished_name.push(DnType::CommonName, name);
-        let key = KeyPair::generate().unwrap();
-        let certificate = params.self_signed(&key).unwrap();
-        std::fs::write(folder.join("ca.crt"), certificate.pem()).unwrap();
-        let certificate = certificate.der().clone();
-        let this = Self { folder, certificate, issuer: Issuer::new(params, key) };
+        let this = Self { folder: folder.join(name), ca: certificates::Ca::root(name) };
+        std::fs::create_dir(&this.folder).unwrap();
+        std::fs::write(this.folder.join("ca.crt"), &this.ca.pem).unwrap();
         this.issue_server();
         this
     }
 
-    fn leaf(&self, params: &CertificateParams) -> (rcgen::Certificate, KeyPair) {
-        let key = KeyPair::generate().unwrap();
-        (params.signed_by(&key, &self.issuer).unwrap(), key)
-    }
-
     fn issue_server(&self) {
-        let params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
-        let (certificate, key) = self.leaf(&params);
-        std::fs::write(self.folder.join("tls.crt"), certificate.pem()).unwrap();
-        std::fs::write(self.folder.join("tls.key"), key.serialize_pem()).unwrap();
+        self.ca.localhost(ALWAYS).write(&self.folder, "tls");
     }
 
-    fn revoke(&self, serial: u64, next_year: i32) {
-        let revoked = RevokedCertParams {
-            serial_number: SerialNumber::from(serial),
-            revocation_time: date_time_ymd(2024, 1, 1),
-            reason_code: None,
-            invalidity_date: None,
-        };
-        let list = CertificateRevocationListParams {
-            this_update: date_time_ymd(2024, 1, 1),
-            next_update: date_time_ymd(next_year, 1, 1),
-            crl_number: SerialNumber::from(1),
-            issuing_distribution_point: None,
-            revoked_certs: vec![revoked],
-            key_identifier_method: KeyIdMethod::Sha256,
-        };
-        let list = list.signed_by(&self.issuer).unwrap().pem().unwrap();
-        std::fs::write(self.folder.join("crl"), list).unwrap();
+    fn revoke(&self, serial: u64, until: i64) {
+        let list = self.ca.list(1, [serial], (ALWAYS.0, until));
+        std::fs::write(self.folder.join("crl"), list.pem().unwrap()).unwrap();
     }
 
     fn paths(&self, has_list: bool) -> TlsPaths {
         TlsPaths {
-            server_certificate: self.folder.join("tls.crt"),
-            server_key: self.folder.join("tls.key"),
             client_ca: Some(self.folder.join("ca.crt")),
-            client_ca_folder: None,
             client_crl: has_list.then(|| self.folder.join("crl")),
-            client_revocation: Default::default(),
-            ocsp_stapling: None,
-            server_issuers: Vec::new(),
-            tls13_only: false,
-            client_dates_ignored: false,
-            named_certificates: Vec::new(),
+            ..test_servers::tls_paths(self.folder.join("tls.crt"), self.folder.join("tls.key"))
         }
     }
 
     /// A client that trusts this authority and shows a certificate of it.
     fn client(&self, serial: u64) -> Arc<ClientConfig> {
-        let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
-        params.serial_number = Some(SerialNumber::from(serial));
-        let (certificate, key) = self.leaf(&params);
-        let mut roots = RootCertStore::empty();
-        roots.add(self.certificate.clone()).unwrap();
-        let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(roots)
-            .with_client_auth_cert(vec![certificate.der().clone()], key)
-            .unwrap();
-        Arc::new(config)
+        let mut params = params(&[], ALWAYS);
+        params.serial_number = Some(serial.into());
+        let Leaf { chain, key, .. } = self.ca.issue(&params);
+        tls_client(self.ca.pem.as_bytes(), Some((chain.as_bytes(), key.as_bytes()))).unwrap()
     }
 }
 
@@ -167,7 +116,7 @@ fn listeners_with_files_of_their_own_need_no_others_and_a_missing_one_is_named()
     let files = || TlsFiles::new(None, None, "alone").unwrap().with_own([(3, own.paths(true))]);
     let error = TlsStore::load(files()).unwrap_err().to_string();
     assert!(error.contains("own/crl"), "{error}");
-    own.revoke(9, 2200);
+    own.revoke(9, ALWAYS.1);
     let store = TlsStore::load(files()).unwrap();
     assert!(store.listener(3, REQUIRED).is_some() && store.listener(0, NONE).is_none());
 }
@@ -176,17 +125,17 @@ fn listeners_with_files_of_their_own_need_no_others_and_a_missing_one_is_named()
 fn a_certificate_that_a_list_names_is_refused_from_the_next_reading_on() {
     let folder = tempfile::tempdir().unwrap();
     let ca = Ca::new(folder.path(), "ca");
-    ca.revoke(1, 2200);
+    ca.revoke(1, ALWAYS.1);
     let files = TlsFiles::new(Some(&ca.paths(true)), None, "alone").unwrap();
     let store = TlsStore::load(files).unwrap();
     let config = || store.listener(0, REQUIRED).unwrap();
     let (one, two) = (ca.client(1), ca.client(2));
     assert!(!shake(config(), &one) && shake(config(), &two));
-    ca.revoke(2, 2200);
+    ca.revoke(2, ALWAYS.1);
     store.reload(false);
     assert!(shake(config(), &one));
     assert!(!shake(config(), &two), "nobody resumes around the list");
-    ca.revoke(9, 2025);
+    ca.revoke(9, ALWAYS.0 + DAY);
     store.reload(false);
     assert!(!shake(config(), &one), "the list is out of date");
     std::fs::write(ca.folder.join("crl"), "no list").unwrap();
@@ -199,18 +148,17 @@ fn a_certificate_that_a_list_names_is_refused_from_the_next_reading_on() {
 
 #[test]
 fn a_subject_is_written_as_openssl_writes_it() {
-    let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
+    let mut params = params(&[], ALWAYS);
     let name = &mut params.distinguished_name;
     *name = rcgen::DistinguishedName::new();
     name.push(DnType::CountryName, "DE");
     name.push(DnType::OrganizationName, "Smith, \"Sons\" + Co");
     name.push(DnType::OrganizationalUnitName, " a=b ");
     name.push(DnType::CommonName, "#Pümpe");
-    let key = KeyPair::generate().unwrap();
-    let certificate = params.self_signed(&key).unwrap();
+    let certificate = der(&Leaf::self_signed(&params).alone);
     // openssl x509 -noout -subject -nameopt RFC2253
     let expected = r#"CN=\#P\C3\BCmpe,OU=\ a=b\ ,O=Smith\, \"Sons\" \+ Co,C=DE"#;
-    assert_eq!(subject_name(certificate.der()).as_deref(), Some(expected));
-    assert_eq!(common_name(certificate.der()).as_deref(), Some("#Pümpe"));
+    assert_eq!(subject_name(&certificate).as_deref(), Some(expected));
+    assert_eq!(common_name(&certificate).as_deref(), Some("#Pümpe"));
     assert_eq!(subject_name(&CertificateDer::from(vec![1])), None);
 }

@@ -113,9 +113,9 @@ impl Rig<'_> {
     /// A new certificate, and its entry.
     fn device(&self) -> Result<(Tls, Revocation)> {
         let wanted = LeafRequest::client(&self.brokers.login.username, Duration::from_hours(24));
-        self.brokers.files.write_leaf("device", &wanted)?;
+        self.brokers.pki.write_leaf("device", &wanted);
         let [chain, key] = ["device.crt", "device.key"].map(|name| self.folder.join(name));
-        let tls = Tls::read(&self.brokers.files.ca(), Some((&chain, &key)), "localhost")?;
+        let tls = Tls::read(&self.brokers.pki.path("ca.crt"), Some((&chain, &key)), "localhost")?;
         let der = CertificateDer::from_pem_file(&chain)?;
         Ok((tls, Revocation::of_certificate(&der, Reason::KeyCompromise)?))
     }

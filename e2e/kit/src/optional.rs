@@ -4,8 +4,8 @@ use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::path::PathBuf;
 
-/// The variable that names the file in which left-out tests are listed: `test`, a tab, `need`.
-pub const LEFT_OUT_FILE: &str = "DUNLIN_TEST_LEFT_OUT";
+/// `run-tests` names in it the file that lists left-out tests: `test`, a tab, `need`.
+const LEFT_OUT_FILE: &str = "DUNLIN_TEST_LEFT_OUT";
 
 /// Programs whose Debian package has another name.
 const PACKAGES: [(&str, &[&str]); 10] = [

@@ -1,4 +1,5 @@
-//! Real databases, directories and login services on loopback, for tests and benchmarks.
+//! Real databases, directories and login services on loopback, for tests and benchmarks,
+//! and the certificates of a cluster of brokers.
 //!
 //! Every function blocks, and panics if its server fails.
 
@@ -6,6 +7,7 @@ mod databases;
 mod kafka;
 mod minio;
 mod oidc;
+mod pki;
 mod proxy;
 mod redis;
 mod server;
@@ -21,6 +23,7 @@ pub use databases::{MariaDb, Postgres};
 pub use kafka::{Kafka, KafkaAdmin};
 pub use minio::Minio;
 pub use oidc::Oidc;
+pub use pki::{CLUSTER_ID, Pki, tls_paths};
 pub use proxy::Proxy;
 pub use redis::{Redis, RedisCluster, RedisSentinels};
 pub use server::Server;

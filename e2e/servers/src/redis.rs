@@ -1,10 +1,10 @@
 //! Redis: alone, under a Sentinel, and as a cluster.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker_config::{RedisSentinel, RedisSource, RemoteTls, TlsMode};
 use rustix::process::Signal;
-use test_kit::{free_port, pause_after, program};
+use test_kit::{free_port, program, within};
 
 use crate::PASSWORD;
 use crate::server::{Server, Site, run};
@@ -50,15 +50,12 @@ impl Redis {
 
     /// Repeats commands until their replies hold `expected`.
     fn until(&self, lines: &str, expected: &str) {
-        let deadline = Instant::now() + CHANGE_MAX;
-        loop {
-            let (asked, replies) = (Instant::now(), self.commands(lines));
-            if replies.contains(expected) {
-                return;
-            }
-            assert!(asked < deadline, "{lines} gives {replies}");
-            std::thread::sleep(pause_after(asked));
-        }
+        let holds = || {
+            let replies = self.commands(lines);
+            anyhow::ensure!(replies.contains(expected), "it gives {replies}");
+            Ok(())
+        };
+        within(CHANGE_MAX).until(lines, holds).expect("the expected reply");
     }
 
     fn catch_up_with(&self, primary: &Self) {

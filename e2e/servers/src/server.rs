@@ -1,18 +1,18 @@
 //! A server's process, with its own folder, ports and certificate.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::io::{Seek as _, Write as _};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
 use broker_config::RemoteTls;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use test_kit::free_port;
+use test_kit::certificates::{ALWAYS, Ca, params};
+use test_kit::{Process, free_port, within};
 
 const START_MAX: Duration = Duration::from_secs(120);
 
@@ -23,7 +23,7 @@ pub struct Server {
     ready: &'static str,
     stop: Signal,
     pub(crate) crash: Signal,
-    child: Option<Child>,
+    child: Option<Process>,
 }
 
 /// Two free ports, and a folder with `ca.pem`, `cert.pem` and `key.pem` for 127.0.0.1.
@@ -38,21 +38,12 @@ impl Site {
     pub(crate) fn new() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let site = Self { folder, port: free_port(), tls_port: free_port() };
-        site.write_certificates().expect("certificates");
+        let ca = Ca::root("test CA");
+        let leaf = ca.issue(&params(&["127.0.0.1"], ALWAYS));
+        site.write("ca.pem", &ca.pem);
+        site.write("cert.pem", &leaf.alone);
+        site.write("key.pem", &leaf.key);
         site
-    }
-
-    fn write_certificates(&self) -> Result<(), rcgen::Error> {
-        let mut ca = CertificateParams::default();
-        ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        ca.distinguished_name.push(DnType::CommonName, "test CA");
-        let ca = CertifiedIssuer::self_signed(ca, KeyPair::generate()?)?;
-        let key = KeyPair::generate()?;
-        let leaf = CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &ca)?;
-        self.write("ca.pem", &ca.pem());
-        self.write("cert.pem", &leaf.pem());
-        self.write("key.pem", &key.serialize_pem());
-        Ok(())
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -125,20 +116,12 @@ impl Server {
     /// Stops the process if it runs, and starts it on the same ports.
     pub fn restart(&mut self) {
         self.stop();
-        let (address, path) = (self.address(), self.site.path("log"));
-        let log = File::create(&path).expect("a writable folder");
-        self.command.stdin(Stdio::null()).stdout(log.try_clone().expect("a file")).stderr(log);
-        let child = self.child.insert(self.command.spawn().expect("the server's program"));
-        let deadline = Instant::now() + START_MAX;
-        loop {
-            let is_alive = matches!(child.try_wait(), Ok(None));
-            let log = fs::read_to_string(&path).unwrap_or_default();
-            assert!(is_alive && Instant::now() < deadline, "the server did not start:\n{log}");
-            if log.contains(self.ready) && TcpStream::connect(&address).is_ok() {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let (address, ready) = (self.address(), self.ready);
+        let child = Process::logged(&mut self.command, &self.site.path("log"));
+        let is_up =
+            |it: &Process| it.printed().contains(ready) && TcpStream::connect(&address).is_ok();
+        let child = self.child.insert(child.expect("the server's program"));
+        child.until(within(START_MAX), "the server starts", is_up).expect("a running server");
     }
 }
 

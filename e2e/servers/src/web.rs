@@ -1,10 +1,12 @@
 //! A web service whose responses a test chooses.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufReader, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Weak};
 use std::thread;
+
+use test_kit::http::HttpMessage;
 
 type Handler = dyn Fn(&Request) -> (u16, String) + Send + Sync;
 
@@ -71,16 +73,11 @@ impl Drop for Web {
 }
 
 fn respond(stream: &mut BufReader<TcpStream>, handler: &Weak<Handler>) -> Option<()> {
-    let mut lines = stream.lines().map_while(Result::ok);
-    let first = lines.next()?;
-    let mut words = first.split(' ').map(str::to_owned);
-    let (method, path) = (words.next()?, words.next()?);
-    let headers: BTreeMap<String, String> = lines
-        .map_while(|line| line.split_once(':').map(|(n, v)| (n.to_lowercase(), v.trim().into())))
-        .collect();
-    let length = headers.get("content-length").map_or(Some(0), |length| length.parse().ok())?;
-    let mut body = String::new();
-    stream.take(length).read_to_string(&mut body).ok()?;
+    let request = HttpMessage::read(stream).ok()?;
+    let mut words = request.head.split(' ').map(str::to_owned);
+    let (method, path, body) = (words.next()?, words.next()?, request.text());
+    let headers =
+        request.headers().map(|(name, value)| (name.to_lowercase(), value.into())).collect();
     let (status, body) = handler.upgrade()?(&Request { method, path, headers, body });
     let response =
         format!("HTTP/1.1 {status} Test\r\ncontent-length: {}\r\n\r\n{body}", body.len());

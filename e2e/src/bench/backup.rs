@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use mqtt_bench::process::usage;
 use rumqttc::v5::mqttbytes::v5::PubAckReason;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -12,7 +13,7 @@ use super::BenchArgs;
 use super::edits::copy;
 use crate::archives::{backup_manifest, cluster_manifest};
 use crate::device::{ANSWER_WITHIN, Device, Identity, refusal};
-use crate::local::{LocalUp, resident_bytes};
+use crate::local::LocalUp;
 use crate::tunnel::{Credentials, Tunnel};
 
 /// Each has a topic, a publisher and messages of its own.
@@ -49,7 +50,7 @@ pub(super) async fn run(args: &BenchArgs) -> Result<()> {
         each * SESSIONS,
         started.elapsed().as_secs_f64(),
         up.get("mqk", "once")?["status"]["last"]["bytes"].as_f64().unwrap_or_default() / 1e6,
-        resident_bytes(up.pid())? as f64 / f64::from(1 << 20),
+        usage(up.pid())?.resident_bytes as f64 / f64::from(1 << 20),
     );
     drop(up);
 

@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Result;
+use mqtt_bench::process::usage;
 
 use super::BenchArgs;
 use super::edits::copy;
-use crate::local::{LocalUp, resident_bytes};
+use crate::local::LocalUp;
 
 /// Without a write for so long, none is coming any more: the operator looks at everything again within this time.
 const QUIET: Duration = Duration::from_secs(3);
@@ -30,7 +31,7 @@ pub(super) async fn run(args: &BenchArgs, count: usize) -> Result<()> {
     let first = started.elapsed().as_secs_f64();
     println!(
         "users: {count}: from nothing to Ready {first:.1} s, operator {:.1} MiB resident",
-        resident_bytes(up.pid())? as f64 / f64::from(1 << 20)
+        usage(up.pid())?.resident_bytes as f64 / f64::from(1 << 20)
     );
     drop(up);
     let before = stamps(&state);
@@ -42,7 +43,7 @@ pub(super) async fn run(args: &BenchArgs, count: usize) -> Result<()> {
     let written: Vec<_> = after.iter().filter(|(path, at)| before.get(*path) != Some(at)).collect();
     println!(
         "users: {count}: after a restart steady in {steady:.1} s, operator {:.1} MiB resident, {} of {} object and secret files written",
-        resident_bytes(up.pid())? as f64 / f64::from(1 << 20),
+        usage(up.pid())?.resident_bytes as f64 / f64::from(1 << 20),
         written.len(),
         after.len(),
     );

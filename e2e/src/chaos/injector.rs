@@ -133,8 +133,14 @@ impl Injector {
     pub(super) fn begin(&mut self, fault: &Fault) -> Result<()> {
         let node = &mut self.brokers.nodes[fault.node];
         match fault.kind {
-            Kind::Kill => node.kill(),
-            Kind::KillAll => self.brokers.nodes.iter_mut().try_for_each(|node| node.kill()),
+            Kind::Kill => {
+                node.kill();
+                Ok(())
+            }
+            Kind::KillAll => {
+                self.brokers.nodes.iter_mut().for_each(|node| node.kill());
+                Ok(())
+            }
             // Another fault of this time may have killed it.
             Kind::Stop if node.pid().is_none() => Ok(()),
             Kind::Stop => node.pause(),

@@ -29,10 +29,7 @@ pub(super) async fn issues_everything(version: &str) -> Result<()> {
         let theirs = cluster.kubectl(&["describe", "issuers,certificates,certificaterequests"]);
         println!("{}", theirs.unwrap_or_else(|error| format!("{error:#}")));
     }
-    let ended = cluster
-        .kubectl(&["delete", "mqttcluster", NAME, "--ignore-not-found", "--timeout=60s"])
-        .and_then(|_| run("kubectl", &["delete", "namespace", NAMESPACE, "--timeout=120s"]));
-    outcome.and(ended.map(drop))
+    outcome.and(cluster.remove(NAME))
 }
 
 async fn check(cluster: &Cluster, version: &str) -> Result<()> {

@@ -2,12 +2,13 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use serde_json::Value;
+use test_kit::Process;
 
 use crate::device::{Device, Identity};
 use crate::program::{eventually, run, run_with_input};
@@ -28,17 +29,10 @@ pub struct Cluster {
 /// A `kubectl port-forward` to one broker; it ends when dropped.
 #[derive(Debug)]
 pub struct Forward {
-    child: Child,
+    _process: Process,
     address: SocketAddr,
     /// Kept open: kubectl prints a line per connection and ends when it can't.
     _stdout: BufReader<ChildStdout>,
-}
-
-impl Drop for Forward {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 /// A device together with the tunnel and the forwarding it goes through.
@@ -174,27 +168,36 @@ impl Cluster {
         [0, 1, 2].map(|ordinal| format!("{NAME}-{ordinal}"))
     }
 
+    /// Deletes the MqttCluster, and then the namespace. The operator takes its own away first: in a
+    /// namespace that goes it could not write any more.
+    pub(super) fn remove(&self, name: &str) -> Result<()> {
+        self.kubectl(&["delete", "mqttcluster", name, "--ignore-not-found", "--timeout=60s"])?;
+        run("kubectl", &["delete", "namespace", &self.namespace, "--timeout=120s"]).map(drop)
+    }
+
     /// Forwards a port of loopback to a broker's pod.
     ///
     /// # Errors
     /// kubectl could not.
     pub fn forward(&self, pod: &str) -> Result<Forward> {
-        let mut child = Command::new("kubectl")
-            .args(["--namespace", &self.namespace, "port-forward", &format!("pod/{pod}"), ":8883"])
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()?;
+        let mut command = Command::new("kubectl");
+        command.args([
+            "--namespace",
+            &self.namespace,
+            "port-forward",
+            &format!("pod/{pod}"),
+            ":8883",
+        ]);
+        let mut child = Process::spawn(command.stdout(Stdio::piped()).stderr(Stdio::null()))?;
         let mut line = String::new();
         let mut stdout = BufReader::new(child.stdout.take().context("stdout")?);
         stdout.read_line(&mut line)?;
         let port = line.split("127.0.0.1:").nth(1).and_then(|rest| rest.split(' ').next());
         let Some(port) = port.and_then(|p| p.parse::<u16>().ok()) else {
-            let _ = child.kill();
-            let _ = child.wait();
             bail!("kubectl port-forward pod/{pod} printed {line:?}");
         };
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        Ok(Forward { child, address, _stdout: stdout })
+        Ok(Forward { _process: child, address, _stdout: stdout })
     }
 
     /// What `user`'s Secret gives a device: what to trust, and how to log in.

@@ -22,11 +22,7 @@ pub(super) async fn by_endpoint_slices(version: &str) -> Result<()> {
     if outcome.is_err() {
         diagnostics::print(&cluster);
     }
-    // The operator takes its own away first: in a namespace that goes it could not write any more.
-    let ended = cluster
-        .kubectl(&["delete", "mqttcluster", NAME, "--ignore-not-found", "--timeout=60s"])
-        .and_then(|_| run("kubectl", &["delete", "namespace", NAMESPACE, "--timeout=120s"]));
-    outcome.and(ended.map(drop))
+    outcome.and(cluster.remove(NAME))
 }
 
 async fn found_and_found_again(cluster: &Cluster, version: &str) -> Result<()> {

@@ -9,7 +9,6 @@ mod faults;
 mod import;
 mod install;
 mod monitoring;
-mod once;
 mod plugin;
 mod policy;
 mod removal;

@@ -21,10 +21,7 @@ pub(super) async fn outlive_their_secret(version: &str) -> Result<()> {
     if outcome.is_err() {
         diagnostics::print(&cluster);
     }
-    let ended = cluster
-        .kubectl(&["delete", "mqttcluster", NAME, "--ignore-not-found", "--timeout=60s"])
-        .and_then(|_| run("kubectl", &["delete", "namespace", NAMESPACE, "--timeout=120s"]));
-    outcome.and(ended.map(drop))
+    outcome.and(cluster.remove(NAME))
 }
 
 async fn check(cluster: &Cluster, version: &str) -> Result<()> {

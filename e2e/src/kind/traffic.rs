@@ -13,9 +13,9 @@ use anyhow::{Result, ensure};
 use rumqttc::v5::mqttbytes::v5::{ConnectReturnCode, PubAckReason, SubscribeReasonCode};
 use tokio::task::JoinHandle;
 
-use super::cluster::{Cluster, Connected};
-use super::once::Once;
+use super::cluster::{Cluster, Connected, NAME};
 use crate::device::refusal;
+use crate::exchange::{Exchange, Way};
 use crate::program::eventually;
 
 /// How long the control room may be away.
@@ -27,7 +27,7 @@ const VIOLATIONS_KEPT: usize = 16;
 /// Messages under way.
 pub(super) struct Traffic {
     seen: Arc<Seen>,
-    once: Once,
+    once: Exchange,
     /// The subscriber's and the publisher's.
     tasks: [JoinHandle<()>; 2],
 }
@@ -79,7 +79,17 @@ impl Traffic {
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
         });
-        let once = Once::start(cluster, address).await?;
+        // The Secrets are read for each attempt, since a scenario may rotate them.
+        let ways = |user: &'static str| {
+            let cluster = cluster.clone();
+            move |_: usize| {
+                let (credentials, login) = cluster.credentials(user)?;
+                let server_name = format!("{NAME}-tls.{}.svc", cluster.namespace);
+                Ok(Way { address, server_name, credentials, login })
+            }
+        };
+        let pause = Duration::from_millis(200);
+        let once = Exchange::start(ways("control-room"), ways("pump-17"), pause).await?;
         let traffic = Self { seen, once, tasks: [subscriber, publisher] };
         traffic.flowing(Duration::from_secs(30)).await?;
         Ok(traffic)

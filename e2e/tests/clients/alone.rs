@@ -3,11 +3,11 @@
 
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use serde_json::json;
+use test_kit::certificates::{ALWAYS, Leaf, params};
+use test_kit::{DEADLINE, Process, broker_command, within};
 
 use crate::cluster::binaries;
 
@@ -38,7 +38,7 @@ port = 0
 
 /// A running broker. Killed when dropped.
 pub(crate) struct Alone {
-    child: Child,
+    process: Process,
     pub(crate) folder: tempfile::TempDir,
     pub(crate) mqtts: u16,
     pub(crate) wss: u16,
@@ -50,30 +50,17 @@ impl Alone {
         let folder = tempfile::tempdir()?;
         let path = folder.path();
         let write = |name: &str, text: &str| std::fs::write(path.join(name), text).context("write");
-        let key = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
-        write("tls.crt", &key.cert.pem())?;
-        write("tls.key", &key.signing_key.serialize_pem())?;
+        Leaf::self_signed(&params(&["localhost"], ALWAYS)).write(path, "tls");
         write("passwords", PASSWORDS)?;
         write("rights", RIGHTS)?;
         write("broker.toml", &CONFIGURATION.replace("FOLDER", &path.to_string_lossy()))?;
-        let log = std::fs::File::create(path.join("log"))?;
-        let child = Command::new(binaries().join("mqtt-broker"))
-            .args(["run", "--config"])
-            .arg(path.join("broker.toml"))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .context("start mqtt-broker")?;
-        let mut alone = Self { child, folder, mqtts: 0, wss: 0 };
-        alone.mqtts = alone.port("mqtts")?;
-        alone.wss = alone.port("wss")?;
-        Ok(alone)
-    }
-
-    /// What it has logged so far.
-    pub(crate) fn log(&self) -> String {
-        std::fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
+        let mut command = broker_command(binaries().join("mqtt-broker"));
+        command.args(["run", "--config"]).arg(path.join("broker.toml"));
+        let mut process = Process::logged(&mut command, &path.join("log"))?;
+        let mut port_of =
+            |name| process.until(within(DEADLINE), name, |it| port(&it.printed(), name));
+        let (mqtts, wss) = (port_of("mqtts")?, port_of("wss")?);
+        Ok(Self { process, folder, mqtts, wss })
     }
 
     /// The path of one of its files.
@@ -93,35 +80,19 @@ impl Alone {
             "password": "bob",
         })
     }
-
-    /// The port of a listener, once it listens.
-    fn port(&self, listener: &str) -> Result<u16> {
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while Instant::now() < deadline {
-            let lines = self.log();
-            let mut lines = lines.lines().filter_map(|line| {
-                let line: serde_json::Value = serde_json::from_str(line).ok()?;
-                let is_wanted = line["message"] == "listening" && line["listener"] == listener;
-                line["port"].as_u64().filter(|_| is_wanted)
-            });
-            if let Some(port) = lines.next() {
-                return Ok(u16::try_from(port)?);
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        bail!("no listener {listener}:\n{}", self.log())
-    }
 }
 
-impl Drop for Alone {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// The port of a listener, if the log says that it listens.
+fn port(log: &str, listener: &str) -> Option<u16> {
+    log.lines().find_map(|line| {
+        let line: serde_json::Value = serde_json::from_str(line).ok()?;
+        let is_wanted = line["message"] == "listening" && line["listener"] == listener;
+        line["port"].as_u64().filter(|_| is_wanted)?.try_into().ok()
+    })
 }
 
 impl std::fmt::Display for Alone {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}; it logged:\n{}", Ipv4Addr::LOCALHOST, self.log())
+        write!(f, "{}; it logged:\n{}", Ipv4Addr::LOCALHOST, self.process.printed())
     }
 }

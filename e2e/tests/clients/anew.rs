@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use e2e::local::LocalUp;
 
-use crate::cluster::{binaries, quickstart, wait_until_ready};
+use crate::cluster::{quickstart, ready_in, wait_until_ready};
 use crate::rumqttc_checks::People;
 use crate::rumqttc_client::Version;
 
@@ -40,10 +40,8 @@ async fn is_another(up: &LocalUp, users: &std::path::Path) -> Result<()> {
 fn the_certificate_of_a_deleted_user_is_refused_when_there_is_one_of_its_name_again() {
     let folder = tempfile::tempdir().expect("folder");
     let manifests = quickstart(folder.path()).expect("manifests");
-    let (operator, state) = (binaries().join("mqtt-operator"), folder.path().join("state"));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let up = LocalUp::start(&operator, &manifests, &state).expect("local up");
-    wait_until_ready(&up).expect("ready");
+    let up = ready_in(folder.path(), &manifests).expect("ready");
     if let Err(error) = runtime.block_on(is_another(&up, &manifests.join("users.yaml"))) {
         panic!("{error:#}\nlocal up printed:\n{}", up.printed());
     }

@@ -11,6 +11,8 @@ use e2e::archives::{backup_manifest, cluster_manifest, manifest};
 use e2e::local::LocalUp;
 use e2e::program::{eventually, run};
 use serde_json::{Value, json};
+use test_kit::Process;
+use test_kit::certificates::{ALWAYS, Leaf, der, params};
 use test_servers::{Minio, PASSWORD, USER};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -95,22 +97,21 @@ fn cut_short(from: &Path, to: &Path) -> Result<()> {
 struct S3 {
     endpoint: String,
     ca: String,
-    _process: tokio::process::Child,
+    _process: Process,
 }
 
 impl S3 {
     async fn start(root: &Path) -> Result<Self> {
         let plain = test_kit::free_address();
-        let mut command = tokio::process::Command::new("s3s-fs");
+        let mut command = std::process::Command::new("s3s-fs");
         command.args(["--host", "127.0.0.1", "--port", &plain.port().to_string()]);
         command.args(["--access-key", "dunlin", "--secret-key", "right"]).arg(root);
-        let process = command.stdout(Stdio::null()).kill_on_drop(true).spawn()?;
-        eventually("s3s-fs listens", WITHIN, async || Ok(TcpStream::connect(plain).await?)).await?;
-        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
-        let key = rustls::pki_types::PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+        let mut process = Process::spawn(command.stdout(Stdio::null()))?;
+        process.until_listening(plain)?;
+        let made = Leaf::self_signed(&params(&["127.0.0.1"], ALWAYS));
         let config = rustls::ServerConfig::builder()
             .with_no_client_auth()
-            .with_single_cert(vec![made.cert.der().clone()], key.into())?;
+            .with_single_cert(vec![der(&made.alone)], made.key_der())?;
         let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let endpoint = format!("https://{}", listener.local_addr()?);
@@ -123,7 +124,7 @@ impl S3 {
                 });
             }
         });
-        Ok(Self { endpoint, ca: made.cert.pem(), _process: process })
+        Ok(Self { endpoint, ca: made.alone, _process: process })
     }
 
     /// An MqttBackup with its Secret.

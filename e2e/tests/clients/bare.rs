@@ -1,16 +1,14 @@
 //! The last bytes of a connection, seen without a client library between: DISCONNECT with its reason, then the end of TLS in order.
 
 use std::path::Path;
-use std::sync::{Arc, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use e2e::device::ANSWER_WITHIN;
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Message, Options, PacketId, QoS, request};
-use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -27,21 +25,13 @@ spec: {clusterRef: {name: fleet}, authentication: {password: {}}}
 ";
 
 async fn dial(running: &Running, broker: usize) -> Result<TlsStream<TcpStream>> {
-    let mut roots = RootCertStore::empty();
     let ca = secret_entry(&running.up, "fleet-ca-bundle", "ca.crt")?;
-    for certificate in CertificateDer::pem_slice_iter(&ca) {
-        roots.add(certificate?)?;
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let config = test_kit::certificates::tls_client(&ca, None)?;
     let address = running.up.endpoints("fleet")?[broker];
     let tcp = TcpStream::connect(address).await?;
     tcp.set_nodelay(true)?;
     let name = ServerName::try_from("localhost")?;
-    Ok(TlsConnector::from(Arc::new(config)).connect(name, tcp).await?)
+    Ok(TlsConnector::from(config).connect(name, tcp).await?)
 }
 
 /// Connects as the user who will be deleted.

@@ -58,15 +58,17 @@ pub(crate) fn quickstart(folder: &Path) -> Result<PathBuf> {
     Ok(manifests)
 }
 
+/// Runs `local up` on these manifests with the state in `folder`, until all is ready.
+pub(crate) fn ready_in(folder: &Path, manifests: &Path) -> Result<LocalUp> {
+    let up = LocalUp::start(&binaries().join("mqtt-operator"), manifests, &folder.join("state"))?;
+    wait_until_ready(&up)?;
+    Ok(up)
+}
+
 fn start() -> Result<Running> {
     let folder = tempfile::tempdir()?;
     let manifests = quickstart(folder.path())?;
-    let up = LocalUp::start(
-        &binaries().join("mqtt-operator"),
-        &manifests,
-        &folder.path().join("state"),
-    )?;
-    wait_until_ready(&up)?;
+    let up = ready_in(folder.path(), &manifests)?;
     let file = |secret: &str, key: &str| -> Result<String> {
         let bytes = secret_entry(&up, secret, key)?;
         let path = folder.path().join(format!("{secret}-{key}"));
@@ -88,14 +90,7 @@ fn start() -> Result<Running> {
 
 pub(crate) fn wait_until_ready(up: &LocalUp) -> Result<()> {
     // The state folder appears a moment after the start.
-    let mut last = None;
-    for _ in 0..6 {
-        match up.wait_ready(20) {
-            Ok(()) => return Ok(()),
-            Err(error) => last = Some(error),
-        }
-    }
-    last.map_or(Ok(()), Err)
+    test_kit::within(2 * test_kit::DEADLINE).until("all is ready", || up.wait_ready(20))
 }
 
 /// One entry of a Secret that the operator made.

@@ -2,7 +2,7 @@
 //! return something, and every metric of the alerts must exist.
 
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -11,6 +11,7 @@ use e2e::outside_users::{SIGNING_KEY, secret};
 use e2e::program::{eventually, run};
 use operator_core::monitoring::dashboards::{OF_CLUSTERS, OPERATOR};
 use serde_json::{Value, json};
+use test_kit::Process;
 
 use crate::alerts::{items, rules, text};
 use crate::backup::admin_port;
@@ -28,15 +29,8 @@ const VARIABLES: [(&str, &str); 4] = [
 ];
 
 struct Prometheus {
-    child: Child,
+    _process: Process,
     url: String,
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl Prometheus {
@@ -59,16 +53,14 @@ impl Prometheus {
         ]});
         std::fs::write(folder.join("prometheus.json"), configuration.to_string())?;
         let address = test_kit::free_address().to_string();
-        let child = Command::new("prometheus")
-            .current_dir(folder)
-            .args([
-                "--config.file=prometheus.json",
-                "--storage.tsdb.path=tsdb",
-                "--log.level=error",
-            ])
-            .arg(format!("--web.listen-address={address}"))
-            .spawn()?;
-        Ok(Self { child, url: format!("http://{address}") })
+        let mut command = Command::new("prometheus");
+        command.args([
+            "--config.file=prometheus.json",
+            "--storage.tsdb.path=tsdb",
+            "--log.level=error",
+        ]);
+        command.arg(format!("--web.listen-address={address}")).current_dir(folder);
+        Ok(Self { _process: Process::spawn(&mut command)?, url: format!("http://{address}") })
     }
 
     /// The samples of a query, without those that are no number.
@@ -87,12 +79,10 @@ impl Prometheus {
 }
 
 /// The Secret `factory`, with a new CA.
-fn factory_ca() -> Result<Value> {
-    let mut params = rcgen::CertificateParams::default();
-    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let ca = params.self_signed(&rcgen::KeyPair::generate()?)?.pem();
-    Ok(json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"ca.crt": ca},
-        "metadata": {"name": "factory", "labels": {"mqtt.dunlin.io/watch": "true"}}}))
+fn factory_ca() -> Value {
+    let ca = test_kit::certificates::Ca::root("factory").pem;
+    json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"ca.crt": ca},
+        "metadata": {"name": "factory", "labels": {"mqtt.dunlin.io/watch": "true"}}})
 }
 
 /// Queues a message for an absent client and edits a rule, so that no histogram is empty.
@@ -181,7 +171,7 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
         "certificates": {"caSecretRef": {"name": "factory"}, "ocsp": ocsp}});
     let sources = format!("  authentication: {}\n", json!([staff, factory]));
     std::fs::write(&file, std::fs::read_to_string(&file)? + sources.as_str())?;
-    std::fs::write(manifests.join("factory.yaml"), factory_ca()?.to_string())?;
+    std::fs::write(manifests.join("factory.yaml"), factory_ca().to_string())?;
     std::fs::write(manifests.join("secret.yaml"), secret(SIGNING_KEY).to_string())?;
     std::fs::write(manifests.join("rule.yaml"), crate::plugin::RULE)?;
     let (operator, address) =

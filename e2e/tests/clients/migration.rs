@@ -2,14 +2,13 @@
 //! trusted authority, queues and retained values.
 
 use std::fs;
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
-use std::time::Duration;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use e2e::local::LocalUp;
-use e2e::program::{eventually, run};
+use e2e::program::run;
+use test_kit::Process;
 use tokio::runtime::Runtime;
 
 use crate::backup::wait_for_backup;
@@ -31,16 +30,6 @@ printf 'user room\ntopic fleet/#\npattern read fleet/%%u/#\n' > acl";
 /// The port for passwords, and that for certificates.
 type Ports = [u16; 2];
 
-struct Mosquitto(Child);
-
-impl Drop for Mosquitto {
-    /// It writes `mosquitto.db` as it stops.
-    fn drop(&mut self) {
-        test_kit::signal("TERM", self.0.id());
-        let _ = self.0.wait();
-    }
-}
-
 struct Site<'a> {
     folder: &'a Path,
     mosquitto: PathBuf,
@@ -53,8 +42,9 @@ impl Site<'_> {
         run("bash", &["-ec", &format!("cd {folder}; PATH={}:$PATH\n{script}", binaries.display())])
     }
 
-    /// Runs Mosquitto with the configuration of a folder, at free ports of loopback.
-    fn start(&self, name: &str) -> Result<(Mosquitto, Ports)> {
+    /// Runs Mosquitto with the configuration of a folder, at free ports of loopback. It writes
+    /// `mosquitto.db` when it is dropped.
+    fn start(&self, name: &str) -> Result<(Process, Ports)> {
         let ports = [(); 2].map(|()| test_kit::free_port());
         let mut conf = fs::read_to_string(self.folder.join(name).join("mosquitto.conf"))?;
         for (old, new) in [8883, 8884].into_iter().zip(ports) {
@@ -63,10 +53,9 @@ impl Site<'_> {
         }
         let path = self.folder.join("running.conf");
         fs::write(&path, format!("user root\nlog_type error\n{conf}"))?;
-        let running = Mosquitto(Command::new(&self.mosquitto).arg("-c").arg(path).spawn()?);
-        let listens = async || Ok(TcpStream::connect(("127.0.0.1", ports[1]))?);
-        self.runtime.block_on(eventually("Mosquitto listens", Duration::from_secs(30), listens))?;
-        Ok((running, ports))
+        let mut running = Process::spawn(Command::new(&self.mosquitto).arg("-c").arg(path))?;
+        running.until_listening(([127, 0, 0, 1], ports[1]).into())?;
+        Ok((running.ending_in_order(), ports))
     }
 
     fn pump(&self, ports: Ports, program: &str, more: &str) -> Result<String> {

@@ -12,7 +12,7 @@ use e2e::program::run;
 use e2e::tunnel::{Credentials, Tunnel};
 use serde_json::{Value, json};
 
-use crate::cluster::{binaries, secret_entry, wait_until_ready};
+use crate::cluster::{binaries, ready_in, secret_entry};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -112,8 +112,6 @@ fn an_outside_group_has_its_rights_and_administers_clients_beside_the_operator()
     std::fs::create_dir(&files)?;
     std::fs::write(files.join("fleet.yaml"), manifests(env!("CARGO_PKG_VERSION")).to_string())?;
     std::fs::write(files.join("secret.yaml"), secret(SIGNING_KEY).to_string())?;
-    let up =
-        LocalUp::start(&binaries().join("mqtt-operator"), &files, &folder.path().join("state"))?;
-    wait_until_ready(&up)?;
+    let up = ready_in(folder.path(), &files)?;
     tokio::runtime::Runtime::new()?.block_on(check(&up))
 }

@@ -10,6 +10,7 @@ use mock_api::MockApi;
 use operator::health::Readiness;
 use operator::kubernetes::{Options, Settings, clients, run};
 use operator::metrics::Metrics;
+use operator::test_support::settings;
 use proxy::{Proxy, serve};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -45,12 +46,7 @@ impl Operator {
             settings: Settings {
                 operator_namespace: lease_in.into(),
                 identity: identity.into(),
-                cluster_domain: "cluster.local".into(),
-                signs_personal_certificates: false,
-                monitoring: Default::default(),
-                concurrency: 4,
-                fleet: Default::default(),
-                clock: operator::kubernetes::Clock::system(),
+                ..settings()
             },
             namespaces,
             lease: Some("mqtt-operator".into()),
@@ -67,11 +63,8 @@ impl Operator {
 
 /// Waits in steps so short that virtual time, which goes on while a socket is waited for, hardly does.
 async fn until(what: &str, holds: impl Fn() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < DEADLINE, "waited in vain until {what}");
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    let wait = test_kit::within(DEADLINE).every(Duration::from_millis(1));
+    wait.until_async(what, async || holds()).await.expect("in time");
 }
 
 fn user_path(name: &str) -> String {

@@ -1,15 +1,13 @@
 //! The same with a real API server, TLS and all: the one of the kubeconfig at `DUNLIN_TEST_APISERVER`.
 
-use std::time::Duration;
-
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Namespace;
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
-use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Client, Config, ResourceExt};
+use kube::api::{Api, DeleteParams, PostParams};
+use kube::{Client, Config};
+use operator::test_support::{create_namespace, install_crds, read_kubeconfig};
 use operator_api::MqttUser;
 use serde_json::json;
+use test_kit::within;
 use tokio::time::Instant;
 
 use super::proxy::Proxy;
@@ -24,23 +22,11 @@ struct World {
 
 impl World {
     async fn new(test: &str) -> Option<Self> {
-        let path = test_kit::kubeconfig()?;
-        let kubeconfig = Kubeconfig::read_from(path).expect("kubeconfig");
-        let options = KubeConfigOptions::default();
-        let config = Config::from_custom_kubeconfig(kubeconfig, &options).await.expect("config");
+        let config = read_kubeconfig(test_kit::kubeconfig()?).await;
         let client = Client::try_from(config.clone()).expect("client");
-        let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
-        for crd in operator_api::crds() {
-            let (name, params) = (crd.name_any(), PatchParams::apply("test").force());
-            crds.patch(&name, &params, &Patch::Apply(&crd)).await.expect("accepted");
-            let established = kube::runtime::wait::conditions::is_crd_established();
-            let wait = kube::runtime::wait::await_condition(crds.clone(), &name, established);
-            tokio::time::timeout(DEADLINE, wait).await.expect("in time").expect("watch");
-        }
+        install_crds(&client).await;
         let namespace = format!("dunlin-{test}-{}", std::process::id());
-        let object = serde_json::from_value(json!({"metadata": {"name": namespace}}));
-        let namespaces: Api<Namespace> = Api::all(client.clone());
-        namespaces.create(&PostParams::default(), &object.expect("JSON")).await.expect("created");
+        create_namespace(&client, &namespace).await;
         Some(Self { config, client, namespace })
     }
 
@@ -62,25 +48,17 @@ impl World {
     /// Waits until a user was told that there is no such cluster.
     async fn until_told(&self, name: &str) {
         let users: Api<MqttUser> = Api::namespaced(self.client.clone(), &self.namespace);
-        let started = Instant::now();
-        while users.get(name).await.expect("a user").status.is_none_or(|s| s.conditions.is_empty())
-        {
-            assert!(started.elapsed() < DEADLINE, "{name} is never told");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let told = async || users.get(name).await.expect("a user").status?.conditions.pop();
+        within(DEADLINE).until_async(&format!("{name} is told"), told).await.expect("in time");
     }
 
     async fn until_leads(&self, identity: &str) {
         let leases: Api<Lease> = Api::namespaced(self.client.clone(), &self.namespace);
-        let started = Instant::now();
-        loop {
+        let leads = async || {
             let lease = leases.get_opt("mqtt-operator").await.expect("an answer");
-            if lease.and_then(|lease| lease.spec?.holder_identity).as_deref() == Some(identity) {
-                return;
-            }
-            assert!(started.elapsed() < DEADLINE, "{identity} never leads");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+            lease?.spec?.holder_identity.filter(|holder| holder == identity)
+        };
+        within(DEADLINE).until_async(&format!("{identity} leads"), leads).await.expect("in time");
     }
 
     async fn end(self) {

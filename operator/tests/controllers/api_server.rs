@@ -9,24 +9,25 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod, Secret, Service};
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
-use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
-use kube::{Client, Config, ResourceExt};
-use operator::health::Readiness;
-use operator::kubernetes::{AdminFactory, Process, Settings, run_scope};
-use operator::metrics::Metrics;
-use operator::test_support::FakeBrokers;
+use kube::{Client, ResourceExt};
+use operator::kubernetes::Settings;
+use operator::test_support::{
+    FakeBrokers, Running, create_namespace, install_crds, read_kubeconfig, settings,
+};
 use operator_api::{MqttAcl, MqttCluster, MqttUser};
 use serde::Deserialize as _;
 use serde_json::json;
-use tokio::sync::watch;
+use test_kit::{Wait, within};
 use tokio::task::JoinHandle;
+
+use super::api_server_waits::until;
 
 /// The operator as the API server knows it: with the rights that the chart gives it, and no other.
 const OPERATOR: (&str, &str) = ("dunlin-system", "mqtt-operator");
 pub(super) const DEADLINE: Duration = Duration::from_secs(120);
+pub(super) const WAIT: Wait = within(DEADLINE).every(Duration::from_millis(100));
 /// The kinds whose objects must not change when the operator restarts.
 const KINDS: [(&str, &str, &str); 15] = [
     ("", "v1", "Secret"),
@@ -57,31 +58,6 @@ pub(super) struct World {
 impl Drop for World {
     fn drop(&mut self) {
         self.kubelet.abort();
-    }
-}
-
-pub(super) struct Running {
-    pub(super) metrics: Metrics,
-    stop: watch::Sender<bool>,
-    task: JoinHandle<()>,
-}
-
-impl Running {
-    pub(super) async fn stop(self) {
-        self.stop.send(true).expect("it listens");
-        tokio::time::timeout(DEADLINE, self.task).await.expect("in time").expect("no panic");
-    }
-
-    /// How many requests wrote something.
-    pub(super) fn writes(&self) -> u64 {
-        let text = self.metrics.text().expect("metrics");
-        let counts = text.lines().filter(|line| line.starts_with("mqtt_operator_writes_total{"));
-        let counts = counts.filter_map(|line| line.rsplit(' ').next());
-        counts.map(|count| count.parse::<u64>().expect("a count")).sum()
-    }
-
-    pub(super) fn passes(&self, controller: &str) -> u64 {
-        self.metrics.reconcile_seconds.with_label_values(&[controller]).get_sample_count()
     }
 }
 
@@ -124,10 +100,7 @@ pub(super) struct Accounts {
 
 /// `None` without a real API server.
 pub(super) async fn clients() -> Option<Accounts> {
-    let path = test_kit::kubeconfig()?;
-    let kubeconfig = Kubeconfig::read_from(path).expect("kubeconfig");
-    let options = KubeConfigOptions::default();
-    let config = Config::from_custom_kubeconfig(kubeconfig, &options).await.expect("config");
+    let config = read_kubeconfig(test_kit::kubeconfig()?).await;
     let mut operator = config.clone();
     let (namespace, name) = OPERATOR;
     operator.auth_info.impersonate = Some(format!("system:serviceaccount:{namespace}:{name}"));
@@ -136,17 +109,6 @@ pub(super) async fn clients() -> Option<Accounts> {
     static PREPARED: tokio::sync::OnceCell<()> = tokio::sync::OnceCell::const_new();
     PREPARED.get_or_init(async || futures::join!(grant(&admin), install_crds(&admin)).0).await;
     Some(Accounts { admin, operator: Client::try_from(operator).expect("client") })
-}
-
-async fn install_crds(client: &Client) {
-    let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
-    for crd in operator_api::crds() {
-        let (name, params) = (crd.name_any(), PatchParams::apply("test").force());
-        crds.patch(&name, &params, &Patch::Apply(&crd)).await.expect("accepted");
-        let established = kube::runtime::wait::conditions::is_crd_established();
-        let wait = kube::runtime::wait::await_condition(crds.clone(), &name, established);
-        tokio::time::timeout(DEADLINE, wait).await.expect("in time").expect("watch");
-    }
 }
 
 /// Gives the operator what the chart gives it, as it was rendered.
@@ -170,10 +132,7 @@ impl World {
     pub(super) async fn new(accounts: Accounts, test: &str) -> Self {
         let Accounts { admin: client, operator } = accounts;
         let namespace = format!("dunlin-{test}-{}", std::process::id());
-        let object: Namespace =
-            serde_json::from_value(json!({"metadata": {"name": namespace}})).expect("namespace");
-        let params = PostParams::default();
-        Api::<Namespace>::all(client.clone()).create(&params, &object).await.expect("created");
+        create_namespace(&client, &namespace).await;
         let names = ["fleet-0", "fleet-1", "fleet-2"];
         let brokers = Arc::new(FakeBrokers::new("", &names));
         let kubelet =
@@ -214,31 +173,13 @@ impl World {
     }
 
     pub(super) fn start(&self) -> Running {
-        let metrics = Metrics::new().expect("metrics");
-        let brokers = Arc::clone(&self.brokers);
-        let factory: AdminFactory = Arc::new(move |_| brokers.clone());
-        let settings = Settings {
-            operator_namespace: "dunlin-system".into(),
-            identity: "operator-0".into(),
-            cluster_domain: "cluster.local".into(),
-            signs_personal_certificates: true,
-            monitoring: Default::default(),
-            concurrency: 4,
-            fleet: Default::default(),
-            clock: operator::kubernetes::Clock::system(),
-        };
-        let (stop, stopped) = watch::channel(false);
-        let (client, namespace) = (self.operator.clone(), Some(self.namespace.clone()));
-        let readiness = Readiness::default();
-        let process = Process { metrics: metrics.clone(), readiness, factory };
-        let running = run_scope(client, namespace, settings, process, stopped);
-        Running { metrics, stop, task: tokio::spawn(running) }
+        let settings = Settings { signs_personal_certificates: true, ..settings() };
+        Running::start(self.operator.clone(), Some(&self.namespace), &self.brokers, settings)
     }
 
     pub(super) async fn until_ready(&self) {
-        let started = tokio::time::Instant::now();
-        loop {
-            let (mut unready, asked) = (Vec::new(), std::time::Instant::now());
+        let is_ready = async || {
+            let mut unready = Vec::new();
             for (group, version, kind) in KINDS.iter().filter(|kind| kind.0 == "mqtt.dunlin.io") {
                 for object in self.list(group, version, kind).await {
                     let conditions = object.data["status"]["conditions"].as_array().cloned();
@@ -250,12 +191,10 @@ impl World {
                     }
                 }
             }
-            if unready.is_empty() {
-                return;
-            }
-            assert!(started.elapsed() < DEADLINE, "not ready in time: {unready:#?}");
-            tokio::time::sleep(test_kit::pause_after(asked)).await;
-        }
+            anyhow::ensure!(unready.is_empty(), "{unready:#?}");
+            Ok(())
+        };
+        within(DEADLINE).until_async("all is ready", is_ready).await.expect("in time");
     }
 
     /// Has the cluster looked at again, by an edit that is nobody's business.
@@ -310,8 +249,7 @@ impl World {
 
     /// Waits until nothing is left but volume claims, the authority where it stays with them, and Kubernetes' own.
     pub(super) async fn until_only_volumes_are_left(&self, with_authority: bool) {
-        let started = tokio::time::Instant::now();
-        loop {
+        let left = async || {
             let mut left: Vec<String> = self.snapshot().await.into_keys().collect();
             left.retain(|name| {
                 !name.starts_with("PersistentVolumeClaim data-fleet-")
@@ -319,12 +257,9 @@ impl World {
                     && name != "ConfigMap kube-root-ca.crt"
                     && !(with_authority && name == "Secret fleet-ca")
             });
-            if left.is_empty() {
-                return;
-            }
-            assert!(started.elapsed() < DEADLINE, "left in place: {left:#?}");
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+            left
+        };
+        until("nothing else is left", left, Vec::is_empty).await;
     }
 
     async fn list(&self, group: &str, version: &str, kind: &str) -> Vec<DynamicObject> {
@@ -435,11 +370,7 @@ async fn on_a_real_api_server_volumes_go_with_a_cluster_whose_storage_says_so() 
     assert_eq!(world.volume_claims().await, 3);
     world.delete_all().await;
     world.until_only_volumes_are_left(false).await;
-    let started = tokio::time::Instant::now();
-    while world.volume_claims().await > 0 {
-        assert!(started.elapsed() < DEADLINE, "volume claims are left");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    until("no volume claim is left", async || world.volume_claims().await, |left| *left == 0).await;
     running.stop().await;
     world.delete_namespace().await;
 }

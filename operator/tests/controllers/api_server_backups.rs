@@ -3,7 +3,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
 
 use broker_policy::Record;
 use k8s_openapi::ByteString;
@@ -19,19 +18,13 @@ use operator_pki::SecretData;
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::api_server::{DEADLINE, World, clients};
+use crate::api_server::{WAIT, World, clients};
 
 const OPERATOR: &str = env!("CARGO_BIN_EXE_mqtt-operator");
 
 async fn until<T>(probe: impl AsyncFn() -> Result<T, String>) -> T {
-    let started = tokio::time::Instant::now();
-    loop {
-        match probe().await {
-            Ok(found) => return found,
-            Err(lack) => assert!(started.elapsed() < DEADLINE, "waited in vain: {lack}"),
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let probe = async || probe().await.map_err(anyhow::Error::msg);
+    WAIT.until_async("what the test expects", probe).await.expect("in time")
 }
 
 fn write(path: PathBuf, content: impl AsRef<[u8]>) {

@@ -2,15 +2,15 @@
 
 use k8s_openapi::api::core::v1::{Namespace, Service};
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding, Subject};
+use kube::Client;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
-use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Client, Config};
-use operator::test_support::give_finalizers;
+use operator::test_support::{give_finalizers, read_kubeconfig};
 use operator_api::MqttUser;
 use serde::Deserialize as _;
 use serde_json::json;
 
 use super::api_server::{Accounts, DEADLINE, World, clients};
+use super::api_server_waits::{until, until_object};
 
 /// An operator that has only what the chart gives it with `watchNamespaces`.
 const OPERATOR_OF_ONE: &str = "operator-of-one";
@@ -33,10 +33,7 @@ async fn on_a_real_api_server_what_somebody_adds_to_a_list_is_no_reason_to_write
         assert!(started.elapsed() < DEADLINE, "{}", running.metrics.text().unwrap());
         let (passes, writes) = (running.passes("cluster"), running.writes());
         world.touch(&format!("{started:?} {passes}")).await;
-        while running.passes("cluster") == passes {
-            assert!(started.elapsed() < DEADLINE, "no pass in time");
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        }
+        test_kit::soon("another pass", || running.passes("cluster") != passes).await;
         quiet = if running.writes() == writes { quiet + 1 } else { 0 };
     }
     running.stop().await;
@@ -55,12 +52,9 @@ async fn on_a_real_api_server_that_gives_users_their_finalizer_the_operator_writ
     let probe = json!({"metadata": {"name": "probe"}, "spec": {"clusterRef": {"name": "fleet"}}});
     let probe: MqttUser = serde_json::from_value(probe).expect("a user");
     let dry_run = PostParams { dry_run: true, ..PostParams::default() };
-    let started = tokio::time::Instant::now();
     // A policy takes a moment until it is in force.
-    while users.create(&dry_run, &probe).await.expect("taken").metadata.finalizers.is_none() {
-        assert!(started.elapsed() < DEADLINE, "no finalizer in time");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    let given = async || users.create(&dry_run, &probe).await.expect("taken").metadata.finalizers;
+    until("a finalizer is given", given, Option::is_some).await;
     world.apply(json!({})).await;
     let running = world.start();
     world.until_ready().await;
@@ -68,10 +62,7 @@ async fn on_a_real_api_server_that_gives_users_their_finalizer_the_operator_writ
     assert_eq!(writes.get(), 0);
     users.delete("pump-1", &DeleteParams::default()).await.expect("deleted");
     // The operator counts its write when the answer comes, and the user is gone before that.
-    while users.get_opt("pump-1").await.expect("an answer").is_some() || writes.get() == 0 {
-        assert!(started.elapsed() < DEADLINE, "it is not let go");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    until_object("it is let go", users, "pump-1", |user| user.is_null() && writes.get() > 0).await;
     running.stop().await;
     assert_eq!(writes.get(), 1);
     world.delete_namespace().await;
@@ -108,10 +99,7 @@ async fn grant(client: &Client, namespace: &str) {
 #[tokio::test]
 async fn on_a_real_api_server_a_watched_namespace_can_be_deleted_with_users_in_it() {
     let Some(Accounts { admin, .. }) = clients().await else { return };
-    let path = std::env::var("DUNLIN_TEST_APISERVER").expect("as before");
-    let kubeconfig = Kubeconfig::read_from(path).expect("kubeconfig");
-    let options = KubeConfigOptions::default();
-    let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await.expect("config");
+    let mut config = read_kubeconfig(test_kit::kubeconfig().expect("as before")).await;
     config.auth_info.impersonate = Some(OPERATOR_OF_ONE.into());
     let operator = Client::try_from(config).expect("client");
     let world = World::new(Accounts { admin, operator }, "ending").await;
@@ -121,10 +109,6 @@ async fn on_a_real_api_server_a_watched_namespace_can_be_deleted_with_users_in_i
     world.until_ready().await;
     world.delete_namespace().await;
     let namespaces: Api<Namespace> = Api::all(world.client.clone());
-    let started = tokio::time::Instant::now();
-    while let Some(left) = namespaces.get_opt(&world.namespace).await.expect("an answer") {
-        assert!(started.elapsed() < DEADLINE, "it is still there: {left:#?}");
-        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-    }
+    until_object("it is gone", namespaces, &world.namespace, |left| left.is_null()).await;
     running.stop().await;
 }

@@ -1,7 +1,6 @@
 //! Edits and waits that the tests against a real API server share.
 
 use std::fmt::Debug;
-use std::time::Duration;
 
 use jiff::Timestamp;
 use kube::api::{Api, Patch, PatchParams, PostParams};
@@ -9,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::api_server::DEADLINE;
+use super::api_server::WAIT;
 
 /// Creates an object from its manifest.
 pub(super) async fn create<K>(api: Api<K>, manifest: Value)
@@ -34,15 +33,12 @@ pub(super) async fn until<T: Debug>(
     look: impl AsyncFn() -> T,
     holds: impl Fn(&T) -> bool,
 ) -> T {
-    let started = tokio::time::Instant::now();
-    loop {
+    let probe = async || {
         let found = look().await;
-        if holds(&found) {
-            return found;
-        }
-        assert!(started.elapsed() < DEADLINE, "waited in vain until {what}: {found:#?}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        anyhow::ensure!(holds(&found), "{found:#?}");
+        Ok(found)
+    };
+    WAIT.until_async(what, probe).await.expect("in time")
 }
 
 /// As [`until`], for an object. A missing object is `null`.

@@ -1,12 +1,7 @@
 //! The end of a namespace in which the operator has its rights by a Role.
 
-use std::sync::Arc;
-
-use operator::health::Readiness;
-use operator::kubernetes::{AdminFactory, Process, Settings, run_scope};
-use operator::metrics::Metrics;
+use operator::test_support::{Running, settings};
 use serde_json::json;
-use tokio::sync::watch;
 
 use super::world::World;
 
@@ -17,23 +12,7 @@ async fn a_namespace_that_is_deleted_keeps_no_user_and_is_looked_after_when_it_i
     let world = World::new();
     world.server.put(NAMESPACE, |namespace| namespace["metadata"]["finalizers"] = json!(["k"]));
     world.apply_quickstart();
-    let brokers = Arc::clone(&world.brokers);
-    let factory: AdminFactory = Arc::new(move |_| brokers.clone());
-    let metrics = Metrics::new().unwrap();
-    let process = Process { metrics, readiness: Readiness::default(), factory };
-    let settings = Settings {
-        operator_namespace: "dunlin-system".into(),
-        identity: "operator-0".into(),
-        cluster_domain: "cluster.local".into(),
-        signs_personal_certificates: false,
-        monitoring: Default::default(),
-        concurrency: 4,
-        fleet: Default::default(),
-        clock: operator::kubernetes::Clock::system(),
-    };
-    let (_stop, stopped) = watch::channel(false);
-    let client = world.server.client();
-    let running = tokio::spawn(run_scope(client, Some("iot".into()), settings, process, stopped));
+    let running = Running::start(world.server.client(), Some("iot"), &world.brokers, settings());
     world.until("everything is ready", World::is_all_ready).await;
     let is_held = |world: &World| !world.user("pump-1")["metadata"]["finalizers"][0].is_null();
     assert!(is_held(&world));
@@ -50,5 +29,5 @@ async fn a_namespace_that_is_deleted_keeps_no_user_and_is_looked_after_when_it_i
     });
     world.until("users are held again", is_held).await;
     world.until("everything is ready", World::is_all_ready).await;
-    running.abort();
+    running.kill().await;
 }

@@ -11,14 +11,13 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::StreamExt as _;
 use http_body_util::{BodyStream, StreamBody};
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
-use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Api, Client, Config, ResourceExt as _};
+use kube::{Api, Client, ResourceExt as _};
 use mock_api::MockApi;
 use operator::kubernetes::lease::{Election, LEASE_DURATION};
-use operator::kubernetes::{Clock, Fleet};
 use operator::test_support::FakeBrokers;
+use operator::test_support::{create_namespace, read_kubeconfig, settings};
 use operator_api::MqttCluster;
 use serde_json::{from_value, json};
 use tokio::time::{interval, sleep, timeout};
@@ -88,7 +87,7 @@ async fn count(
     create_clusters(client).await?;
     let calls = Calls::default();
     let counted = counting(client.clone(), Arc::clone(&calls));
-    let running = Running::start(counted.clone(), None, brokers, Fleet::default(), Clock::system());
+    let running = Running::start(counted.clone(), None, brokers, settings());
     timeout(Duration::from_mins(10), until_ready(client, &kubelet)).await??;
     // In this time the monitoring objects follow the last cluster.
     for _ in 0..3 {
@@ -145,17 +144,10 @@ async fn until_ready(client: &Client, kubelet: impl AsyncFn() -> Result<()>) -> 
 }
 
 async fn prepare_real(kubeconfig: &str) -> Result<Client> {
-    let (kubeconfig, options) = (Kubeconfig::read_from(kubeconfig)?, KubeConfigOptions::default());
-    let client = Client::try_from(Config::from_custom_kubeconfig(kubeconfig, &options).await?)?;
-    for crd in operator_api::crds() {
-        let api = Api::all(client.clone());
-        api.create(&PostParams::default(), &crd).await?;
-        let established = kube::runtime::wait::conditions::is_crd_established();
-        kube::runtime::wait::await_condition(api, &crd.name_any(), established).await?;
-    }
+    let client = Client::try_from(read_kubeconfig(kubeconfig).await)?;
+    operator::test_support::install_crds(&client).await;
     for name in namespaces() {
-        let namespace: Namespace = from_value(json!({"metadata": {"name": name}}))?;
-        Api::all(client.clone()).create(&PostParams::default(), &namespace).await?;
+        create_namespace(&client, &name).await;
     }
     Ok(client)
 }

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use operator::kubernetes::{Clock, Fleet};
+use operator::kubernetes::Fleet;
+use operator::kubernetes::Settings;
 use operator::test_support::FakeBrokers;
+use operator::test_support::settings;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -138,13 +140,8 @@ async fn a_bad_image_reaches_one_cluster_of_two_namespaces_although_the_operator
         let fleet = Fleet::new(1);
         fleet.await_scopes(2);
         [("lab", &brokers), ("iot", &world.brokers)].map(|(namespace, brokers)| {
-            Running::start(
-                world.server.client(),
-                Some(namespace),
-                brokers,
-                fleet.clone(),
-                Clock::system(),
-            )
+            let settings = Settings { fleet: fleet.clone(), ..settings() };
+            Running::start(world.server.client(), Some(namespace), brokers, settings)
         })
     };
     let lab = || world.server.object(LAB).unwrap_or_default();

@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use mock_api::MockApi;
-use operator::health::Readiness;
-use operator::kubernetes::{AdminFactory, Clock, Fleet, Process, Settings, run_scope};
-use operator::metrics::Metrics;
-use operator::test_support::FakeBrokers;
+use operator::kubernetes::Settings;
+pub(crate) use operator::test_support::Running;
+use operator::test_support::{FakeBrokers, settings};
 use serde_json::{Value, json};
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 pub(crate) const GROUP: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces/iot";
@@ -28,63 +26,6 @@ pub(crate) struct World {
     /// Seconds by which the operator's clock is ahead of this machine's.
     pub(crate) ahead: Arc<AtomicI64>,
     kubelet: JoinHandle<()>,
-}
-
-/// An operator that runs.
-pub(crate) struct Running {
-    pub(crate) metrics: Metrics,
-    stop: watch::Sender<bool>,
-    task: JoinHandle<()>,
-}
-
-impl Running {
-    /// Looks after one namespace, or after all.
-    pub(crate) fn start(
-        client: kube::Client,
-        namespace: Option<&str>,
-        brokers: &Arc<FakeBrokers>,
-        fleet: Fleet,
-        clock: Clock,
-    ) -> Self {
-        let metrics = Metrics::new().expect("metrics");
-        let brokers = Arc::clone(brokers);
-        let factory: AdminFactory = Arc::new(move |_| brokers.clone());
-        let settings = Settings {
-            operator_namespace: "dunlin-system".into(),
-            identity: "operator-0".into(),
-            cluster_domain: "cluster.local".into(),
-            signs_personal_certificates: false,
-            monitoring: Default::default(),
-            concurrency: 4,
-            fleet,
-            clock,
-        };
-        let (stop, stopped) = watch::channel(false);
-        let (metrics, readiness) = (metrics, Readiness::default());
-        let process = Process { metrics: metrics.clone(), readiness, factory };
-        let running = run_scope(client, namespace.map(str::to_owned), settings, process, stopped);
-        Running { metrics, stop, task: tokio::spawn(running) }
-    }
-
-    /// Policy records that it sent: `upsert` or `removal`.
-    pub(crate) fn records_sent(&self, change: &str) -> u64 {
-        let start = format!("mqtt_operator_policy_records_sent_total{{change=\"{change}\"}} ");
-        let text = self.metrics.text().expect("metrics");
-        let count = text.lines().find_map(|line| line.strip_prefix(&start));
-        count.map_or(0, |count| count.parse().expect("a count"))
-    }
-
-    /// Ends it wherever it is, as a kill does.
-    pub(crate) async fn kill(self) {
-        self.task.abort();
-        let _ = self.task.await;
-    }
-
-    /// Stops it and waits until it has.
-    pub(crate) async fn stop(self) {
-        self.stop.send(true).expect("it listens");
-        tokio::time::timeout(DEADLINE, self.task).await.expect("in time").expect("no panic");
-    }
 }
 
 impl Drop for World {
@@ -109,19 +50,16 @@ impl World {
     }
 
     pub(crate) fn start(&self) -> Running {
-        Running::start(self.server.client(), None, &self.brokers, Fleet::default(), self.clock())
+        let settings = Settings { clock: self.clock(), ..settings() };
+        Running::start(self.server.client(), None, &self.brokers, settings)
     }
 
     pub(crate) async fn until(&self, what: &str, holds: impl Fn(&Self) -> bool) {
-        let started = tokio::time::Instant::now();
-        while !holds(self) {
-            if started.elapsed() > DEADLINE {
-                let objects = [self.cluster(), self.user("pump-1"), self.acl("pumps")];
-                let writes = self.writes();
-                let last = &writes[writes.len().saturating_sub(20)..];
-                panic!("waited in vain until {what}: {objects:#?}\n{last:#?}");
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+        let wait = test_kit::within(DEADLINE).every(Duration::from_millis(10));
+        if let Err(error) = wait.until_async(what, async || holds(self)).await {
+            let objects = [self.cluster(), self.user("pump-1"), self.acl("pumps")];
+            let writes = self.writes();
+            panic!("{error}: {objects:#?}\n{:#?}", &writes[writes.len().saturating_sub(20)..]);
         }
     }
 

@@ -1,10 +1,10 @@
 //! A folder of manifests, a state folder, and the program on them.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
+use test_kit::{DEADLINE, Process, within};
 
 pub(crate) const OPERATOR: &str = env!("CARGO_BIN_EXE_mqtt-operator");
 
@@ -17,8 +17,8 @@ pub(crate) fn broker() -> Option<PathBuf> {
 
 /// Manifests and state; what runs on them is stopped when this is dropped.
 pub(crate) struct Desk {
+    up: Option<Process>,
     dir: tempfile::TempDir,
-    up: Option<Child>,
     broker: PathBuf,
 }
 
@@ -114,19 +114,10 @@ impl Desk {
     }
 
     fn start(&mut self, mut command: Command, manifests: &Path) {
-        let out = std::fs::File::create(self.dir.path().join("out")).unwrap();
-        let child = command
-            .arg("-f")
-            .arg(manifests)
-            .arg("--broker-binary")
-            .arg(&self.broker)
-            .arg(format!("--listener-port-base={}", test_kit::free_ports(8)))
-            .stdin(Stdio::null())
-            .stdout(out.try_clone().unwrap())
-            .stderr(out)
-            .spawn()
-            .unwrap();
-        self.up = Some(child);
+        command.arg("-f").arg(manifests).arg("--broker-binary").arg(&self.broker);
+        command.arg(format!("--listener-port-base={}", test_kit::free_ports(8)));
+        let up = Process::logged(&mut command, &self.dir.path().join("out")).unwrap();
+        self.up = Some(up.ending_in_order());
     }
 
     pub(crate) fn command(&self, what: &str) -> Command {
@@ -179,7 +170,7 @@ impl Desk {
     }
 
     pub(crate) fn printed(&self) -> String {
-        std::fs::read_to_string(self.dir.path().join("out")).unwrap_or_default()
+        self.up.as_ref().map(Process::printed).unwrap_or_default()
     }
 
     pub(crate) fn until_printed(&self, text: &str) {
@@ -187,16 +178,8 @@ impl Desk {
     }
 
     pub(crate) fn until(&self, what: &str, is_so: impl Fn() -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        let mut asked = Instant::now();
-        while !is_so() {
-            assert!(
-                Instant::now() < deadline,
-                "waited for {what}\nup printed:\n{}",
-                self.printed()
-            );
-            std::thread::sleep(test_kit::pause_after(asked));
-            asked = Instant::now();
+        if let Err(error) = within(DEADLINE).until(what, is_so) {
+            panic!("{error}\nup printed:\n{}", self.printed());
         }
     }
 
@@ -218,29 +201,13 @@ impl Desk {
 
     /// Waits until `local up` has ended; its exit code.
     pub(crate) fn ended(&mut self) -> Option<i32> {
-        let mut child = self.up.take().unwrap();
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
-            if let Some(status) = child.try_wait().unwrap() {
-                return status.code();
-            }
-            assert!(Instant::now() < deadline, "it does not end; it printed:\n{}", self.printed());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let status = self.up.as_mut().unwrap().ended_within(DEADLINE);
+        status.unwrap_or_else(|error| panic!("{error}; it printed:\n{}", self.printed())).code()
     }
 
     pub(crate) fn stop(&mut self) {
         test_kit::signal("TERM", self.operator_pid());
         assert_eq!(self.ended(), Some(0), "{}", self.printed());
-    }
-}
-
-impl Drop for Desk {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.up.take() {
-            test_kit::signal("TERM", child.id());
-            let _ = child.wait();
-        }
     }
 }
 

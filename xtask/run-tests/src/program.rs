@@ -83,7 +83,7 @@ impl Program {
         if std::env::var_os("RUST_TEST_THREADS").is_none() {
             command.arg(format!("--test-threads={threads}"));
         }
-        command.env(test_kit::LEFT_OUT_FILE, log.with_extension("left-out"));
+        command.env("DUNLIN_TEST_LEFT_OUT", log.with_extension("left-out"));
         let child = command.stdout(file.try_clone()?).stderr(file).spawn()?;
         Ok(Running { program: self, started: Instant::now(), child, log })
     }

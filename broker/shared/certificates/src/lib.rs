@@ -30,7 +30,4 @@ pub use words::{alert_in_words, explained, in_words, tls_error};
 #[cfg(test)]
 mod name_test;
 #[cfg(test)]
-#[path = "../../../tests/support/openssl.rs"]
-mod openssl;
-#[cfg(test)]
 mod trust_test;

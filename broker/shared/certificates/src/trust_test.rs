@@ -1,8 +1,8 @@
 //! Which chains are accepted, made by the `openssl` program.
 
 use rustls::pki_types::CertificateDer;
+use test_kit::Openssl;
 
-use crate::openssl::{AUTHORITY, Openssl};
 use crate::{Facts, Fault, Purpose, Trust, in_words, is_signed_by, pem};
 
 /// `by ISSUER NAME [OPTIONS]` signs a certificate, and `root NAME [OPTIONS]` a root. Keys are on P-256,
@@ -26,21 +26,17 @@ PSS='-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen'
 "#;
 
 pub(crate) struct Files {
-    folder: tempfile::TempDir,
     pub(crate) openssl: Openssl,
 }
 
 impl Files {
     pub(crate) fn new(lines: &str) -> Option<Self> {
-        let folder = tempfile::tempdir().unwrap();
-        let openssl = Openssl::new(folder.path())?;
-        openssl.run(&format!("{AUTHORITY}{WORDS}{lines}"));
-        Some(Self { folder, openssl })
+        Some(Self { openssl: Openssl::as_for_mosquitto(&format!("{WORDS}{lines}"))? })
     }
 
     /// Spaces separate the names.
     pub(crate) fn read(&self, names: &str) -> Vec<CertificateDer<'static>> {
-        let paths = names.split(' ').map(|name| self.folder.path().join(format!("{name}.crt")));
+        let paths = names.split(' ').map(|name| self.openssl.path(&format!("{name}.crt")));
         let read = |path: std::path::PathBuf| {
             pem::certificates(&path, &std::fs::read(&path).unwrap()).unwrap()
         };

@@ -29,8 +29,7 @@ fn the_file_has_the_change_before_the_answer_and_keeps_its_link_mode_and_form() 
     symlink("real", broker.path("rights.json")).unwrap();
     fs::set_permissions(broker.path("real"), fs::Permissions::from_mode(0o640)).unwrap();
     admin.ok(CREATE_ANN);
-    broker.signal("KILL");
-    broker.wait();
+    broker.kill();
     let file: Value = serde_json::from_str(&text(&broker, "real")).unwrap();
     assert!(file["clients"][1]["encoded_password"].as_str().unwrap().starts_with("$7$1000$"));
     let original: Value = serde_json::from_str(&document(DocumentForm::V2_1)).unwrap();
@@ -175,9 +174,7 @@ fn the_plugin_of_one_listener_serves_and_changes_that_listener_alone() {
     broker.write("acl", "topic $CONTROL/#\n");
     broker.write("rights.json", &document(DocumentForm::V2_0).replace("anonymousGroup", "none"));
     broker.start(&["-c", "m.conf"]);
-    let mut other = crate::support::eventually("it listens", || {
-        Client::try_plain((broker.address.ip(), port).into()).ok()
-    });
+    let mut other = Client::plain((broker.address.ip(), port).into());
     assert_eq!(other.connect("o", None, b""), 0);
     assert_eq!(other.publish_acknowledged(DYNAMIC_SECURITY_TOPIC, &message(CREATE_ANN)), 0);
 
@@ -250,6 +247,8 @@ fn commands_work_beside_a_password_file_and_an_acl_file() {
     let answers =
         ["file", "other"].map(|it| crate::support::mosquitto::publish(&mut bob, it, false));
     assert!(answers[0] != NOT_AUTHORIZED && answers[1] == NOT_AUTHORIZED, "{answers:?}");
+    let group = "+group mosquitto:acl-file-of-user:bob";
+    crate::support::eventually("the audit names the group", || broker.lines_with(group).pop());
     admin.ok(r#"deleteClient "username":"bob""#);
     assert_eq!(broker.refusal(Some("bob"), b"secret"), NOT_AUTHORIZED);
     replace_a_client(&mut admin, broker.address);

@@ -64,14 +64,13 @@ fn kicks_and_connections_span_the_cluster_and_a_dead_broker_catches_up() {
     admin.fails(r#"deleteClient "username":"pump""#, "MqttUser");
     bystander.ping();
 
-    brokers[2].process.signal("KILL");
-    brokers[2].process.wait();
+    brokers[2].process.kill();
     admin.ok(r#"deleteRole "rolename":"client""#);
     brokers[2].restart();
     administrator(ready(&brokers[2])).fails(r#"getRole "rolename":"client""#, "Role not found");
     eventually("the audit has the change and the refusal", || {
         let (_, trail) = brokers[0].call("GET", path::AUDIT, "");
-        (trail.contains("\"ann\"") && trail.contains("deleteClient")).then_some(())
+        trail.contains("\"ann\"") && trail.contains("deleteClient")
     });
 }
 
@@ -99,8 +98,7 @@ fn commands_on_three_brokers_at_once_lose_no_update() {
 fn a_broker_without_the_table_refuses_an_administrators_command() {
     let file = file();
     let mut broker = cluster(1, file.path(), true).0.remove(0);
-    broker.process.signal("TERM");
-    assert!(broker.process.wait().success());
+    assert!(broker.process.stop().success());
     broker.raw.control = None;
     broker.restart();
     let mut admin = administrator(ready(&broker));

@@ -1,12 +1,11 @@
 //! The real Mosquitto as the reference, and `mosquitto_ctrl` as the client.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use test_kit::free_port;
+use test_kit::{Process, free_port};
 
 use super::*;
-use crate::support::eventually;
 
 /// Every subcommand of `mosquitto_ctrl dynsec` that changes or reads clients, groups and roles.
 const SUBCOMMANDS: &str = "createRole r; createRole r; addRoleACL r publishClientSend a/# allow 5; \
@@ -23,7 +22,7 @@ const SETTINGS: &str = "setDefaultACLAccess subscribe allow; getDefaultACLAccess
 
 /// Mosquitto with its plugin, on a copy of a broker's file.
 struct Reference {
-    child: Child,
+    _process: Process,
     address: SocketAddr,
 }
 
@@ -40,16 +39,10 @@ impl Reference {
         let mut command = Command::new("mosquitto");
         command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap()));
         command.args(["-c", "reference.conf"]).current_dir(&broker.folder).stderr(Stdio::null());
-        let this = Self { child: command.spawn().unwrap(), address: ([127, 0, 0, 1], port).into() };
-        eventually("Mosquitto listens", || Client::try_plain(this.address).ok());
-        this
-    }
-}
-
-impl Drop for Reference {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let mut process = Process::spawn(&mut command).unwrap();
+        let address = ([127, 0, 0, 1], port).into();
+        process.until_listening(address).unwrap();
+        Self { _process: process, address }
     }
 }
 

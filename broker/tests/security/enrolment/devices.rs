@@ -5,9 +5,9 @@ use broker_config::EnrolmentLimits;
 use broker_revocation::{Reason, Revocation, RevokeRequest, Revoked};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use test_kit::Openssl;
 
 use super::{Folder, Site, TOKEN, WITH_TOKEN, showing};
-use crate::support::ca::Ca;
 use crate::support::client::DISCONNECT;
 use crate::support::eventually;
 
@@ -73,14 +73,14 @@ fn a_request_may_be_signed_with_sha_512_and_have_its_name_in_any_string_type() {
 #[test]
 fn a_factory_list_refuses_what_it_names_and_outlasts_one_of_a_wrong_signer() {
     let Some(folder) = Folder::new() else { return };
-    let works = Ca::new("issue d-1; issue d-2; revoke d-2; list a");
+    let works = Openssl::works("issue d-1; issue d-2; revoke d-2; list a");
     folder.run(&format!("cp {}* .; request one d-1; request two d-2", works.path("d-").display()));
     let site = Site::with(folder, |raw| {
         let enrolment = raw.enrolment.as_mut().unwrap();
         enrolment.factory_ca_file = Some(works.path("ca.crt"));
         enrolment.factory_crl_file = Some(works.path("a.pem"));
     });
-    std::fs::write(works.path("a.pem"), Ca::new("list a").read("a.pem")).unwrap();
+    std::fs::write(works.path("a.pem"), Openssl::works("list a").read("a.pem")).unwrap();
     eventually("the list is refused", || {
         let error = site.broker.status().certificates.last_reload_error;
         error

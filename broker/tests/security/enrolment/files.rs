@@ -12,7 +12,7 @@ fn until_error(site: &Site, text: &str) {
 }
 
 fn until_status(status: u16, mut ask: impl FnMut() -> super::Answer) {
-    eventually(&format!("the status {status}"), || (ask().status == status).then_some(()));
+    eventually(&format!("the status {status}"), || ask().status == status);
 }
 
 #[test]
@@ -59,9 +59,7 @@ fn a_ca_may_come_late_and_a_half_replaced_one_stays_in_use() {
     until_error(&site, "the key is that of another certificate");
     site.enrol("d", WITH_TOKEN).is(200, "");
     site.folder.run("openssl verify -CAfile previous.crt d.crt; cp next.crt enrolment.crt");
-    eventually("the next CA", || {
-        (site.broker.metric("enrolment_reload_failed") == 0).then_some(())
-    });
+    eventually("the next CA", || site.broker.metric("enrolment_reload_failed") == 0);
     site.reenrol("d", &showing("d")).is(200, "");
     site.folder.run("openssl verify -CAfile next.crt d.crt");
     let end = |file| site.folder.run(&format!("openssl x509 -in {file}.crt -noout -enddate"));
@@ -110,12 +108,8 @@ fn a_broker_that_stands_alone_enrols_and_needs_good_files_to_start() {
     broker("d").wait_for_end("d.crt is no CA");
     broker("absent").wait_for_end("absent.crt");
     let broker = broker("enrolment");
-    let address = eventually("the port", || {
-        let lines = broker.lines.lock().unwrap();
-        let line = lines.iter().find(|line| line.contains("enrolment is served"))?;
-        let line: serde_json::Value = serde_json::from_str(line).unwrap();
-        line["address"].as_str().map(str::to_owned)
-    });
+    let line: serde_json::Value = serde_json::from_str(&broker.log("enrolment is served")).unwrap();
+    let address = line["address"].as_str().unwrap().to_owned();
     until_status(200, || folder.curl(&address, "simpleenroll", &format!("-u :{TOKEN} -d @d.b64")));
 }
 
@@ -137,7 +131,7 @@ fn the_commands_of_the_manual_show_a_refusal_and_keep_the_key_of_the_device() {
             site.address
         ))
     };
-    eventually("it enrols", || (!run("/simpleenroll").contains("FAILED")).then_some(()));
+    eventually("it enrols", || !run("/simpleenroll").contains("FAILED"));
     let pair = || ["device.key", "device.crt"].map(|name| site.folder.read(name));
     let before = pair();
     for operation in ["/simplereenroll", "/simpleenroll"] {

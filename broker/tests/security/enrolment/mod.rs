@@ -8,17 +8,13 @@ mod time;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::Command;
-use std::sync::Arc;
 
 use broker_config::{CertificateSource, Enrolment, EnrolmentLimits, RawConfig, RawSource};
 use broker_policy::{Acl, AclType, Group, Policy, Record, Role, RoleAssignment};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use test_kit::Openssl;
 
 use crate::support::broker::Broker;
 use crate::support::client::Client;
-use crate::support::eventually;
 use crate::support::node::policy;
 
 /// May ask for any name.
@@ -41,32 +37,28 @@ sign() { openssl x509 -req -in $1.pem -CA $2.crt -CAkey $2.key -days 30 -out $1.
 "#;
 
 /// The folder of the CAs, the tokens and the devices' files.
-struct Folder(tempfile::TempDir);
+struct Folder(Openssl);
 
 impl Folder {
     fn new() -> Option<Self> {
         if !test_kit::has(&["openssl", "curl"]) {
             return None;
         }
-        let folder = Self(tempfile::tempdir().unwrap());
+        let folder = Self(Openssl::with_words(FUNCTIONS));
         folder.run(&format!("ca enrolment; ca factory; echo '{TOKEN} name=*' > tokens"));
         Some(folder)
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.0.path(name)
     }
 
     fn read(&self, name: &str) -> String {
-        std::fs::read_to_string(self.path(name)).unwrap()
+        self.0.text(name)
     }
 
     fn run(&self, lines: &str) -> String {
-        let mut shell = Command::new("sh");
-        shell.arg("-ec").arg(format!("{FUNCTIONS}{lines}")).current_dir(self.0.path());
-        let output = shell.output().unwrap();
-        assert!(output.status.success(), "{lines}\n{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8_lossy(&output.stdout).into_owned()
+        self.0.run(lines)
     }
 
     /// Serves enrolment, and admits its certificates to the group `pumps`.
@@ -148,7 +140,7 @@ impl Site {
         let broker = brokers.remove(0);
         broker.change_policy(&policy(&["pump"]), &rights());
         broker.until_enforced(&rights().revision().to_string());
-        eventually("feature level 4", || (broker.metric("feature_level") >= 4).then_some(()));
+        broker.until_feature_level(4);
         broker.process.listener("secure");
         std::fs::write(folder.path("server.crt"), broker.pki.root_pem()).unwrap();
         let line = broker.process.log("enrolment is served");
@@ -184,10 +176,8 @@ impl Site {
 
     /// Logs in over MQTT with `file.crt`. The error is the reason code.
     fn log_in(&self, file: &str) -> Result<Client, u8> {
-        let path = |ending: &str| self.folder.path(&format!("{file}.{ending}"));
-        let chain = vec![CertificateDer::from_pem_file(path("crt")).unwrap()];
-        let key = PrivateKeyDer::from_pem_file(path("key")).unwrap();
-        let tls = Arc::new(self.broker.pki.trusting().with_client_auth_cert(chain, key).unwrap());
+        let read = |ending: &str| self.folder.read(&format!("{file}.{ending}"));
+        let tls = self.broker.pki.showing(read("crt"), read("key"));
         let mut client = Client::secure(self.broker.process.listener("secure"), &tls);
         match client.connect(file, None, b"") {
             0 => Ok(client),

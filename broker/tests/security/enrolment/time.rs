@@ -7,18 +7,14 @@ use broker::enrolment::Endpoint;
 use broker_cluster::threads::{GateHandle, GateState};
 use broker_config::Config;
 use broker_tls::{TlsFiles, TlsStore};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
+use test_kit::Openssl;
+use test_kit::certificates::{ALWAYS, HOUR, Leaf, params, tls_client};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
 use super::{Answer, Folder, WITH_TOKEN, showing};
-use crate::support::ca::Ca;
 use crate::support::client::Client;
 use crate::support::clock::Clock;
-
-const HOUR: i64 = 3_600;
 
 /// An endpoint that serves until it is dropped.
 struct Running {
@@ -33,10 +29,8 @@ struct Running {
 impl Running {
     /// With more `lines` in `[enrolment]`. `@` stands for the folder.
     fn new(folder: Folder, lines: &str) -> Self {
-        let names = ["localhost", "127.0.0.1"].map(str::to_owned);
-        let server = rcgen::generate_simple_self_signed(names).unwrap();
-        std::fs::write(folder.path("server.crt"), server.cert.pem()).unwrap();
-        std::fs::write(folder.path("server.key"), server.signing_key.serialize_pem()).unwrap();
+        Leaf::self_signed(&params(&["localhost", "127.0.0.1"], ALWAYS))
+            .write(folder.0.folder(), "server");
         let text = format!(
             "data_dir = 'd'\n[policy]\n[[listeners]]\nname = 'a'\nprotocol = 'mqtt'\nport = 1883\n\
              acknowledge_plaintext = true\n\
@@ -45,7 +39,8 @@ impl Running {
              ca_key = '@/enrolment.key'\ntoken_file = '@/tokens'\n\
              factory_ca_file = '@/factory.crt'\n{lines}"
         );
-        let config = Config::parse(&text.replace('@', folder.0.path().to_str().unwrap())).unwrap();
+        let config =
+            Config::parse(&text.replace('@', folder.0.folder().to_str().unwrap())).unwrap();
         let files =
             TlsFiles::new(config.tls.as_ref(), None, "alone").unwrap().with_sources(&config);
         let clock = Arc::new(Clock::of_today());
@@ -68,13 +63,7 @@ impl Running {
 
     /// A connection that has its place, and sends no request.
     fn silent(&self) -> Client {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(self.folder.path("server.crt")).unwrap()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider);
-        let builder = builder.with_safe_default_protocol_versions().unwrap();
-        let config = builder.with_root_certificates(roots).with_no_client_auth();
-        Client::secure(self.address, &Arc::new(config))
+        Client::secure(self.address, &tls_client(&self.folder.0.read("server.crt"), None).unwrap())
     }
 }
 
@@ -120,7 +109,7 @@ fn a_silent_connection_loses_its_place_to_a_device_and_ends_without_one() {
 #[test]
 fn a_factory_list_that_goes_stale_refuses_all_and_raises_the_alarm() {
     let Some(folder) = Folder::new() else { return };
-    let works = Ca::new("issue d-1; issue d-2; revoke d-2; list a");
+    let works = Openssl::works("issue d-1; issue d-2; revoke d-2; list a");
     let works = works.path("").display().to_string();
     folder.run(&format!("cp {works}/d-* {works}/a.pem .; cp {works}/ca.crt factory.crt"));
     folder.run("request d d-1");

@@ -5,12 +5,9 @@ use std::sync::Arc;
 
 use broker_config::{CertificateSource, ClientCertificates, RawListener, RawSource};
 use broker_policy::{Digest, Policy, Record};
-use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
-    IsCa, KeyIdMethod, KeyPair, PublicKeyData as _, RevokedCertParams, date_time_ymd,
-};
+use rcgen::{KeyPair, PublicKeyData as _};
 use rustls::ClientConfig;
-use rustls::pki_types::PrivateKeyDer;
+use test_kit::certificates::{ALWAYS, Ca, named};
 
 use super::{broker, end_of, explain, may_publish, rights, source, until_outside_users};
 use crate::support::broker::Broker;
@@ -18,44 +15,21 @@ use crate::support::client::{Client, connect};
 use crate::support::eventually;
 
 struct Factory {
-    authority: CertifiedIssuer<'static, KeyPair>,
+    authority: Ca,
     folder: tempfile::TempDir,
-}
-
-fn named(name: &str) -> CertificateParams {
-    let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, name);
-    params.serial_number = Some(name.as_bytes().to_vec().into());
-    params
 }
 
 impl Factory {
     fn new() -> Self {
-        let mut params = named("Factory");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-        Self { authority, folder: tempfile::tempdir().unwrap() }
+        Self { authority: Ca::root("Factory"), folder: tempfile::tempdir().unwrap() }
     }
 
     /// Writes the CA's certificate and its revocation list.
     fn publish(&self, revoked: &[&str]) {
-        let revoked = revoked.iter().map(|name| RevokedCertParams {
-            serial_number: name.as_bytes().to_vec().into(),
-            revocation_time: date_time_ymd(2020, 1, 1),
-            reason_code: None,
-            invalidity_date: None,
-        });
-        let list = CertificateRevocationListParams {
-            this_update: date_time_ymd(2020, 1, 1),
-            next_update: date_time_ymd(2999, 1, 1),
-            crl_number: 1.into(),
-            issuing_distribution_point: None,
-            revoked_certs: revoked.collect(),
-            key_identifier_method: KeyIdMethod::Sha256,
-        };
-        let list = list.signed_by(&self.authority).unwrap().pem().unwrap();
+        let serials = revoked.iter().map(|name| name.as_bytes().to_vec());
+        let list = self.authority.list(1, serials, ALWAYS).pem().unwrap();
         std::fs::write(self.folder.path().join("ca.crl"), list).unwrap();
-        std::fs::write(self.folder.path().join("ca.crt"), self.authority.pem()).unwrap();
+        std::fs::write(self.folder.path().join("ca.crt"), &self.authority.pem).unwrap();
     }
 
     fn source(&self) -> RawSource {
@@ -72,9 +46,10 @@ impl Factory {
     }
 
     fn device_with(&self, broker: &Broker, name: &str, key: &KeyPair) -> Arc<ClientConfig> {
-        let chain = vec![named(name).signed_by(key, &self.authority).unwrap().der().clone()];
-        let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-        Arc::new(broker.pki.trusting().with_client_auth_cert(chain, key).unwrap())
+        let mut params = named(name, &[], ALWAYS);
+        params.serial_number = Some(name.as_bytes().to_vec().into());
+        let leaf = self.authority.certify(&params, key);
+        broker.pki.showing(leaf.chain, leaf.key)
     }
 }
 

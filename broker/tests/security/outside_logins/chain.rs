@@ -101,7 +101,7 @@ fn clients_that_wait_for_a_silent_source_keep_nobody_else_out() {
     let source = service(format!("http://{}/", silent.local_addr().unwrap()), 60);
     let broker = broker([RawSource { requests_max: Some(4), ..source }]);
     let waiting: Vec<_> = (0..300).map(|n| begin(&broker, "c", &format!("u-{n}"), "any")).collect();
-    eventually("all wait", || (metric(&broker, "waiting") == 296).then_some(()));
+    eventually("all wait", || metric(&broker, "waiting") == 296);
     broker.plain("own").ping();
     assert_eq!(metric(&broker, "requests"), 4);
     drop(silent);
@@ -139,7 +139,7 @@ fn connected_users_outlast_an_outage_only_within_the_grace_period() {
     let [mut patient, strict] = brokers.each_ref().map(|broker| log_in(broker, "ann", "any"));
     is_down.store(true, Ordering::Relaxed);
     assert_eq!(end_of(strict), 0x98);
-    eventually("three checks fail", || (metric(&brokers[0], "failures_total") >= 3).then_some(()));
+    eventually("three checks fail", || metric(&brokers[0], "failures_total") >= 3);
     patient.ping();
 }
 
@@ -194,7 +194,7 @@ fn a_stand_alone_broker_asks_its_sources() {
     let mut alone =
         Alone::new(&format!("[[authentication]]\nname = 'staff'\njwt.secret = '{SECRET}'"));
     alone.start();
-    let client = || eventually("the broker listens", || Client::try_plain(alone.address).ok());
+    let client = || Client::plain(alone.address);
     let mut ann = client();
     assert_eq!(ann.connect("a", Some("jwt"), token("ann", &[], 600).as_bytes()), 0);
     assert!(may_publish(&mut ann, "news"), "there is no ACL file");

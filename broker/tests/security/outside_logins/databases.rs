@@ -86,7 +86,7 @@ fn a_new_password_and_an_outage_take_effect_around_the_cache() {
     assert!(broker.status().failing_sources.contains_key("outside"));
     assert_eq!((code(&broker, "d-1", "new"), code(&broker, "pump", "secret")), (0, 0));
     postgres.server.restart();
-    eventually("the breaker closes", || (code(&broker, "d-2", "new") == 0).then_some(()));
+    eventually("the breaker closes", || code(&broker, "d-2", "new") == 0);
     assert!(broker.status().failing_sources.is_empty());
 }
 

@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
-use crate::support::eventually;
 use crate::support::node::policy;
 
 /// A source named `outside`, still without a kind.
@@ -52,7 +51,7 @@ fn cluster(size: usize, sources: &[RawSource]) -> Vec<Broker> {
 }
 
 fn until_outside_users(broker: &Broker) {
-    eventually("feature level 4", || (broker.metric("feature_level") >= 4).then_some(()));
+    broker.until_feature_level(4);
 }
 
 fn broker<const N: usize>(sources: [RawSource; N]) -> Broker {

@@ -4,10 +4,10 @@ use broker_config::{Config, RevocationChecks, WhenStale};
 use broker_tls::revoked::{CertificateId, Revoked};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use test_kit::Openssl;
 
 use super::{device, end_of, show, until, until_failure, with_source};
 use crate::support::broker::Broker;
-use crate::support::ca::Ca;
 use crate::support::eventually;
 use crate::support::revocation_server::{Server, Serves};
 
@@ -19,7 +19,7 @@ fn by_url(server: &Server, when_stale: Option<WhenStale>) -> RevocationChecks {
 }
 
 /// A broker whose own user `pump` has a certificate of the CA, with the lists in `ca.crl`.
-fn with_file(ca: &Ca, when_stale: Option<WhenStale>) -> Broker {
+fn with_file(ca: &Openssl, when_stale: Option<WhenStale>) -> Broker {
     let mut brokers = Broker::cluster_with(1, |raw| {
         let tls = raw.tls.as_mut().unwrap();
         (tls.client_ca, tls.client_crl) = (Some(ca.path("ca.crt")), Some(ca.path("ca.crl")));
@@ -33,7 +33,7 @@ fn a_fetched_list_closes_connections_and_outlasts_bad_answers_and_a_restart() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new("issue good; issue lost; list first; revoke lost; list second");
+    let ca = Openssl::works("issue good; issue lost; list first; revoke lost; list second");
     let server = Server::new(Serves::Page(200, ca.read("first.der")));
     let mut broker = with_source(&ca, &by_url(&server, Some(WhenStale::Refuse)));
     let [good, lost] = ["good", "lost"].map(|name| device(&broker, &ca, name));
@@ -44,7 +44,7 @@ fn a_fetched_list_closes_connections_and_outlasts_bad_answers_and_a_restart() {
     for (serves, named) in [
         (Serves::Page(200, b"<html>Please log in</html>".to_vec()), "a web page"),
         (Serves::Page(200, ca.read("first.der")), "older than the one in use"),
-        (Serves::Page(200, Ca::new("list a").read("a.der")), "not signed by a trusted CA"),
+        (Serves::Page(200, Openssl::works("list a").read("a.der")), "not signed by a trusted CA"),
         (Serves::Page(200, ca.read("second.der")[..99].to_vec()), "cut short"),
         (Serves::Page(200, vec![0; 33 << 20]), "longer than"),
         (Serves::Page(302, Vec::new()), "redirects are not followed"),
@@ -56,8 +56,7 @@ fn a_fetched_list_closes_connections_and_outlasts_bad_answers_and_a_restart() {
     }
     assert_eq!(broker.metric(r#"revocation_check_failing{check="list",scope="source works"}"#), 1);
     server.set(Serves::Nothing);
-    broker.process.signal("KILL");
-    broker.process.wait();
+    broker.process.kill();
     broker.restart();
     eventually("the kept list admits", || show(&broker, &good));
     assert!(show(&broker, &lost).is_none());
@@ -68,7 +67,7 @@ fn a_missing_or_stale_list_of_a_url_raises_the_alarm_and_locks_nobody_out() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new(&format!("issue good; issue lost; revoke lost; {STALE}; list fresh"));
+    let ca = Openssl::works(&format!("issue good; issue lost; revoke lost; {STALE}; list fresh"));
     let server = Server::new(Serves::Nothing);
     let broker = with_source(&ca, &by_url(&server, None));
     let says =
@@ -92,7 +91,7 @@ fn a_new_file_in_der_closes_the_connections_that_it_names() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new("issue pump; list a; cp a.der ca.crl");
+    let ca = Openssl::works("issue pump; list a; cp a.der ca.crl");
     let broker = with_file(&ca, None);
     let pump = device(&broker, &ca, "pump");
     let (full, resumed) = (show(&broker, &pump).unwrap(), show(&broker, &pump).unwrap());
@@ -113,7 +112,7 @@ fn a_root_with_the_serial_number_of_a_revoked_device_locks_no_other_device_out()
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new(
+    let ca = Openssl::works(
         "openssl req -new -x509 -key ca.key -days 60 -set_serial 0x1000 -out ca.crt -subj /CN=Works
         issue lost; issue pump",
     );
@@ -133,7 +132,7 @@ fn a_ca_that_is_reissued_without_the_right_to_sign_lists_locks_nobody_out_and_ra
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new("issue pump; list a; cp a.pem ca.crl");
+    let ca = Openssl::works("issue pump; list a; cp a.pem ca.crl");
     let broker = with_file(&ca, None);
     let pump = device(&broker, &ca, "pump");
     eventually("the list is read", || show(&broker, &pump));
@@ -150,7 +149,7 @@ fn a_stale_file_refuses_all_unless_it_is_set_to_stay() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new(&format!("issue pump; {STALE}; cp stale.pem ca.crl"));
+    let ca = Openssl::works(&format!("issue pump; {STALE}; cp stale.pem ca.crl"));
     for (when_stale, is_admitted) in [(None, false), (Some(WhenStale::Keep), true)] {
         let broker = with_file(&ca, when_stale);
         assert_eq!(show(&broker, &device(&broker, &ca, "pump")).is_some(), is_admitted);
@@ -183,7 +182,7 @@ fn a_file_that_loses_the_list_of_a_trusted_ca_locks_nobody_out_and_raises_the_al
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new(
+    let ca = Openssl::works(
         "issue pump; list works; mv ca.crt works.crt; mv ca.key works.key
         openssl req -new -x509 $KEY -days 60 -keyout ca.key -out ca.crt -subj /CN=Other; list other
         cp ca.crt other.crt; cat works.crt >> ca.crt
@@ -202,12 +201,12 @@ fn a_file_that_loses_the_list_of_a_trusted_ca_locks_nobody_out_and_raises_the_al
     assert!(show(&broker, &pump).is_some());
     ca.run("mv other.crt ca.crt");
     until(&broker, "the alarm ends with the CA", |check| check.failure.is_none());
-    eventually("its devices are refused", || show(&broker, &pump).is_none().then_some(()));
+    eventually("its devices are refused", || show(&broker, &pump).is_none());
 }
 
 /// A trusted root with its list, and `pump` below an intermediate. `list` makes that one's `plant.pem`.
-fn below_an_intermediate(list: &str) -> Ca {
-    Ca::new(&format!(
+fn below_an_intermediate(list: &str) -> Openssl {
+    Openssl::works(&format!(
         "list root; mv ca.crt root.crt; mv ca.key root.key; echo basicConstraints=CA:TRUE > e
         openssl req -new $KEY -keyout ca.key -subj /CN=Plant -out ca.csr
         openssl x509 -req -in ca.csr -CA root.crt -CAkey root.key -extfile e -out ca.crt

@@ -9,16 +9,14 @@ use std::sync::Arc;
 use broker_admin_api::RevocationCheck;
 use broker_config::{CertificateSource, RawSource, RevocationChecks};
 use rustls::ClientConfig;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use test_kit::Openssl;
 
 use crate::support::broker::Broker;
-use crate::support::ca::Ca;
 use crate::support::client::{Client, DISCONNECT, connect};
 use crate::support::eventually;
 
 /// A broker with the CA as the source of identity `works`.
-fn with_source(ca: &Ca, revocation: &RevocationChecks) -> Broker {
+fn with_source(ca: &Openssl, revocation: &RevocationChecks) -> Broker {
     let certificates = CertificateSource {
         ca_file: ca.path("ca.crt"),
         revocation: revocation.clone(),
@@ -30,15 +28,12 @@ fn with_source(ca: &Ca, revocation: &RevocationChecks) -> Broker {
         ..RawSource::default()
     };
     let broker = Broker::cluster_with(1, |raw| raw.authentication = vec![source.clone()]).remove(0);
-    eventually("feature level 4", || (broker.metric("feature_level") >= 4).then_some(()));
+    broker.until_feature_level(4);
     broker
 }
 
-fn device(broker: &Broker, ca: &Ca, name: &str) -> Arc<ClientConfig> {
-    let chain = CertificateDer::pem_file_iter(ca.path(&format!("{name}.crt"))).unwrap();
-    let chain = chain.map(Result::unwrap).collect();
-    let key = PrivateKeyDer::from_pem_file(ca.path(&format!("{name}.key"))).unwrap();
-    Arc::new(broker.pki.trusting().with_client_auth_cert(chain, key).unwrap())
+fn device(broker: &Broker, ca: &Openssl, name: &str) -> Arc<ClientConfig> {
+    broker.pki.showing(ca.read(&format!("{name}.crt")), ca.read(&format!("{name}.key")))
 }
 
 /// The client, if it is let in.

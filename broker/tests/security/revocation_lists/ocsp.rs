@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use broker_config::{ClientOcsp, OcspStapling, RevocationChecks};
+use test_kit::Openssl;
 
 use super::{device, end_of, show, until, until_failure, with_source};
 use crate::support::broker::Broker;
-use crate::support::ca::Ca;
 use crate::support::eventually;
 use crate::support::revocation_server::{Server, Serves};
 
@@ -25,7 +25,7 @@ fn no_handshake_waits_for_the_responder_and_revoked_closes_the_connection() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Arc::new(Ca::new(&format!("issue good; issue lost; revoke lost; {DELEGATE}")));
+    let ca = Arc::new(Openssl::works(&format!("issue good; issue lost; revoke lost; {DELEGATE}")));
     let server = Server::new(Serves::Silence);
     let ocsp = ClientOcsp { url: Some(server.url()), ..ClientOcsp::default() };
     let checks = asking(ocsp);
@@ -43,7 +43,7 @@ fn no_handshake_waits_for_the_responder_and_revoked_closes_the_connection() {
     server.set(Serves::Ocsp(Arc::clone(&ca), "ocsp"));
     assert_eq!(end_of(goes), 0x98);
     assert!(show(&broker, &lost).is_none());
-    eventually("the answer", || (questions(&broker, "good") == 1).then_some(()));
+    eventually("the answer", || questions(&broker, "good") == 1);
     for _ in 0..10 {
         assert!(show(&broker, &good).is_some());
     }
@@ -57,8 +57,9 @@ fn a_verified_response_is_stapled_and_follows_a_renewed_certificate() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca =
-        Arc::new(Ca::new(&format!("issue one; issue two; issue gone; revoke gone; {DELEGATE}")));
+    let ca = Arc::new(Openssl::works(&format!(
+        "issue one; issue two; issue gone; revoke gone; {DELEGATE}"
+    )));
     let serve =
         |name: &str| ca.run(&format!("cat {name}.crt ca.crt {name}.key > new; mv new server"));
     serve("one");
@@ -91,7 +92,7 @@ fn a_verified_response_is_stapled_and_follows_a_renewed_certificate() {
             eventually("the staple", || {
                 let seen = seen(version);
                 let is_its = seen.contains(&format!("Serial Number: {serial}"));
-                (is_its && seen.contains("Cert Status: good")).then_some(())
+                is_its && seen.contains("Cert Status: good")
             });
         }
     }

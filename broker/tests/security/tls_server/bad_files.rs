@@ -4,8 +4,9 @@ use broker_config::ClientCertificates;
 use broker_tls::{TlsClock as _, TlsStore};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rustls::version::TLS13;
+use test_kit::certificates::{ALWAYS, Ca, DAY, HOUR, Leaf, der};
 
-use super::rig::{ALWAYS, Ca, DAY, Files, HOUR, Leaf, der, listener, only_for, reload, shake};
+use super::rig::{Files, Trusted as _, listener, only_for, reload, shake};
 
 fn is_in_use(store: &TlsStore, leaf: &Leaf) -> bool {
     let fingerprint = broker_policy::Digest::of(&der(&leaf.alone)).to_string();

@@ -20,7 +20,7 @@ const CROWD: u64 = 3 * SHARE;
 /// client's address.
 fn the_other_has_a_share_of_its_own(node: &Node, connect: impl Fn(u8) -> TcpStream) {
     let all: Vec<TcpStream> = (0..CROWD).map(|_| 1).chain([2]).map(connect).collect();
-    eventually("all are accepted", || (node.admission.read().open == CROWD + 1).then_some(()));
+    eventually("all are accepted", || node.admission.read().open == CROWD + 1);
     let hold = node.admission.hold();
     let hello = |mut tcp: TcpStream| {
         let name = ServerName::try_from("localhost").unwrap();
@@ -29,7 +29,7 @@ fn the_other_has_a_share_of_its_own(node: &Node, connect: impl Fn(u8) -> TcpStre
         Client::Secure(Box::new(StreamOwned::new(tls, tcp)))
     };
     let waiting: Vec<Client> = all.into_iter().map(hello).collect();
-    eventually("two addresses wait", || (node.handshakes_waiting() > SHARE).then_some(()));
+    eventually("two addresses wait", || node.handshakes_waiting() > SHARE);
     assert_eq!(node.handshakes_waiting(), SHARE + 1);
     drop(hold);
     for (number, client) in waiting.into_iter().enumerate() {
@@ -39,7 +39,7 @@ fn the_other_has_a_share_of_its_own(node: &Node, connect: impl Fn(u8) -> TcpStre
 
 fn options() -> Options {
     let mut options = Options { workers: 1, ..Options::default() };
-    options.engine.connect_timeout_millis = 600_000;
+    options.engine.mqtt.connect_timeout_seconds = 600;
     options
 }
 

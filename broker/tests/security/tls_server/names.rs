@@ -6,8 +6,9 @@ use broker_config::NamedCertificate;
 use broker_tls::TlsFiles;
 use rustls::ServerConfig;
 use rustls::version::{TLS12, TLS13};
+use test_kit::certificates::{ALWAYS, Ca, Leaf, der, params};
 
-use super::rig::{ALWAYS, Ca, Files, Leaf, der, listener, params, reload, shake};
+use super::rig::{Files, Trusted as _, listener, reload, shake};
 use crate::support::alone::Alone;
 use crate::support::broker::Broker;
 use crate::support::client::Client;
@@ -147,12 +148,8 @@ fn a_running_broker_warns_of_the_names_that_its_main_certificate_has_lost() {
         files.path("tls.key")
     ));
     broker.start();
-    let said = |words: &str| {
-        let lines = broker.lines.lock().unwrap();
-        lines.iter().find(|line| line.contains(words)).cloned()
-    };
     eventually("it listens", || std::net::TcpStream::connect(broker.address).ok());
     files.put("tls", &files.servers.localhost(ALWAYS));
-    let line = eventually("the warning", || said("lacks names of the one before"));
+    let line = broker.log("lacks names of the one before");
     assert!(line.contains("a.example, ::1") && line.contains("tls.crt"), "{line}");
 }

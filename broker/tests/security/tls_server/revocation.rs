@@ -5,14 +5,14 @@ use std::sync::Arc;
 use broker_admin_api::RevocationCheck;
 use broker_config::ClientCertificates;
 use broker_tls::{TlsClock as _, TlsStore, start_revocation_checks};
-use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, date_time_ymd};
 use rustls::CertificateError::{self, ExpiredRevocationList, NotValidYet, Revoked};
 use rustls::version::TLS13;
+use test_kit::Openssl;
+use test_kit::certificates::{ALWAYS, DAY, HOUR, Leaf, der, params};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-use super::rig::{ALWAYS, DAY, Files, HOUR, Leaf, der, listener, params, shake, unix};
-use crate::support::ca::Ca;
+use super::rig::{Files, Trusted as _, listener, shake};
 use crate::support::clock::Clock;
 use crate::support::eventually;
 use crate::support::revocation_server::{Server, Serves};
@@ -72,30 +72,14 @@ fn device(files: &Files, serial: u64) -> Leaf {
 }
 
 /// The root's list of the serial numbers from 1 to `count`.
-fn list(files: &Files, count: u64, (from, until): (i64, i64)) -> Vec<u8> {
-    let date = |seconds| date_time_ymd(1970, 1, 1) + unix(seconds);
-    let revoked = (1..=count).map(|serial| RevokedCertParams {
-        serial_number: serial.into(),
-        revocation_time: date_time_ymd(2029, 1, 1),
-        reason_code: None,
-        invalidity_date: None,
-    });
-    let params = CertificateRevocationListParams {
-        this_update: date(from),
-        next_update: date(until),
-        crl_number: count.into(),
-        issuing_distribution_point: None,
-        revoked_certs: revoked.collect(),
-        key_identifier_method: KeyIdMethod::Sha256,
-    };
-    params.signed_by(&files.root.issuer).unwrap().der().to_vec()
+fn list(files: &Files, count: u64, dates: (i64, i64)) -> Vec<u8> {
+    files.root.list(count, 1..=count, dates).der().to_vec()
 }
 
 /// A certificate of the `openssl` program, followed by its CA's.
-fn leaf_of(ca: &Ca, name: &str) -> Leaf {
-    let text = |file: &str| String::from_utf8(ca.read(file)).unwrap();
-    let alone = text(&format!("{name}.crt"));
-    Leaf { chain: format!("{alone}{}", text("ca.crt")), alone, key: text(&format!("{name}.key")) }
+fn leaf_of(ca: &Openssl, name: &str) -> Leaf {
+    let (alone, key) = (ca.text(&format!("{name}.crt")), ca.text(&format!("{name}.key")));
+    Leaf { chain: format!("{alone}{}", ca.text("ca.crt")), alone, key }
 }
 
 fn files_of_today() -> Files {
@@ -114,7 +98,7 @@ fn a_list_goes_stale_at_its_next_update_and_is_fetched_until_a_new_one_comes() {
         let lines =
             format!("[tls.client_revocation]\ncrl_urls = ['{url}']\nwhen_stale = '{when_stale}'");
         let broker = Running::new(files, &lines);
-        eventually("the first list", || broker.closes(&lost).then_some(()));
+        eventually("the first list", || broker.closes(&lost));
         server.set(Serves::Nothing);
         for (now, is_stale) in [(DAY, false), (DAY + 1, true)] {
             broker.files.clock.set(now);
@@ -125,7 +109,7 @@ fn a_list_goes_stale_at_its_next_update_and_is_fetched_until_a_new_one_comes() {
         server.set(Serves::Page(200, list(&broker.files, 2, (DAY, ALWAYS.1))));
         eventually("the next list", || {
             broker.files.clock.advance(HOUR);
-            broker.closes(&later).then_some(())
+            broker.closes(&later)
         });
         assert_eq!((broker.checks().remove(0).stale, broker.refusal(&good)), (None, None));
     }
@@ -150,7 +134,7 @@ fn a_known_device_is_asked_about_again_at_the_responder_in_its_certificate() {
     }
     let server = Server::new(Serves::Nothing);
     let lines = format!("issue plain; issue lost 'authorityInfoAccess=OCSP;URI:{}'", server.url());
-    let ca = Arc::new(Ca::new(&lines));
+    let ca = Arc::new(Openssl::works(&lines));
     server.set(Serves::Ocsp(Arc::clone(&ca), "ca"));
     let files = files_of_today();
     std::fs::copy(ca.path("ca.crt"), files.path("client-ca.crt")).unwrap();
@@ -159,12 +143,12 @@ fn a_known_device_is_asked_about_again_at_the_responder_in_its_certificate() {
     let [plain, lost] = ["plain", "lost"].map(|name| leaf_of(&ca, name));
     assert_eq!([broker.refusal(&plain), broker.refusal(&lost)], [None, None]);
     let counts = || broker.store.ocsp_counts()[0].1;
-    eventually("the first answer", || (counts().good == 1).then_some(()));
+    eventually("the first answer", || counts().good == 1);
     ca.run("revoke lost");
     broker.files.clock.set(599);
     assert_eq!((counts().entries, counts().waiting), (1, 0));
     broker.files.clock.set(600);
-    eventually("the second answer", || broker.closes(&lost).then_some(()));
+    eventually("the second answer", || broker.closes(&lost));
     assert_eq!([broker.refusal(&plain), broker.refusal(&lost)], [None, Some(Revoked)]);
     assert_eq!((counts().good, counts().revoked), (1, 1));
 }
@@ -174,7 +158,7 @@ fn each_named_certificate_has_its_own_staple_until_that_ends() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Arc::new(Ca::new("issue main; issue old subjectAltName=DNS:old.example"));
+    let ca = Arc::new(Openssl::works("issue main; issue old subjectAltName=DNS:old.example"));
     let server = Server::new(Serves::Ocsp(Arc::clone(&ca), "ca"));
     let files = files_of_today();
     files.put("tls", &leaf_of(&ca, "main"));
@@ -202,9 +186,7 @@ fn each_named_certificate_has_its_own_staple_until_that_ends() {
         clock.advance(1);
         assert_eq!(broker.staple(name), None, "{name}");
     }
-    eventually("the alarms", || {
-        broker.checks().iter().all(|one| one.stale.is_some()).then_some(())
-    });
+    eventually("the alarms", || broker.checks().iter().all(|one| one.stale.is_some()));
 }
 
 #[test]
@@ -214,7 +196,7 @@ fn a_list_of_100_000_entries_refuses_its_first_and_its_last_and_no_other() {
     let [first, last, good] = [1, 100_000, 100_001].map(|serial| device(&files, serial));
     let broker = Running::new(files, "client_crl = '@/ca.crl'");
     assert_eq!(broker.checks()[0].revoked, 100_000);
-    eventually("the workers know it", || broker.closes(&last).then_some(()));
+    eventually("the workers know it", || broker.closes(&last));
     for (device, is_revoked) in [(&first, true), (&last, true), (&good, false)] {
         assert_eq!(broker.refusal(device), is_revoked.then_some(Revoked));
         assert_eq!(broker.closes(device), is_revoked);

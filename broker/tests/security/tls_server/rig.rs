@@ -1,42 +1,19 @@
-//! Certificates with any dates, a store on a clock that the test sets, and handshakes in memory.
+//! A store on a clock that the test sets, and handshakes in memory.
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use broker_config::{ClientCertificates, ClusterTlsPaths, Config, PeerTlsPaths, TlsPaths};
 use broker_tls::{TlsError, TlsFiles, TlsStore};
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    date_time_ymd,
-};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{
-    ClientConfig, ClientConnection, HandshakeKind, RootCertStore, ServerConfig, ServerConnection,
+    ClientConfig, ClientConnection, HandshakeKind, ServerConfig, ServerConnection,
     SupportedProtocolVersion,
 };
+use test_kit::certificates::{ALWAYS, Ca, Leaf, der, params, roots};
 
 use crate::support::clock::Clock;
-
-pub(crate) const HOUR: i64 = 3_600;
-pub(crate) const DAY: i64 = 24 * HOUR;
-
-/// From long before every test until long after it.
-pub(crate) const ALWAYS: (i64, i64) = (-9_000 * DAY, 9_000 * DAY);
-
-/// Times are seconds from the beginning of 2030.
-pub(crate) fn unix(seconds: i64) -> Duration {
-    Duration::from_secs((date_time_ymd(2030, 1, 1).unix_timestamp() + seconds).try_into().unwrap())
-}
-
-pub(crate) fn params(names: &[&str], (from, until): (i64, i64)) -> CertificateParams {
-    let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-    let mut params = CertificateParams::new(names).unwrap();
-    params.not_before = date_time_ymd(1970, 1, 1) + unix(from);
-    params.not_after = date_time_ymd(1970, 1, 1) + unix(until);
-    params
-}
 
 pub(crate) fn only_for(purpose: ExtendedKeyUsagePurpose) -> CertificateParams {
     let mut params = params(&["localhost"], ALWAYS);
@@ -44,78 +21,23 @@ pub(crate) fn only_for(purpose: ExtendedKeyUsagePurpose) -> CertificateParams {
     params
 }
 
-/// A certificate and its key, as PEM.
-pub(crate) struct Leaf {
-    pub(crate) alone: String,
-    /// With its intermediate, if it has one.
-    pub(crate) chain: String,
-    pub(crate) key: String,
-}
-
-pub(crate) struct Ca {
-    name: String,
-    pub(crate) pem: String,
-    is_root: bool,
-    pub(crate) issuer: Issuer<'static, KeyPair>,
-}
-
-fn authority(name: &str, dates: (i64, i64)) -> CertificateParams {
-    let mut params = params(&[], dates);
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.distinguished_name.push(DnType::CommonName, name);
-    params
-}
-
-impl Ca {
-    pub(crate) fn root(name: &str) -> Self {
-        let (params, key) = (authority(name, ALWAYS), KeyPair::generate().unwrap());
-        let pem = params.self_signed(&key).unwrap().pem();
-        Self { name: name.to_owned(), pem, is_root: true, issuer: Issuer::new(params, key) }
-    }
-
-    pub(crate) fn intermediate(&self, name: &str, dates: (i64, i64)) -> Self {
-        let (params, key) = (authority(name, dates), KeyPair::generate().unwrap());
-        let pem = params.signed_by(&key, &self.issuer).unwrap().pem();
-        Self { name: name.to_owned(), pem, is_root: false, issuer: Issuer::new(params, key) }
-    }
-
-    /// Another certificate for `other`, with its name and key.
-    pub(crate) fn reissue(&self, other: &Self) -> String {
-        let params = authority(&other.name, (ALWAYS.0, ALWAYS.1 + DAY));
-        params.signed_by(other.issuer.key(), &self.issuer).unwrap().pem()
-    }
-
-    pub(crate) fn issue(&self, params: &CertificateParams) -> Leaf {
-        let key = KeyPair::generate().unwrap();
-        let alone = params.signed_by(&key, &self.issuer).unwrap().pem();
-        let chain = format!("{alone}{}", if self.is_root { "" } else { &self.pem });
-        Leaf { alone, chain, key: key.serialize_pem() }
-    }
-
-    pub(crate) fn localhost(&self, dates: (i64, i64)) -> Leaf {
-        self.issue(&params(&["localhost"], dates))
-    }
-
+/// Clients of a root.
+pub(crate) trait Trusted {
     /// A client that trusts this root alone. Its clock stands at 0.
-    pub(crate) fn client(
-        &self,
-        version: &'static SupportedProtocolVersion,
-        shows: Option<&Leaf>,
-    ) -> Arc<ClientConfig> {
-        let mut roots = RootCertStore::empty();
-        roots.add(der(&self.pem)).unwrap();
+    fn client(&self, version: Version, shows: Option<&Leaf>) -> Arc<ClientConfig>;
+}
+
+type Version = &'static SupportedProtocolVersion;
+
+impl Trusted for Ca {
+    fn client(&self, version: Version, shows: Option<&Leaf>) -> Arc<ClientConfig> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_details(provider, Arc::new(Clock::default()));
         let builder = builder.with_protocol_versions(&[version]).unwrap();
-        let builder = builder.with_root_certificates(roots);
+        let builder = builder.with_root_certificates(roots(self.pem.as_bytes()).unwrap());
         let Some(leaf) = shows else { return Arc::new(builder.with_no_client_auth()) };
-        let key = PrivateKeyDer::from_pem_slice(leaf.key.as_bytes()).unwrap();
-        Arc::new(builder.with_client_auth_cert(vec![der(&leaf.alone)], key).unwrap())
+        Arc::new(builder.with_client_auth_cert(vec![der(&leaf.alone)], leaf.key_der()).unwrap())
     }
-}
-
-pub(crate) fn der(pem: &str) -> CertificateDer<'static> {
-    CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()
 }
 
 /// The files of a broker, all fit to begin with.
@@ -150,8 +72,7 @@ impl Files {
     }
 
     pub(crate) fn put(&self, stem: &str, leaf: &Leaf) {
-        self.write(&format!("{stem}.crt"), &leaf.chain);
-        self.write(&format!("{stem}.key"), &leaf.key);
+        leaf.write(self.folder.path(), stem);
     }
 
     /// A broker.toml with more `lines` behind the keys of the table `table`. `@` stands for the folder.

@@ -17,7 +17,7 @@ fn accepted(node: &Node, count: u64) -> Vec<TcpStream> {
         let reading = node.worker_readings()[0];
         reading.sockets == before + count || reading.handshakes_timed_out == count
     };
-    eventually("they are accepted", || is_done().then_some(()));
+    eventually("they are accepted", is_done);
     all
 }
 
@@ -29,15 +29,15 @@ fn hello(node: &Node, mut tcp: TcpStream) -> Client {
     Client::Secure(Box::new(StreamOwned::new(tls, tcp)))
 }
 
-fn node(connect_timeout_millis: u64) -> Node {
+fn node(connect_timeout_seconds: u16) -> Node {
     let mut options = Options { workers: 1, ..Options::default() };
-    options.engine.connect_timeout_millis = connect_timeout_millis;
+    options.engine.mqtt.connect_timeout_seconds = connect_timeout_seconds;
     Node::start(options)
 }
 
 /// Holds a client up for longer than the connect timeout. `None`: it has not come in.
-fn comes_in_after(connect_timeout_millis: u64) -> Option<()> {
-    let node = node(connect_timeout_millis);
+fn comes_in_after(connect_timeout_seconds: u16) -> Option<()> {
+    let node = node(connect_timeout_seconds);
     let mut both = accepted(&node, 2);
     let (mut silent, first) = (Client::Plain(both.pop().unwrap()), both.pop().unwrap());
     let hold = node.admission.hold();
@@ -57,13 +57,13 @@ fn comes_in_after(connect_timeout_millis: u64) -> Option<()> {
 fn a_client_that_waits_longer_than_the_connect_timeout_for_the_broker_comes_in() {
     // On a loaded machine the client's own steps may use up a short timeout. A broker that counts the
     // wait lets it in with none of them.
-    assert!([2_000, 8_000, 32_000].into_iter().find_map(comes_in_after).is_some());
+    assert!([2, 8, 32].into_iter().find_map(comes_in_after).is_some());
 }
 
 #[test]
 fn clients_that_leave_the_queue_free_their_places_at_once_and_have_not_failed() {
     const CROWD: u64 = 400;
-    let node = node(600_000);
+    let node = node(600);
     let mut inside = Client::secure(node.secure, &node.pki.device()).log_in("inside");
     let failed = node.worker_readings()[0].tls_handshakes_failed;
     let crowd = accepted(&node, CROWD);
@@ -73,7 +73,7 @@ fn clients_that_leave_the_queue_free_their_places_at_once_and_have_not_failed() 
     crowd.truncate(10);
     eventually("those who left are gone", || {
         let reading = node.worker_readings()[0];
-        (reading.tls_handshakes_abandoned == CROWD - 10 && reading.sockets == 11).then_some(())
+        reading.tls_handshakes_abandoned == CROWD - 10 && reading.sockets == 11
     });
     drop(hold);
     for (number, client) in crowd.into_iter().enumerate() {

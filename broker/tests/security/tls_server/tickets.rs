@@ -7,8 +7,9 @@ use broker_core::cluster_state::ClusterSecret;
 use broker_tls::TlsStore;
 use rustls::ClientConfig;
 use rustls::version::{TLS12, TLS13};
+use test_kit::certificates::{ALWAYS, Ca, DAY, HOUR};
 
-use super::rig::{ALWAYS, Ca, DAY, Files, HOUR, listener, reload, shake};
+use super::rig::{Files, Trusted as _, listener, reload, shake};
 use crate::support::broker::Broker;
 use crate::support::client::Client;
 use crate::support::eventually;
@@ -141,8 +142,7 @@ fn a_device_resumes_at_each_of_three_brokers_and_after_a_restart_under_its_own_n
     let pki = Arc::clone(&brokers[0].pki);
     let devices = [&TLS12, &TLS13].map(|version| {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add(super::rig::der(pki.root_pem())).unwrap();
+        let roots = test_kit::certificates::roots(pki.root_pem().as_bytes()).unwrap();
         let builder = ClientConfig::builder_with_provider(provider);
         let builder = builder.with_protocol_versions(&[version]).unwrap();
         let shows = Arc::clone(&pki.device_named("pump").client_auth_cert_resolver);
@@ -162,8 +162,7 @@ fn a_device_resumes_at_each_of_three_brokers_and_after_a_restart_under_its_own_n
         let resumed: Vec<_> = brokers.iter().map(|broker| resumes(broker, device)).collect();
         assert_eq!(resumed, [false, true, true]);
     }
-    brokers[2].process.signal("KILL");
-    brokers[2].process.wait();
+    brokers[2].process.kill();
     brokers[2].restart();
     assert!(devices.iter().all(|device| resumes(&brokers[2], device)));
 }

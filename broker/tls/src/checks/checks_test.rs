@@ -8,15 +8,12 @@ use broker_config::{RevocationChecks, WhenStale};
 use rustls::CertificateError::{self, ExpiredRevocationList, Revoked, UnknownRevocationStatus};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use test_kit::Openssl;
 
 use super::{Checker, after_success};
 use crate::clock::{SystemClock, TlsClock as _};
 use crate::crl::{List, merge};
 use crate::ocsp::{Responder, Status};
-
-#[path = "../../../tests/support/ca.rs"]
-mod ca;
-use ca::Ca;
 
 const HOUR: i64 = 3_600;
 const DAY: i64 = 24 * HOUR;
@@ -26,18 +23,18 @@ fn unix_now() -> i64 {
     SystemClock::start().unix()
 }
 
-fn certificate(ca: &Ca, name: &str) -> CertificateDer<'static> {
+fn certificate(ca: &Openssl, name: &str) -> CertificateDer<'static> {
     CertificateDer::from_pem_file(ca.path(&format!("{name}.crt"))).unwrap()
 }
 
-fn by_file(ca: &Ca, bytes: &[u8], when_stale: Option<WhenStale>) -> Arc<Checker> {
+fn by_file(ca: &Openssl, bytes: &[u8], when_stale: Option<WhenStale>) -> Arc<Checker> {
     let settings = RevocationChecks { when_stale, ..RevocationChecks::default() };
     let checker = Checker::new("tls".into(), &settings, Some(Path::new("ca.crl")), None);
     checker.trust(&[certificate(ca, "ca")], &List::all_of(bytes).unwrap());
     checker
 }
 
-fn by_url(ca: &Ca, when_stale: Option<WhenStale>) -> Arc<Checker> {
+fn by_url(ca: &Openssl, when_stale: Option<WhenStale>) -> Arc<Checker> {
     let crl_urls = vec!["http://ca.example/crl?key=secret".to_owned()];
     let settings = RevocationChecks { crl_urls, when_stale, ..RevocationChecks::default() };
     let checker = Checker::new("tls".into(), &settings, None, None);
@@ -52,7 +49,7 @@ fn download(checker: &Checker, bytes: &[u8], now: i64) -> Option<String> {
     checker.report(now).remove(0).failure
 }
 
-fn check(checker: &Checker, ca: &Ca, name: &str, now: i64) -> Option<CertificateError> {
+fn check(checker: &Checker, ca: &Openssl, name: &str, now: i64) -> Option<CertificateError> {
     checker.check(&certificate(ca, name), &[], now).err()
 }
 
@@ -61,7 +58,7 @@ fn a_stale_list_refuses_all_or_stays_in_force_as_the_setting_says() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new("issue good; issue lost; revoke lost; list a");
+    let ca = Openssl::works("issue good; issue lost; revoke lost; list a");
     let now = unix_now();
     let fetched = |when_stale| {
         let checker = by_url(&ca, when_stale);
@@ -92,7 +89,8 @@ fn a_list_counts_with_sha_512_and_one_with_sha_1_is_refused_by_that_name() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new("issue good; issue lost; revoke lost; list a -md sha512; list old -md sha1");
+    let ca =
+        Openssl::works("issue good; issue lost; revoke lost; list a -md sha512; list old -md sha1");
     let (checker, now) = (by_file(&ca, &ca.read("a.pem"), None), unix_now());
     assert_eq!(check(&checker, &ca, "good", now), None);
     assert_eq!(check(&checker, &ca, "lost", now), Some(Revoked));
@@ -105,7 +103,7 @@ fn a_distribution_point_may_have_any_form_of_name() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new(
+    let ca = Openssl::works(
         "point() { # NAME LINE: a certificate and a list with this distribution point
           sections=$(printf '[%s_at]\\n%s\\n[one]\\n1.CN=Works\\n2.CN=1\\n[two]\\n1.CN=Works\\n2.CN=2' $1 $2)
           issue $1 crlDistributionPoints=$1_at \"$sections\"
@@ -130,7 +128,7 @@ fn a_bad_download_is_named_and_leaves_the_list_in_force() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new(
+    let ca = Openssl::works(
         "issue good; issue lost; list old -crl_lastupdate $(at '-2 hours'); revoke lost; list a
         list delta -crlexts delta; list ahead -crl_lastupdate $(at '+2 days')",
     );
@@ -144,7 +142,7 @@ fn a_bad_download_is_named_and_leaves_the_list_in_force() {
         (pem[..pem.len() / 2].to_vec(), "cut short"),
         (ca.read("ca.crt"), "BEGIN X509 CRL"),
         (certificate(&ca, "ca").to_vec(), "something else"),
-        (Ca::new("list a").read("a.der"), "not signed by a trusted CA"),
+        (Openssl::works("list a").read("a.der"), "not signed by a trusted CA"),
         (ca.read("old.der"), "older than the one in use"),
         (der.repeat(20_000), "over 64 lists"),
         (ca.read("delta.der"), "a delta list"),
@@ -164,7 +162,7 @@ fn without_a_first_list_the_setting_decides_and_the_alarm_says_how() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new("issue good");
+    let ca = Openssl::works("issue good");
     for (when_stale, verdict, said) in [
         (None, None, "admitted unchecked"),
         (Some(WhenStale::Refuse), Some(UnknownRevocationStatus), "refused"),
@@ -181,9 +179,9 @@ fn a_file_of_a_wrong_signer_leaves_the_list_before_in_force() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new("issue good; issue lost; revoke lost; list a");
+    let ca = Openssl::works("issue good; issue lost; revoke lost; list a");
     let (checker, now) = (by_file(&ca, &ca.read("a.pem"), None), unix_now());
-    let wrong = List::all_of(&Ca::new("list a").read("a.pem")).unwrap();
+    let wrong = List::all_of(&Openssl::works("list a").read("a.pem")).unwrap();
     checker.trust(&[certificate(&ca, "ca")], &wrong);
     assert_eq!(check(&checker, &ca, "good", now), None);
     assert_eq!(check(&checker, &ca, "lost", now), Some(Revoked));
@@ -196,8 +194,8 @@ fn a_wrong_signature_is_verified_once_for_each_issuer() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let [ca, namesake] = [(); 2].map(|()| Ca::new("issue good; list a"));
-    let verdict = |ca: &Ca, lists: &[Arc<List>]| {
+    let [ca, namesake] = [(); 2].map(|()| Openssl::works("issue good; list a"));
+    let verdict = |ca: &Openssl, lists: &[Arc<List>]| {
         let settings = RevocationChecks::default();
         let checker = Checker::new("tls".into(), &settings, Some(Path::new("ca.crl")), None);
         checker.trust(&[certificate(ca, "ca")], lists);
@@ -217,7 +215,7 @@ fn a_list_of_one_distribution_point_vouches_only_for_its_certificates() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let ca = Ca::new(
+    let ca = Openssl::works(
         "issue one crlDistributionPoints=URI:http://ca.example/1.crl; issue plain
         issue two crlDistributionPoints=URI:http://ca.example/2.crl; list a -crlexts part",
     );
@@ -231,8 +229,8 @@ fn the_list_of_an_intermediate_that_only_clients_send_counts_from_its_first_clie
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let root = Ca::new("");
-    let ca = Ca::new(&format!(
+    let root = Openssl::works("");
+    let ca = Openssl::works(&format!(
         "openssl req -new -key ca.key -subj /CN=Plant -out ca.csr; echo basicConstraints=CA:TRUE > e
         openssl x509 -req -in ca.csr -CA {0}.crt -CAkey {0}.key -extfile e -out ca.crt
         issue lost; list a; revoke lost; list b",
@@ -258,9 +256,10 @@ fn a_response_counts_only_from_the_issuer_or_its_delegate_about_this_certificate
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let stranger = Ca::new("issue ocsp extendedKeyUsage=OCSPSigning");
-    let ca =
-        Ca::new("issue good; issue lost; revoke lost; issue ocsp extendedKeyUsage=OCSPSigning");
+    let stranger = Openssl::works("issue ocsp extendedKeyUsage=OCSPSigning");
+    let ca = Openssl::works(
+        "issue good; issue lost; revoke lost; issue ocsp extendedKeyUsage=OCSPSigning",
+    );
     let facts = |name| Facts::of(&certificate(&ca, name)).unwrap();
     let responder = Responder::of(&[], &facts("ca"), Some("http://ca.example"), false).unwrap();
     let respond =
@@ -298,8 +297,9 @@ fn a_ca_may_leave_first_and_its_list_later_without_an_alarm() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
-    let old = Ca::new("list a");
-    let new = Ca::new("openssl req -new -x509 -key ca.key -out ca.crt -subj /CN=Next; list a");
+    let old = Openssl::works("list a");
+    let new =
+        Openssl::works("openssl req -new -x509 -key ca.key -out ca.crt -subj /CN=Next; list a");
     let both = [old.read("a.pem"), new.read("a.pem")].concat();
     let checker = by_file(&old, &both, None);
     for bytes in [&both, &both, &new.read("a.pem")] {

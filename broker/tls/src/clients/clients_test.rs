@@ -7,28 +7,24 @@ use broker_config::ClientCertificates;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, Error};
+use test_kit::Openssl;
 
 use super::Trusted;
 use crate::checks::Checker;
 use crate::crl::List;
-use crate::openssl::{AUTHORITY, Openssl};
 
 struct Files {
-    folder: tempfile::TempDir,
     openssl: Openssl,
 }
 
 impl Files {
     fn new(lines: &str) -> Option<Self> {
-        let folder = tempfile::tempdir().unwrap();
-        let openssl = Openssl::new(folder.path())?;
-        openssl.run(&format!("{AUTHORITY}{lines}"));
-        Some(Self { folder, openssl })
+        Some(Self { openssl: Openssl::as_for_mosquitto(lines)? })
     }
 
     fn certificates(&self, names: &[&str]) -> Vec<CertificateDer<'static>> {
         let read = |name: &&str| {
-            let path = self.folder.path().join(format!("{name}.crt"));
+            let path = self.openssl.path(&format!("{name}.crt"));
             CertificateDer::from_pem_file(path).unwrap()
         };
         names.iter().map(read).collect()
@@ -57,7 +53,7 @@ impl Files {
     }
 
     fn trusted(&self, names: &[&str], lists: &[&str]) -> Trusted {
-        let paths: Vec<_> = lists.iter().map(|name| self.folder.path().join(name)).collect();
+        let paths: Vec<_> = lists.iter().map(|name| self.openssl.path(name)).collect();
         let lists =
             paths.iter().flat_map(|path| List::all_of(&std::fs::read(path).unwrap()).unwrap());
         let file = paths.first().map(|path| path.as_path());

@@ -1,14 +1,13 @@
 //! A client of the admin API that waits for its answers, and never longer than it is told.
 
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use broker_admin_api::{BrokerStatus, path};
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use rustls::ClientConfig;
+use test_kit::http::{Http, connect_tcp};
 
 /// The admin API of one broker.
 #[derive(Clone, Debug)]
@@ -33,29 +32,8 @@ impl Admin {
         body: &str,
         within: Duration,
     ) -> Result<(u16, String)> {
-        let tcp = TcpStream::connect_timeout(&self.address, within)?;
-        tcp.set_read_timeout(Some(within))?;
-        tcp.set_write_timeout(Some(within))?;
-        let name = ServerName::try_from("localhost")?;
-        let tls = ClientConnection::new(Arc::clone(&self.config), name)?;
-        let mut stream = StreamOwned::new(tls, tcp);
-        write!(
-            stream,
-            "{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
-             content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
-            body.len()
-        )?;
-        let mut answer = Vec::new();
-        match stream.read_to_end(&mut answer) {
-            Ok(_) => {}
-            // Not every server says goodbye before it closes.
-            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {}
-            Err(error) => return Err(error.into()),
-        }
-        let answer = String::from_utf8_lossy(&answer).into_owned();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
-        let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-        Ok((status.with_context(|| format!("no answer: {head:?}"))?, body.to_owned()))
+        let tcp = connect_tcp(self.address, within)?;
+        Ok(Http::secure(tcp, "localhost", &self.config)?.call(method, path, body)?)
     }
 
     /// What the broker says of itself.

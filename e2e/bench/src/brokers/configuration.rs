@@ -1,22 +1,22 @@
 //! `broker.toml` of one broker of the cluster.
 
-use std::path::Path;
+use test_servers::Pki;
 
+use super::CLUSTER_NAME;
 use super::node::{Place, Ports};
-use super::{CLUSTER_ID, CLUSTER_NAME};
 
 /// Connections, and new ones a second: what a benchmark opens is not what is limited here.
 const CONNECTIONS_MAX: u32 = 1_000_000;
 
-/// The file of the broker at `place`; certificates are in `folder`.
+/// The file of the broker at `place`.
 pub(super) fn render(
-    folder: &Path,
+    pki: &Pki,
     place: &Place,
     ports: &Ports,
     all: &[(Place, Ports)],
     workers: u16,
 ) -> String {
-    let (data, folder, address) = (place.data.display(), folder.display(), place.address);
+    let (data, tables, address) = (place.data.display(), pki.tables(), place.address);
     let peers: String = (0..)
         .zip(all)
         .map(|(ordinal, (place, ports))| {
@@ -36,12 +36,9 @@ pub(super) fn render(
     };
     format!(
         "data_dir = \"{data}\"\nworkers = {workers}\n\
-         [cluster]\nname = \"{CLUSTER_NAME}\"\nid = \"{CLUSTER_ID}\"\n\
+         {tables}\
          [peers]\nlisten = \"{address}:{}\"\n{peers}\
          [admin]\nlisten = \"{address}:{}\"\n\
-         [tls]\nserver_certificate = \"{folder}/server.crt\"\nserver_key = \"{folder}/server.key\"\n\
-         peer_certificate = \"{folder}/peer-{{ordinal}}.crt\"\npeer_key = \"{folder}/peer-{{ordinal}}.key\"\n\
-         peer_ca = \"{folder}/peer-ca.crt\"\nadmin_ca = \"{folder}/admin-ca.crt\"\nclient_ca = \"{folder}/client-ca.crt\"\n\
          {}{}",
         ports.peers,
         ports.admin,

@@ -2,7 +2,6 @@
 //! configuration, founding, one user who may do everything.
 
 mod admin;
-mod authority;
 mod configuration;
 mod node;
 
@@ -18,15 +17,16 @@ use broker_policy::outside::EVERYONE;
 use broker_policy::{
     Acl, AclType, Client, Group, PasswordHash, Policy, Record, Role as PolicyRole, RoleAssignment,
 };
+use test_servers::{CLUSTER_ID, Pki};
 
 pub use admin::Admin;
 pub use node::{Node, Place};
 
 use crate::target::{Login, Target, Tls, Version};
-pub(crate) use authority::Files;
 
 const CLUSTER_NAME: &str = "fleet";
-const CLUSTER_ID: &str = "01KLOCALFLEET";
+/// How long a certificate holds: far longer than any run.
+const HOLDS: Duration = Duration::from_hours(7 * 24);
 /// The one user.
 const USERNAME: &str = "fleet";
 
@@ -34,8 +34,6 @@ const USERNAME: &str = "fleet";
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// How long one step of a call to the admin API may take.
 pub const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
-/// Pause before something is asked again.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 /// What is started.
 #[derive(Clone, Debug)]
@@ -56,8 +54,7 @@ pub struct Brokers {
     pub nodes: Vec<Node>,
     /// Who may log in.
     pub login: Login,
-    ca: PathBuf,
-    pub(crate) files: Files,
+    pub(crate) pki: Pki,
 }
 
 impl Brokers {
@@ -120,8 +117,8 @@ impl Brokers {
         })?;
         let mut names = vec!["localhost".to_owned()];
         names.extend(places.iter().map(|place| place.address.to_string()));
-        let files = Files::issue(folder, places.len(), names)?;
-        let administrator = files.administrator()?;
+        let pki = Pki::for_hosts(folder, places.len(), names, HOLDS);
+        let administrator = pki.administrator();
         let places: Vec<_> = places
             .iter()
             .map(|place| Ok((place.clone(), place.ports()?)))
@@ -132,7 +129,7 @@ impl Brokers {
             let configuration = folder.join(format!("{name}.toml"));
             std::fs::write(
                 &configuration,
-                configuration::render(folder, place, ports, &places, *workers) + tables,
+                configuration::render(&pki, place, ports, &places, *workers) + tables,
             )?;
             let at = |port| (place.address, port).into();
             nodes.push(Node {
@@ -148,7 +145,7 @@ impl Brokers {
             });
         }
         let login = Login { username: USERNAME.to_owned(), password: Some(password()?) };
-        Ok(Self { nodes, login, ca: files.ca(), files })
+        Ok(Self { nodes, login, pki })
     }
 
     fn found(&self) -> Result<()> {
@@ -218,7 +215,8 @@ impl Brokers {
     pub fn ready(&self, within: Duration) -> Result<()> {
         let deadline = Instant::now() + within;
         for node in &self.nodes {
-            until_deadline(&format!("{} is ready", node.name), deadline, || {
+            let left = deadline.saturating_duration_since(Instant::now());
+            test_kit::within(left).until(&format!("{} is ready", node.name), || {
                 let (code, why) = node.admin.call("GET", path::READYZ, "", ANSWERS_WITHIN)?;
                 ensure!(code == 200, "{why}");
                 Ok(())
@@ -233,7 +231,11 @@ impl Brokers {
     /// The authority's file can't be read.
     pub fn target(&self, ordinal: usize, is_tls: bool, version: Version) -> Result<Target> {
         let node = &self.nodes[ordinal];
-        let tls = if is_tls { Some(Tls::read(&self.ca, None, "localhost")?) } else { None };
+        let tls = if is_tls {
+            Some(Tls::read(&self.pki.path("ca.crt"), None, "localhost")?)
+        } else {
+            None
+        };
         let address = if is_tls { node.tls } else { node.plain };
         Ok(Target { address, tls, login: Some(self.login.clone()), version })
     }
@@ -294,21 +296,5 @@ pub fn loopback(brokers: usize, folder: &Path) -> Vec<Place> {
 }
 
 pub(crate) fn until<T>(what: &str, ask: impl FnMut() -> Result<T>) -> Result<T> {
-    until_deadline(what, Instant::now() + READY_WITHIN, ask)
-}
-
-fn until_deadline<T>(
-    what: &str,
-    deadline: Instant,
-    mut ask: impl FnMut() -> Result<T>,
-) -> Result<T> {
-    loop {
-        match ask() {
-            Ok(answer) => return Ok(answer),
-            Err(error) if Instant::now() > deadline => {
-                return Err(error.context(format!("not in time: {what}")));
-            }
-            Err(_) => std::thread::sleep(ASK_AGAIN),
-        }
-    }
+    test_kit::within(READY_WITHIN).until(what, ask)
 }

@@ -2,16 +2,14 @@
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::ExitStatus;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
+use test_kit::{Process, broker_command};
 
 use super::admin::Admin;
-
-/// How often a process that is to end is looked at.
-const LOOK: Duration = Duration::from_millis(10);
 
 /// Where a broker runs.
 #[derive(Clone, Debug)]
@@ -67,13 +65,7 @@ pub struct Node {
     pub(super) program: PathBuf,
     pub(super) configuration: PathBuf,
     pub(super) place: Place,
-    pub(super) child: Option<Child>,
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.kill();
-    }
+    pub(super) child: Option<Process>,
 }
 
 impl Node {
@@ -82,35 +74,25 @@ impl Node {
     /// # Errors
     /// The program can't be started.
     pub fn start(&mut self) -> Result<()> {
-        let log = std::fs::File::options().create(true).append(true).open(&self.log)?;
         let mut command = match &self.place.namespace {
-            None => Command::new(&self.program),
+            None => broker_command(&self.program),
             Some(namespace) => {
                 // It becomes the program, so the process that is known here is the broker.
-                let mut command = Command::new("ip");
+                let mut command = broker_command("ip");
                 command.args(["netns", "exec", namespace]).arg(&self.program);
                 command
             }
         };
-        for name in ["RUST_LOG", "DUNLIN_CONFIG", "DUNLIN_NAME", "DUNLIN_METRICS_ADDRESS"] {
-            command.env_remove(name);
-        }
-        let child = command
-            .args(["run", "--name", &self.name, "--config"])
-            .arg(&self.configuration)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .with_context(|| format!("start {}: is it built?", self.program.display()))?;
-        self.child = Some(child);
+        command.args(["run", "--name", &self.name, "--config"]).arg(&self.configuration);
+        self.child =
+            Some(Process::logged(&mut command, &self.log).context("is the broker built?")?);
         Ok(())
     }
 
     /// The process id, while it runs.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
+        self.child.as_ref().map(|child| child.id())
     }
 
     /// SIGSTOP: the process stands still.
@@ -136,15 +118,8 @@ impl Node {
     }
 
     /// `kill -9`; returns when the process is gone.
-    ///
-    /// # Errors
-    /// The system does not let it.
-    pub fn kill(&mut self) -> Result<()> {
-        if let Some(mut child) = self.child.take() {
-            child.kill()?;
-            child.wait()?;
-        }
-        Ok(())
+    pub fn kill(&mut self) {
+        self.child = None;
     }
 
     /// SIGTERM; returns how the process ended.
@@ -153,16 +128,8 @@ impl Node {
     /// It did not end within `within`, or did not run.
     pub fn terminate(&mut self, within: Duration) -> Result<ExitStatus> {
         self.signal(Signal::TERM)?;
-        let deadline = Instant::now() + within;
-        loop {
-            if let Some(status) = self.ended()? {
-                return Ok(status);
-            }
-            if Instant::now() > deadline {
-                bail!("{} has not ended {within:?} after SIGTERM", self.name);
-            }
-            std::thread::sleep(LOOK);
-        }
+        let mut child = self.child.take().context("it does not run")?;
+        child.ended_within(within).with_context(|| format!("{} after SIGTERM", self.name))
     }
 
     /// How the process has ended, if it has since it was started.

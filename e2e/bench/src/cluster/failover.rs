@@ -47,7 +47,7 @@ pub(super) fn measure(brokers: &mut Brokers, kills: u32, is_tls: bool) -> Result
             let mut connection = publisher.connect(kill as usize).await?;
             publisher.publish(&mut connection).await.context("before the kill")?;
             let killed = Instant::now();
-            brokers.nodes[leader].kill()?;
+            brokers.nodes[leader].kill();
             publisher.until_acknowledged(connection, killed).await
         })?;
         millis.push(took.as_secs_f64() * 1e3);

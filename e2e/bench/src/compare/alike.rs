@@ -1,13 +1,12 @@
 //! Brokers as Mosquitto's users start them: the same mosquitto.conf for both programs.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use test_kit::Process;
 
-use super::broker::{Process, Programs, path_with_sbin, until};
+use super::broker::{Programs, start_with_conf};
 use super::measure::Effort;
 use crate::at_rest::{self, AtRest};
 use crate::process::{runtime, settled};
@@ -56,7 +55,7 @@ pub(crate) fn start_one(
 ) -> Result<Broker> {
     let folder = folder.join(name);
     std::fs::create_dir(&folder)?;
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, test_kit::free_port()));
+    let address = test_kit::free_address();
     // `user root`: started by root, Mosquitto would otherwise change to a user who can't write here. Nobody reads a line for each
     // connection, so neither broker is to write one.
     let text = format!(
@@ -66,23 +65,9 @@ pub(crate) fn start_one(
         address.port()
     );
     std::fs::write(folder.join("mosquitto.conf"), text)?;
-    let log = folder.join("log");
-    let out = std::fs::File::create(&log)?;
-    let child = Command::new(program)
-        .env("PATH", path_with_sbin())
-        .env_remove("RUST_LOG")
-        .arg("-c")
-        .arg(folder.join("mosquitto.conf"))
-        .stdin(Stdio::null())
-        .stdout(out.try_clone()?)
-        .stderr(out)
-        .spawn()
-        .with_context(|| format!("start {}", program.display()))?;
-    let process = Process(child);
-    until(&format!("{name} listens"), || Ok(TcpStream::connect(address).map(drop)?))
-        .with_context(|| std::fs::read_to_string(&log).unwrap_or_default())?;
+    let process = start_with_conf(program, &folder.join("mosquitto.conf"), address)?;
     let target = Target { address, tls: None, login: None, version };
-    Ok(Broker { name, target, pid: process.0.id(), _process: process })
+    Ok(Broker { name, target, pid: process.id(), _process: process })
 }
 
 /// Devices come back to each broker in turn, round by round; the medians count.

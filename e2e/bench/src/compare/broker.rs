@@ -1,21 +1,16 @@
 //! The brokers that are compared: started here, on loopback, and ended when dropped.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
+use test_kit::{DEADLINE, Process, within};
 
 use crate::target::{Login, Target, Tls, Version};
-
-/// How long a broker may take to start.
-const STARTS_WITHIN: Duration = Duration::from_secs(60);
-/// How long one may take to end before it is killed.
-const ENDS_WITHIN: Duration = Duration::from_secs(20);
 
 /// One broker, one user, one rule that is checked on every message; nothing is switched off. The limits on connections are
 /// raised, as opening them fast is part of what is measured.
@@ -57,26 +52,6 @@ pub(super) struct Broker {
     pub(super) pid: u32,
     /// Ends what was started when dropped.
     _process: Process,
-}
-
-/// A child process that is ended, then killed, when dropped.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        if let Some(pid) = rustix::process::Pid::from_raw(self.0.id() as i32) {
-            let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
-        }
-        let deadline = Instant::now() + ENDS_WITHIN;
-        while Instant::now() < deadline {
-            if matches!(self.0.try_wait(), Ok(Some(_))) {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 /// Where the programs are, and what is spoken to them.
@@ -170,26 +145,14 @@ fn start_dunlin(programs: &Programs, folder: &Path) -> Result<(Broker, Pem)> {
         .replace("PLAIN", &plain.to_string())
         .replace("TLS", &tls.to_string());
     std::fs::write(manifests.join("bench.yaml"), text)?;
-    let log = folder.join("dunlin.log");
-    let out = std::fs::File::create(&log)?;
     let local = Local { operator: programs.binaries.join("mqtt-operator"), state: &state };
-    let child = Command::new(&local.operator)
-        .args(["local", "up", "-f"])
-        .arg(&manifests)
-        .arg("--state")
-        .arg(&state)
-        .stdin(Stdio::null())
-        .stdout(out.try_clone()?)
-        .stderr(out)
-        .spawn()
-        .with_context(|| {
-            format!("start {}: --binaries names its folder", local.operator.display())
-        })?;
-    let process = Process(child);
-    let printed = || std::fs::read_to_string(&log).unwrap_or_default();
-    until("Dunlin is ready", || local.run(&["status", "--wait", "5s"]).map(drop))
-        .with_context(|| format!("mqtt-operator local up printed:\n{}", printed()))?;
-    let pid = child_of(process.0.id())?;
+    let mut up = Command::new(&local.operator);
+    up.args(["local", "up", "-f"]).arg(&manifests).arg("--state").arg(&state);
+    let process = Process::logged(&mut up, &folder.join("dunlin.log"));
+    let mut process = process.context("--binaries names the programs' folder")?.ending_in_order();
+    process
+        .until(within(DEADLINE), "Dunlin is ready", |_| local.run(&["status", "--wait", "5s"]))?;
+    let pid = child_of(process.id())?;
     let pem = Pem {
         ca: folder.join("ca.crt"),
         certificate: folder.join("server.crt"),
@@ -216,25 +179,20 @@ fn start_mosquitto(programs: &Programs, folder: &Path, pem: &Pem) -> Result<Brok
         pem.key.display()
     );
     std::fs::write(&config, text)?;
-    let child = Command::new(&programs.mosquitto)
-        .env("PATH", path_with_sbin())
-        .arg("-c")
-        .arg(&config)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(std::fs::File::create(folder.join("mosquitto.log"))?)
-        .spawn()
-        .with_context(|| format!("start {}", programs.mosquitto.display()))?;
-    let process = Process(child);
-    let pid = process.0.id();
     let (plain, tls) = targets(programs, pem, [plain, tls], None)?;
-    for target in [&plain, &tls] {
-        let connects = || Ok(TcpStream::connect(target.address).map(drop)?);
-        until("Mosquitto listens", connects).with_context(|| {
-            std::fs::read_to_string(folder.join("mosquitto.log")).unwrap_or_default()
-        })?;
-    }
+    let mut process = start_with_conf(&programs.mosquitto, &config, plain.address)?;
+    process.until_listening(tls.address)?;
+    let pid = process.id();
     Ok(Broker { name: "Mosquitto", plain, tls, pid, _process: process })
+}
+
+/// Starts either broker with a mosquitto.conf, and waits until it listens at `address`.
+pub(super) fn start_with_conf(program: &Path, conf: &Path, address: SocketAddr) -> Result<Process> {
+    let mut command = test_kit::broker_command(program);
+    command.env("PATH", path_with_sbin()).arg("-c").arg(conf);
+    let mut process = Process::logged(&mut command, &conf.with_extension("log"))?.ending_in_order();
+    process.until_listening(address)?;
+    Ok(process)
 }
 
 fn targets(
@@ -261,17 +219,4 @@ fn child_of(operator: u32) -> Result<u32> {
     }
     ensure!(children.len() == 1, "the operator should have one child and has {children:?}");
     Ok(children[0])
-}
-
-pub(crate) fn until(what: &str, mut probe: impl FnMut() -> Result<()>) -> Result<()> {
-    let deadline = Instant::now() + STARTS_WITHIN;
-    loop {
-        match probe() {
-            Ok(()) => return Ok(()),
-            Err(error) if Instant::now() > deadline => {
-                return Err(error.context(format!("{what}: not within {STARTS_WITHIN:?}")));
-            }
-            Err(_) => std::thread::sleep(Duration::from_millis(50)),
-        }
-    }
 }

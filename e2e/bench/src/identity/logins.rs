@@ -6,9 +6,9 @@ use anyhow::{Context, Result};
 use futures::future::try_join_all;
 use mqtt_client::{Options, request};
 use operator_pki::LeafRequest;
+use test_servers::Pki;
 
 use super::{Cluster, IdentityArgs, cpu, print_head, sources};
-use crate::brokers::Files;
 use crate::process::runtime;
 use crate::target::{Login, Target, Tls, Version};
 
@@ -43,15 +43,15 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
 
 fn by_certificate(args: &IdentityArgs, rounds: u32) -> Result<String> {
     let folder = tempfile::tempdir()?;
-    let factory = Files::issue(folder.path(), 0, vec!["localhost".to_owned()])?;
-    factory.write_leaf("device", &LeafRequest::client("device", Duration::from_secs(86_400)))?;
+    let factory = Pki::new(folder.path(), 0);
+    factory.write_leaf("device", &LeafRequest::client("device", Duration::from_secs(86_400)));
     let address = test_kit::free_address();
     let tables = format!(
         "[[listeners]]\nname = 'devices'\nprotocol = 'mqtts'\naddress = '127.0.0.1'\nport = {}\n\
          authentication = ['x509']\nlimits.connections_per_second = 1000000\n\
          [[authentication]]\nname = 'factory'\ncertificates.ca_file = {:?}\n",
         address.port(),
-        factory.ca()
+        factory.path("ca.crt")
     );
     let cluster = args.cluster(1, &tables)?;
     let [chain, key] = ["device.crt", "device.key"].map(|name| folder.path().join(name));

@@ -75,15 +75,12 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
 }
 
 async fn connect(target: Target, number: u32, failures: &Cell<u64>) -> Result<Connection> {
-    let (client_id, started) = (format!("device-{number}"), Instant::now());
-    loop {
-        match target.connect(number as usize, Options::new(&client_id)).await {
-            Ok((connection, _)) => return Ok(connection),
-            Err(error) if started.elapsed() > ENDS_WITHIN => return Err(error),
-            Err(_) => failures.set(failures.get() + 1),
-        }
-        tokio::time::sleep(RETRY).await;
-    }
+    let client_id = format!("device-{number}");
+    let enter = async || {
+        let entered = target.connect(number as usize, Options::new(&client_id)).await;
+        entered.inspect_err(|_| failures.set(failures.get() + 1))
+    };
+    Ok(test_kit::within(ENDS_WITHIN).every(RETRY).until_async("a device gets in", enter).await?.0)
 }
 
 /// Runs `storm` while a connected client on another thread sends messages to itself.

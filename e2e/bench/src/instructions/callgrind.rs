@@ -1,13 +1,12 @@
 //! A stand-alone broker under callgrind.
 
-use std::fs::{self, File};
-use std::net::{SocketAddr, TcpStream};
+use std::fs::{self};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-
-use crate::compare::broker::{Process, until};
+use test_kit::Process;
 
 /// The broker checks a right for each message.
 const CONFIGURATION: &str = r#"
@@ -39,26 +38,18 @@ impl Counted {
         let path = |name| folder.path().join(name);
         fs::write(path("broker.toml"), CONFIGURATION.replace("PORT", &address.port().to_string()))?;
         fs::write(path("acl"), "topic readwrite bench/#\n")?;
-        let log = File::create(path("log"))?;
-        let child = Command::new("valgrind")
-            .args(["--tool=callgrind", "--callgrind-out-file=count", "--fair-sched=yes"])
-            .arg(program)
-            .args(["run", "--config", "broker.toml"])
-            .current_dir(&folder)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .context("start valgrind: install it (apt install valgrind)")?;
-        let process = Process(child);
-        until("the broker listens", || Ok(TcpStream::connect(address).map(drop)?))
-            .with_context(|| fs::read_to_string(path("log")).unwrap_or_default())?;
+        let mut command = Command::new("valgrind");
+        command.args(["--tool=callgrind", "--callgrind-out-file=count", "--fair-sched=yes"]);
+        command.arg(program).args(["run", "--config", "broker.toml"]).current_dir(&folder);
+        let process = Process::logged(&mut command, &path("log"));
+        let mut process = process.context("install it: apt install valgrind")?.ending_in_order();
+        process.until_listening(address)?;
         Ok(Self { address, process, folder })
     }
 
     /// Instructions since the last call.
     pub(super) fn take_count(&self) -> Result<u64> {
-        let pid = format!("--pid={}", self.process.0.id());
+        let pid = format!("--pid={}", self.process.id());
         let output = Command::new("vgdb").args([&pid, "dump"]).output().context("start vgdb")?;
         ensure!(output.status.success(), "vgdb: {}", String::from_utf8_lossy(&output.stderr));
         let dumps = (1..).map(|number| self.folder.path().join(format!("count.{number}")));

@@ -1,15 +1,14 @@
 //! A bridge to Mosquitto: Dunlin's beside Mosquitto's own.
 
 use std::net::SocketAddr;
-use std::process::Command;
 
 use anyhow::{Result, anyhow};
 
 use super::{FILTER, IntegrationsArgs, TOPIC, timed};
 use crate::compare::alike::start_one;
-use crate::compare::broker::path_with_sbin;
 use crate::output::print_head;
 use crate::queued::client::Client;
+use crate::storm::is_installed;
 use crate::target::Version;
 
 const PAYLOAD_BYTES: usize = 64;
@@ -17,7 +16,7 @@ const PAYLOAD_BYTES: usize = 64;
 const WINDOW: u16 = 1000;
 
 pub(super) fn run(args: &IntegrationsArgs) -> Result<()> {
-    if Command::new(&args.mosquitto).env("PATH", path_with_sbin()).arg("-h").output().is_err() {
+    if !is_installed(&args.mosquitto) {
         println!("Mosquitto is not installed.");
         return Ok(());
     }

@@ -28,7 +28,7 @@ pub struct Returned {
 /// # Errors
 /// It does not come back, or does not know them in time.
 pub(super) fn measure(node: &mut Node, filters: usize) -> Result<Returned> {
-    node.kill()?;
+    node.kill();
     let started = Instant::now();
     node.start()?;
     let (mut linked, mut known_at) = (None, None);

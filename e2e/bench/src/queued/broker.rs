@@ -2,10 +2,10 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use test_kit::{Process, broker_command, within};
 
 use super::client::Client;
 use crate::process::{raise_open_files, usage};
@@ -22,7 +22,7 @@ pub(crate) struct Broker {
     program: PathBuf,
     folder: PathBuf,
     address: SocketAddr,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Broker {
@@ -60,50 +60,26 @@ impl Broker {
     }
 
     pub(crate) fn pid(&self) -> Result<u32> {
-        self.process.as_ref().map(Child::id).context("the broker does not run")
+        self.process.as_ref().map(|process| process.id()).context("the broker does not run")
     }
 
     /// Starts it and waits until it has let a client in.
     pub(crate) fn start(&mut self) -> Result<()> {
         let _ = raise_open_files(OPEN_FILES);
-        let log = std::fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(self.folder.join("broker.log"))?;
-        let child = Command::new(&self.program)
-            .args(["run", "--config"])
-            .arg(self.folder.join("broker.toml"))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .with_context(|| {
-                format!("start {}: --binaries names its folder", self.program.display())
-            })?;
-        let child = self.process.insert(child);
-        let deadline = Instant::now() + STARTS_WITHIN;
-        loop {
-            match Client::connect(self.address, "queued-probe", false) {
-                Ok(client) => return client.disconnect(),
-                Err(error) if Instant::now() > deadline => {
-                    return Err(error.context(format!("no client got in within {STARTS_WITHIN:?}")));
-                }
-                Err(_) => {}
-            }
-            if let Some(status) = child.try_wait()? {
-                let log = std::fs::read_to_string(self.folder.join("broker.log"));
-                bail!("the broker ended with {status}:\n{}", log.unwrap_or_default());
-            }
-            std::thread::sleep(TRY_AGAIN);
-        }
+        let mut command = broker_command(&self.program);
+        command.args(["run", "--config"]).arg(self.folder.join("broker.toml"));
+        let process = Process::logged(&mut command, &self.folder.join("broker.log"));
+        let process =
+            self.process.insert(process.context("--binaries names the programs' folder")?);
+        let enter = |_: &Process| Client::connect(self.address, "queued-probe", false);
+        process
+            .until(within(STARTS_WITHIN).every(TRY_AGAIN), "a client gets in", enter)?
+            .disconnect()
     }
 
     /// Kills it without a word.
-    pub(super) fn kill(&mut self) -> Result<()> {
-        let mut child = self.process.take().context("the broker does not run")?;
-        child.kill()?;
-        child.wait()?;
-        Ok(())
+    pub(super) fn kill(&mut self) {
+        self.process = None;
     }
 
     /// Waits until it has no more to do.
@@ -124,13 +100,6 @@ impl Broker {
     /// Bytes of the files in a folder of its data directory, as the file system counts them.
     pub(super) fn disk_bytes(&self, folder: &str) -> u64 {
         bytes_below(&self.folder.join("data").join(folder))
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // One that was killed already is gone.
-        let _ = self.kill();
     }
 }
 

@@ -153,7 +153,7 @@ pub(crate) fn run(args: &QueuedArgs) -> Result<Report> {
     broker.settle(SETTLES_WITHIN)?;
     let resident = usage(broker.pid()?)?.resident_bytes;
     let (disk_bytes, spilled_bytes) = (broker.disk_bytes(""), broker.disk_bytes("queues"));
-    broker.kill()?;
+    broker.kill();
     let began = Instant::now();
     broker.start()?;
     let restart_seconds = began.elapsed().as_secs_f64();

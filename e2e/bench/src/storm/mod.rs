@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::value_parser;
 use operator_pki::LeafRequest;
+use test_servers::Pki;
 
-use crate::brokers::Files;
 use crate::compare::alike::start_one;
 use crate::compare::broker::path_with_sbin;
 use crate::output::print_head;
@@ -49,8 +49,8 @@ pub fn main(args: &StormArgs) -> Result<()> {
     // The brokers inherit the limit, and Dunlin keeps 512 files for itself.
     allow_connections(args.devices as usize + 1_024)?;
     let folder = tempfile::tempdir().context("make a folder for the brokers")?;
-    let files = Files::issue(folder.path(), 0, vec!["localhost".to_owned()])?;
-    files.write_leaf("device", &LeafRequest::client("device", Duration::from_secs(86_400)))?;
+    let files = Pki::new(folder.path(), 0);
+    files.write_leaf("device", &LeafRequest::client("device", Duration::from_secs(86_400)));
     let mut programs = vec![("Dunlin", binaries(args.binaries.as_deref())?.join("mqtt-broker"))];
     match is_installed(&args.mosquitto) {
         true => programs.push(("Mosquitto", args.mosquitto.clone())),
@@ -83,7 +83,7 @@ pub fn main(args: &StormArgs) -> Result<()> {
 fn setting(folder: &Path, has_certificates: bool) -> Result<(String, Tls)> {
     let at = folder.display();
     let mut lines = format!(
-        "certfile {at}/server.crt\nkeyfile {at}/server.key\nallow_anonymous true\nset_tcp_nodelay true\n"
+        "certfile {at}/tls.crt\nkeyfile {at}/tls.key\nallow_anonymous true\nset_tcp_nodelay true\n"
     );
     if has_certificates {
         lines.push_str(&format!("cafile {at}/ca.crt\nrequire_certificate true\n"));
@@ -91,10 +91,10 @@ fn setting(folder: &Path, has_certificates: bool) -> Result<(String, Tls)> {
     let (chain, key) = (folder.join("device.crt"), folder.join("device.key"));
     let pair = has_certificates.then_some((chain.as_path(), key.as_path()));
     // Devices trust the intermediate in the server's file, which saves the generator a signature each.
-    Ok((lines, Tls::read(&folder.join("server.crt"), pair, "localhost")?))
+    Ok((lines, Tls::read(&folder.join("tls.crt"), pair, "localhost")?))
 }
 
-fn is_installed(mosquitto: &Path) -> bool {
+pub(crate) fn is_installed(mosquitto: &Path) -> bool {
     let mut help = Command::new(mosquitto);
     help.arg("-h").env("PATH", path_with_sbin()).stdout(Stdio::null()).status().is_ok()
 }

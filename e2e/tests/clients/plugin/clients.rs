@@ -18,7 +18,7 @@ fn messages_pass_with_the_users_own_secrets_and_rights() -> Result<()> {
             ctl.says(&line, 0, &["published 2 bytes"])?;
             listening.prints(&format!("{topic} {qos}\\u{{1b}}\n")).await?;
         }
-        ensure!(listening.child.wait()?.success());
+        ensure!(listening.process.wait()?.success());
 
         std::fs::write(ctl.folder().join("payload"), [0xff, 0])?;
         ctl.says(&format!("publish -u pump-17 -r -f payload {topic}"), 0, &[])?;

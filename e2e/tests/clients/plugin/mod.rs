@@ -11,7 +11,7 @@ mod rules;
 pub(crate) use rules::RULE;
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use anyhow::{Result, ensure};
 use e2e::local::LocalUp;
 use e2e::program::eventually;
 use serde_json::Value;
+use test_kit::Process;
 
 use crate::cluster::{binaries, cluster};
 
@@ -74,33 +75,25 @@ impl Ctl {
 
     fn start(&self, line: &str) -> Result<Background> {
         let log = tempfile::NamedTempFile::new()?;
-        let out = log.reopen()?;
-        let child = self.command(line).stderr(out.try_clone()?).stdout(out).spawn()?;
-        Ok(Background { child, log })
+        let process = Process::logged(&mut self.command(line), log.path())?;
+        Ok(Background { process, _log: log })
     }
 }
 
 /// A command that keeps running.
 struct Background {
-    child: Child,
-    log: tempfile::NamedTempFile,
+    process: Process,
+    _log: tempfile::NamedTempFile,
 }
 
 impl Background {
     async fn prints(&self, part: &str) -> Result<()> {
         eventually(part, WITHIN, async || {
-            let text = std::fs::read_to_string(self.log.path())?;
+            let text = self.process.printed();
             ensure!(text.contains(part), "it printed:\n{text}");
             Ok(())
         })
         .await
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

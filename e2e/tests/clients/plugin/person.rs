@@ -8,7 +8,7 @@ use e2e::tunnel::Credentials;
 use serde_json::{Value, json};
 
 use super::Ctl;
-use crate::cluster::{binaries, quickstart, secret_entry, wait_until_ready};
+use crate::cluster::{quickstart, ready_in, secret_entry};
 use crate::rumqttc_checks::{People, telemetry};
 use crate::rumqttc_client::{Client, Options, Version};
 
@@ -43,12 +43,7 @@ fn users_of_every_origin_are_audited_exported_and_forgotten() -> Result<()> {
     let manifests = quickstart(folder.path())?;
     let file = manifests.join("cluster.yaml");
     std::fs::write(&file, std::fs::read_to_string(&file)? + MANIFESTS)?;
-    let up = LocalUp::start(
-        &binaries().join("mqtt-operator"),
-        &manifests,
-        &folder.path().join("state"),
-    )?;
-    wait_until_ready(&up)?;
+    let up = ready_in(folder.path(), &manifests)?;
     let ctl = Ctl(up.state.clone());
     tokio::runtime::Runtime::new()?.block_on(async {
         changes_and_refusals_are_audited(&ctl, &up).await?;

@@ -1,7 +1,5 @@
 //! The sink `postgresql`.
 
-use std::time::{Duration, Instant};
-
 use broker_config::{SinkSpec, SqlSink};
 use broker_sinks::Sink;
 use test_servers::{Postgres, Proxy};
@@ -150,10 +148,9 @@ async fn a_repeated_batch_waits_for_the_synchronous_standby_although_it_changes_
     let name_standby = |name: &str| {
         db.sql(&format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'"));
         db.sql("SELECT pg_reload_conf()");
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while db.sql("SHOW synchronous_standby_names") != name {
-            assert!(Instant::now() < deadline, "the setting is not in force");
-        }
+        test_kit::eventually("the setting is in force", || {
+            db.sql("SHOW synchronous_standby_names") == name
+        });
     };
     name_standby("away");
     // Commits wait only once the checkpointer has read the setting.

@@ -2,6 +2,7 @@
 
 use broker_config::{JwtSource, RawSource, Secret, SqlSource, TlsMode, TokenFrom};
 use serde_json::json;
+use test_kit::soon;
 use test_servers::{MariaDb, PASSWORD, Postgres, Server, hash, hs256};
 
 use crate::support::*;
@@ -234,9 +235,9 @@ async fn postgresql_sees_few_connections_and_no_abandoned_query() {
     assert_eq!((count("usename = 'broker'").as_str(), postgres.questions()), ("2", 50));
     tokio::select! {
         outcome = login(&driver, "3600", "pw") => panic!("{outcome}"),
-        () = until(|| count("wait_event = 'PgSleep'") == "1") => {}
+        () = soon("the query runs", || count("wait_event = 'PgSleep'") == "1") => {}
     }
-    until(|| count("usename = 'broker'") == "1").await;
+    soon("one connection is left", || count("usename = 'broker'") == "1").await;
     expect(&driver, "0", "0 []").await;
 }
 

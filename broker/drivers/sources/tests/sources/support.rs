@@ -89,14 +89,3 @@ pub(crate) fn grants(identity: &Identity) -> Vec<String> {
     grants.sort();
     grants
 }
-
-pub(crate) async fn until(holds: impl Fn() -> bool) {
-    let mut ticks = tokio::time::interval(Duration::from_millis(20));
-    let poll = async {
-        while !holds() {
-            ticks.reset();
-            ticks.tick().await;
-        }
-    };
-    tokio::time::timeout(DEADLINE, poll).await.unwrap();
-}

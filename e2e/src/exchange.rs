@@ -1,4 +1,4 @@
-//! The part of the traffic that is of QoS 2: each message reaches the control room once, whatever becomes of the brokers.
+//! Messages of QoS 2 from a pump to the control room. Each arrives once, whatever becomes of the brokers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,22 +9,35 @@ use anyhow::{Result, ensure};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
-use super::cluster::{Cluster, NAME};
 use crate::exactly_once::{Link, Receiver, SESSION_LOST, Sender};
 use crate::program::eventually;
-use crate::tunnel::Tunnel;
+use crate::tunnel::{Credentials, Tunnel};
 
 /// How long a session may be without its connection.
 const SESSION_SECONDS: u32 = 600;
-
-/// Wait before a broken connection is made anew.
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// Between two messages.
 const BETWEEN: Duration = Duration::from_millis(20);
 
 /// Tells the sessions of one scenario from those that an earlier one has left at the brokers.
 static RUNS: AtomicU64 = AtomicU64::new(0);
+
+/// Where and as whom a client connects.
+pub struct Way {
+    /// The broker.
+    pub address: SocketAddr,
+    /// The name in its certificate.
+    pub server_name: String,
+    /// What the client trusts and shows.
+    pub credentials: Credentials,
+    /// User Name and Password, where it has them.
+    pub login: Option<(String, String)>,
+}
+
+/// Gives the way for a client's attempt with this number.
+pub trait Ways: Fn(usize) -> Result<Way> + Send + 'static {}
+
+impl<F: Fn(usize) -> Result<Way> + Send + 'static> Ways for F {}
 
 /// What both saw, by numbers.
 #[derive(Default)]
@@ -35,50 +48,53 @@ struct Seen {
 }
 
 /// A publisher and a subscriber.
-pub(super) struct Once {
+pub struct Exchange {
     seen: Arc<Seen>,
     receiver: Arc<Mutex<Receiver>>,
     publisher: JoinHandle<()>,
     subscriber: JoinHandle<()>,
 }
 
-impl Drop for Once {
+impl Drop for Exchange {
     fn drop(&mut self) {
         self.publisher.abort();
         self.subscriber.abort();
     }
 }
 
-impl Once {
-    /// Starts both; the subscription is there before the first message.
-    pub(super) async fn start(cluster: &Cluster, address: SocketAddr) -> Result<Self> {
+impl Exchange {
+    /// Starts both; the subscription is there before the first message. A broken connection is
+    /// made anew after `pause`.
+    pub async fn start(control_room: impl Ways, pump: impl Ways, pause: Duration) -> Result<Self> {
         let seen = Arc::<Seen>::default();
         let receiver = Arc::<Mutex<Receiver>>::default();
         let run = RUNS.fetch_add(1, Ordering::Relaxed);
         let (id, sender_id) = (format!("once-in-{run}"), format!("once-out-{run}"));
-        let mut first = open(cluster, address, "control-room", &id).await?;
+        let mut first = open(control_room(0), &id).await?;
         receiver.lock().await.begin(&mut first.1, "fleet/+/telemetry/once").await?;
         drop(first);
-        let (c, s, r) = (cluster.clone(), Arc::clone(&seen), Arc::clone(&receiver));
+        let (s, r) = (Arc::clone(&seen), Arc::clone(&receiver));
         let subscriber = tokio::spawn(async move {
-            loop {
-                s.note(receive(&c, address, &id, &s, &r).await);
-                tokio::time::sleep(PAUSE).await;
+            for attempt in 0.. {
+                let way = control_room(attempt);
+                s.note(receive(way, &id, &s, &r).await);
+                tokio::time::sleep(pause).await;
             }
         });
-        let (c, s) = (cluster.clone(), Arc::clone(&seen));
+        let s = Arc::clone(&seen);
         let publisher = tokio::spawn(async move {
             let mut sender = Sender::default();
-            loop {
-                s.note(send(&c, address, &sender_id, &s, &mut sender).await);
-                tokio::time::sleep(PAUSE).await;
+            for attempt in 0.. {
+                let way = pump(attempt);
+                s.note(send(way, &sender_id, &s, &mut sender).await);
+                tokio::time::sleep(pause).await;
             }
         });
         Ok(Self { seen, receiver, publisher, subscriber })
     }
 
     /// Waits until messages that are published from now on arrive.
-    pub(super) async fn flowing(&self, within: Duration) -> Result<()> {
+    pub async fn flowing(&self, within: Duration) -> Result<()> {
         let mark = self.seen.completed.load(Ordering::Relaxed);
         eventually("messages of QoS 2 arrive", within, async || {
             let newest = self.seen.newest.load(Ordering::Relaxed);
@@ -92,7 +108,7 @@ impl Once {
     ///
     /// # Errors
     /// A message is lost, has come twice, or a session was lost.
-    pub(super) async fn stop(&self) -> Result<()> {
+    pub async fn stop(&self) -> Result<()> {
         self.publisher.abort();
         let completed = self.seen.completed.load(Ordering::Relaxed);
         eventually("all of QoS 2 arrives", Duration::from_secs(30), async || {
@@ -120,14 +136,8 @@ impl Seen {
     }
 }
 
-async fn open(
-    cluster: &Cluster,
-    address: SocketAddr,
-    user: &str,
-    client_id: &str,
-) -> Result<(Tunnel, Link)> {
-    let (credentials, login) = cluster.credentials(user)?;
-    let server_name = format!("{NAME}-tls.{}.svc", cluster.namespace);
+async fn open(way: Result<Way>, client_id: &str) -> Result<(Tunnel, Link)> {
+    let Way { address, server_name, credentials, login } = way?;
     let tunnel = Tunnel::open(address, &server_name, &credentials).await?;
     let login = login.as_ref().map(|(name, password)| (name.as_str(), password.as_str()));
     let link = Link::open(tunnel.port, client_id, login, SESSION_SECONDS).await?;
@@ -135,13 +145,12 @@ async fn open(
 }
 
 async fn receive(
-    cluster: &Cluster,
-    address: SocketAddr,
+    way: Result<Way>,
     id: &str,
     seen: &Seen,
     receiver: &Mutex<Receiver>,
 ) -> Result<()> {
-    let (_tunnel, mut link) = open(cluster, address, "control-room", id).await?;
+    let (_tunnel, mut link) = open(way, id).await?;
     receiver.lock().await.begin(&mut link, "").await?;
     loop {
         let mut receiver = receiver.lock().await;
@@ -152,13 +161,7 @@ async fn receive(
     }
 }
 
-async fn send(
-    cluster: &Cluster,
-    address: SocketAddr,
-    id: &str,
-    seen: &Seen,
-    sender: &mut Sender,
-) -> Result<()> {
-    let (_tunnel, mut link) = open(cluster, address, "pump-17", id).await?;
+async fn send(way: Result<Way>, id: &str, seen: &Seen, sender: &mut Sender) -> Result<()> {
+    let (_tunnel, mut link) = open(way, id).await?;
     sender.run(&mut link, "fleet/pump-17/telemetry/once", BETWEEN, &seen.completed).await
 }

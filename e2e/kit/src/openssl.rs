@@ -1,0 +1,161 @@
+//! Certificates, revocation lists and OCSP responses of the `openssl` program.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::{left_out, program};
+
+const SETUP: &str = r#"
+touch index; echo 1000 > serial; echo 01 > number
+cat > ca.conf <<END
+[ca]
+default_ca = a
+[a]
+database = index
+new_certs_dir = .
+serial = serial
+crlnumber = number
+certificate = ca.crt
+private_key = ca.key
+default_md = sha256
+default_days = 30
+unique_subject = no
+policy = any
+[any]
+commonName = supplied
+[part]
+issuingDistributionPoint = critical,@point
+[point]
+fullname = URI:http://ca.example/1.crl
+[delta]
+2.5.29.27 = critical,DER:02:01:01
+END
+openssl req -new -x509 $KEY -days 60 -keyout ca.key -out ca.crt -subj /CN=Works
+"#;
+
+/// What the lines of a test may call in the folder of `Works`.
+const WORDS: &str = r#"
+KEY="-nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256"
+issue() { # NAME [EXTENSION...]
+  name=$1; shift
+  printf '%s\n' basicConstraints=CA:FALSE "$@" > $name.ext
+  openssl req -new $KEY -keyout $name.key -out $name.csr -subj /CN=$name
+  openssl ca -config ca.conf -batch -notext -in $name.csr -out $name.crt -extfile $name.ext
+}
+revoke() { openssl ca -config ca.conf -revoke $1.crt; }
+list() { # NAME [OPTION...]: NAME.pem and NAME.der
+  name=$1; shift
+  openssl ca -config ca.conf -gencrl -crldays 2 -out $name.pem "$@"
+  openssl crl -in $name.pem -outform der -out $name.der
+}
+at() { date -u -d "$1" +%Y%m%d%H%M%SZ; }
+"#;
+
+/// The lines that a user of Mosquitto types.
+///
+/// Source: mosquitto-tls(7), with options in place of what it asks for.
+const AUTHORITY: &str = "
+openssl req -new -x509 -days 30 -nodes -newkey rsa:2048 -keyout ca.key -out ca.crt -subj '/CN=My CA'
+issue() { # NAME [OPTIONS]: a certificate of version 1, unless there are extensions
+  name=$1; shift
+  [ -e $name.key ] || openssl genrsa -out $name.key 2048
+  openssl req -new -key $name.key -out $name.csr -subj \"/CN=$name\"
+  openssl x509 -req -in $name.csr -CA ca.crt -CAkey ca.key -CAcreateserial -out $name.crt -days 30 \"$@\"
+}
+with() { printf '%s\\n' \"$@\" > extensions; echo extensions; }
+";
+
+/// A folder in which a shell runs `openssl`.
+pub struct Openssl {
+    folder: PathBuf,
+    /// Functions of the shell that all lines may call.
+    words: &'static str,
+    _temporary: Option<tempfile::TempDir>,
+}
+
+impl Openssl {
+    /// An empty folder, whose lines may call these functions.
+    pub fn with_words(words: &'static str) -> Self {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        Self { folder: folder.path().to_owned(), words, _temporary: Some(folder) }
+    }
+
+    /// Makes a company's CA called `Works`, and runs `lines`.
+    pub fn works(lines: &str) -> Self {
+        let this = Self::with_words(WORDS);
+        this.run(&format!("{SETUP}{lines}"));
+        this
+    }
+
+    /// Makes the CA of Mosquitto's manual, and runs `lines`. The test is left out where `openssl`
+    /// is not installed, or makes no certificates of version 1 any more.
+    pub fn as_for_mosquitto(lines: &str) -> Option<Self> {
+        Self::with_words("").with_authority(lines)
+    }
+
+    /// The same in this folder.
+    pub fn as_for_mosquitto_in(folder: &Path, lines: &str) -> Option<Self> {
+        Self { folder: folder.to_owned(), words: "", _temporary: None }.with_authority(lines)
+    }
+
+    fn with_authority(self, lines: &str) -> Option<Self> {
+        program("openssl")?;
+        let probe = "
+            openssl req -new -nodes -newkey rsa:2048 -keyout probe.key -out probe.csr -subj /CN=probe
+            openssl x509 -req -in probe.csr -signkey probe.key -out probe.crt
+            openssl x509 -in probe.crt -noout -text | grep -q 'Version: 1 '";
+        if self.try_run(probe).is_err() {
+            left_out("an openssl before 3.2, which makes certificates of version 1");
+            return None;
+        }
+        self.run(&format!("{AUTHORITY}{lines}"));
+        Some(self)
+    }
+
+    /// Runs lines of a shell, and returns what they print. Panics if one fails.
+    pub fn run(&self, lines: &str) -> String {
+        self.try_run(lines).unwrap_or_else(|error| panic!("{lines}\n{error}"))
+    }
+
+    fn try_run(&self, lines: &str) -> Result<String, String> {
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", &format!("{}{lines}", self.words)]).current_dir(&self.folder);
+        let output = shell.output().map_err(|error| error.to_string())?;
+        match output.status.success() {
+            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+        }
+    }
+
+    /// The folder.
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    /// The path of one of its files.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+
+    /// The content of one of its files.
+    pub fn read(&self, name: &str) -> Vec<u8> {
+        std::fs::read(self.path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+    }
+
+    /// The same as text.
+    pub fn text(&self, name: &str) -> String {
+        String::from_utf8_lossy(&self.read(name)).into_owned()
+    }
+
+    /// The response of `openssl ocsp` to a request, valid for an hour and signed by `signer`.
+    pub fn respond(&self, request: &[u8], signer: &str) -> Vec<u8> {
+        let folder = tempfile::tempdir().expect("a temporary file");
+        std::fs::write(folder.path().join("request"), request).expect("a temporary file");
+        self.run(&format!(
+            "openssl ocsp -index index -CA ca.crt -rsigner {signer}.crt -rkey {signer}.key -nmin 60 \
+             -reqin {0}/request -respout {0}/response",
+            folder.path().display()
+        ));
+        std::fs::read(folder.path().join("response")).expect("a temporary file")
+    }
+}
