@@ -99,6 +99,8 @@ pub struct Dropped {
     pub disk_full: u64,
     /// The group of the Shared Subscription had no member any more.
     pub no_shared_member: u64,
+    /// A new Subscription did not get a retained message, since its publisher has lost the right.
+    pub retained_withheld: u64,
 }
 
 /// Times that a limit refused something or granted less than was asked for, by limit. What is

@@ -224,7 +224,7 @@ impl Engine {
         let mut found: Option<RetainedMessage> = None;
         let source = Arc::clone(&self.retained);
         let mut visit = |message: &RetainedMessage| {
-            found = (!self.is_withheld(message)).then(|| message.clone());
+            found = (!self.withholds(message)).then(|| message.clone());
             ControlFlow::Break(())
         };
         let _ = source.for_each_match(&note.topic, None, now, &mut 1, &mut visit);
