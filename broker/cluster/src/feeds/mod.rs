@@ -131,17 +131,21 @@ impl<E: Environment> Feeds<E> {
     /// Proposes messages at once, in the order of the calls. The answer waits until they are routed, so
     /// a member can't outrun the workers.
     #[must_use]
-    pub fn publish(&self, publications: &[Publication]) -> Publishing {
-        if !self.take_room(publications) {
+    pub fn publish<'a>(
+        &self,
+        publications: impl IntoIterator<Item = &'a Publication, IntoIter: Clone>,
+    ) -> Publishing {
+        let mut publications = publications.into_iter();
+        if !self.take_room(&publications) {
             return Box::pin(std::future::ready(Err(FeedError::DiskFull)));
         }
-        let operations = publications.iter().map(|publication| FeedOperation::Publish {
+        let operations = publications.clone().map(|publication| FeedOperation::Publish {
             feed: publication.feed.as_deref(),
             stamp: Cow::Borrowed(&publication.stamp),
             message: MessageForm::of(&publication.message),
         });
         let proposed = self.propose(operations.collect(), Reach::AppliedHere);
-        let is_routed = publications.iter().any(|publication| publication.feed.is_none());
+        let is_routed = publications.any(|publication| publication.feed.is_none());
         let events = self.meta.session_events();
         Box::pin(async move {
             let outcomes = proposed.await?;
@@ -153,7 +157,10 @@ impl<E: Environment> Feeds<E> {
     }
 
     /// Whether the disk has room for these messages, if need be in the reserve.
-    fn take_room(&self, publications: &[Publication]) -> bool {
+    fn take_room<'a>(
+        &self,
+        publications: &(impl Iterator<Item = &'a Publication> + Clone),
+    ) -> bool {
         if self.refill_reserve() {
             return true;
         }
@@ -163,7 +170,7 @@ impl<E: Environment> Feeds<E> {
             let bytes = message.bytes() + stamp.note.as_ref().map_or(0, String::len) + STAMP_BYTES;
             left.checked_sub(bytes).filter(|_| !is_arrival)
         };
-        let take_all = |left| publications.iter().try_fold(left, take);
+        let take_all = |left| publications.clone().try_fold(left, take);
         self.reserve.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_all).is_ok()
     }
 

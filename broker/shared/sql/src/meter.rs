@@ -34,6 +34,19 @@ pub(crate) fn parsed_bytes_max(payload_bytes: usize) -> usize {
     PARSED_BYTES_MAX.min(payload_bytes.saturating_add(16).saturating_mul(PARSED_GROWTH))
 }
 
+/// The memory that is left for the rules beside the payload, and the share of one of `readers`.
+fn rule_bytes(payload_bytes: usize, readers: usize) -> (usize, usize) {
+    let apart = parsed_bytes_max(payload_bytes) + 3 * payload_bytes + UNCOUNTED_BYTES;
+    let all = MESSAGE_BYTES_MAX.saturating_sub(apart);
+    (all, (all / readers).max(RULE_LEAST + 4 * payload_bytes))
+}
+
+/// How many of `readers` rules have room for their shares at the same time.
+pub(crate) fn rules_at_once(payload_bytes: usize, readers: usize) -> usize {
+    let (all, share) = rule_bytes(payload_bytes, readers);
+    (all / share).max(1)
+}
+
 /// The memory and the steps that are left.
 #[derive(Debug)]
 pub(crate) struct Meter {
@@ -60,10 +73,8 @@ impl Meter {
 
     /// The equal share of one of `readers` rules.
     pub(crate) fn for_rule(payload_bytes: usize, readers: usize) -> Self {
-        let apart = parsed_bytes_max(payload_bytes) + 3 * payload_bytes + UNCOUNTED_BYTES;
-        let share = |all: usize, least: usize| (all / readers).max(RULE_LEAST + least);
-        let bytes = share(MESSAGE_BYTES_MAX.saturating_sub(apart), 4 * payload_bytes);
-        Self::new(bytes, share(MESSAGE_STEPS_MAX, 16 * payload_bytes), readers)
+        let steps = (MESSAGE_STEPS_MAX / readers).max(RULE_LEAST + 16 * payload_bytes);
+        Self::new(rule_bytes(payload_bytes, readers).1, steps, readers)
     }
 
     #[cold]

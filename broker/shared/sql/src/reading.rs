@@ -1,9 +1,9 @@
 //! What all rules that read one message share: its parsed payload, and its memory and steps.
 
-use std::sync::OnceLock;
+use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::error::{Result, fail};
-use crate::meter::{Meter, parsed_bytes_max};
+use crate::meter::{Meter, parsed_bytes_max, rules_at_once};
 use crate::{EvalError, Value, json};
 
 /// One message, while its rules run on any threads. Each part is made by the first that needs it.
@@ -15,14 +15,44 @@ pub struct Reading {
     fields: OnceLock<Result<Value>>,
     payload: OnceLock<Value>,
     json: OnceLock<Result<Value>>,
+    /// How many more rules have room now.
+    free_turns: Mutex<usize>,
+    turn_ended: Condvar,
+}
+
+/// One rule's room in a message's memory.
+struct Turn<'a>(&'a Reading);
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        *self.0.free_turns() += 1;
+        self.0.turn_ended.notify_one();
+    }
 }
 
 impl Reading {
     /// For a message with such a payload, which `readers` rules read. Each gets an equal share of the
     /// message's memory and steps.
     pub fn new(payload_bytes: usize, readers: usize) -> Self {
-        let (fields, payload, json) = Default::default();
-        Self { payload_bytes, readers: readers.max(1), fields, payload, json }
+        let (readers, (fields, payload, json, turn_ended)) = (readers.max(1), Default::default());
+        let free_turns = Mutex::new(rules_at_once(payload_bytes, readers));
+        Self { payload_bytes, readers, fields, payload, json, free_turns, turn_ended }
+    }
+
+    /// Runs one rule's `work` when its share of the memory is free. A share has a least size, so many
+    /// rules have to take turns. The wait blocks the thread, and changes no result.
+    pub fn in_turn<T>(&self, work: impl FnOnce() -> T) -> T {
+        // With few rules, all shares fit.
+        let _turn = (self.readers > rules_at_once(self.payload_bytes, self.readers)).then(|| {
+            let free = self.turn_ended.wait_while(self.free_turns(), |free| *free == 0);
+            *free.unwrap_or_else(PoisonError::into_inner) -= 1;
+            Turn(self)
+        });
+        work()
+    }
+
+    fn free_turns(&self) -> MutexGuard<'_, usize> {
+        self.free_turns.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The most memory that it holds.

@@ -95,6 +95,11 @@ impl Batch {
         letters.collect()
     }
 
+    /// The size of the messages in the dead letters.
+    pub(super) fn failed_bytes(&self) -> usize {
+        self.failures().map(|(message, ..)| self.messages[message].0.message.bytes()).sum()
+    }
+
     /// The queue's numbers of the finished messages, and their counts.
     pub(super) fn finished(&self) -> (Vec<u64>, IntegrationCounts) {
         let failed: Vec<_> = self.failures().map(|(message, ..)| message).collect();

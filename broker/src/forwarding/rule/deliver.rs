@@ -11,18 +11,24 @@ use broker_records::Digest;
 use broker_sinks::{Doubt, Fault, Outcome};
 use futures::future::join_all;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Running;
 use super::batch::{Batch, Origin, Outputs, Undelivered};
 use super::line::{Evidence, Line, Progress, Turn};
-use crate::forwarding::thread::Backoff;
+use crate::forwarding::thread::BACKOFF;
 
 /// How long an unordered rule searches for a witness between two pauses.
 const SEARCH_TIME: Duration = Duration::from_secs(1);
 /// An ordered rule searches for this part of a pause. A target that recovers during a search takes one
 /// row ahead of its turn.
 const ORDERED_SEARCH_DIVISOR: u32 = 20;
+
+/// The rules of a broker write dead letters of this size in turns. Each letter is copied several times
+/// on its way into the log, and many rules may fail on one message.
+const LARGE_LETTERS_BYTES: usize = 256 << 10;
+/// A turn ends after this time, so letters that the cluster doesn't take hold no other rule up.
+const LETTERS_TURN_MAX: Duration = Duration::from_secs(1);
 
 /// What the batches of one action share.
 #[derive(Default)]
@@ -55,7 +61,7 @@ impl Running<'_> {
                 batch.refuse(origin, Some(action), reason);
             }
         }
-        self.write_dead_letters(&mut batch).await;
+        self.write_dead_letters_in_turn(&mut batch).await;
         let (numbers, finished) = batch.finished();
         self.context.health.count(|counts| *counts += finished);
         self.member.acknowledge(&numbers);
@@ -96,6 +102,18 @@ impl Running<'_> {
         self.publish_all(action, outputs.publications, full).await
     }
 
+    async fn write_dead_letters_in_turn(&self, batch: &mut Batch) {
+        if batch.failed_bytes() < LARGE_LETTERS_BYTES {
+            return self.write_dead_letters(batch).await;
+        }
+        let turn = self.context.site.readings.letters_turn.lock().await;
+        let mut writing = std::pin::pin!(self.write_dead_letters(batch));
+        if timeout(LETTERS_TURN_MAX, &mut writing).await.is_err() {
+            drop(turn);
+            writing.await;
+        }
+    }
+
     async fn write_dead_letters(&self, batch: &mut Batch) {
         let (health, letters) = (&self.context.health, &self.evaluator.letters);
         let (mut kept, mut announced) = (Vec::new(), Vec::new());
@@ -134,20 +152,19 @@ impl Running<'_> {
         full: impl Fn(&Publication) -> Outcome,
     ) -> Vec<Outcome> {
         let retry = |reason: &str| Outcome::Retry(Fault::Unavailable(reason.into()));
-        let publications: Vec<_> = rows.iter().map(|(_, row)| row.clone()).collect();
-        let answers = match self.member.publish(&publications).await {
+        let publications = rows.iter().map(|(_, row)| row);
+        let answers = match self.context.site.feeds.publish(publications.clone()).await {
             Ok(answers) => answers,
             Err(error) => return vec![retry(&error.to_string()); rows.len()],
         };
-        let outcomes =
-            answers.iter().zip(&publications).map(|(answer, publication)| match answer {
-                Accepted::Yes => Outcome::Delivered,
-                Accepted::Full => full(publication),
-                Accepted::NoFeed => retry("its queue does not exist yet"),
-                Accepted::Invalid => Outcome::Refused(
-                    "the message is too large, or its topic is invalid or reserved".to_owned(),
-                ),
-            });
+        let outcomes = answers.iter().zip(publications).map(|(answer, publication)| match answer {
+            Accepted::Yes => Outcome::Delivered,
+            Accepted::Full => full(publication),
+            Accepted::NoFeed => retry("its queue does not exist yet"),
+            Accepted::Invalid => Outcome::Refused(
+                "the message is too large, or its topic is invalid or reserved".to_owned(),
+            ),
+        });
         outcomes.collect()
     }
 
@@ -157,7 +174,7 @@ impl Running<'_> {
         way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
         rows: Vec<(Origin, T)>,
     ) -> Undelivered {
-        let (mut problem, mut backoff) = (self.context.health.problem(), Backoff::default());
+        let (mut problem, mut backoff) = (self.context.health.problem(), BACKOFF);
         let evidence = &way.target.evidence;
         drop(way.target.scouting.lock().await);
         let mut line = Line::new(rows, &mut evidence.borrow_mut());
@@ -167,7 +184,7 @@ impl Running<'_> {
             let Progress { has_settled, fault, doubt, .. } =
                 self.attempt(way, &mut line, turn).await;
             if has_settled {
-                backoff = Backoff::default();
+                backoff = BACKOFF;
             }
             count_max = match (turn, started.elapsed()) {
                 // A large attempt is wasted if all its rows fail.

@@ -44,9 +44,14 @@ impl Evaluator {
     pub(super) fn add(&self, batch: &mut Batch, queued: Queued, occasion: Occasion<'_>) {
         let origin = Origin::of(batch.messages.len(), &queued);
         let least = batch.bytes + queued.message.bytes();
-        let evaluate = AssertUnwindSafe(|| {
+        let reading = occasion.reading.clone();
+        let work = || {
             let rows = self.rows(&queued, occasion)?;
             self.render(batch, origin, &queued, &rows).map(|()| rows.len())
+        };
+        let evaluate = AssertUnwindSafe(|| match reading {
+            Ok(reading) => reading.in_turn(work),
+            Err(_) => work(),
         });
         // After a restart of the thread, the same message would panic again and block the queue.
         let panicked = |_| Err("the rule panicked: see the broker's log".to_owned());

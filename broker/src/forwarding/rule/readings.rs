@@ -10,9 +10,14 @@ use broker_process::sync::lock;
 /// What waits for slower rules, and for those that run on other brokers. The oldest message leaves.
 const KEPT_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
 
-/// The messages that one rule has begun and another has not.
+/// What the rules of a broker share.
 #[derive(Default)]
-pub(crate) struct Readings(Mutex<Kept>);
+pub(crate) struct Readings {
+    /// The messages that one rule has begun and another has not.
+    kept: Mutex<Kept>,
+    /// Held while a rule writes large dead letters.
+    pub(super) letters_turn: tokio::sync::Mutex<()>,
+}
 
 #[derive(Default)]
 struct Kept {
@@ -28,7 +33,7 @@ impl Readings {
         if readers < 2 {
             return new();
         }
-        let Kept { waiting, bytes } = &mut *lock(&self.0);
+        let Kept { waiting, bytes } = &mut *lock(&self.kept);
         let (reading, to_come) = waiting.remove(&number).unwrap_or_else(|| {
             let reading = new();
             *bytes += reading.bytes_max();

@@ -1,6 +1,7 @@
 //! No statement and no message can crash a rule or keep it busy for ever.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Barrier};
 
 use broker_sql::{Query, Reading, Template, Value, function_names};
 use proptest::collection::vec;
@@ -98,6 +99,25 @@ fn rules_share_the_memory_of_a_message_and_small_objects_count_at_their_real_siz
     assert!(among(16, "SELECT length(concat(' ', payload))", &nests).contains("too much memory"));
     let twice = format!("[{nests},{nests}]");
     assert!(among(1, "SELECT length(payload)", &twice).contains("needs more than 32 MiB"));
+}
+
+/// Beside a payload of 1 MiB and its JSON, 27 MiB are left. Each rule may take 5 MiB.
+#[test]
+fn only_as_many_rules_run_at_once_as_have_room_for_their_shares() {
+    let (reading, start, five) = (Reading::new(1 << 20, 40), Barrier::new(40), Barrier::new(5));
+    let [running, most] = [0, 0].map(AtomicUsize::new);
+    let work = || {
+        most.fetch_max(running.fetch_add(1, SeqCst) + 1, SeqCst);
+        five.wait();
+        std::thread::yield_now();
+        running.fetch_sub(1, SeqCst);
+    };
+    std::thread::scope(|threads| {
+        for _ in 0..40 {
+            threads.spawn(|| (start.wait(), reading.in_turn(work)));
+        }
+    });
+    assert_eq!(most.into_inner(), 5);
 }
 
 #[test]
