@@ -49,6 +49,8 @@ impl Waiter for Asker {
 /// A driver behind its cache, limits and circuit breaker.
 pub(super) struct Remote {
     config: Arc<Source>,
+    /// A password file may ask a web service too, and the log must not blame the file alone.
+    logged_name: String,
     driver: Arc<Driver>,
     keys: Keys,
     scheduler: Mutex<Scheduler<Asker>>,
@@ -66,6 +68,12 @@ impl Remote {
         let with = |topics| {
             Arc::new(Self {
                 config: Arc::clone(config),
+                logged_name: match &config.kind {
+                    broker_config::SourceKind::File(file) if file.superuser.is_some() => {
+                        format!("{}+http", config.name)
+                    }
+                    _ => config.name.clone(),
+                },
                 driver: Arc::clone(&driver),
                 keys: Keys::new(shared.secret, driver.traits()),
                 scheduler: Mutex::new(Scheduler::new(config)),
@@ -178,7 +186,7 @@ impl Remote {
             Answer::Unavailable(cause) => Some(cause.chars().take(CAUSE_CHARS_MAX).collect()),
             _ => None,
         };
-        let source = self.config.name.as_str();
+        let source = self.logged_name.as_str();
         let user = |identity, hash| {
             User::new(&self.config, identity, hash).map_err(|error| error.to_string())
         };
@@ -218,7 +226,7 @@ impl Remote {
         self.send_questions(&mut scheduler);
         let is_open = scheduler.load().is_breaker_open;
         drop(scheduler);
-        let source = self.config.name.as_str();
+        let source = self.logged_name.as_str();
         match (was_open, is_open) {
             (false, true) => {
                 tracing::error!(source, "a source of identity is down: its circuit breaker is open")

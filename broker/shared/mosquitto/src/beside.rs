@@ -13,7 +13,9 @@ use broker_policy::{Client, Group, Record, Role, RoleAssignment, Settings};
 use crate::policy::{ANONYMOUS_GROUP, PATTERN_ROLE};
 
 /// The role with the plugin's default access, and the group of clients that only the plugin knows.
-const DEFAULTS: &str = "mosquitto:defaults";
+const DEFAULTS: &str = "mosquitto:default-access";
+/// Before a user's name: the group that adds its lines of the ACL file. The audit trail shows these names.
+const OWN_LINES: &str = "mosquitto:acl-file-of-user:";
 
 /// Joins the records of a document and those of the files. Without an ACL file, `files` must have those of
 /// an empty one.
@@ -74,7 +76,7 @@ fn add_client(mut client: Client, in_files: Option<Client>, records: &mut Vec<Re
         if client.password.is_none() {
             (client.password, client.scram) = (listed.password, listed.scram);
         }
-        name = format!("{DEFAULTS}:{}", client.username);
+        name = format!("{OWN_LINES}{}", client.username);
         records.push(group(&name, &[], &listed.roles));
     }
     client.groups.sort_by_key(|group| (Reverse(group.priority), group.name.clone()));
