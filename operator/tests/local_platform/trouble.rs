@@ -84,6 +84,53 @@ fn a_failed_restore_and_its_backup_point_to_the_page_with_their_reasons() {
 }
 
 #[test]
+fn a_restore_waits_until_the_enrolment_ca_of_its_archive_is_stored() {
+    let (Some(mut first), Some(mut second)) = (Desk::with_brokers(), Desk::with_brokers()) else {
+        return;
+    };
+    first.write(
+        "tokens.yaml",
+        "{apiVersion: v1, kind: Secret, metadata: {name: tokens, labels: \
+         {mqtt.dunlin.io/watch: 'true'}}, stringData: {tokens: '0123456789abcdef name=d-* #'}}",
+    );
+    let enrolment = "replicas: 1\n  enrolment: {tokensSecretRef: {name: tokens}}";
+    first.edit("cluster.yaml", "replicas: 3", enrolment);
+    first.up();
+    first.is_ready_within("120s");
+    apply_backup(&first, "kept", "fleet", "@yearly");
+    first.until_printed("read back");
+    first.stop();
+
+    second.edit(
+        "cluster.yaml",
+        "replicas: 3",
+        "replicas: 1\n  foundedFrom: {backup: {name: kept}}",
+    );
+    std::fs::copy(first.manifest("kept.yaml"), second.manifest("kept.yaml")).unwrap();
+    std::fs::create_dir_all(second.state("secrets")).unwrap();
+    std::fs::rename(first.state("volumes"), second.state("volumes")).unwrap();
+    // A file takes the place of the Secret's folder.
+    let secret = "secrets/fleet-enrolment-ca";
+    std::fs::write(second.state(secret), "").unwrap();
+    second.up();
+    second.until_printed(secret);
+    let is_awaited = || second.object("mqc", "fleet").to_string().contains("BackupAwaited");
+    second.until("the broker awaits the archive", is_awaited);
+    // These take further passes, of which the first could start the restore.
+    for name in ["one", "two"] {
+        apply_backup(&second, name, "fleet", "@yearly");
+    }
+    assert!(is_awaited(), "{}", second.printed());
+
+    second.stop();
+    std::fs::remove_file(second.state(secret)).unwrap();
+    second.up();
+    second.is_ready_within("120s");
+    let [kept, restored] = [&first, &second].map(|desk| desk.read(&format!("{secret}/tls.key")));
+    assert!(!kept.is_empty() && kept == restored);
+}
+
+#[test]
 fn the_last_broker_answers_for_a_cluster_without_quorum_and_operator() {
     let Some(desk) = running(3) else { return };
     let (_operator, brokers) = (Hung::new(desk.operator_pid()), desk.broker_pids());

@@ -70,6 +70,7 @@ async fn the_status_decides_and_nothing_overtakes_a_request_that_waits() {
         ("502", "Unavailable"),
         ("302", "Doubted…firm: false"),
         ("404", "Doubted…firm: false"),
+        ("409", "Doubted…firm: false"),
         ("500", "Doubted…firm: false"),
         ("413", "Refused"),
     ] {
