@@ -20,15 +20,23 @@ const PREFIX: &str = "t/";
 pub(crate) async fn listen(cluster: Cluster, client: Client, mut random: Random, numbers: Numbers) {
     let identity = Identity { client, expiry_seconds: None };
     loop {
-        let connection = Connection::open(&cluster, &identity, &mut random, &numbers).await;
+        let mut connection = Connection::open(&cluster, &identity, &mut random, &numbers).await;
         let until = elapsed() + random.millis(1000, 9000);
-        stay(&cluster, &identity.client, connection, until).await;
+        connection.subscribe(&[PREFIX], QoS::AtLeastOnce);
+        stay(&cluster, &identity.client, connection, until, Some(PREFIX)).await;
         sleep(random.millis(10, 1000)).await;
     }
 }
 
-async fn stay(cluster: &Cluster, client: &Client, mut connection: Connection, until: Duration) {
-    connection.subscribe(&[PREFIX], QoS::AtLeastOnce);
+/// Notes and acknowledges messages until this moment. With a `promised` prefix, a granted
+/// subscription is noted too, so that the invariants expect those messages.
+pub(super) async fn stay(
+    cluster: &Cluster,
+    client: &Client,
+    mut connection: Connection,
+    until: Duration,
+    promised: Option<&'static str>,
+) {
     loop {
         let left = until.saturating_sub(elapsed());
         let packet = tokio::select! {
@@ -39,8 +47,9 @@ async fn stay(cluster: &Cluster, client: &Client, mut connection: Connection, un
         match packet {
             None => return,
             Some(Incoming::SubAck { is_granted: true }) => {
+                let Some(prefix) = promised else { continue };
                 let (client, node) = (Arc::clone(client), connection.node);
-                cluster.history.note(Event::Listens { client, node, prefix: PREFIX });
+                cluster.history.note(Event::Listens { client, node, prefix });
             }
             Some(Incoming::Publish { message, qos, is_retained, packet_id }) => {
                 let client = Arc::clone(client);

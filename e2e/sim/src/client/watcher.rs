@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use broker_core::types::QoS;
-use mqtt_client::Ack;
 
 use super::connection::{Connection, Identity, Numbers};
-use super::packet::Incoming;
+use super::listener::stay;
 use crate::cluster::Cluster;
 use crate::environment::{elapsed, sleep};
 use crate::event::{Client, Event};
@@ -18,32 +17,16 @@ pub(crate) async fn watch(cluster: Cluster, client: Client, mut random: Random, 
     let identity = Identity { client, expiry_seconds: None };
     loop {
         let connection = Connection::open(&cluster, &identity, &mut random, &numbers).await;
-        stay(&cluster, &identity.client, connection, &mut random).await;
+        look(&cluster, &identity.client, connection, &mut random).await;
         sleep(random.millis(10, 300)).await;
     }
 }
 
-async fn stay(cluster: &Cluster, client: &Client, mut connection: Connection, random: &mut Random) {
+async fn look(cluster: &Cluster, client: &Client, mut connection: Connection, random: &mut Random) {
     let node = connection.node;
     cluster.history.note(Event::Watches { client: Arc::clone(client), node });
     let qos = if random.percent(50) { QoS::AtMostOnce } else { QoS::AtLeastOnce };
     connection.subscribe(&[RETAINED_PREFIX], qos);
     let until = elapsed() + random.millis(500, 6000);
-    loop {
-        let left = until.saturating_sub(elapsed());
-        let packet = tokio::select! {
-            biased;
-            packet = connection.receive() => packet,
-            () = sleep(left) => return,
-        };
-        match packet {
-            None => return,
-            Some(Incoming::Publish { message, qos, is_retained, packet_id }) => {
-                let client = Arc::clone(client);
-                cluster.history.note(Event::Received { client, message, qos, is_retained });
-                connection.acknowledge(Ack::for_publish(qos, packet_id));
-            }
-            Some(_) => {}
-        }
-    }
+    stay(cluster, client, connection, until, None).await;
 }
