@@ -32,11 +32,21 @@ const DIRECTIONS: [(&str, &[&str]); 12] = [
     ("broker/control", &["broker/shared"]),
     ("broker/logins", &["broker/shared"]),
     ("broker/process", &["broker/shared"]),
-    ("broker/drivers", &["broker/shared", "broker/core", "broker/logins", "broker/drivers"]),
+    (
+        "broker/drivers",
+        &["broker/shared", "broker/core", "broker/logins", "broker/process", "broker/drivers"],
+    ),
     ("broker/tls", &["broker/shared", "broker/core", "broker/process", "broker/drivers/remote"]),
     (
         "broker/cluster",
-        &["broker/shared", "broker/core", "broker/control", "broker/process", "broker/tls"],
+        &[
+            "broker/shared",
+            "broker/core",
+            "broker/control",
+            "broker/process",
+            "broker/drivers/remote",
+            "broker/tls",
+        ],
     ),
     ("broker", &["broker"]),
     ("operator", &["broker/shared", "operator"]),
