@@ -110,6 +110,10 @@ rules:
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests]
     verbs: [create, get]
+  - apiGroups: [coordination.k8s.io] # kubectl mqtt status: whether the operator runs
+    resources: [leases]
+    resourceNames: [mqtt-operator]
+    verbs: [get]
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
 # For people, by a RoleBinding: the role viewer in the admin API of a namespace's clusters.
@@ -264,6 +268,9 @@ rules:
   - apiGroups: [discovery.k8s.io] # used by brokers alone: nobody can give a right that he does not have
     resources: [endpointslices]
     verbs: [get, list, watch]
+  - apiGroups: [""] # to say why a StatefulSet creates no pod
+    resources: [events]
+    verbs: [list]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
@@ -287,6 +294,10 @@ rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges]
     verbs: [get, list, watch]
+  - apiGroups: [coordination.k8s.io] # kubectl mqtt status: whether the operator runs
+    resources: [leases]
+    resourceNames: [mqtt-operator]
+    verbs: [get]
 ---
 # Source: mqtt-operator/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

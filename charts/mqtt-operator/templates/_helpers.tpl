@@ -33,6 +33,12 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 {{- if or (eq $value "true") (and (ne $value "false") (not .Values.watchNamespaces)) }}true{{ end -}}
 {{- end -}}
 
+{{/* Not empty if Kubernetes gives each pod its user and groups. A missing value counts as Auto. */}}
+{{- define "mqtt-operator.assignedUsers" -}}
+{{- $value := toString .Values.assignedUsers -}}
+{{- if or (eq $value "true") (and (ne $value "false") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}true{{ end -}}
+{{- end -}}
+
 {{/* Names of the CRDs that kubectl or another release installed. Helm would refuse a release that contains them. */}}
 {{- define "mqtt-operator.foreignCRDs" -}}
 {{- $names := list -}}
@@ -108,6 +114,9 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 - apiGroups: [discovery.k8s.io] # used by brokers alone: nobody can give a right that he does not have
   resources: [endpointslices]
   verbs: [get, list, watch]
+- apiGroups: [""] # to say why a StatefulSet creates no pod
+  resources: [events]
+  verbs: [list]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]

@@ -43,6 +43,10 @@ rules:
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests]
     verbs: [create, get]
+  - apiGroups: [coordination.k8s.io] # kubectl mqtt status: whether the operator runs
+    resources: [leases]
+    resourceNames: [mqtt-operator]
+    verbs: [get]
 {{- range list "viewer" "operator" "administrator" }}
 ---
 # For people, by a RoleBinding: the role {{ . }} in the admin API of a namespace's clusters.

@@ -78,6 +78,10 @@ rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, {{ include "mqtt-operator.declared" "" }}]
     verbs: [get, list, watch]
+  - apiGroups: [coordination.k8s.io] # kubectl mqtt status: whether the operator runs
+    resources: [leases]
+    resourceNames: [mqtt-operator]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -104,7 +104,17 @@ pub(super) async fn objects(cluster: &Cluster) -> Result<()> {
     cluster.kubectl(&["wait", "mqttcluster", NAME, "--for=condition=QueuesFit"])?;
     let events = cluster.kubectl(&["get", "events", "-o", "name"])?;
     ensure!(!events.trim().is_empty(), "what happened is told by Events");
+    ensure!(status["featureLevel"].is_u64(), "no feature level in {status}");
+    let warnings = warnings(cluster)?;
+    ensure!(warnings.is_empty(), "a healthy new cluster has Warning Events:\n{warnings}");
     steady(cluster).await
+}
+
+/// The Warning Events about the namespace's MqttClusters, one a line, each with its name.
+pub(super) fn warnings(cluster: &Cluster) -> Result<String> {
+    let selector = "--field-selector=type=Warning,involvedObject.kind=MqttCluster";
+    let lines = "-o=jsonpath={range .items[*]}{.metadata.name} {.reason}: {.message}{\"\\n\"}{end}";
+    Ok(cluster.kubectl(&["get", "events", selector, lines])?.trim().to_owned())
 }
 
 /// The text of a generated password is in its Secret and nowhere else that people read: no other object, no Event, no log.

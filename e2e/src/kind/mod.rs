@@ -1,6 +1,8 @@
 //! The scenarios on a kind cluster that `e2e/kind.sh` made: each is a promise to a user, and each leaves the cluster as it found it.
 
+mod any_user;
 mod backup;
+mod balance;
 mod cert_manager;
 mod cluster;
 mod diagnostics;
@@ -28,9 +30,6 @@ use tokio::runtime::Runtime;
 use crate::scenario::Report;
 pub use cluster::Cluster;
 use upgrade::Versions;
-
-/// A version that no image has.
-const ABSENT_VERSION: &str = "0.1.0-absent";
 
 /// What the scenarios need to know.
 #[derive(Clone, Debug, clap::Args)]
@@ -118,6 +117,8 @@ async fn in_other_namespaces(r: &Report, args: &KindArgs) {
     r.scenario(name, minutes(5), discovery::by_endpoint_slices(version)).await;
     let name = "sources of identity and dynamic security";
     r.scenario(name, minutes(5), sources::outlive_their_secret(version)).await;
+    let name = "a broker keeps a message under an arbitrary user";
+    r.scenario(name, minutes(5), any_user::keeps_a_message(version)).await;
     // It needs add-ons that the others don't, so it runs only by name.
     if args.only.contains("cert-manager") {
         let name = "cert-manager issues the ca, a chain by acme and users' certificates";
@@ -132,7 +133,7 @@ async fn last(r: &Report, c: &Cluster, args: &KindArgs) {
     let name = "upgrade under traffic with an operator restart";
     r.scenario(name, minutes(12), upgrade::roll(c, v)).await;
     let name = "a version without an image waits for its window and stops the upgrade";
-    r.scenario(name, minutes(8), upgrade::stop(c, v.from, ABSENT_VERSION)).await;
+    r.scenario(name, minutes(8), upgrade::stop(c, v.from, &format!("{}-absent", v.from))).await;
     let name = "an upgrade to a version that crashes is reverted under traffic";
     r.scenario(name, minutes(8), upgrade::revert(c, v.from, v.broken)).await;
     let fault = faults::under_traffic(c, faults::stop_node(c));

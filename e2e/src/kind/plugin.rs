@@ -26,7 +26,9 @@ fn says(cluster: &Cluster, line: &str, parts: &[&str]) -> Result<()> {
 /// Every command except `restore` and `revoke`.
 pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     let says = |line: &str, parts: &[&str]| says(cluster, line, parts);
-    let is_healthy = async || says("status fleet", &["fleet is Healthy", "Leader", "Serving"]);
+    let is_healthy = async || {
+        says("status fleet", &["fleet is Healthy", "Feature level: ", "Leader", "Serving"])
+    };
     eventually("a healthy cluster", Duration::from_secs(30), is_healthy).await?;
     says("status -A", &["fleet"])?;
     says("why mqu/pump-17", &["waits for nothing"])?;

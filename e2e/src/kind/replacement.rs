@@ -50,7 +50,9 @@ impl Before {
         let mut order = Vec::new();
         let (finish, plan) = plan.split_last().context("no step")?;
         ensure!(finish["reason"] == "Compatible", "the plan ends with {finish}");
-        for step in plan {
+        // The operator has never seen the next version, so it warns of the feature level.
+        let plan = Vec::from_iter(plan.iter().filter(|step| step["action"] != "RaiseFeatureLevel"));
+        for step in &plan {
             let broker = text(&step["broker"]).with_context(|| format!("broker of {step}"))?;
             match (step["action"].as_str(), step["reason"].as_str()) {
                 (Some("Restart"), Some("VersionChanged")) => order.push(broker),

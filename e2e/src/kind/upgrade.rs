@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use serde_json::json;
 
+use super::balance;
 use super::cluster::{Cluster, NAME, OPERATOR_NAMESPACE};
+use super::install::warnings;
 use super::replacement::Before;
 use super::traffic::Traffic;
 use crate::program::{eventually, run};
@@ -62,13 +64,19 @@ pub(super) async fn roll(cluster: &Cluster, versions: Versions<'_>) -> Result<()
     let address = listener(cluster).await?;
     cluster.wait("mqttcluster", NAME, "Ready", Duration::from_secs(60)).await?;
     let traffic = Traffic::start(cluster, address).await?;
+    let warned = warnings(cluster)?;
+    let crowd = balance::crowd(cluster, address).await?;
     let seconds = roll_to(cluster, versions.to, true).await?;
+    balance::evens_out(cluster, crowd, "the upgrade").await?;
     println!(
         "     figure: a whole upgrade of three brokers, with an operator restart: {seconds:.1} s"
     );
     traffic.flowing(Duration::from_secs(30)).await?;
     let seconds = roll_to(cluster, versions.from, false).await?;
     println!("     figure: and back again: {seconds:.1} s");
+    let all = warnings(cluster)?;
+    let new = Vec::from_iter(all.lines().filter(|line| !warned.contains(line)));
+    ensure!(new.is_empty(), "healthy rollouts caused Warning Events: {new:#?}");
     traffic.flowing(Duration::from_secs(30)).await?;
     traffic.stop().await?;
     cluster.wait_all_ready(Duration::from_secs(60)).await

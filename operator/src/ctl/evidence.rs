@@ -1,9 +1,12 @@
 //! Collects the evidence about a cluster. A part that can't be read is a gap and no error, so a
 //! user with few rights still gets an answer.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use futures::future::join_all;
 use jiff::Timestamp;
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
 use operator_api::MqttCluster;
@@ -13,6 +16,7 @@ use operator_core::diagnosis::{BrokerEvidence, Dependent, Evidence};
 use super::brokers::{Brokers, broker_names};
 use super::platform::Platform;
 use super::session::Session;
+use crate::kubernetes::lease::{LEASE, LEASE_DURATION, is_held};
 use crate::kubernetes::pod_failure;
 
 /// The parts that could not be read, each with its reason.
@@ -60,7 +64,31 @@ pub(super) async fn collect(session: &Session, cluster: MqttCluster) -> (Evidenc
     if matches!(session.platform, Platform::Kubernetes(_)) {
         add_pods(session, &mut evidence, &mut gaps).await;
     }
+    add_operators(session, std::slice::from_mut(&mut evidence), &mut gaps).await;
     (evidence, gaps)
+}
+
+/// Notes which of these clusters have no operator. Each Lease is read once for all its clusters.
+pub(super) async fn add_operators(session: &Session, all: &mut [Evidence], gaps: &mut Gaps) {
+    let namespaces = all.iter().filter_map(|seen| Some(seen.operator_namespace()?.to_owned()));
+    for namespace in namespaces.collect::<BTreeSet<_>>() {
+        let runs = gaps.note("the operator's Lease", operator_runs(session, &namespace).await);
+        for seen in all.iter_mut().filter(|seen| seen.operator_namespace() == Some(&namespace)) {
+            seen.lacks_operator = runs == Some(false);
+        }
+    }
+}
+
+async fn operator_runs(session: &Session, namespace: &str) -> Result<bool> {
+    let read = || session.platform.get::<Lease>(namespace, LEASE);
+    let Some(first) = read().await? else { return Ok(false) };
+    if is_held(&first, Timestamp::now()) {
+        return Ok(true);
+    }
+    // This machine's clock may be ahead, or a standby may be about to take over.
+    session.progress.say("waiting for a sign of the operator");
+    tokio::time::sleep(LEASE_DURATION / 3).await;
+    Ok(read().await?.is_some_and(|second| second.spec != first.spec))
 }
 
 async fn ask(session: &Session, cluster: &MqttCluster) -> Result<Vec<BrokerEvidence>> {

@@ -97,6 +97,35 @@ async fn a_user_who_may_only_read_our_kinds_gets_the_whole_status() {
     assert!(json["gaps"][0].as_str().unwrap().contains("docs/reference/plugin.md"), "{json}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_cluster_is_not_healthy_while_nobody_renews_the_operators_lease() {
+    let api = MockApi::new();
+    put_cluster(&api, "iot", "fleet", "True");
+    api.put(&format!("{OURS}/iot/mqttclusters/fleet"), |cluster| {
+        cluster["status"]["operatorNamespace"] = json!("ops");
+    });
+    api.refuse("GET /api/v1");
+    let path = "/apis/coordination.k8s.io/v1/namespaces/ops/leases/mqtt-operator";
+    let renew = |holder: &str, year: u32| {
+        let spec = json!({"holderIdentity": holder, "renewTime": format!("{year}-01-01T00:00:00.000000Z")});
+        api.put(path, |lease| lease["spec"] = spec);
+    };
+    for (holder, year, runs) in [("a", 9000, true), ("a", 2000, false), ("", 9000, false)] {
+        renew(holder, year);
+        for line in ["status", "status -A"] {
+            let Answer { text, is_yes, .. } = run(&api, line).await.unwrap();
+            assert_eq!((is_yes, text.contains("no operator runs")), (runs, !runs), "{text}");
+        }
+    }
+    // The operator's clock is far behind, and it renews while the command waits.
+    renew("a", 2000);
+    let renews = async {
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+        renew("a", 2001);
+    };
+    assert!(tokio::join!(run(&api, "status"), renews).0.unwrap().is_yes);
+}
+
 #[tokio::test]
 async fn of_several_clusters_the_worst_comes_first_and_none_is_guessed() {
     let api = MockApi::new();

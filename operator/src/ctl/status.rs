@@ -35,7 +35,7 @@ pub(super) async fn status(session: &Session, args: &StatusArgs) -> Result<Answe
     Ok(screen(&evidence, &gaps))
 }
 
-/// It asks no broker, so a hundred clusters cost two calls.
+/// It asks no broker, so a hundred clusters cost three calls.
 async fn overview(
     session: &Session,
     namespace: Option<&str>,
@@ -44,7 +44,6 @@ async fn overview(
     let mut gaps = Gaps::default();
     let all_backups = session.platform.dependents(Kind::of::<MqttBackup>(), namespace).await;
     let all_backups = gaps.note("backups", all_backups).unwrap_or_default();
-    gaps.tell(session);
     let mut all = Vec::new();
     for cluster in clusters {
         let own = all_backups.iter().filter(|backup| {
@@ -53,6 +52,8 @@ async fn overview(
         let dependents = own.cloned().collect();
         all.push(Evidence { dependents, ..evidence::of_object(session, cluster) });
     }
+    evidence::add_operators(session, &mut all, &mut gaps).await;
+    gaps.tell(session);
     let mut all: Vec<_> = all.iter().map(|seen| (Overview::of(seen, &gaps.0), seen)).collect();
     all.sort_by_key(|(it, _)| (it.diagnosis.health, it.diagnosis.symptoms.is_empty()));
     let rows = all.iter().map(|(Overview { diagnosis, .. }, evidence)| {
@@ -134,6 +135,7 @@ pub(super) fn summary(evidence: &Evidence) -> String {
     let endpoints: Vec<_> = status.endpoints.iter().map(|endpoint| &*endpoint.address).collect();
     let mut lines = vec![
         ("Version", version),
+        ("Feature level", or_dash(evidence.feature_level())),
         ("Quorum", or_dash(evidence.quorum())),
         ("Rights", or_dash(rights)),
         ("Capacity", or_dash(status.capacity)),

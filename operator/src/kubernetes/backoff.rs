@@ -33,6 +33,11 @@ impl Backoff {
         jittered(delay(FIRST, longest, earlier), 0.25, random::fraction())
     }
 
+    /// How many failures in a row are noted.
+    pub(crate) fn failures(&self, object: &str) -> u32 {
+        self.failures.lock().get(object).copied().unwrap_or(0)
+    }
+
     /// Notes a success.
     pub(crate) fn succeeded(&self, object: &str) {
         self.failures.lock().remove(object);

@@ -12,8 +12,6 @@ use crate::args::RunArgs;
 use crate::health::{self, Readiness};
 use crate::metrics::Metrics;
 
-/// The Lease by which one of several replicas leads.
-const LEASE: &str = "mqtt-operator";
 /// Where a pod finds the names that its resolver tries.
 const RESOLVER: &str = "/etc/resolv.conf";
 /// How many threads the operator uses: compiling a large policy must not hold renewals back.
@@ -53,10 +51,11 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
             concurrency: args.concurrency,
             fleet: super::Fleet::new(args.concurrent_rollouts),
             signs_personal_certificates: args.personal_certificates,
+            assigns_users: args.assigned_users,
             clock: super::Clock::system(),
         },
         namespaces: args.watch_namespaces.clone(),
-        lease: Some(LEASE.into()),
+        lease: Some(super::lease::LEASE.into()),
     };
     let (stop, stopped) = watch::channel(false);
     let signals = tokio::spawn(wait_for_signal(stop));

@@ -88,6 +88,7 @@ impl Fleet {
         let known = state.clusters.remove(&name).filter(|(known, _)| known == uid);
         let mut own = known.unwrap_or_else(|| (uid.to_owned(), History::default()));
         let others = Others {
+            namespace: &key.namespace,
             clusters: state.clusters.iter().map(|(name, kept)| (name.as_str(), &kept.1)).collect(),
             limit: state.limit,
             are_all_known: state.unread == 0 || state.started.elapsed() >= UNREAD_MAX,

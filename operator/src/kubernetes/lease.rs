@@ -17,6 +17,8 @@ use tokio::time::Instant;
 
 use super::error::told;
 
+/// The Lease by which one of several replicas leads.
+pub const LEASE: &str = "mqtt-operator";
 /// How long a Lease is valid without being renewed.
 pub const LEASE_DURATION: Duration = Duration::from_secs(15);
 
@@ -238,6 +240,12 @@ impl Election {
             ..LeaseSpec::default()
         }
     }
+}
+
+/// Whether an operator holds the Lease, as far as a clock that says `now` can tell.
+pub(crate) fn is_held(lease: &Lease, now: Timestamp) -> bool {
+    let renewed = lease.spec.as_ref().and_then(|spec| spec.renew_time.as_ref());
+    !holder(lease).is_empty() && renewed.is_some_and(|at| now < at.0 + LEASE_DURATION)
 }
 
 fn holder(lease: &Lease) -> &str {

@@ -1,4 +1,4 @@
-//! Volumes of other clusters, and volumes that can't grow, on a real API server.
+//! Volumes that are foreign, deleted or too small, and pods that are refused, on a real API server.
 
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
@@ -140,4 +140,40 @@ async fn on_a_real_api_server_a_size_that_the_storage_class_refuses_can_be_taken
     world.delete_namespace().await;
     volumes.delete(name, &DeleteParams::default()).await.expect("deleted");
     classes.delete(name, &DeleteParams::default()).await.expect("deleted");
+}
+
+#[tokio::test]
+async fn on_a_real_api_server_ready_names_a_refused_pod_a_wrong_class_and_a_deleted_claim() {
+    let Some(clients) = clients().await else {
+        return;
+    };
+    let world = World::new(clients, "hindered").await;
+    let says = async |reason: &str, part: &str| {
+        let message = Conditions::message(&world.until_reason(reason).await, "Ready");
+        assert!(message.contains(part), "{message}");
+    };
+    let spec = json!({"version": "0.1.0", "replicas": 1, "storage": {"className": "fast-ssd"},
+        "podTemplate": {"spec": {"priorityClassName": "production"}}});
+    create(world.clusters(), json!({"metadata": {"name": "fleet"}, "spec": spec})).await;
+    let running = world.start();
+    says("PodNotCreated", "no PriorityClass with name production").await;
+
+    let now = DeleteParams::default();
+    world.clusters().delete("fleet", &now).await.expect("deleted");
+    world.until_only_volumes_are_left(true).await;
+    world.create_cluster_of_one(json!({"className": "standard"})).await;
+    says("StorageClassDiffers", "delete pvc data-fleet-0 --wait=false && kubectl").await;
+    until_object("the pod is there", world.api::<Pod>(), "fleet-0", Value::is_object).await;
+    world.claims().delete("data-fleet-0", &now).await.expect("deleted");
+    world.api::<Pod>().delete("fleet-0", &now).await.expect("deleted");
+    world.until_reason("Serving").await;
+
+    // No pod has a node here, so Kubernetes' own finalizer would not wait.
+    let finalizer = json!({"metadata": {"finalizers": ["example.org/in-use"]}});
+    edit(world.claims(), "data-fleet-0", finalizer).await;
+    world.claims().delete("data-fleet-0", &now).await.expect("deleted");
+    says("VolumeDeleted", "backup fleet -f fleet.backup").await;
+    running.stop().await;
+    edit(world.claims(), "data-fleet-0", json!({"metadata": {"finalizers": null}})).await;
+    world.delete_namespace().await;
 }

@@ -118,7 +118,7 @@ async fn count(
 async fn create_clusters(client: &Client) -> Result<()> {
     let spec = json!({"version": "0.1.0", "replicas": 1, "rollout": {"minimumStable": "0s"}});
     let cluster = MqttCluster::new("fleet", from_value(spec)?);
-    let status = Patch::Merge(json!({"status": {"clusterID": CLUSTER_ID, "founded": true}}));
+    let status = Patch::Merge(json!({"status": {"clusterID": CLUSTER_ID}}));
     for namespace in namespaces() {
         let api = Api::namespaced(client.clone(), &namespace);
         api.create(&PostParams::default(), &cluster).await?;

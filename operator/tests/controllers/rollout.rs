@@ -1,6 +1,7 @@
 //! Plans, reverts and turns, across namespaces and restarts of the operator.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use operator::kubernetes::Fleet;
 use operator::kubernetes::Settings;
@@ -10,8 +11,6 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::world::{MISSING_VERSION, Running, World, kubelet};
-
-const LAB: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces/lab/mqttclusters/fleet";
 
 async fn ready() -> (World, Running) {
     let world = World::new();
@@ -132,47 +131,131 @@ fn image(world: &World, namespace: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_bad_image_reaches_one_cluster_of_two_namespaces_although_the_operator_restarts() {
+async fn a_bad_image_reaches_two_of_three_namespaces_although_the_operator_restarts() {
     let (world, mut tasks) = (World::new(), JoinSet::new());
-    let brokers = Arc::new(FakeBrokers::new("", &["fleet-0", "fleet-1", "fleet-2"]));
-    tasks.spawn(kubelet(world.server.clone(), Arc::clone(&brokers), "lab"));
+    let [lab, plant] = ["lab", "plant"].map(|namespace| {
+        let brokers = Arc::new(FakeBrokers::new("", &["fleet-0", "fleet-1", "fleet-2"]));
+        tasks.spawn(kubelet(world.server.clone(), Arc::clone(&brokers), namespace));
+        brokers
+    });
     let start = || {
         let fleet = Fleet::new(1);
-        fleet.await_scopes(2);
-        [("lab", &brokers), ("iot", &world.brokers)].map(|(namespace, brokers)| {
+        fleet.await_scopes(3);
+        [("lab", &lab), ("plant", &plant), ("iot", &world.brokers)].map(|(namespace, brokers)| {
             let settings = Settings { fleet: fleet.clone(), ..settings() };
             Running::start(world.server.client(), Some(namespace), brokers, settings)
         })
     };
-    let lab = || world.server.object(LAB).unwrap_or_default();
-    let apply_lab = |version| {
-        let spec = spec(version, json!({}));
-        world.server.put(LAB, |cluster| super::world::fill(cluster, "MqttCluster", spec));
+    let path = |namespace: &str| world.cluster_path().replace("/iot/", &format!("/{namespace}/"));
+    let cluster = |namespace: &str| world.server.object(&path(namespace)).unwrap_or_default();
+    let apply = |namespace: &str, version: &str| {
+        let spec = spec(version, json!({"progressDeadline": "1s"}));
+        world.server.put(&path(namespace), |it| super::world::fill(it, "MqttCluster", spec));
     };
-    world.apply_quickstart();
-    apply_lab("0.1.0");
+    let all = ["iot", "lab", "plant"];
+    all.iter().for_each(|namespace| apply(namespace, "0.1.0"));
     let running = start();
-    world.until("both are ready", |world| world.is_all_ready() && World::is_ready(&lab())).await;
+    world.until("all are ready", |_| all.iter().all(|it| World::is_ready(&cluster(it)))).await;
     world.brokers.set_connections("fleet-2", 1);
-    world.apply_cluster(spec(MISSING_VERSION, json!({"progressDeadline": "1s"})));
+    apply("iot", MISSING_VERSION);
     until_reason(&world, "Upgrading", "Draining").await;
     futures::future::join_all(running.map(Running::stop)).await;
 
-    apply_lab(MISSING_VERSION);
+    apply("lab", MISSING_VERSION);
     let running = start();
-    let lab_says = async |text: &str| {
+    let says = async |namespace: &str, text: &str| {
         let says = |world: &World| {
-            world.touch_in("lab");
-            World::message(&lab(), "Ready").contains(text)
+            world.touch_in(namespace);
+            World::message(&cluster(namespace), "Ready").contains(text)
         };
         world.until(text, says).await;
     };
-    lab_says("it is the turn of iot/fleet").await;
+    says("lab", "it is the turn of iot/fleet").await;
     world.brokers.set_connections("fleet-2", 0);
-    lab_says("failed in iot/fleet").await;
-    world.until("new pods get the old image", |world| image(world, "lab") == "0.1.0").await;
-    assert!(!world.writes().concat().contains("DELETE /api/v1/namespaces/lab/pods"));
-    apply_lab("0.2.0");
-    world.until("a good version passes", |_| lab()["status"]["version"] == "0.2.0").await;
+    // One tenant's failure doesn't keep the image from another.
+    says("lab", "the operator went back").await;
+    apply("plant", MISSING_VERSION);
+    says("plant", "failed in lab/fleet").await;
+    world.until("new pods get the old image", |world| image(world, "plant") == "0.1.0").await;
+    assert!(!world.writes().concat().contains("DELETE /api/v1/namespaces/plant/pods"));
+    apply("plant", "0.2.0");
+    world
+        .until("a good version passes", |_| cluster("plant")["status"]["version"] == "0.2.0")
+        .await;
     futures::future::join_all(running.map(Running::stop)).await;
+}
+
+#[tokio::test]
+async fn ready_waits_until_a_version_is_stable_so_that_a_revert_goes_back_one_version() {
+    let world = World::new();
+    let apply = |version: &str| {
+        let rollout = json!({"minimumStable": "1h", "progressDeadline": "1s"});
+        world.apply_cluster(json!({"version": version, "replicas": 1, "rollout": rollout}));
+    };
+    let pass_two_hours = || world.ahead.fetch_add(7_200, Ordering::Relaxed);
+    let is_ready = |world: &World| {
+        world.touch();
+        World::is_ready(&world.cluster())
+    };
+    apply("0.1.0");
+    let running = world.start();
+    world.until("a first start waits for nothing", |world| World::is_ready(&world.cluster())).await;
+    // The pod is replaced as in a node drain, so the clock need not move.
+    apply("0.1.1");
+    world.until("new pods get the version", |world| image(world, "iot") == "0.1.1").await;
+    world.delete("/api/v1/namespaces/iot/pods/fleet-0");
+    let is_tried = |world: &World| world.cluster_message("Ready").contains("yet to prove stable");
+    world
+        .until("it is on trial", |world| {
+            is_tried(world) && world.cluster()["status"]["readyBrokers"] == "1/1"
+        })
+        .await;
+    pass_two_hours();
+    world.until("it has proved stable", is_ready).await;
+    apply(MISSING_VERSION);
+    until_reason(&world, "Ready", "Reverted").await;
+    assert!(world.cluster_message("Ready").contains("went back to 0.1.1"));
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_start_an_upgrade_and_a_scale_out_warn_nobody_but_a_lost_broker_does() {
+    let world = World::with_brokers(4);
+    world.apply_quickstart();
+    let running = world.start();
+    world.until("everything is ready", World::is_all_ready).await;
+    world.brokers.set_connections("fleet-1", 1);
+    world.apply_cluster(spec("0.2.0", json!({})));
+    until_reason(&world, "Upgrading", "Draining").await;
+    world.brokers.set_connections("fleet-1", 0);
+    world.until("it is rolled out", World::is_all_ready).await;
+    world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["replicas"] = json!(4));
+    world.until("it has grown", World::is_all_ready).await;
+    world.edit_rule("other/%u");
+    world.until("the rule is enforced", World::is_all_ready).await;
+    let warnings =
+        Vec::from_iter(world.cluster_events().into_iter().filter(|it| it.starts_with("Warning")));
+    assert_eq!(warnings, [""; 0]);
+
+    world.until("it is at rest", |world| World::is_ready(&world.cluster())).await;
+    world.brokers.set_up("fleet-3", false);
+    world.touch();
+    world.until("the loss is told", |world| world.has_event("Warning BrokersNotServing")).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_hold_reaches_the_brokers_without_a_number_and_the_status_has_the_level() {
+    let (world, running) = ready().await;
+    let is_capped = |world: &World| {
+        let found = world.server.object("/api/v1/namespaces/iot/configmaps/fleet-config");
+        found.unwrap_or_default().to_string().contains("feature_level_max")
+    };
+    assert_eq!(world.cluster()["status"]["featureLevel"], 1);
+    for (is_held, restarts) in [(true, 3), (false, 6)] {
+        world.apply_cluster(spec("0.1.0", json!({"holdFeatureLevel": is_held})));
+        world.until("every broker has it", World::is_all_ready).await;
+        assert_eq!((is_capped(&world), world.deleted_pods().len()), (is_held, restarts));
+    }
+    running.stop().await;
 }

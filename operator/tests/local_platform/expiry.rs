@@ -25,11 +25,12 @@ fn a_ca_near_its_end_is_told_once_and_is_what_breaks_first() {
     desk.is_ready_within("60s");
     let place = "in Secret factory-ca, entry ca.crt, expires";
     desk.until_printed(&format!("{place} soon"));
-    desk.until("both commands show the budget", || {
-        [desk.run("status", &[]), desk.ctl("status").output().unwrap()].iter().all(|output| {
-            let text = String::from_utf8_lossy(&output.stdout);
-            text.lines().any(|line| line.contains("lasts until") && line.ends_with(place))
-        })
+    desk.until("the plugin shows the budget", || {
+        let text = String::from_utf8(desk.ctl("status").output().unwrap().stdout).unwrap();
+        text.lines().any(|line| line.contains("lasts until") && line.ends_with(place))
     });
+    let until = &desk.object("mqc", "fleet")["status"]["operatorDownBudget"]["until"];
+    let end = format!("are valid until {} or longer\n", until.as_str().unwrap());
+    desk.until(&end, || desk.run("status", &[]).stdout.ends_with(end.as_bytes()));
     assert_eq!(desk.printed().matches(place).count(), 1, "{}", desk.printed());
 }

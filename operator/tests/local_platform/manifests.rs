@@ -123,16 +123,20 @@ fn what_only_the_operator_can_see_becomes_a_condition_of_that_object() {
 }
 
 #[test]
-fn another_version_becomes_a_condition() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+fn an_older_version_runs_with_the_program_and_a_newer_one_becomes_a_condition() {
+    let Some(mut desk) = Desk::with_brokers_after("export DUNLIN_VERSION=7.2.0") else { return };
+    let head = "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttCluster\nmetadata: {name: fleet}";
+    desk.write("cluster.yaml", &format!("{head}\nspec: {{version: 0.1.0, replicas: 1}}\n"));
     desk.up();
     desk.is_ready_within("60s");
-    desk.edit("cluster.yaml", "version: 0.1.0", "version: 0.2.0");
+    let status = &desk.object("mqc", "fleet")["status"];
+    assert!(status["version"] == "7.2.0" && status["targetVersion"].is_null(), "{status}");
+    desk.edit("cluster.yaml", "version: 0.1.0", "version: 7.3.0");
     desk.until("a condition", || {
         desk.condition("mqc", "fleet", "Upgrading").1.contains("set spec.version to that")
     });
     assert_eq!(desk.condition("mqc", "fleet", "Ready").0, "False");
-    desk.edit("cluster.yaml", "version: 0.2.0", "version: 0.1.0");
+    desk.edit("cluster.yaml", "version: 7.3.0", "version: 7.2.0");
     desk.is_ready_within("30s");
 }
 

@@ -28,3 +28,24 @@ fn new_settings_wait_for_their_window_and_go_back_when_the_broker_refuses_them()
     desk.stop();
     assert!(desk.read("clusters/fleet/cluster.json").contains("BrokerNotReady"), "it is kept");
 }
+
+#[test]
+fn a_held_feature_level_stays_until_the_hold_is_taken_away() {
+    let Some(mut desk) = Desk::with_brokers() else { return };
+    // The cap stands in for an older program.
+    let capped = "0s}\n  brokerConfig: {cluster: {feature_level_max: 2}}";
+    let spec = format!("replicas: 1\n  rollout: {{minimumStable: {capped}");
+    desk.edit("cluster.yaml", "replicas: 3", &spec);
+    desk.up();
+    let status = |field: &str| desk.object("mqc", "fleet")["status"][field].clone();
+    desk.until("the first level", || status("featureLevel") == 2);
+    desk.is_ready_within("60s");
+    desk.edit("cluster.yaml", capped, "0s, holdFeatureLevel: true}");
+    desk.until_printed("MqttCluster fleet changed (cluster.yaml): in force after ");
+    let highest = status("supportedFeatureLevel");
+    let text = String::from_utf8(desk.ctl("status").output().unwrap().stdout).unwrap();
+    let line = format!("Feature level: 2, held (the brokers support {highest})");
+    assert!(text.contains(&line), "{text}");
+    desk.edit("cluster.yaml", ", holdFeatureLevel: true", "");
+    desk.until("the level to rise", || status("featureLevel") == highest);
+}

@@ -13,9 +13,12 @@ pub struct Rollout {
     pub paused: bool,
     /// How many clients are moved away each second before their broker is restarted or removed: it
     /// takes no new ones meanwhile, and is not restarted before all have gone. No effect where there
-    /// is no other broker for them.
+    /// is no other broker for them. It is also the pace at which the load is evened out.
     #[schemars(range(min = 1, max = 100_000))]
     pub clients_moved_per_second: u32,
+    /// Whether clients are moved after a rollout, a drain or a change of replicas, until each broker is
+    /// within 20 % of its share. A pause and closed maintenance windows hold that back.
+    pub rebalance: bool,
     /// How long a replaced broker must be well before the next one.
     #[schemars(schema_with = "schema::duration")]
     pub minimum_stable: String,
@@ -30,6 +33,10 @@ pub struct Rollout {
     /// Raise this number to try a reverted or refused version again.
     #[schemars(range(max = 1_000_000))]
     pub attempt: u32,
+    /// Whether the cluster stays at its present feature level, so that an upgrade can be taken back.
+    /// Setting it and taking it away each restart the brokers, one at a time.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hold_feature_level: bool,
     /// When brokers may be restarted; default: at any time. Repairs and reverts don't wait.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
@@ -57,10 +64,12 @@ impl Default for Rollout {
         Self {
             paused: false,
             clients_moved_per_second: 200,
+            rebalance: true,
             minimum_stable: "10s".into(),
             progress_deadline: "5m".into(),
             on_failure: OnFailure::Revert,
             attempt: 0,
+            hold_feature_level: false,
             maintenance_windows: Vec::new(),
         }
     }

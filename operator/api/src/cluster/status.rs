@@ -23,6 +23,16 @@ pub struct MqttClusterStatus {
     /// The version that the brokers are being brought to; absent when they all run it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_version: Option<String>,
+    /// The feature level of the cluster's data. It never falls, and a version that doesn't support it
+    /// can't run here.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub feature_level: Option<i64>,
+    /// The highest feature level that every broker supports. The level rises to it unless it is held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub supported_feature_level: Option<i64>,
+    /// The namespace of the operator that wrote this status. Its Lease tells whether it still runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operator_namespace: Option<String>,
     /// How many brokers there are.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i32>,
@@ -60,7 +70,7 @@ pub struct MqttClusterStatus {
     /// The Secret with `ca.crt`, which is all that a device needs to trust the brokers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_secret_name: Option<String>,
-    /// The cluster's CAs and their rotation; absent while it has the operator's first ones.
+    /// The cluster's CAs and their rotation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub authority: Option<super::AuthorityReport>,
     /// What will be done next, to which broker and why.

@@ -100,7 +100,7 @@ pub struct Configuration {
 /// `InvalidConfiguration` when `brokerConfig` holds what it may not, or the
 /// broker would refuse the whole.
 pub fn render(cluster: &ValidatedCluster, placement: &Placement) -> Result<Configuration, Problem> {
-    let mut raw = merged(raw(cluster, placement), &cluster.broker_config)?;
+    let mut raw = with_overlay(cluster, placement)?;
     super::enrolment::configure(&mut raw, cluster, placement);
     Config::try_from(raw.clone()).map_err(refused)?;
     let text = raw.render();
@@ -110,8 +110,17 @@ pub fn render(cluster: &ValidatedCluster, placement: &Placement) -> Result<Confi
 
 /// The settings that the brokers read from the rendered file; `None` where [`render`] fails.
 pub(crate) fn effective(cluster: &ValidatedCluster) -> Option<Config> {
-    let raw = merged(raw(cluster, &Placement::kubernetes(cluster)), &cluster.broker_config);
-    Config::try_from(raw.ok()?).ok()
+    Config::try_from(with_overlay(cluster, &Placement::kubernetes(cluster)).ok()?).ok()
+}
+
+/// The settings with `brokerConfig` over them, and the hold of the feature level over that.
+fn with_overlay(cluster: &ValidatedCluster, placement: &Placement) -> Result<RawConfig, Problem> {
+    let mut raw = merged(raw(cluster, placement), &cluster.broker_config)?;
+    if let Some(table) = raw.cluster.as_mut().filter(|_| cluster.rollout.holds_level) {
+        // A cap never lowers the level. So the lowest cap holds any level, also an unknown one.
+        table.feature_level_max = Some(1);
+    }
+    Ok(raw)
 }
 
 fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
@@ -231,7 +240,8 @@ fn raw_listener(listener: &api::Listener, placement: &Placement) -> RawListener 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::fixture::validated;
+    use crate::cluster::fixture::{cluster, facts, validated};
+    use crate::cluster::{ClusterFacts, validate};
 
     #[test]
     fn the_broker_reads_what_is_rendered() {
@@ -241,6 +251,19 @@ mod tests {
         assert_eq!(config.cluster.unwrap().id, "01KABCDEF");
         assert_eq!(config.listeners[0].bind.to_string(), "[::]:8883");
         insta::assert_snapshot!(rendered.text);
+    }
+
+    #[test]
+    fn a_hold_caps_the_level_of_a_founded_cluster_whatever_its_broker_config_says() {
+        let cap = |spec: &str, is_founded| {
+            let facts = ClusterFacts { is_founded, ..facts() };
+            validate(&cluster(spec), &facts).unwrap().level_cap()
+        };
+        let held = "{version: 0.1.0, rollout: {holdFeatureLevel: true}}";
+        assert_eq!((cap(held, true), cap(held, false)), (Some(1), None));
+        let both =
+            held.replace("rollout", "brokerConfig: {cluster: {feature_level_max: 9}}, rollout");
+        assert_eq!((cap(&both, true), cap(&both, false)), (Some(1), Some(9)));
     }
 
     #[test]

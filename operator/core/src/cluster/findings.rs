@@ -11,7 +11,9 @@ use crate::membership::{Step, majority};
 use crate::rollout::{NextStep, Observed};
 
 /// The reason while a broker that serves as far as is known gives no answer.
-const BROKER_SILENT: &str = "BrokerSilent";
+pub(super) const BROKER_SILENT: &str = "BrokerSilent";
+/// The reason of `Ready` while the platform knows why a broker doesn't start.
+pub(crate) const BROKER_CANNOT_START: &str = "BrokerCannotStart";
 
 fn serves(answer: &BrokerStatus) -> bool {
     answer.state == BrokerState::Serving && answer.ready
@@ -51,6 +53,12 @@ impl<'a> Found<'a> {
         let is_common = self.input.brokers.iter().all(|broker| broker.status.is_ok())
             && versions.all(|version| version == first);
         is_common.then(|| first.clone())
+    }
+
+    /// The highest feature level that all brokers support, when all answer.
+    pub(super) fn supported_level(&self) -> Option<u32> {
+        let level = |broker: &Observed| Some(broker.status.as_ref().ok()?.feature_level);
+        self.input.brokers.iter().map(level).min()?
     }
 
     /// How many brokers serve and are known to the platform as ready: only to those does a Service lead clients.
@@ -104,6 +112,9 @@ impl<'a> Found<'a> {
         let because = |finding: &Finding| {
             Finding::new("Ready", false, finding.reason.clone(), finding.message.clone())
         };
+        if let Some(cause) = self.cannot_start() {
+            return cause;
+        }
         let mut failing = others.iter().filter(|finding| finding.verdict != true.into());
         // That a broker gives no answer is said as that it doesn't serve, unless it isn't wanted.
         if let Some(failing) = failing.clone().find(|finding| finding.reason != BROKER_SILENT) {
@@ -125,6 +136,22 @@ impl<'a> Found<'a> {
             return Finding::new("Ready", false, "BrokerNotSettled", message);
         }
         Finding::new("Ready", true, "Serving", format!("all {wanted} brokers serve"))
+    }
+
+    /// The platform's word on brokers that don't start. It comes before its effects, but after the
+    /// findings that know a cause themselves.
+    fn cannot_start(&self) -> Option<Finding> {
+        let input = self.input;
+        let is_explained = matches!(input.rollout, NextStep::Halt { .. })
+            || matches!(input.membership, Step::Refuse { .. })
+            || !input.certificate_problems.is_empty();
+        if is_explained || !input.brokers.iter().any(|broker| broker.is_kept_down(input.now)) {
+            return None;
+        }
+        let (serving, wanted) = (self.ready_count(), input.cluster.replicas);
+        let troubles = self.troubles().collect::<Vec<_>>().join("; ");
+        let message = format!("{serving} of {wanted} brokers serve: {troubles}");
+        Some(Finding::new("Ready", false, BROKER_CANNOT_START, message))
     }
 
     /// Available: clients can connect somewhere.
@@ -273,6 +300,7 @@ impl<'a> Found<'a> {
         let wanted = self.input.wanted;
         let outdated = self.input.brokers.iter().filter_map(|b| b.outdated(wanted)).count();
         let left = match outdated {
+            0 => "the replaced brokers have yet to prove stable".to_owned(),
             1 => "1 broker to replace".to_owned(),
             _ => format!("{outdated} brokers to replace"),
         };
@@ -280,7 +308,9 @@ impl<'a> Found<'a> {
             NextStep::Halt { reason, message, .. } => {
                 Finding::new(type_, true, reason.as_str(), message.clone())
             }
-            _ if outdated == 0 => Finding::new(type_, false, "UpToDate", self.up_to_date()),
+            _ if outdated == 0 && !self.input.is_on_trial => {
+                Finding::new(type_, false, "UpToDate", self.up_to_date())
+            }
             NextStep::Wait { reason, message } => {
                 let message = format!("{left}; {message}");
                 Finding::new(type_, true, reason.as_str(), message)

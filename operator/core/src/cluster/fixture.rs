@@ -17,9 +17,13 @@ pub(crate) fn cluster(spec: &str) -> MqttCluster {
 pub(crate) fn facts() -> ClusterFacts {
     ClusterFacts {
         cluster_id: "01KABCDEF".into(),
-        platform: Platform::Kubernetes { operator_namespace: "dunlin-system".into() },
+        platform: Platform::Kubernetes {
+            operator_namespace: "dunlin-system".into(),
+            assigns_users: false,
+        },
         cluster_domain: "cluster.local".into(),
         has_authority_secret: false,
+        is_founded: true,
     }
 }
 

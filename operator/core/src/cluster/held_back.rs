@@ -4,7 +4,32 @@ use super::{Problem, ProblemReason, ValidatedCluster, configuration};
 use crate::policy::OWNED_RECORDS_LEVEL;
 use crate::rollout::History;
 
+/// The advice where a cap keeps the feature level too low.
+pub(crate) const REMOVE_CAP: &str =
+    "remove brokerConfig.cluster.feature_level_max or rollout.holdFeatureLevel";
+
 impl ValidatedCluster {
+    /// The brokers don't raise the feature level above this.
+    pub(crate) fn level_cap(&self) -> Option<u32> {
+        configuration::effective(self)?.cluster?.feature_level_max.map(u32::from)
+    }
+
+    /// The feature level that the cluster stays at and what to do, if it is below `needed`.
+    pub(super) fn level_below(
+        &self,
+        history: &History,
+        needed: u32,
+    ) -> Option<(u32, &'static str)> {
+        let is_low = |level: &u32| *level < needed;
+        // A hold says nothing about the level before a broker has reported it.
+        let cap = self.level_cap().filter(|_| !self.rollout.holds_level || history.level() > 0);
+        // A cap doesn't lower a level that the cluster has reached.
+        match cap.map(|cap| cap.max(history.level())).filter(is_low) {
+            Some(level) => Some((level, REMOVE_CAP)),
+            None => Some((history.proven_level().filter(is_low)?, "upgrade all brokers")),
+        }
+    }
+
     /// Removes the fields that the brokers are too old for, and names them in a problem.
     ///
     /// The rest of the spec stays, so one edit can upgrade the brokers and add such a field.
@@ -34,14 +59,7 @@ impl ValidatedCluster {
 
     /// The problem of the `used` fields if the brokers lack the feature level that they need.
     pub(super) fn too_old(&self, history: &History, needed: u32, used: &[&str]) -> Option<Problem> {
-        let is_low = |level: &u32| *level < needed;
-        let cap = configuration::effective(self).and_then(|all| all.cluster?.feature_level_max);
-        // A cap doesn't lower a level that the cluster has reached.
-        let cap = cap.filter(|_| is_low(&history.level()));
-        let (level, advice) = match cap.map(u32::from).filter(is_low) {
-            Some(cap) => (cap, "remove brokerConfig.cluster.feature_level_max"),
-            None => (history.proven_level().filter(is_low)?, "upgrade all brokers"),
-        };
+        let (level, advice) = self.level_below(history, needed)?;
         let message = format!(
             "the brokers have feature level {level}, and need {needed} for {}: \
              {advice}. The rest of the spec is in force",

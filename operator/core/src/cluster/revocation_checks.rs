@@ -8,7 +8,7 @@ use operator_api::cluster::authentication::CertificateSource;
 use super::authentication::seconds;
 use super::secret_files::{Content, SecretFiles};
 use super::status::REVOCATION_CURRENT;
-use super::{Problem, ProblemReason, ValidatedCluster, configuration};
+use super::{Problem, ProblemReason, ValidatedCluster};
 use crate::condition::Finding;
 use crate::expiry::Place;
 use crate::rollout::History;
@@ -98,13 +98,7 @@ impl ValidatedCluster {
         if !needs_level(self) {
             return None;
         }
-        let is_low = |level: &u32| *level < LEVEL;
-        let cap = configuration::effective(self).and_then(|all| all.cluster?.feature_level_max);
-        let cap = cap.filter(|_| is_low(&history.level()));
-        let (level, advice) = match cap.map(u32::from).filter(is_low) {
-            Some(cap) => (cap, "remove brokerConfig.cluster.feature_level_max"),
-            None => (history.proven_level().filter(is_low)?, "upgrade all brokers"),
-        };
+        let (level, advice) = self.level_below(history, LEVEL)?;
         self.ocsp_stapling = None;
         for source in self.authentication.iter_mut().filter_map(|one| one.certificates.as_mut()) {
             source.crl_urls.clear();

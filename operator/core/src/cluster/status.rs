@@ -9,7 +9,7 @@ use operator_api::cluster::{BrokerReport, Endpoint, PlannedStep};
 use super::findings::Found;
 use super::names::ClusterNames;
 use super::revocation_checks;
-use super::validate::ValidatedCluster;
+use super::validate::{Platform, ValidatedCluster};
 use crate::capacity::{fullness, queues_fit};
 use crate::condition::set_conditions;
 use crate::membership::Step;
@@ -62,6 +62,8 @@ pub struct StatusInput<'a> {
     pub membership: &'a Step,
     /// What the rollout planner said.
     pub rollout: &'a NextStep,
+    /// Whether the release in force has yet to prove stable. A revert would not stop at it.
+    pub is_on_trial: bool,
     /// What will be done next.
     pub plan: &'a [PlannedStep],
     /// The policy.
@@ -100,6 +102,13 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     }
     let is_reached = status.version.as_deref() == Some(&*wanted.version) && found.all_current();
     status.target_version = (!is_reached).then(|| wanted.version.clone());
+    let level = found.answers().map(|answer| answer.cluster_feature_level).max();
+    status.feature_level = level.filter(|level| *level > 0).map(i64::from).or(before.feature_level);
+    status.supported_feature_level =
+        found.supported_level().map(i64::from).or(before.supported_feature_level);
+    if let Platform::Kubernetes { operator_namespace, .. } = &cluster.platform {
+        status.operator_namespace = Some(operator_namespace.clone());
+    }
     status.replicas = i32::try_from(brokers.iter().filter(|b| b.instance.is_some()).count()).ok();
     status.ready_brokers = Some(format!("{}/{}", found.ready_count(), cluster.replicas));
     status.selector = Some(cluster.names.selector());

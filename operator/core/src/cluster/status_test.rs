@@ -67,6 +67,7 @@ fn broker(ordinal: u64) -> Observed {
             connections: 5,
             sessions: 5,
             drain: Default::default(),
+            moves: None,
             connects: None,
             config_digest: "d".into(),
             certificates: CertificateStatus {
@@ -94,6 +95,7 @@ struct Case {
     wanted: Wanted,
     membership: Step,
     rollout: NextStep,
+    is_on_trial: bool,
     policy: PolicyState,
     certificate_problems: Vec<String>,
 }
@@ -112,6 +114,7 @@ fn well() -> Case {
         },
         membership: Step::Aligned,
         rollout: NextStep::Done,
+        is_on_trial: false,
         policy: PolicyState {
             wanted_revision: Some(REVISION.into()),
             users: 2,
@@ -131,6 +134,7 @@ impl Case {
             wanted: &self.wanted,
             membership: &self.membership,
             rollout: &self.rollout,
+            is_on_trial: self.is_on_trial,
             plan: &[],
             policy: &self.policy,
             certificate_problems: &self.certificate_problems,
@@ -167,6 +171,7 @@ fn writing_the_same_status_again_changes_nothing() {
         wanted: &case.wanted,
         membership: &case.membership,
         rollout: &case.rollout,
+        is_on_trial: false,
         plan: &[],
         policy: &case.policy,
         certificate_problems: &[],
@@ -219,6 +224,47 @@ fn ready_names_what_is_missing() {
     let mut broken = well();
     broken.certificate_problems.push("fleet-server: the key is not the certificate's".into());
     assert_eq!(broken.ready_reason(), "CertificateProblem");
+}
+
+#[test]
+fn a_young_broker_keeps_ready_false_only_while_its_release_is_on_trial() {
+    let message = "broker fleet-0 has been ready for 3 s of 10 s".to_owned();
+    let rollout = NextStep::Wait { reason: crate::rollout::WaitReason::BrokerNotSettled, message };
+    let mut case = Case { rollout, ..well() };
+    assert_eq!(condition(&case.status(), "Ready").status, "True");
+    case.is_on_trial = true;
+    assert_eq!(case.ready_reason(), "BrokerNotSettled");
+    assert_eq!(condition(&case.status(), "Upgrading").status, "True");
+}
+
+#[test]
+fn ready_names_why_a_broker_does_not_start_but_gives_a_new_pod_time_to_find_a_node() {
+    for (failure, seconds, reason) in [
+        ("ErrImagePull: not found", 0, "BrokerCannotStart"),
+        ("Unschedulable: Insufficient memory", 29, "BrokersNotServing"),
+        ("Unschedulable: Insufficient memory", 30, "BrokerCannotStart"),
+    ] {
+        let mut case = well();
+        case.brokers[2].status = Err("its pod has no address yet".into());
+        let pod = case.brokers[2].instance.as_mut().unwrap();
+        pod.readiness = Readiness::Unready(now() - jiff::SignedDuration::from_secs(seconds));
+        pod.failure = Some(failure.into());
+        assert_eq!(case.ready_reason(), reason);
+        let is_named = condition(&case.status(), "Ready").message.ends_with(failure);
+        assert_eq!(is_named, reason == "BrokerCannotStart");
+    }
+}
+
+#[test]
+fn the_supported_level_is_that_of_the_oldest_broker_and_stays_while_one_is_silent() {
+    let mut case = well();
+    for (at, level) in [(0, 6), (1, 5), (2, 6)] {
+        case.brokers[at].status.as_mut().unwrap().feature_level = level;
+    }
+    case.before = case.status();
+    case.brokers[1].status = Err("connection refused".into());
+    let status = case.status();
+    assert_eq!((status.feature_level, status.supported_feature_level), (Some(1), Some(5)));
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub enum Platform {
     Kubernetes {
         /// The namespace that the operator runs in.
         operator_namespace: String,
+        /// Whether Kubernetes gives each pod its user and groups, as OpenShift does.
+        assigns_users: bool,
     },
 }
 
@@ -45,6 +47,8 @@ pub struct ClusterFacts {
     pub cluster_domain: String,
     /// Whether the Secret of `tls.authority.secretName` or `issuerRef` is there.
     pub has_authority_secret: bool,
+    /// Whether the brokers' group was founded. Before that it has no feature level to hold.
+    pub is_founded: bool,
 }
 
 /// A cluster that makes sense: typed, complete, with every default filled in.
@@ -247,7 +251,7 @@ fn typed(
         sessions: sessions(&spec.sessions, &mut read),
         retained: retained(&spec.retained, &mut read),
         policy: spec.policy.clone(),
-        rollout: ValidatedRollout::read(spec, &mut read),
+        rollout: ValidatedRollout::read(spec, facts.is_founded, &mut read),
         pod_template: spec.pod_template.clone(),
         broker_config: spec.broker_config.clone(),
         names,

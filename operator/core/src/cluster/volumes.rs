@@ -42,6 +42,10 @@ pub struct Claim {
     pub created: Timestamp,
     /// How much room it asks for.
     pub size: String,
+    /// The storage class that it asks for.
+    pub class_name: Option<String>,
+    /// Whether it has a volume. One that has none holds no data.
+    pub is_bound: bool,
     /// Whether it is being deleted.
     pub is_terminating: bool,
     /// Whether it goes with something else: the StatefulSet, where the spec says so.
@@ -66,6 +70,8 @@ impl Claim {
             size: asked
                 .and_then(|asked| asked.get("storage"))
                 .map_or_else(String::new, |size| size.0.clone()),
+            class_name: claim.spec.as_ref().and_then(|spec| spec.storage_class_name.clone()),
+            is_bound: claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some()),
             is_terminating: metadata.deletion_timestamp.is_some(),
             is_owned: metadata.owner_references.as_ref().is_some_and(|owners| !owners.is_empty()),
         }
@@ -171,7 +177,7 @@ impl Known<'_> {
         }
     }
 
-    fn broker(&self, claim: &Claim) -> Option<&Observed> {
+    pub(super) fn broker(&self, claim: &Claim) -> Option<&Observed> {
         let name = self.names.broker(claim.ordinal);
         self.brokers.iter().find(|broker| broker.name == name)
     }
@@ -201,17 +207,26 @@ impl Known<'_> {
                 None => claim.name.clone(),
             })
             .collect();
-        let names: Vec<&str> = found.iter().map(|claim| claim.name.as_str()).collect();
         let message = format!(
             "left from an earlier cluster, not from this one, {}: {}; {}to give up their data and go on with empty \
-             volumes: kubectl -n {namespace} delete pvc {} --wait=false && kubectl -n {namespace} delete pod {}",
+             volumes: {}",
             self.cluster_id,
             said.join(", "),
             self.way_to_keep(&found, claims, namespace).unwrap_or_default(),
-            names.join(" "),
-            brokers.join(" ")
+            self.way_to_replace(&found, namespace)
         );
         Some(Obstacles { brokers, message })
+    }
+
+    /// The command that gives the brokers of these claims new ones.
+    pub(super) fn way_to_replace(&self, claims: &[&Claim], namespace: &str) -> String {
+        let names = Vec::from_iter(claims.iter().map(|claim| claim.name.as_str())).join(" ");
+        let pods = Vec::from_iter(claims.iter().map(|claim| self.names.broker(claim.ordinal)));
+        format!(
+            "kubectl -n {namespace} delete pvc {names} --wait=false && kubectl -n {namespace} delete \
+             pod {}",
+            pods.join(" ")
+        )
     }
 
     /// The steps that keep the data of claims without an annotation; `None` if every obstacle has one.

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 
+use super::hindrance::{of_missing_pods, of_volumes};
 use super::names::ClusterNames;
 use super::volumes::*;
 use crate::cluster::fixture::validated;
@@ -25,6 +26,8 @@ fn claim(ordinal: u16, cluster_id: Option<&str>) -> Claim {
         next_authority: None,
         created: at(100),
         size: "10Gi".into(),
+        class_name: None,
+        is_bound: true,
         is_terminating: false,
         is_owned: false,
     }
@@ -132,4 +135,37 @@ fn a_size_below_what_volumes_have_is_told_and_nothing_more() {
     let said = |size| larger_than_wanted(&claims, &wanted(size).storage);
     assert_eq!(said("10Gi").unwrap(), "volumes never shrink: data-fleet-1 has 20Gi");
     assert_eq!(said("20Gi"), None);
+}
+
+#[test]
+fn only_an_unbound_claim_of_another_class_is_to_be_replaced() {
+    let names = ClusterNames::new("fleet");
+    let slow = Claim { class_name: Some("slow".into()), is_bound: false, ..claim(0, Some(NEW)) };
+    let (named, default) = ("{version: 0.1.0, storage: {className: fast}}", "{version: 0.1.0}");
+    for (case, spec, claim, failure, is_said) in [
+        ("another class", named, slow.clone(), None, true),
+        ("it has a volume", named, Claim { is_bound: true, ..slow.clone() }, None, false),
+        ("no broker uses it", named, Claim { ordinal: 4, ..slow.clone() }, None, false),
+        ("a leftover that fails", default, slow.clone(), Some("Unschedulable"), true),
+        ("a leftover that may be of the default class", default, slow.clone(), None, false),
+        ("made for this cluster", default, Claim { created: at(200), ..slow }, Some("x"), false),
+    ] {
+        let brokers = [broker(0, failure)];
+        let known =
+            Known { cluster_id: NEW, set_created: Some(at(200)), brokers: &brokers, names: &names };
+        assert_eq!(of_volumes(&validated(spec), &known, &[claim]).is_some(), is_said, "{case}");
+    }
+}
+
+#[test]
+fn a_refusal_of_a_pod_counts_until_that_pod_was_created() {
+    let event = |type_: &str, pod: &str, second| {
+        let event = serde_json::json!({"metadata": {}, "involvedObject": {}, "type": type_,
+            "reason": "R", "message": format!("create Pod {pod} in"), "lastTimestamp": at(second)});
+        serde_json::from_value(event).unwrap()
+    };
+    let mut events = vec![event("Warning", "fleet-1", 1), event("Normal", "fleet-0", 2)];
+    assert!(of_missing_pods(&["fleet-0", "fleet-1"], &events).is_some());
+    events.push(event("Normal", "fleet-1", 3));
+    assert_eq!(of_missing_pods(&["fleet-1"], &events), None);
 }

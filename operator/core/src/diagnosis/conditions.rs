@@ -5,6 +5,8 @@ use operator_api::cluster::FoundedFrom;
 
 use super::{Area, Evidence, Symptom};
 use crate::backup;
+use crate::cluster::BROKER_CANNOT_START;
+use crate::cluster::hindrance::{POD_NOT_CREATED, STORAGE_CLASS_DIFFERS, VOLUME_DELETED};
 
 pub(super) const UNSEEN: &str = "the operator has not processed the latest edit";
 pub(super) const CHECK_OPERATOR: &str =
@@ -19,7 +21,7 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
     }
     let conditions = evidence.conditions();
     let ready = conditions.iter().find(|condition| condition.type_ == "Ready");
-    let mut symptoms = Vec::new();
+    let mut symptoms = Vec::from_iter(absent_operator(evidence));
     if ready.is_none_or(|ready| ready.observed_generation < evidence.cluster.metadata.generation) {
         symptoms.push(Symptom::problem(Area::Operator, &object, UNSEEN, CHECK_OPERATOR));
     }
@@ -49,11 +51,27 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
     if let Some(ready) = unready.filter(|_| !is_explained) {
         let area = match &*ready.reason {
             "BrokersNotServing" | "BrokerNotSettled" => Area::Readiness,
+            // The symptoms of the pods say the same, with better advice.
+            BROKER_CANNOT_START | POD_NOT_CREATED
+                if evidence.brokers.iter().any(|it| it.pod.is_some()) =>
+            {
+                Area::Readiness
+            }
+            BROKER_CANNOT_START | POD_NOT_CREATED => Area::Pod,
+            VOLUME_DELETED | STORAGE_CLASS_DIFFERS => Area::Volume,
             _ => Area::Spec,
         };
         symptoms.push(of_condition(area, &object, ready));
     }
     symptoms
+}
+
+fn absent_operator(evidence: &Evidence) -> Option<Symptom> {
+    let namespace = evidence.operator_namespace().filter(|_| evidence.lacks_operator)?;
+    let message = "no operator runs: edits have no effect, nothing is renewed or repaired, and the \
+                   conditions may be out of date";
+    let advice = format!("kubectl -n {namespace} get deployments,pods");
+    Some(Symptom::problem(Area::Operator, &evidence.object(), message, &advice))
 }
 
 /// A cluster that waits for its backup has no leader by design. Its empty brokers would advise a

@@ -19,6 +19,8 @@ pub struct Evidence {
     pub dependents: Vec<Dependent>,
     /// Without Kubernetes: a sentence that says that nothing runs.
     pub stopped: Option<String>,
+    /// Whether its operator's Lease shows that no operator runs.
+    pub lacks_operator: bool,
     /// Without Kubernetes: the refused manifests, in words.
     pub refusals: Vec<String>,
     /// The command that advice begins with, such as `kubectl mqtt -n iot`.
@@ -54,7 +56,16 @@ impl Evidence {
     #[must_use]
     pub fn new(cluster: MqttCluster, command: String, now: Timestamp) -> Self {
         let (brokers, dependents, refusals) = (Vec::new(), Vec::new(), Vec::new());
-        Self { cluster, brokers, dependents, stopped: None, refusals, command, now }
+        Self {
+            cluster,
+            brokers,
+            dependents,
+            stopped: None,
+            lacks_operator: false,
+            refusals,
+            command,
+            now,
+        }
     }
 
     /// The cluster, as `mqttcluster/fleet`.
@@ -67,6 +78,26 @@ impl Evidence {
     #[must_use]
     pub fn conditions(&self) -> &[Condition] {
         self.cluster.status.as_ref().map_or(&[], |status| &status.conditions)
+    }
+
+    /// The namespace of the cluster's operator; `None` without Kubernetes.
+    #[must_use]
+    pub fn operator_namespace(&self) -> Option<&str> {
+        self.cluster.status.as_ref()?.operator_namespace.as_deref()
+    }
+
+    /// The feature level in words. The brokers stand in for an operator that doesn't report it.
+    #[must_use]
+    pub fn feature_level(&self) -> Option<String> {
+        let status = self.cluster.status.as_ref()?;
+        let answers = self.brokers.iter().filter_map(BrokerEvidence::status);
+        let levels = answers.map(|answer| i64::from(answer.cluster_feature_level));
+        let level = levels.chain(status.feature_level).max().filter(|level| *level > 0)?;
+        let held = if self.cluster.spec.rollout.hold_feature_level { ", held" } else { "" };
+        Some(match status.supported_feature_level.filter(|highest| *highest > level) {
+            Some(highest) => format!("{level}{held} (the brokers support {highest})"),
+            None => format!("{level}{held}"),
+        })
     }
 
     /// The cluster's backups.

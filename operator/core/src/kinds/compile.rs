@@ -6,6 +6,7 @@ use broker_policy::{Record, RecordKey, records};
 
 use super::copies::{Copies, named_by};
 use super::{DECLARED, Kind, Wanted};
+use crate::cluster::REMOVE_CAP;
 use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason};
 use crate::rights::Survey;
 
@@ -169,9 +170,7 @@ impl Compiler {
         let level = kind.traits.level;
         let advice = match self.support(kind) {
             Support::TooOld => "upgrade all brokers",
-            Support::NotYet if self.wanted.level_max.is_some_and(|max| max < level) => {
-                "remove brokerConfig.cluster.feature_level_max"
-            }
+            Support::NotYet if self.wanted.level_max.is_some_and(|max| max < level) => REMOVE_CAP,
             Support::NotYet | Support::Assumed | Support::Proven => return None,
         };
         let message = format!("the brokers need feature level {level}: {advice}");

@@ -12,7 +12,7 @@ use super::copies::{Copies, PREFIX};
 use super::credentials::FindSecret;
 use super::{Object, Unchecked, capacity};
 use crate::backup::CLAIM_WITHIN;
-use crate::cluster::{self, SecretFiles, ValidatedCluster, configuration};
+use crate::cluster::{self, SecretFiles, ValidatedCluster};
 use crate::policy::{Editor, Problem, ProblemReason};
 
 /// A Secret holds 1 MiB. The rest is for copies that only older records name.
@@ -51,8 +51,7 @@ impl Wanted {
         folder: &Path,
         find: FindSecret<'_>,
     ) -> Self {
-        let cap = || configuration::effective(cluster)?.cluster?.feature_level_max;
-        let level_max = objects.first().and_then(|_| cap()).map(u32::from);
+        let level_max = objects.first().and_then(|_| cluster.level_cap());
         let cluster_id = cluster.cluster_id.clone();
         let mut wanted = Self { cluster_id, is_complete: true, level_max, ..Self::default() };
         let mut objects: Vec<_> = objects.iter().collect();

@@ -6,6 +6,7 @@ use broker_revocation::{DECLARED, REVOCATION_LEVEL, Reason, Revocation, Shard};
 use operator_api::cluster::{RevocationReason, RevokedCertificate};
 
 use super::Survey;
+use crate::cluster::REMOVE_CAP;
 use crate::policy::{CompiledPolicy, Problem, ProblemReason};
 
 /// Begins each problem of this module.
@@ -84,7 +85,7 @@ impl Declared {
         if self.is_supported == Some(false) && record.take().is_some() {
             let message = format!(
                 "{FIELD} is not enforced: the brokers need feature level {REVOCATION_LEVEL}. Upgrade \
-                 all brokers, and remove brokerConfig.cluster.feature_level_max if it is set"
+                 all brokers, and {REMOVE_CAP} if it is set"
             );
             policy.problems.push(Problem::new(ProblemReason::BrokersTooOld, message));
         }

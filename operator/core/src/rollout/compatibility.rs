@@ -1,6 +1,7 @@
 //! Which versions can follow the running one. Pure.
 
 use operator_api::MqttCluster;
+use operator_api::cluster::PlannedStep;
 
 use super::history::{Attempt, History, Release};
 use crate::cluster::{Problem, ProblemReason};
@@ -9,6 +10,12 @@ use crate::cluster::{Problem, ProblemReason};
 fn numbers(version: &str) -> Option<(u64, u64, u64)> {
     let version = semver::Version::parse(version.split('-').next()?).ok()?;
     Some((version.major, version.minor, version.patch))
+}
+
+/// Whether a broker program can stand in for a version: it is that version or a later one.
+#[must_use]
+pub fn is_at_least(program: &str, version: &str) -> bool {
+    program == version || numbers(version).is_some_and(|version| numbers(program) >= Some(version))
 }
 
 /// A minor version between two versions, as `0.2`; `None` if they are neighbours.
@@ -68,6 +75,28 @@ impl History {
             let own = numbers(version)?;
             let later = self.levels.iter().filter(|(other, _)| numbers(other) > Some(own));
             later.map(|(_, level)| *level).min()
+        })
+    }
+
+    /// The plan's warning if the feature level will or may rise once all brokers run `version`.
+    pub(super) fn rise(&self, version: &str, cap: Option<u32>) -> Option<PlannedStep> {
+        let level = self.level;
+        let highest = self.level_at_most(version).into_iter().chain(cap).min();
+        if level == 0 || highest.is_some_and(|highest| highest <= level) {
+            return None;
+        }
+        let (reason, what) = match highest.filter(|_| self.levels.contains_key(version)) {
+            Some(highest) => ("NoWayBack", format!("the level rises from {level} to {highest}")),
+            None => ("NewVersion", format!("{version} may raise the level above {level}")),
+        };
+        Some(PlannedStep {
+            action: "RaiseFeatureLevel".to_owned(),
+            broker: None,
+            reason: reason.to_owned(),
+            message: format!(
+                "{what}, which closes the way back to older versions; \
+                 spec.rollout.holdFeatureLevel keeps it open"
+            ),
         })
     }
 

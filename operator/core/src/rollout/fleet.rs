@@ -1,4 +1,9 @@
 //! The other clusters of an operator, as one cluster's rollout sees them. Pure.
+//!
+//! A namespace stands for a tenant. Its own clusters wait for each other without reserve. Nothing that
+//! one tenant does holds another one up for long.
+
+use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use operator_api::cluster::MqttClusterSpec;
@@ -9,6 +14,8 @@ use crate::cluster::{Problem, ProblemReason};
 /// The other clusters, and the limit that they share with this one.
 #[derive(Clone, Debug)]
 pub struct Others<'a> {
+    /// This cluster's namespace.
+    pub namespace: &'a str,
     /// Their histories, by `namespace/name`.
     pub clusters: Vec<(&'a str, &'a History)>,
     /// How many clusters may restart brokers at the same time; at least 1.
@@ -19,15 +26,20 @@ pub struct Others<'a> {
 
 impl Others<'_> {
     /// No other cluster.
-    pub const NONE: Self = Self { clusters: Vec::new(), limit: 1, are_all_known: true };
+    pub const NONE: Self =
+        Self { namespace: "", clusters: Vec::new(), limit: 1, are_all_known: true };
 
     /// Why this cluster can't have a turn now, in words.
     pub(super) fn occupied(&self, now: Timestamp) -> Option<String> {
         if !self.are_all_known {
             return Some("the operator is still reading its other namespaces".to_owned());
         }
-        let has_turn = |history: &History| history.turn.is_some_and(|turn| turn.until > now);
-        let rolling = self.clusters.iter().filter(|(_, history)| has_turn(history));
+        let rolling = self.clusters.iter().filter(|(name, history)| {
+            history.turn.is_some_and(|turn| {
+                let for_others = turn.for_others.filter(|_| namespace(name) != self.namespace);
+                for_others.unwrap_or(turn.until) > now
+            })
+        });
         let names: Vec<&str> = rolling.map(|(name, _)| *name).collect();
         (names.len() >= self.limit).then(|| {
             let (names, limit) = (names.join(", "), self.limit);
@@ -50,10 +62,7 @@ impl Others<'_> {
     /// clusters at once counts only until it has failed in one.
     pub(super) fn warning(&self, own: &History, image: &str, attempt: u32) -> Option<String> {
         own.proven.as_ref().filter(|proven| proven.release.image() != image)?;
-        let failures = self.clusters.iter().filter_map(|(name, history)| {
-            Some((history.failed.as_ref().filter(|failed| failed.image == image)?.number, name))
-        });
-        let (failed, name) = failures.max()?;
+        let (failed, name) = self.failures(image).into_iter().max()?;
         let spent = failed.max(own.asked.as_ref().map_or(attempt, |asked| asked.number));
         (attempt <= spent).then(|| {
             format!(
@@ -63,4 +72,23 @@ impl Others<'_> {
             )
         })
     }
+
+    /// The failures of an image that count here, each as its attempt and cluster. Those of other
+    /// tenants count if they are not one tenant's alone, and if the image runs well nowhere.
+    fn failures(&self, image: &str) -> Vec<(u32, &str)> {
+        let failures = self.clusters.iter().filter_map(|(name, history)| {
+            Some((history.failed.as_ref().filter(|failed| failed.image == image)?.number, *name))
+        });
+        let mut failures: Vec<_> = failures.collect();
+        let tenants: BTreeSet<_> = failures.iter().map(|(_, name)| namespace(name)).collect();
+        let mut proven = self.clusters.iter().filter_map(|(_, history)| history.proven.as_ref());
+        if tenants.len() < 2 || proven.any(|proven| proven.release.image() == image) {
+            failures.retain(|(_, name)| namespace(name) == self.namespace);
+        }
+        failures
+    }
+}
+
+fn namespace(cluster: &str) -> &str {
+    cluster.split_once('/').map_or(cluster, |(namespace, _)| namespace)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::history::{History, Turn};
-use super::input::Observed;
+use super::input::{Observed, Settings};
 use super::planner::{NextStep, Roll, WaitReason};
 use super::supervisor::Situation;
 
@@ -36,7 +36,7 @@ impl Situation<'_> {
         if !is_urgent && let Some((reason, message)) = self.hold(history) {
             return NextStep::Wait { reason, message };
         }
-        history.turn.get_or_insert_with(|| self.turn(roll));
+        history.turn = history.turn.or_else(|| Some(self.turn(roll, history)));
         let is_published = self.before.observed_generation >= self.cluster.generation
             && self.before.plan.iter().any(|planned| planned.broker.as_ref() == Some(broker));
         if is_published {
@@ -71,18 +71,27 @@ impl Situation<'_> {
             | NextStep::Wait { reason: Paused | WindowClosed | ImageFailedElsewhere, .. } => None,
             _ => history.turn.map(|turn| {
                 let goes_on = turn.until > self.now && turn.outdated != roll.outdated().count();
-                if goes_on { self.turn(roll) } else { turn }
+                if goes_on { self.turn(roll, history) } else { turn }
             }),
         };
     }
 
-    fn turn(&self, roll: &Roll<'_>) -> Turn {
+    fn turn(&self, roll: &Roll<'_>, history: &History) -> Turn {
         let clients = self.observed.iter().map(Observed::clients).fold(0, u64::saturating_add);
-        let settings = roll.settings;
-        let parts = [settings.drain_time(clients), settings.ready_within, settings.minimum_stable];
-        let length = parts.into_iter().fold(TURN_MARGIN, SignedDuration::saturating_add);
-        let until = self.now.checked_add(length.min(TURN_MAX)).unwrap_or(Timestamp::MAX);
-        Turn { outdated: roll.outdated().count(), until }
+        let end = |settings: &Settings| {
+            let parts =
+                [settings.drain_time(clients), settings.ready_within, settings.minimum_stable];
+            let length = parts.into_iter().fold(TURN_MARGIN, SignedDuration::saturating_add);
+            self.now.checked_add(length.min(TURN_MAX)).unwrap_or(Timestamp::MAX)
+        };
+        // Other tenants wait by the defaults, and not for a release that the user chose. A restart
+        // that the operator causes may fail everywhere, so they wait for its deadline too.
+        let mut usual = Settings::default();
+        if self.is_new(history) {
+            usual.ready_within = SignedDuration::ZERO;
+        }
+        let until = end(roll.settings);
+        Turn { outdated: roll.outdated().count(), until, for_others: Some(until.min(end(&usual))) }
     }
 
     /// Whether a broker has missed the renewal of a certificate.

@@ -86,7 +86,7 @@ fn a_turn_without_progress_runs_out_and_the_others_go_first() {
 #[test]
 fn turns_go_up_to_the_limit_once_all_namespaces_are_read() {
     let first = Supervised::begun(3, NEXT);
-    let others = Others { clusters: vec![("a/a", &first.history)], limit: 2, are_all_known: true };
+    let others = Others { clusters: vec![("a/a", &first.history)], limit: 2, ..Others::NONE };
     assert_eq!(others.occupied(first.roll.now), None);
     assert!(Others { are_all_known: false, ..others }.occupied(first.roll.now).is_some());
 }
@@ -110,9 +110,41 @@ fn a_failure_elsewhere_takes_no_cluster_below_its_feature_level() {
     let (mut first, mut second) = (Supervised::begun(3, NEXT), Supervised::edited(1, NEXT));
     first.crashes(2, "CrashLoopBackOff");
     first.after(30);
-    let others = Others { clusters: vec![("a/a", &first.history)], ..Others::NONE };
+    let others = Others { namespace: "a", clusters: vec![("a/a", &first.history)], ..Others::NONE };
     assert!(others.withhold(&second.history, &second.object.spec).is_some());
     // Its pod got the new image while no operator ran.
     second.history.level = 2;
     assert!(others.withhold(&second.history, &second.object.spec).is_none());
+}
+
+#[test]
+fn another_tenant_waits_about_two_minutes_for_a_stuck_release_whatever_its_settings() {
+    let spec = "{version: 0.2.0, rollout: {progressDeadline: 10h, minimumStable: 10h}}";
+    let stuck = Supervised::begun(3, spec);
+    for (namespace, step) in [("iot", "OtherClustersFirst"), ("lab", "restart b-2")] {
+        let mut second = Supervised::edited(3, NEXT);
+        (second.namespace, second.other) = (namespace, stuck.history.clone());
+        assert_eq!([second.after(129), second.after(1)], ["OtherClustersFirst", step]);
+    }
+}
+
+#[test]
+fn an_image_stays_out_of_other_tenants_only_if_it_failed_for_two_and_runs_nowhere() {
+    let (mut failed, mut proven) = (Supervised::begun(3, NEXT), Supervised::begun(3, NEXT));
+    failed.crashes(2, "CrashLoopBackOff");
+    failed.after(30);
+    proven.roll.run_to_the_end();
+    proven.step();
+    let (own, failed, proven) = (Supervised::edited(3, NEXT), &failed.history, &proven.history);
+    for (clusters, is_withheld) in [
+        (vec![("a/1", failed), ("a/2", failed)], false),
+        (vec![("a/1", failed), ("b/1", failed)], true),
+        (vec![("a/1", failed), ("b/1", failed), ("c/1", proven)], false),
+        (vec![("lab/1", failed), ("c/1", proven)], true),
+    ] {
+        let names = Vec::from_iter(clusters.iter().map(|(name, _)| *name));
+        let others = Others { namespace: "lab", clusters, ..Others::NONE };
+        let problem = others.withhold(&own.history, &own.object.spec);
+        assert_eq!(problem.is_some(), is_withheld, "{names:?}");
+    }
 }

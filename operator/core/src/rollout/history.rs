@@ -74,6 +74,9 @@ pub(super) struct Turn {
     /// How many brokers were outdated when it was last extended.
     pub(super) outdated: usize,
     pub(super) until: Timestamp,
+    /// Until when clusters of other namespaces wait for it; `None` in a turn of an earlier operator.
+    #[serde(default, rename = "forOthers")]
+    pub(super) for_others: Option<Timestamp>,
 }
 
 /// The memory of one cluster's rollouts. It doesn't change while the cluster is idle.

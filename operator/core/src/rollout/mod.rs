@@ -29,6 +29,7 @@ mod supervisor;
 mod trial;
 mod window;
 
+pub use compatibility::is_at_least;
 pub use fleet::Others;
 pub use history::{History, Release};
 pub use input::{Instance, Observed, Readiness, Settings, Wanted};

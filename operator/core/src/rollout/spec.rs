@@ -15,6 +15,8 @@ pub struct ValidatedRollout {
     pub paused: bool,
     /// Clients asked to reconnect each second.
     pub clients_moved_per_second: u32,
+    /// Whether the load is evened out.
+    pub rebalance: bool,
     /// How long a replaced broker must be well.
     pub minimum_stable: Duration,
     /// How long it may take to become ready; more than zero.
@@ -23,6 +25,8 @@ pub struct ValidatedRollout {
     pub on_failure: OnFailure,
     /// The user's count of attempts.
     pub attempt: u32,
+    /// Whether the feature level is held where it is.
+    pub holds_level: bool,
     /// When brokers may be restarted.
     pub windows: Windows,
     /// The fields that a revert would restore.
@@ -30,7 +34,7 @@ pub struct ValidatedRollout {
 }
 
 impl ValidatedRollout {
-    pub(crate) fn read(spec: &MqttClusterSpec, read: &mut Reader<'_>) -> Self {
+    pub(crate) fn read(spec: &MqttClusterSpec, is_founded: bool, read: &mut Reader<'_>) -> Self {
         let rollout = &spec.rollout;
         let deadline = read.duration("rollout.progressDeadline", &rollout.progress_deadline);
         if deadline.is_zero() {
@@ -39,10 +43,12 @@ impl ValidatedRollout {
         Self {
             paused: rollout.paused,
             clients_moved_per_second: rollout.clients_moved_per_second,
+            rebalance: rollout.rebalance,
             minimum_stable: read.duration("rollout.minimumStable", &rollout.minimum_stable),
             progress_deadline: deadline,
             on_failure: rollout.on_failure,
             attempt: rollout.attempt,
+            holds_level: rollout.hold_feature_level && is_founded,
             windows: Windows::read(&rollout.maintenance_windows, read.problems),
             release: Release::of(spec),
         }

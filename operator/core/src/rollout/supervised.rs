@@ -13,6 +13,8 @@ pub(super) struct Supervised {
     pub(super) object: MqttCluster,
     pub(super) history: History,
     pub(super) status: MqttClusterStatus,
+    /// The namespace that it takes itself to be in.
+    pub(super) namespace: &'static str,
     /// The history of `iot/other`.
     pub(super) other: History,
     pub(super) connects: [Connects; 3],
@@ -27,6 +29,7 @@ impl Supervised {
             object: cluster("{version: 0.1.0}"),
             history: History::default(),
             status: MqttClusterStatus::default(),
+            namespace: "iot",
             other: History::default(),
             connects: Default::default(),
             certificate: None,
@@ -80,7 +83,11 @@ impl Supervised {
                 before: &self.status,
                 wanted: &self.roll.wanted,
                 observed: &self.observe(),
-                others: &Others { clusters: vec![("iot/other", &self.other)], ..Others::NONE },
+                others: &Others {
+                    namespace: self.namespace,
+                    clusters: vec![("iot/other", &self.other)],
+                    ..Others::NONE
+                },
                 is_obstructed: false,
                 now: self.roll.now,
             }

@@ -10,7 +10,7 @@ use super::input::{Observed, Settings, Wanted};
 use super::planner::{HaltReason, NextStep, Roll, WaitReason, next_step};
 use super::trial::{Failure, Trouble};
 use crate::cluster::ValidatedCluster;
-use crate::condition::{Finding, set_conditions};
+use crate::condition::{Finding, set_conditions, stall};
 
 const REVERTED: &str = "Reverted";
 
@@ -42,6 +42,8 @@ pub struct Decision {
     pub plan: Vec<PlannedStep>,
     /// The history from now on.
     pub history: History,
+    /// Whether the release in force is not yet the one that a revert would go back to.
+    pub is_on_trial: bool,
     /// Why a failed release stays, in words.
     no_way_back: Option<String>,
 }
@@ -80,7 +82,7 @@ impl Situation<'_> {
         }
         self.tend_turn(&roll, &mut history, &step);
         history.is_resting = self.is_resting(&roll, &history, &step);
-        Decision { plan: roll.plan(&step, &history), step, history, no_way_back }
+        Decision { no_way_back, ..self.suspend(history, step) }
     }
 
     /// The decision while the platform can't roll: its own step, and the plan.
@@ -88,14 +90,19 @@ impl Situation<'_> {
     pub fn suspend(&self, history: History, step: NextStep) -> Decision {
         let settings = Settings::of(self.cluster);
         let roll = Roll::new(self.wanted, self.observed, &settings, self.now);
-        Decision { plan: roll.plan(&step, &history), step, history, no_way_back: None }
+        let mut plan = roll.plan(&step, &history);
+        if let Some(finish) = plan.pop() {
+            plan.extend(history.rise(&self.wanted.version, self.cluster.level_cap()));
+            plan.push(finish);
+        }
+        Decision { plan, step, is_on_trial: self.is_new(&history), history, no_way_back: None }
     }
 
     fn release(&self) -> &Release {
         &self.cluster.rollout.release
     }
 
-    fn is_new(&self, history: &History) -> bool {
+    pub(super) fn is_new(&self, history: &History) -> bool {
         history.proven.as_ref().is_some_and(|proven| proven.release != *self.release())
     }
 
@@ -246,6 +253,9 @@ impl Decision {
             (None, None) => vec![Finding::new(REVERTED, false, "NotReverted", "")],
         };
         set_conditions(&mut status.conditions, &findings, status.observed_generation, now);
+        if reverted.is_some() || matches!(self.step, NextStep::Halt { .. }) {
+            stall(&mut status.conditions);
+        }
     }
 }
 

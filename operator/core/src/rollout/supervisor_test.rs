@@ -248,3 +248,22 @@ fn a_downgrade_is_refused_once_the_data_has_outgrown_it() {
     says(&checked(&mut it.history, "0.2.0", "{version: 0.1.5}"), "accepted");
     assert_eq!(it.history.compatibility("0.2.0", "0.1.5").0, "CompatibilityUnknown");
 }
+
+#[test]
+fn the_plan_warns_of_a_rising_feature_level_unless_that_is_held() {
+    let warning = |it: &Supervised| {
+        let step = it.status.plan.iter().find(|step| step.action == "RaiseFeatureLevel");
+        step.map(|step| step.message.clone()).unwrap_or_default()
+    };
+    let mut it = Supervised::begun(3, NEXT);
+    says(&warning(&it), "0.2.0 may raise the level above 1");
+    it.roll.becomes_ready(2);
+    it.step();
+    says(&warning(&it), "the level rises from 1 to 2");
+    it.object.spec.rollout.hold_feature_level = true;
+    it.step();
+    assert_eq!(warning(&it), "");
+    it.object = cluster("{version: 0.1.0}");
+    it.step();
+    assert_eq!((it.status.plan.len(), &*warning(&it)), (2, ""), "the way back raises nothing");
+}

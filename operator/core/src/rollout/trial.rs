@@ -66,6 +66,15 @@ impl Observed {
         self.failure().is_some() && !self.fails_with(&NO_NODE)
     }
 
+    /// Whether the platform knows why it doesn't start. A new pod may lack a node for a moment, while
+    /// its volume is made.
+    pub(crate) fn is_kept_down(&self, now: Timestamp) -> bool {
+        let lasts = |since| now.duration_since(since) >= FAULT_GRACE;
+        let readiness = self.instance.as_ref().map(|instance| instance.readiness);
+        let waits_long = matches!(readiness, Some(Readiness::Unready(since)) if lasts(since));
+        self.cannot_start() || self.failure().is_some() && waits_long
+    }
+
     fn connects(&self) -> Option<Connects> {
         self.status.as_ref().ok()?.connects
     }

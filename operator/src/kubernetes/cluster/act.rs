@@ -1,8 +1,10 @@
 //! Takes the one step that the planners chose: asks a broker, or replaces its pod. IO.
 
 use k8s_openapi::api::core::v1::Pod;
+use kube::Resource as _;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttCluster;
+use operator_core::balance::Situation;
 use operator_core::membership::Step;
 use operator_core::rollout::NextStep;
 
@@ -12,7 +14,11 @@ use super::super::scope::Scope;
 use super::brokers::{Prepared, endpoint};
 use super::plan::Plan;
 use crate::broker_admin::BrokerEndpoint;
+use crate::pass::balance;
 use crate::pass::membership_change::{self, Changed};
+
+/// So many failures in a row cause no Event: a leader has just changed, or a link is not up yet.
+const FAILURES_EXCUSED: u32 = 3;
 
 /// What came of acting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +59,10 @@ pub(super) async fn act(
             Acted::Step
         }
         Err(problem) => {
-            events::warning(scope, cluster, pod, name, &problem).await;
+            let key = format!("{}/{}", prepared.cluster.namespace, prepared.cluster.name);
+            if scope.backoff.failures(&key) >= FAILURES_EXCUSED {
+                events::warning(scope, cluster, pod, name, &problem).await;
+            }
             tracing::warn!(
                 namespace = prepared.cluster.namespace,
                 name = prepared.cluster.name,
@@ -63,6 +72,29 @@ pub(super) async fn act(
             Acted::Failed
         }
     }
+}
+
+/// Takes a step that evens the load out; whether more are to come.
+pub(super) async fn even_out(
+    scope: &Scope,
+    cluster: &MqttCluster,
+    prepared: &Prepared,
+    plan: &Plan,
+) -> bool {
+    let situation = Situation {
+        rollout: &prepared.cluster.rollout,
+        observed: &plan.brokers,
+        is_settled: plan.is_settled(),
+        now: scope.now(),
+    };
+    let at = |broker: &str| at(scope, prepared, broker);
+    let decision = balance::even_out(&*prepared.admin, at, situation).await;
+    if let Some(news) = &decision.news {
+        let (namespace, name) = (&prepared.cluster.namespace, &prepared.cluster.name);
+        tracing::info!(namespace, name, step = news.reason, "{}", news.note);
+        events::about(scope, &cluster.object_ref(&()), news).await;
+    }
+    decision.is_under_way
 }
 
 /// The broker that the step is about.

@@ -18,7 +18,7 @@ use super::super::backup::handover;
 use super::super::error::{Error, kubernetes};
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
-use super::{given_secret, kept_authority, report};
+use super::{given_secret, kept_authority, report, volumes};
 use crate::pass::{Age, Backend, Content, Event, Pass};
 
 /// The API server, for one pass over one cluster.
@@ -27,6 +27,8 @@ pub(super) struct ApiServer<'a> {
     pub(super) key: &'a ClusterKey,
     object: &'a MqttCluster,
     cluster: &'a ValidatedCluster,
+    /// The types of the False conditions whose Events are no warnings.
+    pub(super) passing: Vec<String>,
     /// The Secrets as they were read. A write is compared with that, because the cache may be behind.
     read: Mutex<HashMap<String, Option<Arc<Secret>>>>,
 }
@@ -40,7 +42,14 @@ pub(super) fn begin<'a>(
 ) -> Pass<'a, ApiServer<'a>> {
     let newest = scope.caches.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
     Pass {
-        backend: ApiServer { scope, key, object, cluster, read: Mutex::default() },
+        backend: ApiServer {
+            scope,
+            key,
+            object,
+            cluster,
+            passing: Vec::new(),
+            read: Mutex::default(),
+        },
         object: Cow::Borrowed(object),
         cluster,
         is_founded: newest.is_none_or(|it| it.status.as_ref().is_some_and(|it| it.founded)),
@@ -118,7 +127,7 @@ impl Backend for ApiServer<'_> {
 
     async fn write_status(&self, status: &MqttClusterStatus) -> Result<(), Error> {
         let before = self.object.status.clone().unwrap_or_default();
-        report::write(self.scope, self.object, &before, status).await
+        report::write_passing(self.scope, self.object, &before, status, &self.passing).await
     }
 
     async fn tell(&self, event: Event<'_>) {
@@ -147,6 +156,24 @@ impl Backend for ApiServer<'_> {
             true => Error::AuthorityMissing { secret: secret.to_owned() },
             false => Error::Certificate { secret: secret.to_owned(), source },
         }
+    }
+
+    fn lost(&self, secret: &str, source: &PkiError, id: &str) -> Error {
+        let rotation = serde_json::json!({"rotation": {"replaceLost": id}});
+        Error::CaLost {
+            namespace: self.key.namespace.as_str().into(),
+            cluster: self.key.name.as_str().into(),
+            secret: secret.into(),
+            problem: source.to_string(),
+            patch: serde_json::json!({"spec": {"tls": {"authority": rotation}}}).to_string(),
+        }
+    }
+
+    fn has_volumes_of_a_ca(&self) -> bool {
+        volumes::claims(self.scope, self.key).iter().any(|claim| {
+            let is_own = claim.cluster_id.as_ref() == Some(&self.cluster.cluster_id);
+            is_own && claim.authority.is_some() && !claim.is_terminating
+        })
     }
 }
 

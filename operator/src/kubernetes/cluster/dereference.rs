@@ -25,8 +25,10 @@ pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) ->
         cluster_id,
         platform: Platform::Kubernetes {
             operator_namespace: scope.settings.operator_namespace.clone(),
+            assigns_users: scope.settings.assigns_users,
         },
         cluster_domain: scope.settings.cluster_domain.clone(),
+        is_founded: cluster.status.as_ref().is_some_and(|status| status.founded),
         has_authority_secret: secret.is_some_and(|name| {
             scope.caches.given_secrets.get(&ObjectRef::new(&name).within(&namespace)).is_some()
         }),
@@ -75,6 +77,14 @@ pub(super) fn volume_size(scope: &Scope, cluster: &ValidatedCluster) -> Option<S
     let claims = stateful_set.spec.as_ref()?.volume_claim_templates.as_ref()?;
     let requests = claims.first()?.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
     Some(requests.get("storage")?.0.clone())
+}
+
+/// Whether the brokers get default requests.
+pub(super) fn has_default_requests(scope: &Scope, cluster: &ValidatedCluster) -> bool {
+    let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
+    operator_core::cluster::build::has_default_requests(
+        scope.caches.stateful_sets.get(&at).as_deref(),
+    )
 }
 
 /// When the cluster's StatefulSet was made; `None`: it is not there yet.

@@ -19,7 +19,7 @@ use super::backup::founding::Founding;
 use super::error::Error;
 use super::rights;
 use super::scope::{ClusterKey, Scope};
-use crate::pass::{Certificates, Copied, Pass};
+use crate::pass::{Certificates, Pass};
 
 mod act;
 mod apply;
@@ -27,6 +27,7 @@ mod backend;
 pub(super) mod brokers;
 mod cluster_id;
 mod dereference;
+mod hindrance;
 mod in_force;
 mod kept_authority;
 mod mounted;
@@ -116,7 +117,7 @@ async fn run(
     founding: &Founding,
 ) -> Result<Action, Error> {
     let cluster = Arc::clone(&in_force.cluster);
-    let pass = backend::begin(scope, key, object, &cluster);
+    let mut pass = backend::begin(scope, key, object, &cluster);
     let before = object.status.clone().unwrap_or_default();
     let (generation, now) = (object.metadata.generation, pass.now);
 
@@ -131,7 +132,7 @@ async fn run(
             return Ok(Action::requeue(scope.backoff.next(&key.to_string())));
         }
     };
-    let copied = pass.copy().await;
+    let copied = pass.copy(certificates.enrolment.as_ref()).await;
 
     let brokers = observe::observe(scope, key, &prepared).await;
     let applied = apply_objects(&pass, &prepared, &in_force, &brokers, copied).await;
@@ -148,22 +149,26 @@ async fn run(
     let Some(plan) = plan else { return Ok(Action::requeue(Duration::ZERO)) };
     let founded = before.founded || plan.membership == membership::Step::RecordFounded;
     let acted = act::act(scope, object, &prepared, &plan).await;
+    let is_evening_out = act::even_out(scope, object, &prepared, &plan).await;
 
-    let problems = report::Problems { in_force, certificates: certificates.problems, applied };
+    let hindrance = hindrance::find(scope, key, &cluster, &plan.brokers).await;
+    let problems =
+        report::Problems { in_force, certificates: certificates.problems, applied, hindrance };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };
     let mut after = founding.explain(problems.status(&plan, object, &base, now), object, now);
     let outlook = dereference::outlook(scope, key, object, &cluster, now);
     scope.metrics.note_certificates(&key.namespace, &key.name, &outlook);
+    pass.backend.passing = plan.passing(&before, &after);
     pass.report(&mut after, &outlook).await?;
 
     let is_ready = operator_core::condition::is_true(&after.conditions, "Ready", generation);
-    let is_at_rest = is_ready || plan.is_held() || plan.is_settled() && problems.are_any();
+    let is_at_rest = is_ready || plan.is_held() || problems.may_rest(plan.is_settled());
     let ended = Ended {
         acted,
         is_refused: problems.are_of_api_server(),
         is_settled: plan.is_settled(),
         is_written: problems.applied.applied == Applied::Written || founded != before.founded,
-        is_at_rest: is_at_rest && !is_rotating,
+        is_at_rest: is_at_rest && !is_rotating && !is_evening_out,
     };
     Ok(Action::requeue(outlook.shorten(ended.pause(scope, &key.to_string()), now)))
 }
@@ -172,7 +177,10 @@ async fn run(
 async fn issue(pass: &Pass<'_, ApiServer<'_>>, alarms: Vec<String>) -> Certificates<Error> {
     let (scope, key, cluster) = (pass.backend.scope, pass.backend.key, pass.cluster);
     let brokers = dereference::running(scope, key, cluster).max(cluster.replicas);
-    let mut made = pass.issue(brokers, || mounted::authority_in_force(scope, cluster)).await;
+    // A clean-up may have taken the ConfigMap too.
+    let prepared = || scope.brokers.get(key).map(|prepared| prepared.authority);
+    let recall = || mounted::authority_in_force(scope, cluster).or_else(prepared);
+    let mut made = pass.issue(brokers, recall).await;
     if made.authority.is_some() {
         made.problems.extend(mounted::forget_peers(scope, key, cluster, brokers).await.err());
     }
@@ -218,13 +226,13 @@ async fn apply_objects(
     prepared: &Prepared,
     in_force: &InForce,
     brokers: &[operator_core::rollout::Observed],
-    copied: Copied<Error>,
+    copied: Result<(), Error>,
 ) -> apply::Outcome {
     let (scope, key, cluster) = (pass.backend.scope, pass.backend.key, pass.cluster);
     let rendered = render(cluster, &Placement::kubernetes(cluster)).map_err(|problem| {
         Error::Configuration { cluster: cluster.name.clone(), problem: problem.message }
     });
-    let configuration = match copied.secret.and(rendered) {
+    let configuration = match copied.and(rendered) {
         Ok(configuration) => configuration,
         Err(error) => {
             let mut outcome = apply::Outcome::new();
@@ -240,9 +248,9 @@ async fn apply_objects(
         trust: mounted::trust(authority),
         accepted: in_force.record.clone(),
         existing_volume_size: dereference::volume_size(scope, cluster),
+        has_default_requests: dereference::has_default_requests(scope, cluster),
     };
     let mut outcome = apply::apply(scope, cluster, build::build(cluster, &facts)).await;
-    outcome.problems.extend(copied.enrolment_ca.err());
     match pass.copy_for_integrations(&scope.rights.copies(key)).await {
         Ok(()) => mounted::refresh_copies(scope, cluster).await,
         Err(problem) => outcome.problems.push(problem),

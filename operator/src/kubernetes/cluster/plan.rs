@@ -1,10 +1,14 @@
 //! What the planners say about a cluster as it was found. Pure but for the caches it reads.
 
 use jiff::Timestamp;
+use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttClusterStatus;
+use operator_core::capacity::queues_fit_in;
 use operator_core::cluster::ValidatedCluster;
+use operator_core::cluster::passing::Course;
 use operator_core::cluster::status::{self, PolicyState, StatusInput, kubernetes_endpoints};
 use operator_core::cluster::volumes::{Obstacles, larger_than_wanted};
+use operator_core::condition::{Finding, set_conditions};
 use operator_core::membership::{self, Desired};
 use operator_core::rollout::{Decision, NextStep, Observed, Situation, WaitReason, Wanted};
 
@@ -23,6 +27,8 @@ pub(super) struct Plan {
     pub(super) obstacles: Option<Obstacles>,
     /// What to say of volumes that have more room than the spec wants.
     pub(super) larger_volumes: Option<String>,
+    /// Whether queues fit into a memory limit that only the pods have.
+    queues_fit: Option<Finding>,
 }
 
 impl Plan {
@@ -79,7 +85,21 @@ impl Plan {
             rollout.step = obstacles.explain_rollout(rollout.step);
         }
         let larger_volumes = larger_than_wanted(&volumes::claims(scope, key), &cluster.storage);
-        Some(Self { brokers, wanted, membership, rollout, policy, obstacles, larger_volumes })
+        let queues_fit = brokers.iter().find_map(|broker| {
+            let pod =
+                scope.caches.pods.get(&ObjectRef::new(&broker.name).within(&key.namespace))?;
+            queues_fit_in(cluster, &pod)
+        });
+        Some(Self {
+            brokers,
+            wanted,
+            membership,
+            rollout,
+            policy,
+            obstacles,
+            larger_volumes,
+            queues_fit,
+        })
     }
 
     /// Whether nothing is under way with the brokers.
@@ -90,6 +110,16 @@ impl Plan {
     /// Whether only a long wait of the rollout keeps the cluster from being ready.
     pub(super) fn is_held(&self) -> bool {
         self.membership == membership::Step::Aligned && self.rollout.is_held()
+    }
+
+    /// The types of the conditions that are False only while the operator is at work.
+    pub(super) fn passing(
+        &self,
+        before: &MqttClusterStatus,
+        after: &MqttClusterStatus,
+    ) -> Vec<String> {
+        let Self { brokers, membership, rollout, policy, .. } = self;
+        Course { before, after, brokers, membership, rollout, policy }.passing()
     }
 
     /// The status that says all this.
@@ -107,12 +137,14 @@ impl Plan {
             wanted: &self.wanted,
             membership: &self.membership,
             rollout: &self.rollout.step,
+            is_on_trial: self.rollout.is_on_trial,
             plan: &self.rollout.plan,
             policy: &self.policy,
             certificate_problems,
             endpoints: &kubernetes_endpoints(cluster),
             now,
         });
+        set_conditions(&mut status.conditions, self.queues_fit.as_slice(), cluster.generation, now);
         self.rollout.report(&mut status, now);
         status
     }

@@ -5,9 +5,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use operator_api::{Condition, MqttCluster, MqttClusterStatus};
 use operator_core::capacity::QUEUES_FIT;
+use operator_core::cluster::hindrance::POD_NOT_CREATED;
 use operator_core::cluster::refused;
 use operator_core::cluster::status::{add_to_ready, differs_beyond_counters};
-use operator_core::condition::keep_transition_times;
+use operator_core::condition::{Finding, keep_transition_times, set_conditions};
 use operator_core::expiry::CERTIFICATES_RENEWED;
 
 use super::super::apply::write_status;
@@ -29,15 +30,25 @@ pub(super) struct Problems {
     pub(super) certificates: Vec<Error>,
     /// Objects that could not be applied.
     pub(super) applied: Outcome,
+    /// What Kubernetes does to the volumes or pods.
+    pub(super) hindrance: Option<Finding>,
 }
 
 impl Problems {
     /// Whether there is any.
-    pub(super) fn are_any(&self) -> bool {
+    fn are_any(&self) -> bool {
         !self.in_force.problems.is_empty()
             || !self.certificates.is_empty()
             || !self.applied.problems.is_empty()
             || self.applied.not_grown.is_some()
+            || self.hindrance.is_some()
+    }
+
+    /// Whether the cluster waits for a person. The arrival of a refused pod causes a pass.
+    pub(super) fn may_rest(&self, is_settled: bool) -> bool {
+        let lacks_pod =
+            self.hindrance.as_ref().is_some_and(|found| found.reason == POD_NOT_CREATED);
+        lacks_pod || is_settled && self.are_any()
     }
 
     /// Whether the API server refused something, which is to be tried again.
@@ -68,6 +79,7 @@ impl Problems {
         if let Some(message) = &self.applied.not_grown {
             refused::refuse(&mut after, "VolumeNotGrown", message, generation, now);
         }
+        set_conditions(&mut after.conditions, self.hindrance.as_slice(), generation, now);
         if let Some(obstacles) = &plan.obstacles {
             refused::refuse(&mut after, obstacles.reason(), &obstacles.message, generation, now);
         }
@@ -103,6 +115,17 @@ pub(super) async fn write(
     before: &MqttClusterStatus,
     after: &MqttClusterStatus,
 ) -> Result<(), Error> {
+    write_passing(scope, cluster, before, after, &[]).await
+}
+
+/// As [`write`]. The conditions of the `passing` types are no cause for a warning.
+pub(super) async fn write_passing(
+    scope: &Scope,
+    cluster: &MqttCluster,
+    before: &MqttClusterStatus,
+    after: &MqttClusterStatus,
+    passing: &[String],
+) -> Result<(), Error> {
     if before == after {
         return Ok(());
     }
@@ -115,6 +138,8 @@ pub(super) async fn write(
     for condition in &after.conditions {
         let was = before.conditions.iter().find(|before| before.type_ == condition.type_);
         let is_news = match was {
+            // It repeats `Ready`.
+            _ if condition.type_ == operator_core::condition::STALLED => false,
             // Each of its certificates has an Event of its own.
             _ if condition.type_ == CERTIFICATES_RENEWED && condition.status == "False" => false,
             Some(was) => {
@@ -129,19 +154,19 @@ pub(super) async fn write(
             None => condition.type_ == "Ready",
         };
         if is_news {
-            say(scope, cluster, condition).await;
+            say(scope, cluster, condition, passing.contains(&condition.type_)).await;
         }
     }
     Ok(())
 }
 
-async fn say(scope: &Scope, cluster: &MqttCluster, condition: &Condition) {
+async fn say(scope: &Scope, cluster: &MqttCluster, condition: &Condition, is_passing: bool) {
     let is_good = match condition.type_.as_str() {
         "Upgrading" | "Paused" => {
             !matches!(&*condition.reason, "BrokerNotReady" | "ClientsRefused")
         }
         "Reverted" => condition.reason == "NotReverted",
-        _ => condition.status == "True",
+        _ => condition.status == "True" || is_passing,
     };
     let note = format!("{} is {}: {}", condition.type_, condition.status, condition.message);
     if is_good {

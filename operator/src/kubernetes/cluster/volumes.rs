@@ -42,7 +42,12 @@ pub(super) fn obstacles(
     known(scope, cluster, brokers).obstacles(&claims(scope, key), &key.namespace)
 }
 
-fn known<'a>(scope: &Scope, cluster: &'a ValidatedCluster, brokers: &'a [Observed]) -> Known<'a> {
+/// What tells the cluster's own volumes from others.
+pub(super) fn known<'a>(
+    scope: &Scope,
+    cluster: &'a ValidatedCluster,
+    brokers: &'a [Observed],
+) -> Known<'a> {
     Known {
         cluster_id: &cluster.cluster_id,
         set_created: dereference::set_created(scope, cluster),

@@ -1,14 +1,15 @@
 //! One pass of a cluster's task: the steps of [`crate::pass`], with processes as brokers. IO.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kube::ResourceExt as _;
 use operator_api::cluster::AuthenticationMethod;
+use operator_core::balance::Situation;
 use operator_core::cluster::{ClusterFacts, Problem, ProblemReason, ValidatedCluster, validate};
 use operator_core::membership::{self, Step};
 use operator_core::rollout::{NextStep, Wanted};
 use operator_core::user::credentials::client_listener;
+use operator_core::user::replaced;
 
 use super::configuration::{Request, assign_ports, write};
 use super::record::ClusterRecord;
@@ -19,6 +20,7 @@ use super::{
 };
 use crate::broker_admin::{BrokerEndpoint, HttpsAdmin};
 use crate::error_chain::chain;
+use crate::pass::balance;
 use crate::pass::membership_change::{self, Changed};
 use crate::policy_sync;
 
@@ -58,6 +60,7 @@ impl ClusterTask {
         self.shrink(&cluster, &found);
         let is_rotated = self.rotate(&cluster, &found.observed).await;
         let acted = self.act(&admin, &cluster, &found).await;
+        self.even_out(&admin, &cluster, &found).await;
         self.close_restore(is_enforced);
         self.back_up(&cluster);
         self.report(&cluster, &found, is_enforced).await;
@@ -85,7 +88,7 @@ impl ClusterTask {
 
     /// Takes the newest spec as the one to act upon. The error says which of it is not in force.
     fn adopt(&mut self) -> Result<(), Vec<Problem>> {
-        let manifest = Arc::clone(&self.desired.cluster);
+        let manifest = self.manifest();
         let internal = |message: String| vec![Problem::new(ProblemReason::InvalidValue, message)];
         if self.record.is_none() {
             let replicas = u16::try_from(manifest.spec.replicas).unwrap_or(1);
@@ -97,6 +100,7 @@ impl ClusterTask {
         let authority = manifest.spec.tls.authority.secret_name.as_ref();
         let facts = ClusterFacts {
             cluster_id: record.cluster_id.clone(),
+            is_founded: record.founded,
             has_authority_secret: authority
                 .is_some_and(|name| self.desired.secrets.contains_key(name)),
             ..ClusterFacts::default()
@@ -187,6 +191,7 @@ impl ClusterTask {
             self.uri(cluster, AuthenticationMethod::Password),
             self.uri(cluster, AuthenticationMethod::X509),
         );
+        let locked_out = std::cell::RefCell::new(Vec::new());
         let request = credentials::Request {
             store: &self.platform.store,
             authority,
@@ -194,9 +199,20 @@ impl ClusterTask {
             namespace: &self.namespace,
             secrets: &self.desired.secrets,
             uris: (&uris.0, &uris.1),
-            revoked: self.revocations.follower.list(),
+            revoked: &self.known_as_revoked(),
+            looked: &|user, look| {
+                // Issuers are ignored here, so no key is pinned.
+                let (name, has_password) =
+                    (user.name_any(), user.spec.authentication.x509.is_none());
+                if has_password && look.locks_out(user, self.statuses.users.get(&name)) {
+                    locked_out.borrow_mut().push(name);
+                }
+            },
         };
         let is_changed = self.rights.credentials.ensure(&request, &self.desired.users, now());
+        if !locked_out.borrow().is_empty() {
+            self.say(&format!("warning: {}", replaced::warning(&locked_out.borrow())));
+        }
         if is_new || is_changed || self.rights.driver().compiled().is_none() {
             self.rights.compile(cluster, &self.desired);
         }
@@ -289,6 +305,21 @@ impl ClusterTask {
                 true
             }
             NextStep::Done | NextStep::Wait { .. } | NextStep::Halt { .. } => false,
+        }
+    }
+
+    /// Takes a step that evens the load out. Passes at rest are frequent enough for the next one.
+    async fn even_out(&self, admin: &HttpsAdmin, cluster: &ValidatedCluster, found: &Found) {
+        let is_settled = found.membership == Step::Aligned && found.rollout.step == NextStep::Done;
+        let situation = Situation {
+            rollout: &cluster.rollout,
+            observed: &found.observed,
+            is_settled,
+            now: now(),
+        };
+        let decision = balance::even_out(admin, |name| self.endpoint(name), situation).await;
+        if let Some(news) = decision.news {
+            self.say(&news.note);
         }
     }
 

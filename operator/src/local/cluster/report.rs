@@ -73,6 +73,7 @@ impl ClusterTask {
             wanted: &found.wanted,
             membership: &found.membership,
             rollout: &found.rollout.step,
+            is_on_trial: found.rollout.is_on_trial,
             plan: &found.rollout.plan,
             policy: &policy,
             certificate_problems: &self.certificates.problems,

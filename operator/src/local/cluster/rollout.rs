@@ -4,12 +4,21 @@
 use operator_api::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::{
-    Decision, HaltReason, History, NextStep, Observed, Others, Situation, Wanted,
+    Decision, HaltReason, History, NextStep, Observed, Others, Situation, Wanted, is_at_least,
 };
 
 use super::{ClusterTask, now};
 
 impl ClusterTask {
+    /// The cluster's manifest. The broker program stands in for an older version.
+    pub(super) fn manifest(&self) -> MqttCluster {
+        let mut manifest = MqttCluster::clone(&self.desired.cluster);
+        if is_at_least(&self.platform.version, &manifest.spec.version) {
+            manifest.spec.version.clone_from(&self.platform.version);
+        }
+        manifest
+    }
+
     pub(super) fn history(&self) -> History {
         let kept = self.record.as_ref().map(|record| &record.history);
         let is_of_program = |kept: &&History| {
@@ -42,7 +51,7 @@ impl ClusterTask {
             return situation.decide(self.history());
         }
         let message = format!(
-            "laptop mode has the version of its broker program only, which is {available}: set \
+            "spec.version is newer than the broker program, which is {available}: set \
              spec.version to that, or start `local up` with --broker-binary"
         );
         let reason = HaltReason::VersionNotAvailable;

@@ -81,12 +81,12 @@ fn missing(state: &StateDir) -> Result<String, Vec<String>> {
     }
 }
 
-/// One more line for each cluster, with its operator-down budget.
+/// One more line for each cluster, with the end of its operator-down budget.
 fn budgets(objects: &Objects) -> String {
     let lines = objects.iter().filter_map(|(identity, stored)| {
         let ManifestObject::Cluster(cluster) = &stored.object else { return None };
-        let budget = cluster.status.as_ref()?.operator_down_budget.as_ref()?;
-        Some(format!("\nwithout the operator, {identity} {budget}"))
+        let until = cluster.status.as_ref()?.operator_down_budget.as_ref()?.until.as_ref()?.0;
+        Some(format!("\nthe certificates of {identity} are valid until {until} or longer"))
     });
     lines.collect()
 }

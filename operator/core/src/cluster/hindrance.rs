@@ -1,0 +1,88 @@
+//! What Kubernetes does to a cluster behind the planners' back: volumes that go or never come, and
+//! pods that it refuses. Each keeps the cluster from being `Ready`. Pure.
+
+use k8s_openapi::api::core::v1::Event;
+
+use super::ValidatedCluster;
+use super::volumes::{Claim, Known};
+use crate::condition::Finding;
+
+/// The reason while the claim of a broker's volume is being deleted.
+pub const VOLUME_DELETED: &str = "VolumeDeleted";
+/// The reason while a claim without a volume has another storage class than the spec.
+pub const STORAGE_CLASS_DIFFERS: &str = "StorageClassDiffers";
+/// The reason while the StatefulSet can't create a pod.
+pub const POD_NOT_CREATED: &str = "PodNotCreated";
+
+/// `Ready`, if something is wrong with the claims of the brokers that run or should run.
+#[must_use]
+pub fn of_volumes(
+    cluster: &ValidatedCluster,
+    known: &Known<'_>,
+    claims: &[Claim],
+) -> Option<Finding> {
+    let used = claims.iter().filter(|claim| known.broker(claim).is_some());
+    let (deleted, mut others): (Vec<&Claim>, Vec<&Claim>) =
+        used.partition(|claim| claim.is_terminating);
+    others.retain(|claim| has_other_class(cluster, known, claim));
+    being_deleted(cluster, &deleted).or_else(|| of_other_class(cluster, known, &others))
+}
+
+fn being_deleted(cluster: &ValidatedCluster, claims: &[&Claim]) -> Option<Finding> {
+    let (namespace, first) = (&cluster.namespace, cluster.names.broker(claims.first()?.ordinal));
+    let then = match cluster.replicas {
+        1 => "Then delete the MqttCluster, and restore the backup into a new one".to_owned(),
+        _ => format!(
+            "Then replace one pod at a time, each when all brokers serve again, so that it copies \
+             the data from the others: kubectl -n {namespace} delete pod {first}"
+        ),
+    };
+    let message = format!(
+        "Kubernetes deletes {} as soon as the broker's pod ends, and that can't be undone. Save the \
+         data: kubectl mqtt -n {namespace} backup {name} -f {name}.backup. {then}",
+        Vec::from_iter(claims.iter().map(|claim| claim.name.as_str())).join(", "),
+        name = cluster.name
+    );
+    Some(Finding::new("Ready", false, VOLUME_DELETED, message))
+}
+
+/// A claim that has a volume works, whatever its class.
+fn has_other_class(cluster: &ValidatedCluster, known: &Known<'_>, claim: &Claim) -> bool {
+    let wanted = &cluster.storage.class_name;
+    // Kubernetes fills the default class in. A claim is suspect then if it is a leftover that fails.
+    let is_left = known.set_created.is_some_and(|created| claim.created < created);
+    let fails = known.broker(claim).and_then(|it| it.instance.as_ref()?.failure.as_ref()).is_some();
+    !claim.is_bound && claim.class_name != *wanted && (wanted.is_some() || is_left && fails)
+}
+
+fn of_other_class(
+    cluster: &ValidatedCluster,
+    known: &Known<'_>,
+    claims: &[&Claim],
+) -> Option<Finding> {
+    let class = |name: &Option<String>| name.as_deref().unwrap_or("the default").to_owned();
+    let message = format!(
+        "the storage class of {} is {}, and that of the spec is {}. Such a claim was never bound and \
+         holds no data, so replace it: {}",
+        Vec::from_iter(claims.iter().map(|claim| claim.name.as_str())).join(", "),
+        class(&claims.first()?.class_name),
+        class(&cluster.storage.class_name),
+        known.way_to_replace(claims, &cluster.namespace)
+    );
+    Some(Finding::new("Ready", false, STORAGE_CLASS_DIFFERS, message))
+}
+
+/// `Ready`, if the StatefulSet's last word on one of the `missing` pods is a failure. `events` are
+/// those of the StatefulSet. Its status does not tell.
+#[must_use]
+pub fn of_missing_pods(missing: &[&str], events: &[Event]) -> Option<Finding> {
+    let is_failure = |event: &Event| event.type_.as_deref() == Some("Warning");
+    missing.iter().find_map(|pod| {
+        let names_it = |text: &str| text.split(' ').any(|word| word == *pod);
+        let about = events.iter().filter(|event| event.message.as_deref().is_some_and(names_it));
+        let last = about.max_by_key(|event| (&event.last_timestamp, is_failure(event)))?;
+        let (reason, why) = (last.reason.as_ref()?, last.message.as_ref()?);
+        let message = format!("{pod} has no pod: {reason}: {why}");
+        is_failure(last).then(|| Finding::new("Ready", false, POD_NOT_CREATED, message))
+    })
+}
