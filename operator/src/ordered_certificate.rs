@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use broker_policy::Digest;
 use jiff::Timestamp;
-use operator_api::IssuerRef;
+use operator_api::{IssuerRef, KeyAlgorithm, MqttUser};
 use operator_core::policy::{Problem, UserCredential};
 use operator_core::user::credentials::certificates_since;
 use operator_core::user::{SecretData, x509_secret};
-use operator_pki::{CertificateFacts, DeviceRequest, check_client_chain, public_key_of};
+use operator_pki::{CertificateFacts, Curve, DeviceRequest, check_client_chain, public_key_of};
 
 use crate::error_chain::chain;
 use crate::pass::credentials::{IssueRequest, Issued, lifetime_of, missing, read_request, report};
@@ -61,14 +61,17 @@ pub(crate) fn need<'a>(
     let own = |name| {
         entry(name).and_then(|key| Some((DeviceRequest::of_key(key, &username)?, Some(key))))
     };
+    let curve = curve_of(of.user);
+    // Devices hold a key that has a certificate. Only a pending one follows the spec.
+    let pending = || own(PENDING_KEY).filter(|(_, key)| key.is_some_and(|key| curve.has(key)));
     let found = match given {
         Some(given) => Some((plain_request(of, given)?, None)),
-        None => own("tls.key").or_else(|| own(PENDING_KEY)),
+        None => own("tls.key").or_else(pending),
     };
     let Some((request, key)) = found.filter(|_| of.existing.is_some()) else {
         let mut data = of.existing.cloned().unwrap_or_default();
         if given.is_none() {
-            let key = DeviceRequest::new_key().map_err(|error| missing(chain(&error)))?;
+            let key = DeviceRequest::new_key(curve).map_err(|error| missing(chain(&error)))?;
             data.insert(PENDING_KEY.into(), key.as_bytes().to_vec());
         }
         return Ok(Need::Storing(data));
@@ -88,6 +91,15 @@ pub(crate) fn need<'a>(
         }
         _ => Need::Certificate(order),
     })
+}
+
+/// Admission refuses RSA for a user.
+fn curve_of(user: &MqttUser) -> Curve {
+    match user.spec.authentication.x509.as_ref().and_then(|x509| x509.key_algorithm) {
+        Some(KeyAlgorithm::EcdsaP384) => Curve::P384,
+        Some(KeyAlgorithm::Ed25519) => Curve::Ed25519,
+        _ => Curve::P256,
+    }
 }
 
 /// An issuer copies the names of a request. The author of an MqttUser must not get other certificates that way.

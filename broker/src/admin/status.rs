@@ -40,6 +40,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         connects: Some(connects(context)),
         sessions: readings().map(|engine| engine.sessions).sum(),
         drain: super::drain::read(context),
+        moves: Some(super::moves::read(context)),
         config_digest: context.facts.config_digest.clone(),
         certificates: certificates(context),
         peers: peers(context, &meta),
@@ -158,7 +159,8 @@ fn peers(context: &AdminContext, meta: &MetaStatus) -> Vec<PeerLink> {
 /// The certificates in use. The files of enrolment are reported with theirs.
 fn certificates(context: &AdminContext) -> broker_admin_api::CertificateStatus {
     let mut status = context.tls.status();
-    let of_enrolment = || crate::enrolment::report()?.reload_error;
-    status.last_reload_error = status.last_reload_error.or_else(of_enrolment);
+    let enrolment = crate::enrolment::report().unwrap_or_default();
+    status.last_reload_error = status.last_reload_error.or(enrolment.reload_error);
+    status.enrolment = enrolment.cas;
     status
 }

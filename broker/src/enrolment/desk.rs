@@ -3,17 +3,23 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use broker_admin_api::EnrolmentCas;
 use broker_config::Enrolment;
+use broker_policy::Digest;
+use broker_revocation::{KeyId, SpentToken};
+use rcgen::PublicKeyData as _;
 use rustls::pki_types::CertificateDer;
 
-use super::authority::Authority;
+use super::authority::{Authority, Issued};
 use super::files::{Files, Watched};
 use super::pkcs7::certs_only;
 use super::refusal::Refusal;
 use super::registrar::{Applicant, Grant, Now, Operation, Registrar, Shown};
 use super::report;
 use super::request::Request;
+use super::single_use::Use;
 use super::tokens::Tokens;
+use broker_cluster::records::Records;
 use broker_cluster::threads::Gate;
 use broker_process::telemetry::LineLimit;
 use broker_tls::enrolment::{Anchors, out_of_date};
@@ -37,12 +43,19 @@ pub(super) struct Desk {
     registrar: Registrar,
     tls: Arc<TlsStore>,
     gate: Gate,
+    records: Option<Records>,
 }
 
 impl Desk {
-    pub(super) fn new(config: Enrolment, files: Files, tls: Arc<TlsStore>, gate: Gate) -> Self {
+    pub(super) fn new(
+        config: Enrolment,
+        files: Files,
+        tls: Arc<TlsStore>,
+        gate: Gate,
+        records: Option<Records>,
+    ) -> Self {
         let registrar = Registrar::new(config.names.clone(), &config.limits);
-        let desk = Self { config, files, registrar, tls, gate };
+        let desk = Self { config, files, registrar, tls, gate, records };
         desk.publish();
         desk
     }
@@ -57,9 +70,16 @@ impl Desk {
         let end = self.files.authority.value.as_ref().map_or(0, |authority| authority.not_after);
         report::update(|report| {
             report.ca_not_after = u64::try_from(end).unwrap_or(0);
+            report.cas = self.cas();
             report.remembered = self.registrar.remembered() as u64;
             report.reload_error = self.files.error();
         });
+    }
+
+    fn cas(&self) -> Option<EnrolmentCas> {
+        let issuing = Digest::of(self.files.authority.value.as_ref()?.chain.first()?).to_string();
+        let trusted = self.config.previous_ca_file.as_ref().map(|file| self.tls.source_cas(file));
+        Some(EnrolmentCas { issuing, trusted: trusted.unwrap_or_default() })
     }
 
     /// Whether an answer keeps its line breaks. OpenSSL and libest need them. strongSwan can't read
@@ -73,14 +93,14 @@ impl Desk {
         Ok(certs_only(&self.files.authority.value.as_ref().ok_or(NO_FILES)?.chain))
     }
 
-    /// The body of the answer to `simpleenroll` or `simplereenroll`.
+    /// Decides on `simpleenroll` or `simplereenroll`, and signs.
     pub(super) fn enrol(
         &mut self,
         operation: Operation,
         peer: &Peer,
         token: Option<&[u8]>,
         body: &[u8],
-    ) -> Result<String, Refusal> {
+    ) -> Result<Signed, Refusal> {
         let clock = self.tls.clock();
         let now = Now { unix: clock.unix(), steady: clock.steady() };
         // A broker that has not caught up may not know of a revocation.
@@ -101,6 +121,15 @@ impl Desk {
         let applicant = Applicant { address: peer.address, token, certificate };
         let grant = self.registrar.authenticate(operation, applicant, tokens, now)?;
         let Request { name, key } = Request::read(body)?;
+        let public_key = key.subject_public_key_info();
+        if self.tls.revoked().listed().has_key(KeyId::of(&public_key)) {
+            return Err(Refusal::RevokedKey);
+        }
+        let mut used = None;
+        if let Grant::Token { single_use: Some(token), .. } = &grant {
+            let token = SpentToken::new(token, &name, &public_key, now.unix);
+            used = Some(Use::begin(self.records.as_ref(), token)?);
+        }
         self.registrar.allow(&grant, &name, now)?;
         let issued = authority.issue(&name, &key, self.config.lifetime_seconds, now.unix);
         let issued = issued.map_err(|_| Refusal::Unavailable("its enrolment CA can't sign"))?;
@@ -111,25 +140,7 @@ impl Desk {
                  user. Give enrolment a CA of its own",
             ));
         }
-        let (by, token_line) = match grant {
-            Grant::Token { line, .. } => ("token", Some(line)),
-            Grant::Factory(_) => ("factory", None),
-            Grant::Renewal(_) => ("renewal", None),
-        };
-        report::update(|report| match grant {
-            Grant::Renewal(_) => report.renewed += 1,
-            _ => report.enrolled += 1,
-        });
-        tracing::info!(
-            name = &*name,
-            serial = issued.serial,
-            not_after = issued.not_after,
-            by,
-            token_line,
-            address = %peer.address,
-            "a device has enrolled"
-        );
-        Ok(certs_only(&[issued.certificate]))
+        Ok(Signed { issued, name, grant, used })
     }
 
     fn verify(
@@ -160,13 +171,54 @@ impl Desk {
                  revocation list",
             );
         };
-        if self.tls.revoked().listed().refuses(chain) {
+        let listed = self.tls.revoked().listed();
+        if listed.refuses(chain) {
             return refused("is revoked");
+        }
+        if KeyId::of_certificate(leaf).is_some_and(|key| listed.has_key(key)) {
+            return refused("has a revoked key");
         }
         match common_name(leaf) {
             Some(name) => Ok(kind(name)),
             None => refused("has no single common name"),
         }
+    }
+}
+
+/// A certificate that no device has yet.
+pub(super) struct Signed {
+    issued: Issued,
+    name: Arc<str>,
+    grant: Grant,
+    used: Option<Use>,
+}
+
+impl Signed {
+    /// The body of the answer, once a single-use token is spent on all brokers.
+    pub(super) async fn hand_out(self, peer: &Peer) -> Result<String, Refusal> {
+        let Self { issued, name, grant, used } = self;
+        if let Some(used) = used {
+            used.commit().await?;
+        }
+        let (by, token_line) = match grant {
+            Grant::Token { line, .. } => ("token", Some(line)),
+            Grant::Factory(_) => ("factory", None),
+            Grant::Renewal(_) => ("renewal", None),
+        };
+        report::update(|report| match grant {
+            Grant::Renewal(_) => report.renewed += 1,
+            _ => report.enrolled += 1,
+        });
+        tracing::info!(
+            name = &*name,
+            serial = issued.serial,
+            not_after = issued.not_after,
+            by,
+            token_line,
+            address = %peer.address,
+            "a device has enrolled"
+        );
+        Ok(certs_only(&[issued.certificate]))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use broker_admin_api::ReloadError;
+use broker_admin_api::{EnrolmentCas, ReloadError};
 
 use broker_process::sync::lock;
 
@@ -25,6 +25,8 @@ pub(crate) struct Report {
     pub(crate) remembered: u64,
     /// The end of the CA in Unix seconds; 0 without one.
     pub(crate) ca_not_after: u64,
+    /// The CAs in force.
+    pub(crate) cas: Option<EnrolmentCas>,
     /// Why the newest files are not in force.
     pub(crate) reload_error: Option<ReloadError>,
 }

@@ -3,13 +3,14 @@
 //! A handshake accepts their certificates beside those of the listener's own authority. Afterwards the
 //! issuer is found again, so that an outside certificate never names one of the broker's own users.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use broker_admin_api::ReloadError;
 use broker_certificates::Facts;
 use broker_config::{Authentication, CertificateSource, Config, SourceKind};
+use broker_policy::Digest;
 use rustls::pki_types::CertificateDer;
 
 use super::authorities::Authorities;
@@ -52,7 +53,12 @@ impl OutsideFiles {
         std::iter::once(&self.source.ca_file).chain(&self.source.crl_file)
     }
 
-    fn read(&self, checker: &Arc<Checker>, expiry: &Expiry) -> Result<Trusted, TlsError> {
+    /// Whom the files trust, and the fingerprints of those CAs.
+    fn read(
+        &self,
+        checker: &Arc<Checker>,
+        expiry: &Expiry,
+    ) -> Result<(Trusted, Vec<String>), TlsError> {
         let mut authorities = Authorities::default();
         authorities.add(&self.source.ca_file)?;
         let mut intake = authorities.intake();
@@ -62,7 +68,8 @@ impl OutsideFiles {
         checker.admit(intake)?;
         checker.trust(&authorities.certificates, &lists);
         authorities.note_in(expiry);
-        Ok(trusted.checked_by(checker))
+        let fingerprints = authorities.certificates.iter().map(|ca| Digest::of(ca).to_string());
+        Ok((trusted.checked_by(checker), fingerprints.collect()))
     }
 }
 
@@ -70,6 +77,7 @@ impl OutsideFiles {
 pub(super) struct OutsideCa {
     files: OutsideFiles,
     pub(super) trusted: ArcSwap<Trusted>,
+    fingerprints: Mutex<Vec<String>>,
     pub(super) checker: Arc<Checker>,
     surroundings: Surroundings,
     state: Mutex<(FilesMark, Option<ReloadError>)>,
@@ -84,18 +92,24 @@ impl OutsideCa {
         let mark = FilesMark::of(files.paths());
         let (scope, source) = (format!("source {}", files.name), &files.source);
         let checker = Checker::new(scope, &source.revocation, source.crl_file.as_deref(), None);
-        let (trusted, error) = match files.read(&checker, &surroundings.expiry) {
-            Ok(trusted) => (trusted, None),
+        let ((trusted, fingerprints), error) = match files.read(&checker, &surroundings.expiry) {
+            Ok(read) => (read, None),
             Err(error) if surroundings.is_alone => return Err(error),
-            Err(error) => (Trusted::default(), Some(report("source", &error, surroundings.now()))),
+            Err(error) => (Default::default(), Some(report("source", &error, surroundings.now()))),
         };
         Ok(Arc::new(Self {
             files,
             trusted: ArcSwap::from_pointee(trusted),
+            fingerprints: Mutex::new(fingerprints),
             checker,
             surroundings: surroundings.clone(),
             state: Mutex::new((mark, error)),
         }))
+    }
+
+    /// The fingerprints of the CAs in use, if they come from this file.
+    pub(super) fn loaded_from(&self, ca_file: &Path) -> Option<Vec<String>> {
+        (self.files.source.ca_file == ca_file).then(|| lock(&self.fingerprints).clone())
     }
 
     pub(super) fn error(&self) -> Option<ReloadError> {
@@ -113,8 +127,10 @@ impl OutsideCa {
     pub(super) fn reload(&self, force: bool) {
         let (mark, is_new) = self.look();
         if force || is_new {
-            let read = self.files.read(&self.checker, &self.surroundings.expiry).map(|trusted| {
+            let read = self.files.read(&self.checker, &self.surroundings.expiry);
+            let read = read.map(|(trusted, fingerprints)| {
                 self.trusted.store(Arc::new(trusted));
+                *lock(&self.fingerprints) = fingerprints;
                 tracing::info!(source = self.files.name, "a source's trust anchors are in use");
             });
             let error = read.err().map(|error| report("source", &error, self.surroundings.now()));
@@ -160,9 +176,9 @@ impl OutsideCertificate {
     }
 
     /// Whether it certifies the key with this digest.
-    pub fn has_key(&self, key: &broker_policy::Digest) -> bool {
+    pub fn has_key(&self, key: &Digest) -> bool {
         let leaf = self.chain.first().and_then(Facts::of);
-        leaf.is_some_and(|facts| broker_policy::Digest::of(&facts.key) == *key)
+        leaf.is_some_and(|facts| Digest::of(&facts.key) == *key)
     }
 
     /// Whether its source admits only own users with a pinned key.

@@ -207,6 +207,11 @@ impl TlsStore {
         Ok(Issuers { is_own, outside })
     }
 
+    /// The fingerprints of the CAs that a source of identity has loaded from this file.
+    pub fn source_cas(&self, ca_file: &std::path::Path) -> Vec<String> {
+        self.outside.iter().find_map(|source| source.loaded_from(ca_file)).unwrap_or_default()
+    }
+
     /// Whether any listener would take the chain for that of one of the broker's own users.
     pub fn names_own_user(&self, chain: &[CertificateDer<'_>]) -> bool {
         let trusts = |tls: Arc<ListenerTls>| tls.trusts(chain, self.surroundings.now());

@@ -193,8 +193,14 @@ pub(crate) fn subject_alt_names(_: &mut SchemaGenerator) -> Schema {
 
 /// The id of a CA, as a cluster's status shows it.
 pub(crate) fn ca_id(_: &mut SchemaGenerator) -> Schema {
-    let rule = "self.matches('^(root|server|peer|client|admin)-[0-9a-f]{16}$')";
+    let rule = "self.matches('^(root|server|peer|client|admin|enrolment)-[0-9a-f]{16}$')";
     string(1, 32, &[(rule, "must be an id from status.authority, as in root-3fa2b1c4d5e6f708")])
+}
+
+/// What names the loss of a CA.
+pub(crate) fn loss_id(_: &mut SchemaGenerator) -> Schema {
+    let message = "must be the value that CertificatesValid names, as in lost-3fa2b1c4d5e6f708";
+    string(1, 32, &[("self.matches('^lost-[0-9a-f]{16}$')", message)])
 }
 
 /// The ids of some CAs.
@@ -358,12 +364,19 @@ pub(crate) fn label_values(_: &mut SchemaGenerator) -> Schema {
     list(string(0, 63, &[]), 32)
 }
 
-/// Amounts of resources by name.
+/// Amounts of resources by name: strings, or numbers such as `0.5`.
+///
+/// A structural schema can't name both types, so it names none and shuts out the others.
 pub(crate) fn resource_amounts(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
         "maxProperties": 16,
-        "additionalProperties": { "x-kubernetes-int-or-string": true },
+        "additionalProperties": {
+            "x-kubernetes-preserve-unknown-fields": true,
+            "maxProperties": 0,
+            "maxItems": 0,
+            "not": {"enum": [true, false, [], {}]},
+        },
     })
 }
 

@@ -166,6 +166,12 @@ impl PasswordAuthentication {
 
 /// A client certificate: with a key pair that the operator makes unless a request is named.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "!has(self.keyAlgorithm) || has(self.issuerRef) && !has(self.csrSecretRef)",
+     "message": "keyAlgorithm needs issuerRef and no csrSecretRef: change those, or leave keyAlgorithm out"},
+    {"rule": "!has(self.keyAlgorithm) || !(self.keyAlgorithm in ['Rsa2048', 'Rsa3072', 'Rsa4096'])",
+     "message": "the operator makes no RSA keys: make the key yourself, and name its request in csrSecretRef"},
+]))]
 #[serde(rename_all = "camelCase", default)]
 pub struct X509Authentication {
     /// How long the certificate lives; it is renewed after two thirds.
@@ -180,11 +186,20 @@ pub struct X509Authentication {
     /// must offer it in `spec.authentication[].certificates.issuerRef`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
+    /// The key that the operator makes for the issuer: EcdsaP256 (the default), EcdsaP384 or Ed25519.
+    /// A key that has a certificate stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_algorithm: Option<crate::KeyAlgorithm>,
 }
 
 impl Default for X509Authentication {
     fn default() -> Self {
-        Self { lifetime: "2160h".into(), csr_secret_ref: None, issuer_ref: None }
+        Self {
+            lifetime: "2160h".into(),
+            csr_secret_ref: None,
+            issuer_ref: None,
+            key_algorithm: None,
+        }
     }
 }
 

@@ -16,13 +16,41 @@ use zeroize::Zeroizing;
 
 use crate::chain::public_key_of;
 use crate::{Authority, CertificateFacts, LeafRequest, PkiError, SecretData};
-use crate::{authority, certificate, leaf};
+use crate::{certificate, leaf};
 
 /// The largest request that is read, in bytes. One for an RSA key of 8192 bits has 3,000.
 const REQUEST_BYTES_MAX: usize = 32 * 1024;
 /// The smallest RSA key that brokers accept in a handshake, in bits.
 const RSA_BITS_MIN: usize = 2048;
 const KEYS: &str = "use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 8192 bits, and SHA-256";
+
+/// The kinds of key that the operator can make.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Curve {
+    /// ECDSA on P-256.
+    P256,
+    /// ECDSA on P-384.
+    P384,
+    /// Ed25519.
+    Ed25519,
+}
+
+impl Curve {
+    fn algorithm(self) -> &'static rcgen::SignatureAlgorithm {
+        match self {
+            Self::P256 => &rcgen::PKCS_ECDSA_P256_SHA256,
+            Self::P384 => &rcgen::PKCS_ECDSA_P384_SHA384,
+            Self::Ed25519 => &rcgen::PKCS_ED25519,
+        }
+    }
+
+    /// Whether a private key in PEM is of this kind.
+    #[must_use]
+    pub fn has(self, key: &[u8]) -> bool {
+        let key = std::str::from_utf8(key).ok().and_then(|pem| KeyPair::from_pem(pem).ok());
+        key.is_some_and(|key| key.is_compatible(self.algorithm()))
+    }
+}
 
 /// A PKCS#10 request with a valid signature: its maker has the private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,8 +96,10 @@ impl DeviceRequest {
     ///
     /// # Errors
     /// [`PkiError::Issue`].
-    pub fn new_key() -> Result<Zeroizing<String>, PkiError> {
-        Ok(Zeroizing::new(authority::generate("device key")?.serialize_pem()))
+    pub fn new_key(curve: Curve) -> Result<Zeroizing<String>, PkiError> {
+        let key = KeyPair::generate_for(curve.algorithm());
+        let key = key.map_err(|source| PkiError::Issue { what: "device key".into(), source })?;
+        Ok(Zeroizing::new(key.serialize_pem()))
     }
 
     /// The request of a private key for a common name; `None` if the key can't be read.

@@ -1,8 +1,16 @@
-//! The CA that brokers sign enrolled devices' certificates with.
+//! The CA that brokers sign enrolled devices' certificates with, and its rotation.
 //!
 //! Brokers hold its key. So it is a root of its own: nothing that trusts the cluster's root or its
-//! intermediates trusts it.
+//! intermediates trusts it. A rotation has the phases of [`crate::advance_rotation`].
+//!
+//! | entries | hold |
+//! |---|---|
+//! | `tls.crt`, `tls.key` | the CA that issues |
+//! | `next.crt`, `next.key` | the one that will |
+//! | `old.<id>.crt` | a retired one |
+//! | `rotation.json` | counters and dates |
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -10,49 +18,277 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose,
 };
+use serde::{Deserialize, Serialize};
 
-use crate::certificate::{self, CertificateFacts};
-use crate::ensure::{Ensured, IssueReason, SecretData};
+use crate::certificate::{self, CertificateFacts, KeyPairPem};
+use crate::ensure::{IssueReason, SecretData};
 use crate::error::PkiError;
+use crate::hierarchy::{each_certificate, id};
+use crate::in_use::InUse;
+use crate::keep::Kept;
+use crate::layout::{STATE, broken, is_authority_entry, read_certificate};
+use crate::retired::{Listed, MARGIN, Standing};
+use crate::rotation::{Broker, News, OLD_CAS_STAY, Phase, Progress, Seen, must_retire};
 
+/// What its ids begin with.
+pub(crate) const ENROLMENT: &str = "enrolment";
 /// A third of it is left at the renewal, which is longer than most certificates of devices.
 const LIFETIME: Duration = Duration::from_hours(20 * 365 * 24);
+/// How many retired CAs hold the next rotation back.
+const RETIRED_MAX: usize = 16;
+/// The entry with the CAs that brokers trust beside the one that issues.
+const PREVIOUS: &str = "previous.crt";
 
-const CERTIFICATE: &str = "tls.crt";
-const KEY: &str = "tls.key";
-
-/// Makes the CA when `existing` is `None`, and otherwise checks and keeps it. After two thirds of its
-/// life it is signed anew with the same key and name, so devices' certificates stay valid.
-///
-/// # Errors
-/// [`PkiError::EnrolmentCaBroken`] when an entry is missing or damaged: it is never replaced, because
-/// that would lock out all enrolled devices. [`PkiError::Issue`] and [`PkiError::TimeOutOfBounds`].
-pub fn ensure_enrolment_ca(
-    existing: Option<&SecretData>,
-    cluster_name: &str,
-    now: Timestamp,
-) -> Result<Ensured<SecretData>, PkiError> {
-    let Some(data) = existing else {
-        let key = KeyPair::generate().map_err(failed)?;
-        // Revocation goes by the issuer's name, so each new CA gets another one.
-        let mark = certificate::hex(&certificate::random_serial_number()?.to_bytes()[..4]);
-        let pem = sign(&format!("{cluster_name} enrolment CA {mark}"), &key, now)?;
-        let value = [(CERTIFICATE.into(), pem), (KEY.into(), key.serialize_pem().into_bytes())];
-        return Ok(Ensured::Issued { value: value.into(), reason: IssueReason::Missing });
-    };
-    let broken = |problem| PkiError::EnrolmentCaBroken { problem };
-    let entry = |name: &str| data.get(name).ok_or_else(|| broken(format!("{name} is missing")));
-    let (_, key) = certificate::read_pair(entry(CERTIFICATE)?, entry(KEY)?).map_err(broken)?;
-    let facts = CertificateFacts::from_pem(entry(CERTIFICATE)?).map_err(broken)?;
-    let mut value = data.clone();
-    if now < facts.renew_at() {
-        return Ok(Ensured::Unchanged(value));
-    }
-    value.insert(CERTIFICATE.into(), sign(&facts.common_name, &key, now)?);
-    Ok(Ensured::Issued { value, reason: IssueReason::RenewalDue { not_after: facts.not_after } })
+/// What the spec asks of the enrolment CA.
+#[derive(Clone, Copy, Default)]
+pub struct EnrolmentWish<'a> {
+    /// Stands in the subject.
+    pub cluster_name: &'a str,
+    /// A CA that was made for a lower counter is replaced.
+    pub counter: u32,
+    /// How long the certificates of devices live.
+    pub lifetime: Duration,
+    /// The ids of old CAs that leave now.
+    pub retire: &'a [String],
+    /// Whether the cluster was founded. Until then no rotation begins.
+    pub is_founded: bool,
+    /// The CAs that devices depend on.
+    pub in_use: InUse<'a>,
 }
 
-fn sign(name: &str, key: &KeyPair, now: Timestamp) -> Result<Vec<u8>, PkiError> {
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct State {
+    counter: u32,
+    /// The counter of the next CA.
+    next: Option<u32>,
+    /// The longest lifetime that devices were given since the last rotation.
+    lifetime_seconds: u64,
+    retired: Vec<Retired>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Retired {
+    id: String,
+    /// When its last certificate ends. `None` while brokers may still issue with it.
+    until: Option<i64>,
+    #[serde(skip)]
+    certificate: String,
+}
+
+/// The enrolment CA that the operator keeps, with the next and the old ones.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EnrolmentCa {
+    current: KeyPairPem,
+    next: Option<KeyPairPem>,
+    state: State,
+    /// The earlier CAs that a person has put into its Secret.
+    previous: String,
+}
+
+/// Makes, checks and renews the CA, begins a rotation that is wished for, and drops old CAs that
+/// are due. A renewal keeps the key and the name, so devices' certificates stay valid.
+///
+/// # Errors
+/// [`PkiError::is_loss`], [`PkiError::Issue`] and [`PkiError::TimeOutOfBounds`].
+pub fn keep_enrolment_ca(
+    stored: Option<&SecretData>,
+    wish: &EnrolmentWish<'_>,
+    now: Timestamp,
+) -> Result<Kept<EnrolmentCa>, PkiError> {
+    let stored = stored.filter(|data| !data.is_empty());
+    let stored = wish.in_use.usable(stored.map(EnrolmentCa::read))?;
+    let replaced = wish.in_use.check(stored.as_ref().map(EnrolmentCa::listed), wish.retire, now)?;
+    let mut news = Vec::from_iter(replaced);
+    let mut issued = stored.is_none().then_some(IssueReason::Missing);
+    let mut ca = match stored {
+        Some(stored) => stored,
+        None => EnrolmentCa {
+            current: make(wish.cluster_name, now)?,
+            next: None,
+            state: State { counter: wish.counter, ..State::default() },
+            previous: String::new(),
+        },
+    };
+    let facts = CertificateFacts::from_pem(ca.current.certificate.as_bytes());
+    let facts = facts.map_err(|problem| broken("tls.crt", problem))?;
+    if now >= facts.renew_at() {
+        let key = KeyPair::from_pem(&ca.current.key).map_err(failed)?;
+        ca.current = sign(&facts.common_name, &key, now)?;
+        issued = Some(IssueReason::RenewalDue { not_after: facts.not_after });
+    }
+    if wish.is_founded && wish.counter > ca.state.counter && !ca.is_rotating() {
+        let next = make(wish.cluster_name, now)?;
+        news.push(News::Started(vec![id(ENROLMENT, &next.certificate)]));
+        (ca.next, ca.state.next) = (Some(next), Some(wish.counter));
+    }
+    ca.state.lifetime_seconds = ca.state.lifetime_seconds.max(wish.lifetime.as_secs());
+    let leaves = |old: &mut Retired| {
+        old.until.is_some_and(|until| until <= now.as_second() || wish.retire.contains(&old.id))
+    };
+    let dropped: Vec<_> = ca.state.retired.extract_if(.., leaves).map(|old| old.id).collect();
+    news.extend((!dropped.is_empty()).then_some(News::Retired(dropped)));
+    Ok(Kept { authority: ca, issued, news, problem: None })
+}
+
+impl EnrolmentCa {
+    fn read(data: &SecretData) -> Result<Self, PkiError> {
+        let state = data.get(STATE).map(|json| serde_json::from_slice(json)).transpose();
+        let mut state: State =
+            state.map_err(|_| broken(STATE, "it is damaged"))?.unwrap_or_default();
+        let pair = |stem: &str| {
+            let certificate = read_certificate(data, &format!("{stem}.crt"))?;
+            let entry = format!("{stem}.key");
+            let key = data.get(&entry).map_or(&[][..], Vec::as_slice);
+            let read = certificate::read_pair(certificate.as_bytes(), key);
+            read.map(|(pair, _)| pair).map_err(|problem| broken(&entry, problem))
+        };
+        for old in &mut state.retired {
+            old.certificate = read_certificate(data, &format!("old.{}.crt", old.id))?;
+        }
+        let previous = data.get(PREVIOUS).map(|pem| String::from_utf8_lossy(pem).into_owned());
+        let (current, next) = (pair("tls")?, state.next.map(|_| pair("next")).transpose()?);
+        Ok(Self { current, next, state, previous: previous.unwrap_or_default() })
+    }
+
+    /// What its Secret holds.
+    #[must_use]
+    pub fn secret_data(&self) -> SecretData {
+        let mut data = SecretData::new();
+        let mut put = |entry: String, text: &str| data.insert(entry, text.as_bytes().to_vec());
+        for (stem, pair) in [("tls", Some(&self.current)), ("next", self.next.as_ref())] {
+            let Some(pair) = pair else { continue };
+            put(format!("{stem}.crt"), &pair.certificate);
+            put(format!("{stem}.key"), &pair.key);
+        }
+        for old in &self.state.retired {
+            put(format!("old.{}.crt", old.id), &old.certificate);
+        }
+        if !self.previous.is_empty() {
+            put(PREVIOUS.into(), &self.previous);
+        }
+        put(STATE.into(), &serde_json::to_string(&self.state).unwrap_or_default());
+        data
+    }
+
+    /// What brokers get: `tls.crt`, `tls.key`, and all other CAs in `previous.crt`.
+    #[must_use]
+    pub fn for_brokers(&self) -> SecretData {
+        let mut data = self.secret_data();
+        data.retain(|entry, _| !is_authority_entry(entry));
+        data.insert(PREVIOUS.into(), self.others().concat().into_bytes());
+        data
+    }
+
+    /// The certificates that are trusted and issue nothing.
+    fn others(&self) -> Vec<String> {
+        let old = self.state.retired.iter().map(|old| &old.certificate);
+        let all = old.chain(self.next.iter().map(|next| &next.certificate)).chain([&self.previous]);
+        all.flat_map(|pem| each_certificate(pem.trim_start_matches('\u{feff}'))).collect()
+    }
+
+    /// Every CA: the next one, the one that issues, the old ones.
+    #[must_use]
+    pub fn listed(&self) -> Vec<Listed> {
+        let list = |pair: &KeyPairPem, standing, counter| Listed {
+            id: id(ENROLMENT, &pair.certificate),
+            standing,
+            counter,
+            until: None,
+        };
+        let next = self.next.iter().map(|next| list(next, Standing::Next, self.state.next));
+        let current = list(&self.current, Standing::Current, Some(self.state.counter));
+        let old = self.state.retired.iter().map(|old| Listed {
+            id: old.id.clone(),
+            standing: Standing::Retiring,
+            counter: None,
+            until: old.until.and_then(|at| Timestamp::from_second(at).ok()),
+        });
+        next.chain([current]).chain(old).collect()
+    }
+
+    fn phase(&self) -> Phase {
+        match &self.state.retired[..] {
+            _ if self.next.is_some() => Phase::Trusting,
+            [] => Phase::Stable,
+            [.., Retired { until: None, .. }] => Phase::Issuing,
+            _ => Phase::Retiring,
+        }
+    }
+
+    /// Whether a step of a rotation waits for the brokers.
+    #[must_use]
+    pub fn is_rotating(&self) -> bool {
+        matches!(self.phase(), Phase::Trusting | Phase::Issuing)
+    }
+
+    /// Takes the next step of a rotation if every broker allows it, and otherwise says what it waits for.
+    #[must_use]
+    pub fn advance(&self, brokers: &[Broker], now: Timestamp) -> Progress<Self> {
+        let phase = self.phase();
+        let behind = brokers.iter().filter_map(|Broker { name, seen }| {
+            Some((name.clone(), format!("{name} {}", self.lack_of(seen.as_ref())?)))
+        });
+        let (waiting_for, mut waits): (Vec<_>, Vec<_>) = behind.unzip();
+        match (phase, &self.state.retired[..]) {
+            (Phase::Stable, _) => {}
+            (Phase::Retiring, _) => waits.push(OLD_CAS_STAY.into()),
+            _ if brokers.is_empty() => waits.push("no broker runs".into()),
+            (Phase::Trusting, old @ [first, ..]) if old.len() >= RETIRED_MAX => {
+                waits.push(must_retire(&first.id));
+            }
+            _ => {}
+        }
+        let step = (self.is_rotating() && waits.is_empty()).then(|| self.step(now));
+        let message = step.as_ref().map_or_else(|| waits.join("; "), |(_, news)| news.to_string());
+        Progress { phase, message, waiting_for, step }
+    }
+
+    /// What a broker is behind with.
+    fn lack_of(&self, seen: Option<&Seen>) -> Option<&'static str> {
+        let Some(seen) = seen else { return self.is_rotating().then_some("does not answer") };
+        if seen.enrolment_ca.is_none() {
+            let lack =
+                "reports no enrolment CA: upgrade it, if its version is older than the operator's";
+            return self.is_rotating().then_some(lack);
+        }
+        let fingerprint =
+            |pem: &String| Some(CertificateFacts::from_pem(pem.as_bytes()).ok()?.fingerprint);
+        let (own, others) = (fingerprint(&self.current.certificate), self.others());
+        let trusted: BTreeSet<_> =
+            others.iter().filter_map(fingerprint).chain(own.clone()).collect();
+        if seen.enrolment_trust != trusted {
+            return Some("has not loaded the enrolment CAs yet");
+        }
+        (seen.enrolment_ca != own).then_some("does not enrol with the new CA yet")
+    }
+
+    fn step(&self, now: Timestamp) -> (Self, News) {
+        let mut after = self.clone();
+        if let Some((next, counter)) = after.next.take().zip(after.state.next.take()) {
+            let news = News::Switched(vec![id(ENROLMENT, &next.certificate)]);
+            let certificate = std::mem::replace(&mut after.current, next).certificate;
+            let old = Retired { id: id(ENROLMENT, &certificate), until: None, certificate };
+            after.state.retired.push(old);
+            after.state.counter = counter;
+            return (after, news);
+        }
+        let longest = Duration::from_secs(std::mem::take(&mut after.state.lifetime_seconds));
+        let until = now.checked_add(longest.saturating_add(MARGIN)).unwrap_or(Timestamp::MAX);
+        for old in &mut after.state.retired {
+            old.until.get_or_insert(until.as_second());
+        }
+        (after, News::Served)
+    }
+}
+
+fn make(cluster_name: &str, now: Timestamp) -> Result<KeyPairPem, PkiError> {
+    // Revocation goes by the issuer's name, so each new CA gets another one.
+    let mark = certificate::hex(&certificate::random_serial_number()?.to_bytes()[..4]);
+    sign(&format!("{cluster_name} enrolment CA {mark}"), &KeyPair::generate().map_err(failed)?, now)
+}
+
+fn sign(name: &str, key: &KeyPair, now: Timestamp) -> Result<KeyPairPem, PkiError> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "Dunlin");
@@ -62,7 +298,8 @@ fn sign(name: &str, key: &KeyPair, now: Timestamp) -> Result<Vec<u8>, PkiError> 
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     params.serial_number = Some(certificate::random_serial_number()?);
     certificate::set_validity(&mut params, now, LIFETIME)?;
-    Ok(params.self_signed(key).map_err(failed)?.pem().into_bytes())
+    let certificate = params.self_signed(key).map_err(failed)?.pem();
+    Ok(KeyPairPem { certificate, key: key.serialize_pem().into() })
 }
 
 fn failed(source: rcgen::Error) -> PkiError {

@@ -3,12 +3,20 @@
 /// Why the authority could not be used or a certificate not be issued.
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
-    /// The stored authority can't be used. It is never replaced by itself: every certificate and
-    /// every device that trusts it would be cut off.
+    /// A Secret with CAs is not there or empty, and devices depend on them.
+    #[error("it is gone or empty")]
+    CaGone,
+    /// A Secret holds other CAs than those in force, as an outdated copy does.
+    #[error("it lacks {id}, which is in force")]
+    CaLacking {
+        /// The CA, as the status names it.
+        id: String,
+    },
+    /// A stored CA can't be used. It is never replaced by itself: every certificate and every
+    /// device that trusts it would be cut off.
     #[error(
         "the stored certificate authority can't be used: {entry}: {problem}; restore the entry from \
-         a backup, or delete the whole authority to have a new one made (every device then needs \
-         the new ca.crt)"
+         a backup"
     )]
     AuthorityBroken {
         /// The entry of the Secret that is wrong, such as `peer.key`.
@@ -54,15 +62,6 @@ pub enum PkiError {
         /// What the certificate would be for.
         purpose: String,
     },
-    /// The stored enrolment CA can't be used. It is never replaced by itself.
-    #[error(
-        "the stored enrolment CA can't be used: {problem}; restore tls.crt and tls.key from a \
-         backup, or delete the Secret to have a new CA made (every device then enrols again)"
-    )]
-    EnrolmentCaBroken {
-        /// What is wrong with it.
-        problem: String,
-    },
     /// A name can't stand in a certificate.
     #[error("{name:?} can't be a name in a certificate; use a DNS name or an IP address")]
     InvalidName {
@@ -95,6 +94,12 @@ pub enum PkiError {
 }
 
 impl PkiError {
+    /// Whether a Secret of the operator has lost a CA, so that only a copy or the user's word helps.
+    #[must_use]
+    pub fn is_loss(&self) -> bool {
+        matches!(self, Self::CaGone | Self::CaLacking { .. } | Self::AuthorityBroken { .. })
+    }
+
     /// Whether it is about the Secret that a user gives, and not about one of the operator.
     #[must_use]
     pub fn is_of_given_authority(&self) -> bool {

@@ -103,7 +103,7 @@ pub(crate) fn id(role: &str, pem: &str) -> String {
     format!("{role}-{}", short_digest(&identity.unwrap_or_default(), 8))
 }
 
-fn short_digest(content: &[u8], bytes: usize) -> String {
+pub(crate) fn short_digest(content: &[u8], bytes: usize) -> String {
     hex(&ring::digest::digest(&ring::digest::SHA256, content).as_ref()[..bytes])
 }
 

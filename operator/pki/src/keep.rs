@@ -11,6 +11,7 @@ use crate::ensure::{IssueReason, SecretData};
 use crate::error::PkiError;
 use crate::given::Given;
 use crate::hierarchy::{Counters, Hierarchy, Names};
+use crate::in_use::InUse;
 use crate::purpose::Purpose;
 use crate::rotation::News;
 use crate::trial::refusal;
@@ -54,14 +55,16 @@ pub struct Wish<'a> {
     pub retire: &'a [String],
     /// Whether the cluster was founded. Until then nobody depends on its CAs.
     pub is_founded: bool,
+    /// The CAs that devices depend on.
+    pub in_use: InUse<'a>,
 }
 
 /// The authority in force. Store it before any leaf: as [`Stored::own`] for [`Source::Own`], and
 /// then delete the other Secret; otherwise as [`Stored::in_force`].
 #[derive(Debug)]
-pub struct Kept {
+pub struct Kept<T = Authority> {
     /// The authority.
-    pub authority: Authority,
+    pub authority: T,
     /// Why the operator's own CAs were made or renewed.
     pub issued: Option<IssueReason>,
     /// The steps of a rotation that were taken.
@@ -74,8 +77,8 @@ pub struct Kept {
 /// that are due. [`crate::advance_rotation`] takes the steps in between.
 ///
 /// # Errors
-/// There is no authority that can be used: the stored one is broken, or none is stored and the
-/// given one is unfit ([`PkiError::is_of_given_authority`]).
+/// There is no authority that can be used: the stored one is lost ([`PkiError::is_loss`]), or none is
+/// stored and the given one is unfit ([`PkiError::is_of_given_authority`]).
 pub fn keep_authority(
     stored: Stored<'_>,
     wish: &Wish<'_>,
@@ -83,12 +86,12 @@ pub fn keep_authority(
 ) -> Result<Kept, PkiError> {
     let (before, mut kept) = match wish.source {
         Source::Own => {
-            let own = stored.own.map(read).transpose()?;
+            let own = wish.in_use.usable(stored.own.map(read))?;
             let left = stored.in_force.and_then(|data| read(data).ok());
             (own.clone(), keep_own(own, left, wish, now)?)
         }
         Source::Given(_) | Source::Missing => {
-            let in_force = stored.in_force.map(read).transpose()?;
+            let in_force = wish.in_use.usable(stored.in_force.map(read))?;
             (in_force.clone(), keep_given(in_force, stored, wish, now)?)
         }
     };
@@ -112,6 +115,8 @@ fn keep_own(
 ) -> Result<Kept, PkiError> {
     let (first, later) = (Names::First(wish.cluster_name), Names::Later(wish.cluster_name));
     let left = left.filter(|left| own.as_ref().is_none_or(|own| left.revision > own.revision));
+    let stored = left.as_ref().or(own.as_ref()).map(Authority::listed);
+    let replaced = wish.in_use.check(stored, wish.retire, now)?;
     let mut kept = match (own, left) {
         (own, Some(left)) => {
             // Devices may still know the root that the operator had before.
@@ -128,10 +133,12 @@ fn keep_own(
         }
         (Some(own), None) => Kept::of(own),
         (None, None) => {
-            let made = Authority::of(Hierarchy::make(first, wish.counters, now)?);
+            let names = if replaced.is_some() { later } else { first };
+            let made = Authority::of(Hierarchy::make(names, wish.counters, now)?);
             Kept { issued: Some(IssueReason::Missing), ..Kept::of(made) }
         }
     };
+    kept.news.extend(replaced);
     if wish.is_founded && kept.authority.next.is_none() {
         let current = &kept.authority.current;
         let wanted = if wish.counters.root > current.counters.root {
@@ -185,7 +192,8 @@ fn keep_given(
             Err(crate::fitness::unfit("the Secret", "it is not there: create it"))
         }
     };
-    Ok(match (base, given) {
+    let found = base.as_ref().map(Authority::listed);
+    let mut kept = match (base, given) {
         (None, given) => Kept::of(Authority { revision: own_revision, ..Authority::of(given?.0) }),
         (Some(base), Err(problem)) => Kept { problem: Some(problem), ..Kept::of(base) },
         (Some(mut base), Ok((wanted, given))) => {
@@ -195,7 +203,12 @@ fn keep_given(
             kept.switch_if_unverifiable(wish, now)?;
             kept
         }
-    })
+    };
+    // Four intermediates are all in the user's Secret. Those below one CA can't be made again.
+    let four = || kept.authority.has_foreign_intermediates().then(|| kept.authority.listed());
+    let replaced = wish.in_use.check(found.or_else(four), wish.retire, now)?;
+    kept.news.extend(replaced);
+    Ok(kept)
 }
 
 fn admin_leaf(stored: Stored<'_>) -> Option<&[u8]> {

@@ -21,7 +21,7 @@ use crate::purpose::Purpose;
 use crate::retired::{Record, Retired};
 
 pub(crate) const CHAIN: &str = "chain.crt";
-const STATE: &str = "rotation.json";
+pub(crate) const STATE: &str = "rotation.json";
 const NEXT: &str = "next.";
 const MISSING: &str = "it is missing";
 
@@ -159,7 +159,7 @@ fn optional_certificate(data: &SecretData, entry: &str) -> Result<Option<String>
 }
 
 /// A certificate that may sign others, as text.
-fn read_certificate(data: &SecretData, entry: &str) -> Result<String, PkiError> {
+pub(crate) fn read_certificate(data: &SecretData, entry: &str) -> Result<String, PkiError> {
     let content = data.get(entry).ok_or_else(|| broken(entry, MISSING))?;
     if !certificate::is_authority(content).map_err(|problem| broken(entry, problem))? {
         return Err(broken(entry, "the certificate is not one of an authority"));
@@ -176,6 +176,6 @@ fn check_signed(entry: &str, pem: &str, above: &(String, String)) -> Result<(), 
     }
 }
 
-fn broken(entry: &str, problem: impl Into<String>) -> PkiError {
+pub(crate) fn broken(entry: &str, problem: impl Into<String>) -> PkiError {
     PkiError::AuthorityBroken { entry: entry.to_owned(), problem: problem.into() }
 }

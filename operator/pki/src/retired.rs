@@ -19,7 +19,7 @@ const RETIRED_MAX: usize = 64;
 /// keeps the certificate that it began with.
 const ADMIN_STAYS: Duration = Duration::from_hours(24);
 /// Added to the lifetimes of leaves, for clocks that differ.
-const MARGIN: Duration = Duration::from_hours(1);
+pub(crate) const MARGIN: Duration = Duration::from_hours(1);
 
 /// What is noted of a retired CA.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +76,18 @@ pub struct Listed {
     pub counter: Option<u32>,
     /// When an old one leaves by itself, once that is known.
     pub until: Option<Timestamp>,
+}
+
+impl Listed {
+    pub(crate) fn role(&self) -> &str {
+        self.id.split('-').next().unwrap_or_default()
+    }
+
+    /// Whether it is an enrolment CA, which has a Secret of its own.
+    #[must_use]
+    pub fn is_for_enrolment(&self) -> bool {
+        self.role() == crate::enrolment::ENROLMENT
+    }
 }
 
 impl Authority {

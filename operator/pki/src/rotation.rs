@@ -9,6 +9,7 @@
 //! The phase follows from the stored authority, and its end from what brokers report. Each step is
 //! one write, so the operator can stop between any two.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -19,6 +20,10 @@ use crate::certificate::{CertificateFacts, hex, is_signed_by};
 use crate::error::PkiError;
 use crate::hierarchy::{Counters, Hierarchy};
 use crate::purpose::Purpose;
+
+/// What `Retiring` waits for.
+pub(crate) const OLD_CAS_STAY: &str = "old CAs stay until their certificates have ended, or until \
+    spec.tls.authority.rotation.retire names them";
 
 /// What a broker reports: fingerprints of its leaves, and digests of its files with trust anchors.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,6 +38,10 @@ pub struct Seen {
     pub admin_trust: Option<String>,
     /// Of other brokers.
     pub peer_trust: Option<String>,
+    /// The fingerprint of the CA that it enrols devices with.
+    pub enrolment_ca: Option<String>,
+    /// Those of the enrolment CAs whose devices it admits.
+    pub enrolment_trust: BTreeSet<String>,
 }
 
 /// A broker that runs or should run.
@@ -86,6 +95,8 @@ pub enum News {
     Served,
     /// Old CAs left the bundles.
     Retired(Vec<String>),
+    /// The user has given up CAs that were lost.
+    Replaced,
 }
 
 impl News {
@@ -98,6 +109,7 @@ impl News {
             Self::Switched(_) => "RotationSwitched",
             Self::Served => "RotationServed",
             Self::Retired(_) => "AuthorityRetired",
+            Self::Replaced => "AuthorityReplaced",
         }
     }
 }
@@ -110,13 +122,14 @@ impl fmt::Display for News {
             Self::Switched(ids) => write!(f, "certificates now come from {}", ids.join(", ")),
             Self::Served => write!(f, "every broker serves certificates of the new CAs"),
             Self::Retired(ids) => write!(f, "removed from the bundles: {}", ids.join(", ")),
+            Self::Replaced => write!(f, "a lost CA is given up: its devices need new certificates"),
         }
     }
 }
 
 /// What came of looking at a rotation.
 #[derive(Debug)]
-pub struct Progress {
+pub struct Progress<T = Authority> {
     /// The phase before the step.
     pub phase: Phase,
     /// What it waits for, in words.
@@ -124,7 +137,7 @@ pub struct Progress {
     /// The brokers that it waits for.
     pub waiting_for: Vec<String>,
     /// The authority to store, if a step is due.
-    pub step: Option<(Authority, News)>,
+    pub step: Option<(T, News)>,
 }
 
 /// The digest that a broker reports of a file with trust anchors.
@@ -226,19 +239,18 @@ fn user_must(authority: &Authority, next: &Hierarchy, facts: &Facts<'_>) -> Opti
              spec.tls.authority.rotation.trustedRoot to {root}"
         ));
     }
-    let oldest = authority.in_the_way_of(next)?;
-    Some(format!("too many old CAs are in use: add {oldest} to spec.tls.authority.rotation.retire"))
+    authority.in_the_way_of(next).map(must_retire)
+}
+
+pub(crate) fn must_retire(oldest: &str) -> String {
+    format!("too many old CAs are in use: add {oldest} to spec.tls.authority.rotation.retire")
 }
 
 /// What there is to say while no step waits.
 fn at_rest(authority: &Authority, facts: &Facts<'_>, phase: Phase) -> Vec<String> {
     let mut said = Vec::new();
     if phase == Phase::Retiring {
-        said.push(
-            "old CAs stay until their certificates have ended, or until \
-             spec.tls.authority.rotation.retire names them"
-                .to_owned(),
-        );
+        said.push(OLD_CAS_STAY.to_owned());
     }
     let current = &authority.current;
     let is_root_raised = facts.counters.root > current.counters.root && current.root.key.is_none();

@@ -121,7 +121,7 @@ fn a_bad_request_is_refused_with_what_to_do() {
     let (pem, mut forged) = (request(P256, ""), request(P256, "-outform DER"));
     let name = forged.windows(4).position(|word| word == b"pump").unwrap();
     forged[name] = b'j';
-    let key = DeviceRequest::new_key().unwrap();
+    let key = DeviceRequest::new_key(operator_pki::Curve::P256).unwrap();
     for (content, says) in [
         (forged.clone(), "its signature is not that of its key"),
         (forged[..150].to_vec(), "damaged"),

@@ -46,6 +46,25 @@ pub enum Error {
         /// Why.
         source: PkiError,
     },
+    /// A Secret of the cluster has lost a CA that devices depend on.
+    #[error(
+        "Secret {secret}: {problem}. The certificates in force stay until they expire. Put your newest \
+         copy back: kubectl -n {namespace} replace --force -f {secret}.yaml. Or confirm a new CA, which \
+         locks out the devices of the lost one: kubectl -n {namespace} patch mqttcluster {cluster} \
+         --type=merge -p '{patch}'"
+    )]
+    CaLost {
+        /// The cluster's namespace.
+        namespace: Box<str>,
+        /// The cluster.
+        cluster: Box<str>,
+        /// The Secret.
+        secret: Box<str>,
+        /// What has happened to it.
+        problem: String,
+        /// The edit of the cluster that gives the CA up, JSON.
+        patch: String,
+    },
     /// The authority that was brought along is gone.
     #[error(
         "the Secret {secret} of tls.authority is not there: create it again, unless cert-manager does; \
@@ -100,7 +119,9 @@ impl Error {
         match self {
             Self::Kubernetes { .. } => "KubernetesError",
             Self::NameTaken { .. } => "NameTaken",
-            Self::Certificate { .. } | Self::OutsideCertificate { .. } => "CertificateError",
+            Self::Certificate { .. } | Self::CaLost { .. } | Self::OutsideCertificate { .. } => {
+                "CertificateError"
+            }
             Self::AuthorityMissing { .. } => "SecretMissing",
             Self::Configuration { .. } => "InvalidConfiguration",
             Self::NoNamespace { .. } => "NoNamespace",

@@ -54,30 +54,41 @@ pub(super) async fn certificate_issued(
     secret: &str,
     reason: &IssueReason,
 ) {
-    let regarding = ObjectReference {
-        uid: Some(cluster.uid.clone()),
-        ..reference::<MqttCluster>(&cluster.namespace, &cluster.name)
-    };
     let related = reference::<Secret>(&cluster.namespace, secret);
     let note = format!("issued the certificate in Secret {secret}: {reason}");
     let event = event(EventType::Normal, Some(related), "CertificateIssued", &note);
     // The first one and one that replaces it are two Events.
     let event = Event { action: reason.as_str().to_owned(), ..event };
-    publish(scope, &regarding, event).await;
+    publish(scope, &regarding(cluster), event).await;
 }
 
 /// A rotation took a step.
 pub(super) async fn rotation(scope: &Scope, cluster: &ValidatedCluster, news: &operator_pki::News) {
-    let regarding = ObjectReference {
-        uid: Some(cluster.uid.clone()),
-        ..reference::<MqttCluster>(&cluster.namespace, &cluster.name)
-    };
     let note = news.to_string();
     tracing::info!(namespace = cluster.namespace, name = cluster.name, "{note}");
     let event = event(EventType::Normal, None, news.reason(), &note);
     // The same step for other CAs is another Event.
     let action = format!("Rotate {:.8}", super::apply::digest(&note.into()));
-    publish(scope, &regarding, Event { action, ..event }).await;
+    publish(scope, &regarding(cluster), Event { action, ..event }).await;
+}
+
+/// Users got other passwords or keys. One Event stands for a batch, which begins with `user`.
+pub(super) async fn credentials_replaced(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    user: &str,
+    note: &str,
+) {
+    let related = reference::<operator_api::MqttUser>(&cluster.namespace, user);
+    let event = event(EventType::Warning, Some(related), "CredentialsReplaced", note);
+    publish(scope, &regarding(cluster), event).await;
+}
+
+fn regarding(cluster: &ValidatedCluster) -> ObjectReference {
+    ObjectReference {
+        uid: Some(cluster.uid.clone()),
+        ..reference::<MqttCluster>(&cluster.namespace, &cluster.name)
+    }
 }
 
 /// Names an object that is related to an Event.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use operator_core::cluster::ValidatedCluster;
 use operator_pki::{
-    Authority, Kept, LeafRequest, PkiError, SecretData, Stored, ensure_leaf, have_one_source,
-    keep_authority,
+    Authority, EnrolmentCa, IssueReason, Kept, LeafRequest, News, PkiError, SecretData, Stored,
+    ensure_leaf, have_one_source, keep_authority,
 };
 
 use super::rotation::wish;
@@ -15,6 +15,10 @@ use super::{Age, Backend, Content, Event, Pass};
 pub(crate) struct Certificates<E> {
     /// Who issues them; perhaps without its keys. `None` when nothing is known of it.
     pub(crate) authority: Option<Arc<Authority>>,
+    /// Whether its Secret holds that authority. Otherwise it is recalled.
+    pub(crate) is_stored: bool,
+    /// The enrolment CA of the operator's making; `None` also when its Secret can't be used.
+    pub(crate) enrolment: Option<EnrolmentCa>,
     /// The operator's own certificate for the admin API; `None` when there is none.
     pub(crate) admin: Option<SecretData>,
     /// The certificates of the brokers and the operator, PEM; `None` unless every Secret is up to
@@ -26,7 +30,14 @@ pub(crate) struct Certificates<E> {
 
 impl<E> Default for Certificates<E> {
     fn default() -> Self {
-        Self { authority: None, admin: None, leaves: None, problems: Vec::new() }
+        Self {
+            authority: None,
+            is_stored: false,
+            enrolment: None,
+            admin: None,
+            leaves: None,
+            problems: Vec::new(),
+        }
     }
 }
 
@@ -51,7 +62,7 @@ impl<B: Backend> Pass<'_, B> {
             Ok(kept) => (Some(Arc::new(kept.authority)), kept.problem, Vec::new()),
             Err(problem) => (recall(), None, vec![problem]),
         };
-        let secret = names.admin_secret();
+        let (secret, is_stored) = (names.admin_secret(), problems.is_empty());
         let Some(authority) = authority else {
             let admin = self.backend.seen(&secret);
             return Certificates { admin, problems, ..Certificates::default() };
@@ -75,36 +86,51 @@ impl<B: Backend> Pass<'_, B> {
         let roots = SecretData::from([("ca.crt".into(), authority.root_bundle_pem().into_bytes())]);
         let written = self.backend.write(&names.ca_bundle_secret(), Content::Copies(&roots)).await;
         problems.extend(written.err());
-        let leaves = problems.is_empty().then_some(leaves);
+        let enrolment = self.keep_enrolment_ca().await;
+        // A restore must not go on without the archive's enrolment CA, or its devices are locked out.
+        let is_whole = problems.is_empty() && (self.is_founded || enrolment.is_ok());
+        let enrolment = enrolment.map_err(|problem| problems.push(problem)).ok().flatten();
+        let leaves = is_whole.then_some(leaves);
         problems.splice(0..0, of_given.map(|problem| self.authority_error(problem)));
-        Certificates { authority: Some(authority), admin, leaves, problems }
+        Certificates { authority: Some(authority), is_stored, enrolment, admin, leaves, problems }
     }
 
     /// Brings the authority's Secret up to date.
     async fn keep_authority(&self) -> Result<Kept, B::Error> {
         let (backend, name) = (&self.backend, authority_secret(self.cluster));
         let found = backend.read(&name, Age::Cached).await?;
-        let mut kept = self.decide(found.as_ref()).await?;
+        let mut kept = self.decide(found.as_ref()).await;
+        let is_at_rest = |found: &SecretData| {
+            let authority = kept.as_ref().map(|kept| &kept.authority);
+            authority.is_ok_and(|it| !it.is_rotating() && holds(found, &it.secret_data()))
+        };
         // The cache may be behind the last step, and a step from there would undo it.
-        if found.is_some_and(|it| kept.authority.is_rotating() || !holds(&it, &kept.authority)) {
-            kept = self.decide(backend.read(&name, Age::Fresh).await?.as_ref()).await?;
+        if found.is_some_and(|found| !is_at_rest(&found)) {
+            kept = self.decide(backend.read(&name, Age::Fresh).await?.as_ref()).await;
         }
+        let kept = kept?;
         backend.write(&name, Content::Authority(&kept.authority)).await?;
-        if let Some(reason) = &kept.issued {
-            backend.tell(Event::Issued(&name, reason)).await;
-        }
-        for news in &kept.news {
-            backend.tell(Event::Rotated(news)).await;
-        }
+        self.tell_kept(&name, kept.issued.as_ref(), &kept.news).await;
         if self.cluster.authority_secret.is_none() {
             backend.remove(&self.cluster.names.ca_in_force_secret()).await?;
         }
         Ok(kept)
     }
 
+    /// Tells what has changed in a Secret with CAs.
+    pub(super) async fn tell_kept(&self, name: &str, issued: Option<&IssueReason>, news: &[News]) {
+        if let Some(reason) = issued {
+            self.backend.tell(Event::Issued(name, reason)).await;
+        }
+        for news in news {
+            self.backend.tell(Event::Rotated(news)).await;
+        }
+    }
+
     /// Which authority is in force, if its Secret holds `found`.
     async fn decide(&self, found: Option<&SecretData>) -> Result<Kept, B::Error> {
         let (backend, names) = (&self.backend, &self.cluster.names);
+        let found = found.filter(|found| !found.is_empty());
         let given = self.cluster.authority_secret.as_ref().and_then(|name| backend.given(name));
         let archived = self.archive().map(|archive| &archive.identities);
         let archived = archived.filter(|it| found.is_none_or(|found| !it.has_authority(found)));
@@ -122,7 +148,8 @@ impl<B: Backend> Pass<'_, B> {
             (other.as_ref(), fitting.map(|(archived, _)| archived).or(found))
         };
         let stored = Stored { own, in_force, admin: admin.as_ref() };
-        let wish = wish(self.cluster, given.as_ref(), self.is_founded);
+        let remembered = self.remembered_authority();
+        let wish = wish(self.cluster, given.as_ref(), self.is_founded, remembered.in_use());
         keep_authority(stored, &wish, self.now).map_err(|source| self.authority_error(source))
     }
 
@@ -138,7 +165,8 @@ impl<B: Backend> Pass<'_, B> {
     pub(super) fn authority_error(&self, source: PkiError) -> B::Error {
         let given =
             self.cluster.authority_secret.clone().filter(|_| source.is_of_given_authority());
-        self.backend.unusable(&given.unwrap_or_else(|| authority_secret(self.cluster)), source)
+        let secret = given.unwrap_or_else(|| authority_secret(self.cluster));
+        self.remembered_authority().error(&self.backend, &secret, source)
     }
 
     async fn leaf(
@@ -159,9 +187,9 @@ impl<B: Backend> Pass<'_, B> {
     }
 }
 
-/// Whether a Secret holds this authority. People may have added entries.
-pub(super) fn holds(found: &SecretData, authority: &Authority) -> bool {
-    authority.secret_data().iter().all(|(entry, content)| found.get(entry) == Some(content))
+/// Whether a Secret holds these entries. People may have added others.
+pub(super) fn holds(found: &SecretData, entries: &SecretData) -> bool {
+    entries.iter().all(|(entry, content)| found.get(entry) == Some(content))
 }
 
 /// The certificates that brokers show, with the Secrets that hold them.

@@ -2,11 +2,11 @@
 //!
 //! A platform finds the spec in force, and then takes these steps in order:
 //!
-//! 1. [`Pass::issue`] keeps the authority, and issues the certificates that are due.
+//! 1. [`Pass::issue`] keeps the CAs, and issues the certificates that are due.
 //! 2. [`Pass::copy`] gives the brokers what they need of users' Secrets.
 //! 3. The platform runs its brokers, as pods or as processes, and asks them how they are.
 //! 4. [`Pass::rotate`] takes a step of a rotation if their answers allow it.
-//! 5. The platform takes the planners' step, with [`membership_change`].
+//! 5. The platform takes the planners' step, with [`membership_change`], or one of [`balance`].
 //! 6. [`Pass::report`] writes the status, and warns of certificates that end soon.
 //!
 //! No step goes back. What follows from step 4 is issued by step 1 of the next pass.
@@ -14,11 +14,14 @@
 //! Users have [`credentials`] and [`revocation`]. There may be ten thousand of them, so each platform
 //! chooses when it looks at whom.
 
+pub(crate) mod balance;
 mod certificates;
 mod copies;
 pub(crate) mod credentials;
+mod enrolment;
 pub(crate) mod expiry;
 mod given_certificates;
+mod in_use;
 pub(crate) mod membership_change;
 pub(crate) mod revocation;
 pub(crate) mod rotation;
@@ -34,7 +37,6 @@ use operator_core::expiry::Warning;
 use operator_pki::{Authority, IssueReason, News, PkiError, SecretData};
 
 pub(crate) use certificates::{Certificates, authority_secret};
-pub(crate) use copies::Copied;
 
 /// Where a platform keeps the Secrets and the status of one cluster, and tells its events.
 pub(crate) trait Backend: Sync {
@@ -76,6 +78,12 @@ pub(crate) trait Backend: Sync {
 
     /// The error for a Secret whose certificate can't be read or issued.
     fn unusable(&self, secret: &str, source: PkiError) -> Self::Error;
+
+    /// The error for a Secret that has lost a CA, with the ways back. `id` is the value for `replaceLost`.
+    fn lost(&self, secret: &str, source: &PkiError, id: &str) -> Self::Error;
+
+    /// Whether the cluster has volumes that went with a CA, as those of an earlier cluster do.
+    fn has_volumes_of_a_ca(&self) -> bool;
 }
 
 /// How old a Secret that is read may be.

@@ -1,28 +1,28 @@
 //! Rotation of CAs: from the spec and the brokers' reports to the planner of `operator-pki`, and from
-//! its answer to the authority's Secret and the status.
+//! its answer to their Secrets and the status.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_revocation::{Reason, Revocation};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use operator_api::cluster::{AuthorityReport, CaReport};
+use operator_api::cluster::AuthorityReport;
 use operator_api::{MqttUser, measure};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::Observed;
 use operator_pki::{
-    Authority, Broker, Counters, Facts, News, Phase, PkiError, Progress, SecretData, Seen, Source,
-    Standing, Wish, advance_rotation,
+    Authority, Broker, Counters, Facts, InUse, News, Phase, PkiError, Progress, SecretData, Seen,
+    Source, Wish, advance_rotation,
 };
 
 use super::certificates::holds;
-use super::{Age, Backend, Certificates, Content, Event, Pass, authority_secret};
+use super::{Age, Backend, Certificates, Content, Event, Pass, authority_secret, in_use};
 
 /// What the spec asks for. `given` is the Secret of an authority from outside, if it is there.
 pub(super) fn wish<'a>(
     cluster: &'a ValidatedCluster,
     given: Option<&'a SecretData>,
     is_founded: bool,
+    in_use: InUse<'a>,
 ) -> Wish<'a> {
     Wish {
         cluster_name: &cluster.name,
@@ -36,18 +36,23 @@ pub(super) fn wish<'a>(
         counters: counters(cluster),
         retire: &cluster.rotation.retire,
         is_founded,
+        in_use,
     }
 }
 
+/// A counter of the spec.
+pub(super) fn counter(of_spec: Option<i32>) -> u32 {
+    of_spec.and_then(|at| u32::try_from(at).ok()).unwrap_or(0)
+}
+
 fn counters(cluster: &ValidatedCluster) -> Counters {
-    let of = |counter: Option<i32>| counter.and_then(|at| u32::try_from(at).ok()).unwrap_or(0);
     let spec = &cluster.rotation;
     Counters {
-        root: of(spec.root),
-        server: of(spec.server),
-        peer: of(spec.peer),
-        client: of(spec.client),
-        admin: of(spec.admin),
+        root: counter(spec.root),
+        server: counter(spec.server),
+        peer: counter(spec.peer),
+        client: counter(spec.client),
+        admin: counter(spec.admin),
     }
 }
 
@@ -65,6 +70,32 @@ pub(crate) struct Rotation<E> {
     pub(crate) problem: Option<E>,
 }
 
+/// Where the rotations of the authority and of the enrolment CA stand, together.
+struct Both<E> {
+    /// The one that waits, if one does.
+    phase: Phase,
+    messages: Vec<String>,
+    waiting_for: Vec<String>,
+    /// What came of the steps that were due.
+    steps: Vec<Result<bool, E>>,
+}
+
+impl<E> Both<E> {
+    fn add<T>(&mut self, progress: Progress<T>) -> Option<(T, News)> {
+        if matches!(self.phase, Phase::Stable | Phase::Retiring) && progress.phase != Phase::Stable
+        {
+            self.phase = progress.phase;
+        }
+        if !progress.message.is_empty() && !self.messages.contains(&progress.message) {
+            self.messages.push(progress.message);
+        }
+        self.waiting_for.extend(progress.waiting_for);
+        self.waiting_for.sort();
+        self.waiting_for.dedup();
+        progress.step
+    }
+}
+
 impl<B: Backend> Pass<'_, B> {
     /// Takes the next step of a rotation if the brokers' reports allow it.
     ///
@@ -77,33 +108,76 @@ impl<B: Backend> Pass<'_, B> {
         users: impl FnOnce() -> Vec<Arc<MqttUser>>,
         issued: impl Fn(&MqttUser, Reason) -> Vec<Revocation>,
     ) -> Rotation<B::Error> {
-        let behind = Vec::new();
-        let none = Rotation { report: None, behind, is_due: false, is_taken: false, problem: None };
-        let Some(authority) = &certificates.authority else { return none };
+        let seen: Vec<Broker> = brokers.iter().map(broker).collect();
+        let (messages, waiting_for, steps) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut both, mut problem) =
+            (Both { phase: Phase::Stable, messages, waiting_for, steps }, None);
         // What is recalled of a damaged authority has no counters, unless it was rotating.
-        let is_recalled = authority.client_authorities().is_empty();
-        if authority.is_plain() && (self.cluster.rotation.is_unset() || is_recalled) {
-            return none;
+        let is_asked = !self.cluster.rotation.is_unset() && certificates.is_stored;
+        if let Some(from) = certificates.authority.as_ref().filter(|it| is_asked || !it.is_plain())
+        {
+            let users = if from.is_rotating() { users() } else { Vec::new() };
+            let planned = self.plan(from, certificates.leaves.as_deref(), &seen, &users, issued);
+            match planned.map(|progress| both.add(progress)) {
+                Ok(None) => {}
+                Ok(Some((to, news))) => {
+                    let (name, from) = (authority_secret(self.cluster), from.secret_data());
+                    both.steps.push(self.step(&name, &from, Content::Authority(&to), &news).await);
+                }
+                Err(source) => problem = Some(self.authority_error(source)),
+            }
         }
-        let users = if authority.is_rotating() { users() } else { Vec::new() };
-        let leaves = certificates.leaves.as_deref();
-        let progress = match self.plan(authority, leaves, brokers, &users, issued) {
-            Ok(progress) => progress,
-            Err(source) => return Rotation { problem: Some(self.authority_error(source)), ..none },
-        };
-        let taken = match &progress.step {
-            Some((after, news)) if self.is_founded => self.step(authority, after, news).await,
-            _ => Ok(false),
-        };
+        if let Some(from) = &certificates.enrolment
+            && let Some((to, news)) = both.add(from.advance(&seen, self.now))
+        {
+            let name = self.cluster.names.enrolment_ca_secret();
+            let (from, to) = (from.secret_data(), to.secret_data());
+            both.steps.push(self.step(&name, &from, Content::EnrolmentCa(&to), &news).await);
+        }
         let answering = brokers.iter().filter(|broker| broker.status.is_ok());
         let names = answering.map(|broker| broker.name.clone());
         Rotation {
-            report: Some(report(authority, &progress)),
-            behind: names.filter(|name| progress.waiting_for.contains(name)).collect(),
-            is_due: progress.step.is_some(),
-            is_taken: matches!(taken, Ok(true)),
-            problem: taken.err(),
+            report: self.authority_report(certificates, &both),
+            behind: names.filter(|name| both.waiting_for.contains(name)).collect(),
+            is_due: !both.steps.is_empty(),
+            is_taken: both.steps.iter().any(|taken| matches!(taken, Ok(true))),
+            problem: problem.or(both.steps.into_iter().find_map(Result::err)),
         }
+    }
+
+    /// `status.authority`. It keeps listing the CAs of a Secret that can't be used.
+    fn authority_report(
+        &self,
+        certificates: &Certificates<B::Error>,
+        both: &Both<B::Error>,
+    ) -> Option<AuthorityReport> {
+        let stored = certificates.authority.as_ref().filter(|_| certificates.is_stored);
+        let mut cas = stored.map_or_else(|| self.remembered_authority().cas, |it| it.listed());
+        let mut messages = both.messages.clone();
+        match (&certificates.enrolment, &self.cluster.enrolment) {
+            (Some(ca), _) => cas.extend(ca.listed()),
+            (None, Some(spec)) if spec.ca_secret_ref.is_none() => {
+                cas.extend(self.remembered_enrolment_ca().cas);
+            }
+            (None, Some(_)) if counter(self.cluster.rotation.enrolment) > 0 => {
+                let advice =
+                    "a counter can't replace an enrolment CA that you brought: change its Secret";
+                messages.push(advice.into());
+            }
+            (None, _) => {}
+        }
+        let phase = match both.phase {
+            Phase::Stable => "Stable",
+            Phase::Trusting => "Trusting",
+            Phase::Issuing => "Issuing",
+            Phase::Retiring => "Retiring",
+        };
+        (!cas.is_empty()).then(|| AuthorityReport {
+            phase: phase.to_owned(),
+            message: messages.join("; "),
+            waiting_for: both.waiting_for.clone(),
+            certificates: cas.into_iter().map(in_use::report).collect(),
+        })
     }
 
     /// Asks the planner.
@@ -111,17 +185,16 @@ impl<B: Backend> Pass<'_, B> {
         &self,
         authority: &Authority,
         leaves: Option<&[String]>,
-        brokers: &[Observed],
+        brokers: &[Broker],
         users: &[Arc<MqttUser>],
         issued: impl Fn(&MqttUser, Reason) -> Vec<Revocation>,
     ) -> Result<Progress, PkiError> {
-        let brokers: Vec<Broker> = brokers.iter().map(broker).collect();
         let of_user = |user: &Arc<MqttUser>| -> Option<Duration> {
             measure::duration(&user.spec.authentication.x509.as_ref()?.lifetime)
         };
         let of_users = users.iter().filter_map(of_user);
         let facts = Facts {
-            brokers: &brokers,
+            brokers,
             leaves,
             leaf_lifetime_max: of_users.fold(self.cluster.leaf_lifetime, Duration::max),
             trusted_root: self.cluster.rotation.trusted_root.as_deref(),
@@ -141,13 +214,20 @@ impl<B: Backend> Pass<'_, B> {
     }
 
     /// Stores a step; returns whether it did.
-    async fn step(&self, from: &Authority, to: &Authority, news: &News) -> Result<bool, B::Error> {
-        let name = authority_secret(self.cluster);
-        // Somebody has changed it while the brokers were asked: a later pass starts from there.
-        if !self.backend.read(&name, Age::Fresh).await?.is_some_and(|found| holds(&found, from)) {
+    async fn step(
+        &self,
+        name: &str,
+        from: &SecretData,
+        to: Content<'_>,
+        news: &News,
+    ) -> Result<bool, B::Error> {
+        // If somebody has changed it while the brokers were asked, a later pass starts from there.
+        let is_unchanged = |found: SecretData| holds(&found, from);
+        if !self.is_founded || !self.backend.read(name, Age::Fresh).await?.is_some_and(is_unchanged)
+        {
             return Ok(false);
         }
-        self.backend.write(&name, Content::Authority(to)).await?;
+        self.backend.write(name, to).await?;
         self.backend.tell(Event::Rotated(news)).await;
         Ok(true)
     }
@@ -162,6 +242,12 @@ fn broker(observed: &Observed) -> Broker {
             client_trust: reported.client_trust_digest.clone(),
             admin_trust: reported.admin_trust_digest.clone(),
             peer_trust: reported.peer_trust_digest.clone(),
+            enrolment_ca: reported.enrolment.as_ref().map(|cas| cas.issuing.clone()),
+            enrolment_trust: reported
+                .enrolment
+                .iter()
+                .flat_map(|cas| cas.trusted.clone())
+                .collect(),
         }
     });
     Broker { name: observed.name.clone(), seen }
@@ -170,34 +256,4 @@ fn broker(observed: &Observed) -> Broker {
 /// Whether a rotation waits for brokers or for a person. `Retiring` ends by itself.
 pub(crate) fn is_waiting(report: &AuthorityReport) -> bool {
     matches!(&*report.phase, "Trusting" | "Issuing")
-}
-
-/// `status.authority`.
-fn report(authority: &Authority, progress: &Progress) -> AuthorityReport {
-    let phase = match progress.phase {
-        Phase::Stable => "Stable",
-        Phase::Trusting => "Trusting",
-        Phase::Issuing => "Issuing",
-        Phase::Retiring => "Retiring",
-    };
-    let certificates = authority.listed().into_iter().map(|listed| {
-        let state = match listed.standing {
-            Standing::Next => "Next",
-            Standing::Current => "Current",
-            Standing::Retiring => "Retiring",
-            Standing::CrossSigning => "CrossSigning",
-        };
-        CaReport {
-            id: listed.id,
-            state: state.to_owned(),
-            rotation: listed.counter.map(i64::from),
-            until: listed.until.map(Time),
-        }
-    });
-    AuthorityReport {
-        phase: phase.to_owned(),
-        message: progress.message.clone(),
-        waiting_for: progress.waiting_for.clone(),
-        certificates: certificates.collect(),
-    }
 }

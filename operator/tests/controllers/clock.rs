@@ -200,7 +200,7 @@ async fn the_operators_enrolment_ca_is_renewed_and_is_told_of_when_it_can_not_be
     world.until("the brokers have it", is_copied).await;
 
     world.damage(CA, "tls.key");
-    world.until_cluster_says("Ready", "CertificateError", "enrolment CA").await;
+    world.until_cluster_says("CertificatesValid", "CertificateProblem", CA).await;
     let place = "Secret fleet-enrolment-ca, entry tls.crt";
     pass_thresholds(&world, &running, renewed.not_after, &[place]).await;
     running.stop().await;

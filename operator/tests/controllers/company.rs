@@ -45,7 +45,7 @@ impl Company {
 
 /// The signing request of a new key, DER.
 pub(crate) fn signing_request(common_name: &str) -> Vec<u8> {
-    let key = DeviceRequest::new_key().expect("a key");
+    let key = DeviceRequest::new_key(operator_pki::Curve::P256).expect("a key");
     DeviceRequest::of_key(key.as_bytes(), common_name).expect("a request").der().to_vec()
 }
 

@@ -227,3 +227,25 @@ async fn an_issuer_signs_a_devices_request_only_for_the_users_own_name() {
     assert!(entry(&world, "tls.key").is_empty() && entry(&world, "pending.key").is_empty());
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_key_follows_the_chosen_algorithm_until_it_has_a_certificate() {
+    let (world, running, company) = offering().await;
+    let choose = |algorithm: &str| {
+        apply_valve(&world, &json!({"issuerRef": {"name": "company"}, "keyAlgorithm": algorithm}));
+    };
+    choose("EcdsaP384");
+    asked(&world).await;
+    assert!(operator_pki::Curve::P384.has(&entry(&world, "pending.key")));
+    let order = |world: &World| Some(world.server.object(&request_path())?["spec"].take());
+    let first = order(&world);
+    choose("Ed25519");
+    world.until("it asks again", |world| order(world).is_some() && order(world) != first).await;
+    let request = asked(&world).await;
+    answer(&world, json!({"certificate": encoded(&company.client("valve", &request, 0))}));
+    until_certified(&world, &request).await;
+    choose("EcdsaP256");
+    until_certified(&world, &request).await;
+    assert!(operator_pki::Curve::Ed25519.has(&entry(&world, "tls.key")));
+    running.stop().await;
+}

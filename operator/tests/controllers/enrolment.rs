@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_admin_api::{CertificateStatus, EnrolmentCas};
 use jiff::Timestamp;
-use operator_pki::{CertificateFacts, ensure_crls, ensure_enrolment_ca};
+use operator_pki::{CertificateFacts, EnrolmentWish, ensure_crls, keep_enrolment_ca};
 use serde_json::{Value, json};
 
 use super::company::Company;
@@ -86,7 +87,7 @@ async fn the_operator_makes_a_ca_opens_the_port_and_passes_on_good_tokens() {
     world.until("all tokens are withdrawn", is_empty).await;
 
     let key = world.damage(CA, "tls.key");
-    until_said(&world, "the stored enrolment CA can't be used").await;
+    until_said(&world, "fleet-enrolment-ca: the stored certificate authority can't be used").await;
     assert_eq!(copy(&world, "tls.key"), Some(text(&key)));
     world.restore(CA, "tls.key", &key);
     world.until("all is well again", World::is_all_ready).await;
@@ -183,12 +184,70 @@ async fn a_bad_secret_of_a_ca_or_a_list_replaces_no_copy() {
 #[test]
 fn the_ca_is_renewed_with_its_key_and_its_name() {
     let year = |years: u64| Timestamp::UNIX_EPOCH + Duration::from_hours(years * 365 * 24);
-    let made = ensure_enrolment_ca(None, "fleet", year(60)).unwrap().into_value();
-    let at = |years| ensure_enrolment_ca(Some(&made), "fleet", year(years)).unwrap().into_value();
+    let wish = EnrolmentWish { cluster_name: "fleet", ..EnrolmentWish::default() };
+    let made = keep_enrolment_ca(None, &wish, year(60)).unwrap().authority.secret_data();
+    let at =
+        |years| keep_enrolment_ca(Some(&made), &wish, year(years)).unwrap().authority.secret_data();
     assert_eq!(at(72), made);
     let renewed = at(74);
     let [old, new] =
         [&made, &renewed].map(|ca| CertificateFacts::from_pem(&ca["tls.crt"]).unwrap());
     assert_eq!((&renewed["tls.key"], &new.common_name), (&made["tls.key"], &old.common_name));
     assert_eq!(new.not_after, year(94));
+}
+
+/// The fingerprints of the certificates in the brokers' copy of an entry.
+fn fingerprints(world: &World, part: &str) -> Vec<String> {
+    let pem = copy(world, part).unwrap_or_default();
+    let all = pem.split_inclusive("-----END CERTIFICATE-----\n");
+    all.map(|one| CertificateFacts::from_pem(one.as_bytes()).expect("PEM").fingerprint).collect()
+}
+
+/// Lets these brokers follow their copies until the rotation is in a phase, and says this.
+async fn until_phase(world: &World, phase: &str, loading: &[u16], says: &str) -> Value {
+    let status = |world: &World| world.cluster()["status"]["authority"].take();
+    let is_reached = |world: &World| {
+        let issuing = fingerprints(world, "tls.crt").remove(0);
+        let enrolment =
+            Some(EnrolmentCas { issuing, trusted: fingerprints(world, "previous.crt") });
+        let loaded = CertificateStatus { enrolment, ..CertificateStatus::default() };
+        for ordinal in loading {
+            world.brokers.set_certificates(&format!("fleet-{ordinal}"), loaded.clone());
+        }
+        world.touch();
+        let status = status(world);
+        status["phase"] == phase && status["message"].as_str().unwrap_or_default().starts_with(says)
+    };
+    world.until(says, is_reached).await;
+    status(world)
+}
+
+#[tokio::test]
+async fn a_new_ca_enrols_once_all_brokers_trust_it_and_the_old_one_outlasts_its_certificates() {
+    let ((world, running), began) = (ready(5).await, Timestamp::now());
+    enrol(&world, "0.1.0", json!({"lifetime": "8760h"}));
+    world.until("it is rolled out", |world| world.is_all_ready() && is_configured(world)).await;
+    let old = fingerprints(&world, "tls.crt");
+    enrol(&world, "0.1.0", json!({"lifetime": "24h"}));
+    world.set_spec("tls", json!({"authority": {"rotation": {"enrolment": 1}}}));
+    until_phase(&world, "Trusting", &[0, 1], "fleet-2 reports no enrolment CA").await;
+    assert_eq!(
+        (fingerprints(&world, "tls.crt"), fingerprints(&world, "previous.crt").len()),
+        (old.clone(), 2)
+    );
+
+    running.kill().await;
+    let running = world.start();
+    let has_switched = |world: &World| fingerprints(world, "tls.crt") != old;
+    until_phase(&world, "Issuing", &[2], "fleet-0 does not enrol with the new CA").await;
+    assert!(has_switched(&world) && fingerprints(&world, "previous.crt").contains(&old[0]));
+    let status = until_phase(&world, "Retiring", &[0, 1, 2], "old CAs stay").await;
+    let until: Timestamp = status["certificates"][6]["until"].as_str().unwrap().parse().unwrap();
+    assert!(until > began + Duration::from_hours(8760), "it issued for a year: {until}");
+
+    world.ahead.store(8762 * 3600, std::sync::atomic::Ordering::SeqCst);
+    until_phase(&world, "Stable", &[0, 1, 2], "").await;
+    assert_eq!(fingerprints(&world, "previous.crt"), fingerprints(&world, "tls.crt"));
+    assert_eq!(world.secret(CA)["data"].as_object().unwrap().len(), 3);
+    running.stop().await;
 }

@@ -117,7 +117,7 @@ fn give(world: &World, company: &SecretData, key: &str) {
 }
 
 /// The quickstart below the company's CA.
-fn below(company: &SecretData) -> World {
+pub(super) fn below(company: &SecretData) -> World {
     let world = World::new();
     give(&world, company, "root.key");
     world.apply_quickstart();
@@ -137,7 +137,7 @@ async fn ready() -> (World, Running) {
 #[tokio::test]
 async fn a_rotation_of_the_root_outlives_a_kill_in_each_phase() {
     let (world, running) = ready().await;
-    assert!(status(&world).is_null() && config(&world)["authority.json"].is_null());
+    assert!(status(&world)["phase"] == "Stable" && config(&world)["authority.json"].is_null());
     let old_root = entry(&world, "fleet-ca-bundle", "ca.crt");
     let [server, user] = ["fleet-server", "pump-2-mqtt"].map(|name| entry(&world, name, "tls.crt"));
 

@@ -165,6 +165,14 @@ async fn a_new_cluster_gets_its_ca_from_cert_manager_but_not_by_acme() {
     world.until("it waits", says("CertificatePending", "fleet-issued-ca")).await;
     assert_eq!(order["spec"]["isCA"], true);
     assert_eq!(order["spec"]["privateKey"]["rotationPolicy"], "Always", "a renewal has a new key");
+    assert_eq!(order["spec"]["privateKey"]["algorithm"], "ECDSA");
+    let authority = json!({"issuerRef": {"name": "company"}, "keyAlgorithm": "Rsa3072"});
+    world.set_spec("tls", json!({"authority": authority}));
+    let is_rsa = |world: &World| {
+        let key = world.server.object(&path).unwrap_or_default()["spec"]["privateKey"].take();
+        key["algorithm"] == "RSA" && key["size"] == 3072
+    };
+    world.until("the chosen key is ordered", is_rsa).await;
     assert_eq!(world.secret("fleet-ca"), Value::Null, "no CA of its own is made meanwhile");
     let company = Company::new().0.secret_data();
     let entries = [("tls.crt", "root.crt"), ("tls.key", "root.key"), ("ca.crt", "root.crt")];

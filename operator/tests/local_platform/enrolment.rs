@@ -80,3 +80,38 @@ fn a_device_enrols_and_its_certificate_outlives_a_restore() {
     device_runs(&second, device.path(), "/simplereenroll");
     device_runs(&second, device.path(), "mosquitto_pub");
 }
+
+#[test]
+fn a_device_outlives_a_rotation_of_the_enrolment_ca_and_renews_with_the_new_one() {
+    if !test_kit::has(&["openssl", "curl", "mosquitto_pub"]) {
+        return;
+    }
+    let Some(desk) = desk(&format!("{SPEC}\n  tls: {{authority: {{rotation: {{enrolment: 0}}}}}}"))
+    else {
+        return;
+    };
+    let device = tempfile::tempdir().unwrap();
+    desk.is_ready_within("120s");
+    device_runs(&desk, device.path(), "/simpleenroll");
+    let status = || desk.object("mqc", "fleet")["status"]["authority"].take();
+    let until_phase = |phase: &str| {
+        desk.until(phase, || {
+            let status = status();
+            status["phase"] == phase && status["waitingFor"].is_null()
+        });
+    };
+    let (old, pids) = (status()["certificates"][5]["id"].take(), desk.broker_pids());
+    desk.edit("cluster.yaml", "enrolment: 0", "enrolment: 1");
+    until_phase("Retiring");
+    device_runs(&desk, device.path(), "mosquitto_pub");
+    device_runs(&desk, device.path(), "/simplereenroll");
+
+    desk.edit("cluster.yaml", "enrolment: 1", &format!("enrolment: 1, retire: [{old}]"));
+    until_phase("Stable");
+    assert!(
+        old.as_str().unwrap().starts_with("enrolment-")
+            && !status().to_string().contains(&old.to_string())
+    );
+    device_runs(&desk, device.path(), "mosquitto_pub");
+    assert_eq!(desk.broker_pids(), pids);
+}

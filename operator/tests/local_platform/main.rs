@@ -11,6 +11,7 @@ mod enrolment;
 mod expiry;
 mod inspection;
 mod lifecycle;
+mod lost;
 mod manifests;
 mod migration;
 mod outside_certificates;

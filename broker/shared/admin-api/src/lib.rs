@@ -19,6 +19,7 @@ mod clients;
 mod cluster;
 mod drain;
 mod error;
+mod moves;
 mod node_id;
 mod person;
 mod policy;
@@ -45,6 +46,7 @@ pub use cluster::{
 };
 pub use drain::{DrainRequest, DrainStatus};
 pub use error::{ErrorBody, LeaderHint, Reason};
+pub use moves::{MoveRequest, MoveStatus};
 pub use node_id::{NodeId, NodeIdError};
 pub use person::{
     Forgotten, MessagePlace, Person, PersonCursor, PersonMessage, PersonMessages, PersonRecord,
@@ -62,8 +64,8 @@ pub use rule_status::{
     IntegrationError, IntegrationKind, IntegrationState, IntegrationStatus, QueueStatus,
 };
 pub use status::{
-    BrokerState, BrokerStatus, CertificateStatus, Connects, Member, PeerLink, PolicyCounts,
-    PolicyStatus, RaftStatus, ReloadError, Role, ServedCertificate,
+    BrokerState, BrokerStatus, CertificateStatus, Connects, EnrolmentCas, Member, PeerLink,
+    PolicyCounts, PolicyStatus, RaftStatus, ReloadError, Role, ServedCertificate,
 };
 pub use usage::{Fill, Usage};
 pub use view::{ClusterView, MemberView, ShardView, ShardsView};

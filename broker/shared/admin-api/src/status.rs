@@ -42,6 +42,9 @@ pub struct BrokerStatus {
     /// How far a drain has come.
     #[serde(default)]
     pub drain: DrainStatus,
+    /// Moves of some clients; `None`: an older broker that can make none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moves: Option<crate::MoveStatus>,
     /// SHA-256 of the configuration file in force, as the operator rendered it.
     pub config_digest: String,
     /// Certificates and trust in force.
@@ -223,11 +226,23 @@ pub struct CertificateStatus {
     pub admin_trust_digest: Option<String>,
     /// SHA-256 of the trusted peer authorities' file in force.
     pub peer_trust_digest: Option<String>,
+    /// The CAs of enrolment; `None` when it is off, or has no usable CA.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enrolment: Option<EnrolmentCas>,
     /// Revocation lists of other CAs, OCSP responders and staples.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revocation_checks: Vec<crate::RevocationCheck>,
     /// Why the newest files are not in force; `None` when they are.
     pub last_reload_error: Option<ReloadError>,
+}
+
+/// The CAs of enrolment that are in force, each as the SHA-256 over its certificate's DER.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EnrolmentCas {
+    /// The one that signs.
+    pub issuing: String,
+    /// Those whose devices log in: what a source of identity has loaded from `previous_ca_file`.
+    pub trusted: Vec<String>,
 }
 
 /// A certificate in use, by facts that a TLS handshake can confirm.

@@ -30,6 +30,10 @@ pub struct Rotation {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub admin: Option<i32>,
+    /// Raise it to replace the enrolment CA that the operator made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub enrolment: Option<i32>,
     /// The id of the next root, once all devices trust it. A rotation to or from a root that you
     /// brought waits for this.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,6 +44,11 @@ pub struct Rotation {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::ca_ids")]
     pub retire: Vec<String>,
+    /// Gives up a CA whose Secret was deleted or damaged, and so locks out the devices that depend on
+    /// it. The condition CertificatesValid names the value, which holds for that one loss.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::loss_id")]
+    pub replace_lost: Option<String>,
 }
 
 impl Rotation {
@@ -62,12 +71,12 @@ pub struct AuthorityReport {
     /// The brokers that it waits for.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub waiting_for: Vec<String>,
-    /// The roots and intermediates in use.
+    /// The CAs in use. The operator accepts no Secret that lacks one on which devices depend.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<CaReport>,
 }
 
-/// A root or an intermediate.
+/// A root, an intermediate or an enrolment CA.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CaReport {

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Rotation;
-use crate::reference::IssuerRef;
+use crate::reference::{IssuerRef, KeyAlgorithm};
 use crate::schema;
 
 /// Certificates of a cluster.
@@ -50,6 +50,8 @@ impl Default for Tls {
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.secretName) || !has(self.issuerRef)",
      "message": "authority takes secretName or issuerRef, not both: leave one out"},
+    {"rule": "!has(self.keyAlgorithm) || has(self.issuerRef)",
+     "message": "keyAlgorithm needs issuerRef: name the issuer, or leave keyAlgorithm out"},
 ]))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Authority {
@@ -66,4 +68,7 @@ pub struct Authority {
     /// name it in `serverCertificates`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
+    /// The key that cert-manager makes for that CA; default: EcdsaP256. A change rotates the CA.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_algorithm: Option<KeyAlgorithm>,
 }

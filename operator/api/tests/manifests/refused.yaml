@@ -154,6 +154,14 @@
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {}}}
 - says: the name of a PersistentVolumeClaim
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: ../b}}}}
+- says: set credentialsSecretRef or serviceAccountName
+  manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b}}}}
+- says: the name of a ServiceAccount
+  manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b, serviceAccountName: other/account}}}}
+- says: a private key goes into a Secret
+  manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: b}}, encryption: {recipients: [AGE-SECRET-KEY-1A]}}}
+- says: spec.encryption.recipients
+  manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: b}}, encryption: {recipients: []}}}
 - says: timeZone needs a schedule
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: b}}, timeZone: UTC}}
 - says: endpoint must be a URL
@@ -238,3 +246,23 @@
   manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtts://b", profile: AzureIotHub, clientID: d, protocol: V5}}}
 - says: "the address asks for TLS"
   manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtts://b", tls: {mode: Disable}}}}
+- says: "spec.resources.requests.cpu"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, resources: {requests: {cpu: true}}}}
+- says: "spec.resources.requests.cpu"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, resources: {requests: {cpu: {}}}}}
+- says: "spec.resources.requests.cpu"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, resources: {requests: {cpu: {a: 1}}}}}
+- says: "spec.resources.requests.cpu"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, resources: {requests: {cpu: []}}}}
+- says: "spec.resources.requests.cpu"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, resources: {requests: {cpu: [1]}}}}
+- says: "keyAlgorithm needs issuerRef"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {authority: {keyAlgorithm: Rsa2048}}}}
+- says: "keyAlgorithm needs issuerRef"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {serverCertificates: [{secretRef: {name: a}, keyAlgorithm: Ed25519}]}}}
+- says: "keyAlgorithm needs issuerRef and no csrSecretRef"
+  manifest: {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: fleet}, authentication: {x509: {keyAlgorithm: Ed25519}}}}
+- says: "the operator makes no RSA keys"
+  manifest: {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: fleet}, authentication: {x509: {issuerRef: {name: a}, keyAlgorithm: Rsa2048}}}}
+- says: "the value that CertificatesValid names"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {authority: {rotation: {replaceLost: "yes"}}}}}

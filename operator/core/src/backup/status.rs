@@ -11,7 +11,7 @@ use operator_api::backup::{ArchiveReport, Attempt, RUN_ANNOTATION};
 use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus};
 
 use super::{Failure, Handover, Reason};
-use crate::condition::{Finding, set_conditions, whole_seconds};
+use crate::condition::{Finding, set_conditions, stall, whole_seconds};
 use crate::policy::Problem;
 use crate::schedule::Schedule;
 
@@ -48,6 +48,18 @@ pub fn no_authority() -> Failure {
     Reason::ClusterNotReady.because("the cluster's CA is not loaded: see its CertificatesValid")
 }
 
+/// Checks that an archive would hold the enrolment CA. One without it would displace those that do.
+///
+/// # Errors
+/// The cluster has one, and its `secret` is gone or empty.
+pub fn check_enrolment_ca(
+    cluster: &crate::cluster::ValidatedCluster,
+    secret: Option<&crate::user::SecretData>,
+) -> Result<(), Failure> {
+    let is_there = secret.is_some_and(|secret| secret.contains_key("tls.key"));
+    if is_there || cluster.own_enrolment_ca().is_none() { Ok(()) } else { Err(no_authority()) }
+}
+
 /// The attempt that has not ended.
 #[must_use]
 pub fn running(status: &MqttBackupStatus) -> Option<&Attempt> {
@@ -82,7 +94,7 @@ pub fn advance(
     status.next = None;
     let due = match schedule(backup) {
         Ok(schedule) => due(status, backup, schedule.as_ref()),
-        Err(failure) => return say(status, failure.finding(), now),
+        Err(failure) => return fail(status, &failure, now),
     };
     let is_due = due.is_some_and(|due| due <= now);
     status.next = due.filter(|_| !is_due).map(Time);
@@ -117,10 +129,26 @@ pub fn say(status: &mut MqttBackupStatus, ready: Finding, now: Timestamp) {
     set_conditions(&mut status.conditions, &[ready], status.observed_generation, now);
 }
 
+fn fail(status: &mut MqttBackupStatus, failure: &Failure, now: Timestamp) {
+    say(status, failure.finding(), now);
+    stall(&mut status.conditions);
+}
+
 fn schedule(backup: &MqttBackup) -> Result<Option<Schedule>, Failure> {
     let parse = |text| Schedule::parse(text, backup.spec.time_zone.as_deref());
     let parsed = backup.spec.schedule.as_deref().map(parse).transpose();
     parsed.map_err(|error| Reason::InvalidSchedule.because(error.to_string()))
+}
+
+/// The destination and the public keys. A change of either makes a backup due.
+fn target(backup: &MqttBackup) -> String {
+    let destination = &backup.spec.destination;
+    let Some(encryption) = &backup.spec.encryption else { return destination.to_string() };
+    // A key ends with its checksum.
+    let end =
+        |key: &String| format!("…{}", key.get(key.len().saturating_sub(8)..).unwrap_or_default());
+    let keys: Vec<_> = encryption.recipients.iter().map(end).collect();
+    format!("{destination} (encrypted for {})", keys.join(", "))
 }
 
 fn request(backup: &MqttBackup) -> Option<&String> {
@@ -145,7 +173,7 @@ fn due(
         return None;
     }
     let Some(attempt) = &status.attempt else { return Some(Timestamp::UNIX_EPOCH) };
-    let is_edited = attempt.destination != backup.spec.destination.to_string()
+    let is_edited = attempt.destination != target(backup)
         || (attempt.failures > 0 && !has_failed(status, backup));
     if is_requested || is_edited {
         // The second of its start names an attempt.
@@ -159,7 +187,7 @@ fn due(
 }
 
 fn start(status: &mut MqttBackupStatus, backup: &MqttBackup, now: Timestamp) {
-    let destination = backup.spec.destination.to_string();
+    let destination = target(backup);
     // A routine run leaves the verdict of the previous one in place.
     if !has_failed(status, backup) {
         let message = format!("a backup to {destination} is running");
@@ -183,7 +211,7 @@ fn end(status: &mut MqttBackupStatus, outcome: Result<ArchiveReport, Failure>, n
     attempt.failures = if outcome.is_ok() { 0 } else { attempt.failures.saturating_add(1) };
     match outcome {
         Ok(archive) => status.last = Some(archive),
-        Err(failure) => say(status, failure.finding(), now),
+        Err(failure) => fail(status, &failure, now),
     }
 }
 
@@ -191,7 +219,7 @@ fn end(status: &mut MqttBackupStatus, outcome: Result<ArchiveReport, Failure>, n
 fn success(status: &MqttBackupStatus, backup: &MqttBackup) -> Option<Finding> {
     let (attempt, last) = (status.attempt.as_ref()?, status.last.as_ref()?);
     let message = format!("{} was written to {} and read back", last.name, attempt.destination);
-    (attempt.failures == 0 && attempt.destination == backup.spec.destination.to_string())
+    (attempt.failures == 0 && attempt.destination == target(backup))
         .then(|| Finding::new("Ready", true, "BackedUp", message))
 }
 

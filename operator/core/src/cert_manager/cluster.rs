@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use operator_api::cluster::ServerCertificate;
-use operator_api::{IssuerRef, MqttCluster};
+use operator_api::{IssuerRef, KeyAlgorithm, MqttCluster};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -77,6 +77,7 @@ pub fn orders(cluster: &MqttCluster) -> Vec<Order> {
             "subject": {"organizations": ["Dunlin"]},
             "duration": AUTHORITY_DURATION,
             "usages": ["digital signature", "cert sign", "crl sign"],
+            "privateKey": private_key(tls.authority.key_algorithm),
         });
         Order::new(cluster, authority_secret(name), AUTHORITY_FIELD.into(), issuer, spec)
     });
@@ -85,12 +86,31 @@ pub fn orders(cluster: &MqttCluster) -> Vec<Order> {
         let Some(issuer) = &server.issuer_ref else { continue };
         let secret = server_secret(name, server);
         if orders.iter().all(|order| order.name != secret) {
-            let spec = json!({"dnsNames": dns_names(server), "usages": ["digital signature", "server auth"]});
+            let spec = json!({
+                "dnsNames": dns_names(server),
+                "usages": ["digital signature", "server auth"],
+                "privateKey": private_key(server.key_algorithm),
+            });
             let field = format!("tls.serverCertificates[{at}]");
             orders.push(Order::new(cluster, secret, field, issuer, spec));
         }
     }
     orders
+}
+
+/// `privateKey` of a `Certificate`. Each renewal gets a new key.
+fn private_key(algorithm: Option<KeyAlgorithm>) -> Value {
+    let mut key = match algorithm.unwrap_or_default() {
+        KeyAlgorithm::EcdsaP256 => json!({"algorithm": "ECDSA", "size": 256}),
+        KeyAlgorithm::EcdsaP384 => json!({"algorithm": "ECDSA", "size": 384}),
+        KeyAlgorithm::Ed25519 => json!({"algorithm": "Ed25519"}),
+        KeyAlgorithm::Rsa2048 => json!({"algorithm": "RSA", "size": 2048}),
+        KeyAlgorithm::Rsa3072 => json!({"algorithm": "RSA", "size": 3072}),
+        KeyAlgorithm::Rsa4096 => json!({"algorithm": "RSA", "size": 4096}),
+    };
+    key["encoding"] = json!("PKCS8");
+    key["rotationPolicy"] = json!("Always");
+    key
 }
 
 /// Why an order is not filled.
@@ -114,7 +134,6 @@ impl Order {
         spec["secretName"] = json!(name);
         spec["secretTemplate"] = json!({"labels": {WATCH_LABEL: "true", ORDERED_BY_LABEL: owner}});
         spec["issuerRef"] = issuer_ref(issuer);
-        spec["privateKey"] = json!({"algorithm": "ECDSA", "size": 256, "encoding": "PKCS8", "rotationPolicy": "Always"});
         let metadata = ObjectMeta {
             name: Some(name.clone()),
             namespace: cluster.metadata.namespace.clone(),

@@ -179,6 +179,7 @@ impl World {
             counters: self.counters,
             retire: &self.retire,
             is_founded: self.is_founded,
+            in_use: operator_pki::InUse::default(),
         };
         keep_authority(Stored { own, in_force, admin }, &wish, self.now)
     }
@@ -239,6 +240,7 @@ impl World {
             client_trust: Some(trust_digest(&text(loaded, "trust", "client"))),
             admin_trust: Some(trust_digest(&text(loaded, "trust", "admin"))),
             peer_trust: Some(trust_digest(&text(loaded, &peer, "ca.crt"))),
+            ..Seen::default()
         };
         Broker { name: format!("fleet-{at}"), seen: (self.silent != Some(at)).then_some(seen) }
     }

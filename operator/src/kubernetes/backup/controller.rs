@@ -145,7 +145,8 @@ async fn start(
     if let Some(job) = unseen.map_err(kubernetes::<Job>("read", &key.namespace, &name))? {
         return Ok(ensure_controlled_by(&job, &owner.uid)?);
     }
-    let prepared = prepared?;
+    let (prepared, spec) = (prepared?, &backup.spec);
+    jobs::admit(scope, &key.namespace, &spec.destination).await?;
     let (cluster, identities) = (&*prepared.cluster, identities(scope, key, &prepared)?);
     let packed = tokio::task::spawn_blocking(move || pack(&identities)).await;
     let packed = packed.map_err(|error| Reason::JobFailed.because(error.to_string()))?;
@@ -164,10 +165,10 @@ async fn start(
             .filter_map(|ordinal| endpoint(scope, cluster, ordinal))
             .collect(),
     });
-    let (destination, image) = (&backup.spec.destination, &*scope.caches.backups.image);
-    let order = json!(Order { destination: destination.clone(), task }).to_string();
+    let image = &*scope.caches.backups.image;
+    let order = json!(Order::new(spec, task)).to_string();
     let work = Work::BackUp { parts: secrets.len() };
-    let request = JobRequest { cluster, owner, name, work, destination, image, order };
+    let request = JobRequest { cluster, owner, name, work, spec, image, order };
     Ok(jobs::start(scope, &request).await?)
 }
 
@@ -182,7 +183,9 @@ fn identities(scope: &Scope, key: &ClusterKey, prepared: &Prepared) -> Result<Id
     let all = Identities::collect(key.to_string(), id, authority.clone(), users);
     let ca_name = prepared.cluster.names.enrolment_ca_secret();
     let enrolment_ca = cluster_secret(scope, &prepared.cluster, &ca_name);
-    let all = all.with_enrolment_ca(enrolment_ca.as_deref().map(data_of));
+    let enrolment_ca = enrolment_ca.as_deref().map(data_of);
+    status::check_enrolment_ca(&prepared.cluster, enrolment_ca.as_ref())?;
+    let all = all.with_enrolment_ca(enrolment_ca);
     // While its Secret is damaged, the authority has no keys.
     all.has_authority(&authority).then_some(all).ok_or_else(status::no_authority)
 }

@@ -17,15 +17,18 @@ use operator_core::cluster::names::{
 };
 use operator_core::policy::Problem;
 use operator_core::user::SecretData;
+use operator_core::user::replaced::{self, Look};
 
 use super::super::apply::{APPLIED_ANNOTATION, apply, digest, ensure_controlled_by};
 use super::super::cluster::brokers::Prepared;
 use super::super::cluster::data_of;
 use super::super::error::{Error, kubernetes};
+use super::super::events;
 use super::super::scope::Scope;
 use super::credentials::{Credentials, Due, own_secret};
 use super::finalizer;
 use super::order::{Ordering, issuer_of, wake_at};
+use super::revocations::KeyCheck;
 use crate::pass::credentials::{
     IssueRequest, Issued, LOOK_AGAIN, existing, given_entry, kept, missing,
 };
@@ -34,6 +37,10 @@ use crate::pass::credentials::{
 const USERS_AT_ONCE: usize = 32;
 /// How soon a Secret that could not be written is tried again.
 const RETRY: Duration = Duration::from_secs(5);
+/// How soon a Secret that a user names is looked for again, at least and for each user that waits. No
+/// watch shows one that is created without its label.
+const SEARCH_AFTER: Duration = Duration::from_secs(3);
+const SEARCH_AFTER_PER_USER: Duration = Duration::from_millis(200);
 /// A version that no object has: to write it says that there must be no object yet.
 const NO_VERSION: &str = "1";
 
@@ -41,23 +48,45 @@ const NO_VERSION: &str = "1";
 pub(super) async fn issue_all(
     scope: Arc<Scope>,
     prepared: Prepared,
-    batch: Vec<Due>,
+    mut batch: Vec<Due>,
+    check: Option<KeyCheck>,
 ) -> Vec<(String, Credentials)> {
     let (scope, prepared) = (&*scope, &prepared);
+    if let Some(check) = check {
+        let revoked = check.list(scope, &*prepared.admin).await;
+        batch.iter_mut().for_each(|due| due.revoked = Arc::clone(&revoked));
+    }
+    let waiting = batch.iter().filter(|due| due.lacks_given_secret()).count();
+    let pause = SEARCH_AFTER_PER_USER.saturating_mul(waiting.try_into().unwrap_or(u32::MAX));
+    let pause = pause.clamp(SEARCH_AFTER, LOOK_AGAIN);
     let has_orders = batch.iter().any(|due| issuer_of(&due.user).is_some());
+    let locked_out = &parking_lot::Mutex::new(Vec::new());
     let all: Vec<(String, Credentials)> = futures::stream::iter(batch)
         .map(|due| async move {
             let (is_held, mut made) =
                 tokio::join!(finalizer::add(scope, &due.user), issue(scope, prepared, &due));
+            if due.lacks_given_secret() {
+                made.renew_at = scope.now().checked_add(pause).ok();
+            }
             if !is_held {
                 made.renew_at = retry_at(scope);
+            }
+            let (was_gone, before) = (due.inputs.own.is_none(), due.before.as_ref());
+            let look = Look { was_gone, before, after: &made.credential };
+            if due.handover.is_none() && look.locks_out(&due.user, due.user.status.as_ref()) {
+                locked_out.lock().push(due.user.name_any());
             }
             (due.user.name_any(), made)
         })
         .buffer_unordered(USERS_AT_ONCE)
         .collect()
         .await;
-    if has_orders {
+    let locked_out = std::mem::take(&mut *locked_out.lock());
+    if let Some(first) = locked_out.first() {
+        let note = replaced::warning(&locked_out);
+        events::credentials_replaced(scope, &prepared.cluster, first, &note).await;
+    }
+    if has_orders || waiting > 0 {
         wake_at(scope, &prepared.cluster, all.iter().filter_map(|(_, made)| made.renew_at));
     }
     all
@@ -118,6 +147,7 @@ async fn issue_from(
         authority: &prepared.authority,
         uri: &due.inputs.uri,
         existing: existing.as_ref(),
+        revoked: &due.revoked,
     };
     let made = make(scope, prepared, &request, live).await;
     let issued = match request.conclude(made, scope.now()) {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use operator_api::{MqttCluster, MqttClusterStatus};
 use operator_core::cluster::ValidatedCluster;
-use operator_pki::{Authority, PkiError, SecretData};
+use operator_pki::{PkiError, SecretData};
 use parking_lot::Mutex;
 
 use super::super::state::write_private;
@@ -57,25 +57,31 @@ impl Laptop<'_> {
         written.map(drop).map_err(|error| chain(&error))
     }
 
-    fn journal(&self) -> PathBuf {
-        self.task.platform.state.path(format!("clusters/{}/authority.json", self.task.scoped_name))
+    /// The journal of a Secret with CAs.
+    fn journal(&self, name: &str) -> Option<PathBuf> {
+        let file = match name {
+            _ if name == authority_secret(self.cluster) => "authority.json",
+            _ if name == self.cluster.names.enrolment_ca_secret() => "enrolment.json",
+            _ => return None,
+        };
+        Some(self.task.platform.state.path(format!("clusters/{}/{file}", self.task.scoped_name)))
     }
 
-    /// The entries of a Secret are files, and a step changes several of them. So the whole is
-    /// written to a journal first, from which an interrupted write is finished.
-    fn put_authority(&self, name: &str, authority: &Authority) -> Result<(), String> {
-        let data = authority.secret_data();
-        if self.seen(name).as_ref() == Some(&data) {
+    /// The entries of a Secret are files, and a step changes several of them. So CAs are written to
+    /// a journal first, from which an interrupted write is finished.
+    fn put_whole(&self, name: &str, data: &SecretData) -> Result<(), String> {
+        let Some(path) = self.journal(name) else { return self.put(name, data) };
+        if self.seen(name).as_ref() == Some(data) {
             return Ok(());
         }
         let texts = data.iter().map(|(entry, content)| (entry, String::from_utf8_lossy(content)));
         let journal = serde_json::json!([name, texts.collect::<BTreeMap<_, _>>()]).to_string();
-        write_private(&self.journal(), journal.as_bytes()).map_err(|error| chain(&error))?;
-        self.finish()
+        write_private(&path, journal.as_bytes()).map_err(|error| chain(&error))?;
+        self.finish(name)
     }
 
-    fn finish(&self) -> Result<(), String> {
-        let path = self.journal();
+    fn finish(&self, name: &str) -> Result<(), String> {
+        let Some(path) = self.journal(name) else { return Ok(()) };
         let Ok(journal) = std::fs::read(&path) else { return Ok(()) };
         if let Ok((name, texts)) =
             serde_json::from_slice::<(String, BTreeMap<String, String>)>(&journal)
@@ -100,17 +106,15 @@ impl Backend for Laptop<'_> {
     }
 
     async fn read(&self, name: &str, _: Age) -> Result<Option<SecretData>, String> {
-        if name == authority_secret(self.cluster) {
-            self.finish()?;
-        }
+        self.finish(name)?;
         Ok(self.seen(name))
     }
 
     async fn write(&self, name: &str, content: Content<'_>) -> Result<(), String> {
         match content {
-            Content::Authority(authority) => self.put_authority(name, authority),
+            Content::Authority(authority) => self.put_whole(name, &authority.secret_data()),
             Content::EnrolmentCa(data) | Content::Leaf(data) | Content::Copies(data) => {
-                self.put(name, data)
+                self.put_whole(name, data)
             }
         }
     }
@@ -144,5 +148,19 @@ impl Backend for Laptop<'_> {
         }
         let folder = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
         format!("{folder}: {}", chain(&source))
+    }
+
+    fn lost(&self, secret: &str, source: &PkiError, id: &str) -> String {
+        let folder = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
+        format!(
+            "{folder}: {source}. The certificates in force stay until they expire. Put your newest \
+             copy of that folder back. Or confirm a new CA, which locks out the devices of the lost \
+             one: set spec.tls.authority.rotation.replaceLost to {id}"
+        )
+    }
+
+    /// The cluster's record stays with its data folders, and says that it was founded.
+    fn has_volumes_of_a_ca(&self) -> bool {
+        false
     }
 }

@@ -14,6 +14,7 @@ use super::super::backup::{identity, request_path};
 use super::super::manifest::{Kind, scoped};
 use super::super::state::make_private_dir;
 use super::{ClusterTask, now};
+use crate::backup::keys::Seal;
 use crate::backup::store::ArchiveStore;
 use crate::backup::tasks::BackUp;
 
@@ -113,6 +114,7 @@ impl ClusterTask {
         let (Some(authority), Some(admin)) = (&self.certificates.authority, &self.admin) else {
             return Err(status::no_authority());
         };
+        let seal = Seal::of(backup.spec.encryption.as_ref(), |name| self.given_secret(name))?;
         let (store, admin, series) =
             (self.destination(backup)?, Arc::clone(admin), Series::of(backup));
         let users = self.desired.users.iter().filter_map(|user| {
@@ -120,9 +122,11 @@ impl ClusterTask {
         });
         let (authority, enrolment_ca) =
             (authority.secret_data(), cluster.names.enrolment_ca_secret());
+        let enrolment_ca = self.platform.store.secret(&self.namespace, &enrolment_ca);
+        status::check_enrolment_ca(cluster, enrolment_ca.as_ref())?;
         let identities =
             Identities::collect(series.cluster.clone(), &cluster.cluster_id, authority, users)
-                .with_enrolment_ca(self.platform.store.secret(&self.namespace, &enrolment_ca));
+                .with_enrolment_ca(enrolment_ca);
         let predecessor =
             self.founding.handover.as_ref().map(|from| from.identities.cluster_id.clone());
         let task = BackUp {
@@ -131,7 +135,7 @@ impl ClusterTask {
             predecessor,
             brokers: self.brokers.endpoints(),
         };
-        Ok(Work::start(async move { task.run(&store, &admin, &identities).await }))
+        Ok(Work::start(async move { task.run(&store, seal.as_ref(), &admin, &identities).await }))
     }
 
     /// Opens the destination of `backup`. A volume claim is a folder in the state folder.
@@ -142,6 +146,6 @@ impl ClusterTask {
             make_private_dir(&folder)?;
         }
         let secret = |name: &str| self.given_secret(name);
-        ArchiveStore::open(&backup.spec.destination, folder, secret)
+        ArchiveStore::open(&backup.spec.destination, folder, secret, None)
     }
 }

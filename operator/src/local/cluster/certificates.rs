@@ -48,14 +48,7 @@ impl ClusterTask {
             made.problems.push(chain(&error));
             made.leaves = None;
         }
-        let copied = pass.copy().await;
-        if copied.enrolment_ca.is_err() && !self.is_founded() {
-            // A restore must not go on without the archive's CA, or enrolled devices are locked out.
-            made.leaves = None;
-        }
-        let lines = pass.backend.issued().into_iter().chain(copied.enrolment_ca.err());
-        lines.for_each(|line| self.say(&line));
-        self.tell_copied(copied.secret);
+        self.tell_copied(pass.copy(made.enrolment.as_ref()).await);
         made.problems.extend(pass.refused_copies());
         if let Some(admin) = &made.admin
             && (self.admin.is_none() || made.admin != before.admin)

@@ -10,6 +10,7 @@ use operator_api::MqttUser;
 use operator_api::user::CertificateReport;
 use operator_core::backup::Handover;
 use operator_core::policy::{Problem, UserCredential};
+use operator_core::user::replaced::Look;
 use operator_pki::Authority;
 
 use super::super::store::Store;
@@ -45,6 +46,8 @@ pub(super) struct Request<'a> {
     pub(super) uris: (&'a str, &'a str),
     /// The brokers' list of revoked certificates.
     pub(super) revoked: &'a List,
+    /// Hears what came of each look at a user's Secret.
+    pub(super) looked: &'a dyn Fn(&MqttUser, Look<'_>),
 }
 
 /// The credentials of a cluster's users, by the object's name.
@@ -142,6 +145,7 @@ fn make(
         authority: request.authority,
         uri,
         existing: existing.as_ref(),
+        revoked: request.revoked,
     };
     let entry = user.given_secret().map(|named| match &given {
         Some(given) => given_entry(user, &named.name, &given.1),
@@ -167,6 +171,10 @@ fn make(
         Ok(made) => (made.credential, None, made.certificate, made.renew_at),
         Err(problem) => (kept(user, None, existing.as_ref()), Some(problem), None, None),
     };
+    if handover.is_none() {
+        let (was_gone, before) = (stored.is_none(), kept(user, None, stored.as_ref()));
+        (request.looked)(user, Look { was_gone, before: Some(&before), after: &credential });
+    }
     let (user, uri) = (Arc::clone(user), uri.to_owned());
     Credentials { credential, problem, certificate, renew_at, user, given, uri }
 }

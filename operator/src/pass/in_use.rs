@@ -1,0 +1,85 @@
+//! The CAs that devices depend on. The status remembers them, because it outlasts every Secret.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use operator_api::cluster::CaReport;
+use operator_pki::{InUse, Listed, PkiError, Standing, loss_id};
+
+use super::{Backend, Pass};
+
+const STATES: [(Standing, &str); 4] = [
+    (Standing::Next, "Next"),
+    (Standing::Current, "Current"),
+    (Standing::Retiring, "Retiring"),
+    (Standing::CrossSigning, "CrossSigning"),
+];
+
+/// What the last status says of the CAs of one Secret.
+pub(super) struct Remembered {
+    pub(super) cas: Vec<Listed>,
+    is_any: bool,
+    loss_id: String,
+    is_given_up: bool,
+}
+
+impl Remembered {
+    pub(super) fn in_use(&self) -> InUse<'_> {
+        InUse { is_any: self.is_any, cas: &self.cas, is_given_up: self.is_given_up }
+    }
+
+    /// The error for a problem of their Secret.
+    pub(super) fn error<B: Backend>(
+        &self,
+        backend: &B,
+        secret: &str,
+        source: PkiError,
+    ) -> B::Error {
+        match source.is_loss() {
+            true => backend.lost(secret, &source, &self.loss_id),
+            false => backend.unusable(secret, source),
+        }
+    }
+}
+
+impl<B: Backend> Pass<'_, B> {
+    pub(super) fn remembered_authority(&self) -> Remembered {
+        let is_own = self.cluster.authority_secret.is_none();
+        let is_any = self.is_founded || is_own && self.backend.has_volumes_of_a_ca();
+        Remembered { is_any, ..self.remembered(|ca| !ca.is_for_enrolment()) }
+    }
+
+    pub(super) fn remembered_enrolment_ca(&self) -> Remembered {
+        self.remembered(Listed::is_for_enrolment)
+    }
+
+    fn remembered(&self, is_meant: impl Fn(&Listed) -> bool) -> Remembered {
+        // Until the founding, an archive may still replace the CAs.
+        let status = self.object.status.as_ref().filter(|status| status.founded && self.is_founded);
+        let reports = status.and_then(|status| status.authority.as_ref());
+        let reports = reports.iter().flat_map(|report| &report.certificates);
+        let cas: Vec<Listed> = reports.filter_map(listed).filter(is_meant).collect();
+        let cluster = self.cluster;
+        let loss_id = loss_id(&format!("{} {}", cluster.cluster_id, cluster.uid), &cas);
+        let is_given_up = cluster.rotation.replace_lost.as_ref() == Some(&loss_id);
+        Remembered { is_any: !cas.is_empty(), cas, loss_id, is_given_up }
+    }
+}
+
+/// A CA as the status has it.
+pub(super) fn report(listed: Listed) -> CaReport {
+    let state = STATES.iter().find(|(standing, _)| *standing == listed.standing);
+    CaReport {
+        id: listed.id,
+        state: state.map(|(_, name)| (*name).to_owned()).unwrap_or_default(),
+        rotation: listed.counter.map(i64::from),
+        until: listed.until.map(Time),
+    }
+}
+
+fn listed(report: &CaReport) -> Option<Listed> {
+    Some(Listed {
+        id: report.id.clone(),
+        standing: STATES.iter().find(|(_, name)| *name == report.state)?.0,
+        counter: report.rotation.and_then(|counter| u32::try_from(counter).ok()),
+        until: report.until.as_ref().map(|until| until.0),
+    })
+}

@@ -1,0 +1,30 @@
+//! Folders that devices depend on are removed from the state folder.
+
+use crate::support::Desk;
+
+#[test]
+fn a_removed_ca_is_replaced_only_on_the_users_word_and_a_removed_password_is_told() {
+    let Some(mut desk) = Desk::with_brokers() else { return };
+    desk.edit("cluster.yaml", "replicas: 3", "replicas: 1");
+    desk.up();
+    desk.is_ready_within("120s");
+    desk.stop();
+    let roots = desk.read("secrets/fleet-ca-bundle/ca.crt");
+    for secret in ["secrets/fleet-ca", "secrets/pump-17-mqtt"] {
+        std::fs::remove_dir_all(desk.state(secret)).unwrap();
+    }
+    desk.up();
+    let message = || desk.condition("mqc", "fleet", "CertificatesValid").1;
+    desk.until("the loss is told", || message().contains("fleet-ca: it is gone"));
+    assert!(!desk.state("secrets/fleet-ca").exists());
+    assert_eq!(desk.read("secrets/fleet-ca-bundle/ca.crt"), roots);
+
+    let id = message().rsplit(' ').next().unwrap().to_owned();
+    let confirmed =
+        format!("replicas: 1\n  tls: {{authority: {{rotation: {{replaceLost: {id}}}}}}}");
+    desk.edit("cluster.yaml", "replicas: 1", &confirmed);
+    desk.until_printed("a lost CA is given up");
+    desk.until_printed("the password or key of pump-17 has changed");
+    desk.is_ready_within("120s");
+    assert_ne!(desk.read("secrets/fleet-ca-bundle/ca.crt"), roots);
+}
