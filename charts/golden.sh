@@ -1,17 +1,37 @@
 #!/usr/bin/env bash
 # Renders the chart for each file in charts/golden/*.values.yaml and writes (or, with --check, compares) the result beside it.
-# The CRDs are left out: crds/ is their golden copy.
+# --check does so with Helm 4 too, where it is on PATH as helm4. The CRDs are left out: crds/ is their golden copy.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 chart=$here/mqtt-operator
-helm lint --strict "$chart" >/dev/null || { helm lint --strict "$chart"; exit 1; }
+helms=(helm)
+if [ "${1:-}" = --check ] && command -v helm4 >/dev/null; then helms+=(helm4); fi
 stale=0
-for values in "$here"/golden/*.values.yaml; do
-	want=${values%.values.yaml}.golden.yaml
-	got=$(helm template mqtt-operator "$chart" --namespace dunlin-system --kube-version 1.36.0 \
-		--api-versions admissionregistration.k8s.io/v1/MutatingAdmissionPolicy --values "$values" --set installCRDs=false)
-	if [ "${1:-}" = --check ]; then
-		diff -u "$want" <(echo "$got") || { echo "$(basename "$want") is stale: run 'make fix' and read the difference" >&2; stale=1; }
-	else echo "$got" >"$want"; fi
+
+render() {
+	"$helm" template mqtt-operator "$chart" --namespace dunlin-system --kube-version 1.36.0 \
+		--api-versions admissionregistration.k8s.io/v1/MutatingAdmissionPolicy --set installCRDs=false "$@"
+}
+
+# users EXPECTED ARGUMENTS...: the operator's pod has a fixed user, or leaves all users to Kubernetes.
+users() {
+	local found
+	found=$(render "${@:2}" | grep -oE 'runAsUser|runAsGroup|DUNLIN_ASSIGNED_USERS' | xargs)
+	[ "$found" = "$1" ] || { echo "$helm ${*:2}: expected $1, found $found" >&2; stale=1; }
+}
+
+for helm in "${helms[@]}"; do
+	"$helm" lint --strict "$chart" >/dev/null || { "$helm" lint --strict "$chart"; exit 1; }
+	for values in "$here"/golden/*.values.yaml; do
+		want=${values%.values.yaml}.golden.yaml
+		got=$(render --values "$values")
+		if [ "${1:-}" = --check ]; then
+			# The two versions differ in empty lines.
+			diff -u --ignore-blank-lines "$want" <(echo "$got") || { echo "$helm: $(basename "$want") is stale: run 'make fix' and read the difference" >&2; stale=1; }
+		else echo "$got" >"$want"; fi
+	done
+	users DUNLIN_ASSIGNED_USERS --api-versions security.openshift.io/v1
+	users DUNLIN_ASSIGNED_USERS --set assignedUsers=true
+	users 'runAsUser runAsGroup' --api-versions security.openshift.io/v1 --set assignedUsers=false
 done
 exit $stale

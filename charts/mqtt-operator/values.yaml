@@ -21,6 +21,9 @@ watchNamespaces: []
 # set). The operator then has cluster-wide rights on CertificateSigningRequests and SubjectAccessReviews.
 personalCertificates: Auto
 
+# Whether Kubernetes gives each pod its user and groups, so that operator, brokers and Jobs name none: true, false, or Auto (on OpenShift).
+assignedUsers: Auto
+
 # Whether the API server gives an MqttUser its finalizer as it is made, where it knows MutatingAdmissionPolicy (Kubernetes 1.36).
 finalizerAtCreation: true
 

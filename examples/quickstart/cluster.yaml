@@ -1,4 +1,4 @@
-# Three brokers that form one cluster, reached over TLS on port 8883. Every field left out has a default that is safe in production.
+# Three brokers that form one cluster, reached over TLS on port 8883. The defaults are safe for a small fleet; docs/guides/production.md sizes a larger one.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttCluster
 metadata:

@@ -97,6 +97,9 @@ pub struct RunArgs {
     /// Sign personal certificates for the admin API, with the roles that RBAC grants.
     #[arg(long, env = "DUNLIN_PERSONAL_CERTIFICATES")]
     pub personal_certificates: bool,
+    /// Name no user or group for brokers and Jobs, because Kubernetes assigns them, as OpenShift does.
+    #[arg(long, env = "DUNLIN_ASSIGNED_USERS")]
+    pub assigned_users: bool,
     /// This process's name among the candidates for leadership.
     #[arg(long, value_name = "NAME", env = "POD_NAME", default_value = "mqtt-operator")]
     pub identity: String,

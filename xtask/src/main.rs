@@ -10,6 +10,7 @@ mod crds;
 mod dependencies;
 mod docs;
 mod generated;
+mod health;
 mod links;
 mod reference;
 mod tidy;
@@ -20,7 +21,7 @@ mod tidy;
 enum Task {
     /// Checks that docs/reference/conformance.md names a module and a test for every statement of MQTT.
     Conformance,
-    /// Writes the CustomResourceDefinitions to crds/ and the chart, or checks them.
+    /// Writes the CustomResourceDefinitions to crds/ and the chart, and the health checks for Argo CD, or checks them.
     Crds {
         /// Fails when a file is stale instead of writing it.
         #[arg(long)]

@@ -22,8 +22,10 @@ spec:
       {{- end }}
       securityContext:
         runAsNonRoot: true
+        {{- if not (include "mqtt-operator.assignedUsers" .) }}
         runAsUser: 10001
         runAsGroup: 10001
+        {{- end }}
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: operator
@@ -54,6 +56,9 @@ spec:
               value: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
             {{- if include "mqtt-operator.signs" . }}
             - {name: DUNLIN_PERSONAL_CERTIFICATES, value: "true"}
+            {{- end }}
+            {{- if include "mqtt-operator.assignedUsers" . }}
+            - {name: DUNLIN_ASSIGNED_USERS, value: "true"}
             {{- end }}
             - {name: DUNLIN_LOG, value: {{ .Values.log.level | quote }}}
             - {name: DUNLIN_LOG_FORMAT, value: {{ .Values.log.format | quote }}}

@@ -8,7 +8,8 @@ use std::path::PathBuf;
 const LEFT_OUT_FILE: &str = "DUNLIN_TEST_LEFT_OUT";
 
 /// Programs whose Debian package has another name.
-const PACKAGES: [(&str, &[&str]); 10] = [
+const PACKAGES: [(&str, &[&str]); 11] = [
+    ("age", &["age-keygen"]),
     ("default-jre-headless", &["java"]),
     ("etcd-server", &["etcd"]),
     ("ldap-utils", &["ldapmodify"]),
@@ -63,6 +64,7 @@ pub fn program(name: &str) -> Option<PathBuf> {
     let package = PACKAGES.iter().find(|(_, programs)| programs.contains(&name));
     let need = match name {
         "minio" => "conda-forge's minio-server".to_owned(),
+        "kubectl" => "kubectl, on PATH".to_owned(),
         _ => format!("apt install {}", package.map_or(name, |(package, _)| package)),
     };
     or_left_out(found, &need)

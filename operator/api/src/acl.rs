@@ -197,7 +197,8 @@ pub enum TopicMatch {
 /// One right.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self.match == 'Pattern' || self.actions.all(a, a == 'Subscribe' || a == 'Unsubscribe')",
+    {"rule": "!has(self.match) || self.match == 'Pattern' || \
+         self.actions.all(a, a == 'Subscribe' || a == 'Unsubscribe')",
      "message": "match Literal is for the actions Subscribe and Unsubscribe: put the others into another rule"},
 ]))]
 #[serde(rename_all = "camelCase")]

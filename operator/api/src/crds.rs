@@ -2,7 +2,7 @@
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::kinds::KINDS;
 
@@ -16,6 +16,7 @@ pub fn crds() -> Vec<CustomResourceDefinition> {
 ///
 /// It differs from the derived one in that nothing is nullable, so that the API server drops a
 /// `null` and fills in the default, and in that only formats are named that Kubernetes knows.
+/// Items of lists have no defaults, and an object that the operator has not seen has a status that says so.
 #[must_use]
 pub fn crd<K: CustomResourceExt>() -> CustomResourceDefinition {
     let mut crd = K::crd();
@@ -27,12 +28,38 @@ pub fn crd<K: CustomResourceExt>() -> CustomResourceDefinition {
     crd
 }
 
-/// A schema without `nullable` and without formats that Kubernetes doesn't know.
 fn tidied(mut schema: Value) -> Value {
     tidy(&mut schema);
+    let fields = &mut schema["openAPIV3Schema"]["properties"];
+    leave_lists_as_written(&mut fields["spec"], false);
+    // Flux and Helm take an object without `observedGeneration` for ready.
+    fields["status"]["default"] = json!({"observedGeneration": -1});
+    fields["status"]["properties"]["observedGeneration"]["default"] = json!(-1);
     schema
 }
 
+/// Moves the defaults within lists into the descriptions. The types fill them in when an object is read.
+///
+/// kubectl and Argo CD compare a list as a whole. With defaults in its items the stored list never equals the
+/// manifest's: each apply is a change, and a second field manager meets a conflict.
+fn leave_lists_as_written(schema: &mut Value, is_in_list: bool) {
+    let Value::Object(schema) = schema else { return };
+    if is_in_list
+        && let Some(default) = schema.remove("default").filter(|default| !default.is_object())
+        && let Some(Value::String(description)) = schema.get_mut("description")
+    {
+        let text = default.as_str().map_or_else(|| default.to_string(), str::to_owned);
+        *description = format!("{description} Default: `{text}`.");
+    }
+    if let Some(Value::Object(fields)) = schema.get_mut("properties") {
+        fields.values_mut().for_each(|field| leave_lists_as_written(field, is_in_list));
+    }
+    if let Some(items) = schema.get_mut("items") {
+        leave_lists_as_written(items, true);
+    }
+}
+
+/// Removes `nullable`, and formats that Kubernetes doesn't know.
 fn tidy(schema: &mut Value) {
     match schema {
         Value::Object(fields) => {

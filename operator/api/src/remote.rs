@@ -8,9 +8,9 @@ use crate::reference::{SecretKeyRef, SecretName};
 /// TLS towards a server.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)",
+    {"rule": "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)",
      "message": "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"},
-    {"rule": "self.mode != 'Disable' || !has(self.certificateSecretRef)",
+    {"rule": "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)",
      "message": "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"},
 ]))]
 #[serde(rename_all = "camelCase")]

@@ -104,3 +104,25 @@ fn no_rule_has_a_function_that_came_after_kubernetes_1_30() {
         }
     }
 }
+
+#[test]
+fn no_item_of_a_list_gets_a_default_that_its_manifest_lacks() {
+    fn walk(schema: &Value, path: &str) {
+        assert!(!path.contains("[]") || schema["default"].is_null(), "{path} has a default");
+        for (name, field) in schema["properties"].as_object().into_iter().flatten() {
+            walk(field, &format!("{path}.{name}"));
+        }
+        for (inner, mark) in [("items", "[]"), ("additionalProperties", ".*")] {
+            if schema[inner].is_object() {
+                walk(&schema[inner], &format!("{path}{mark}"));
+            }
+        }
+    }
+    for crd in crds() {
+        let crd = serde_json::to_value(crd).unwrap();
+        walk(
+            &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"],
+            "spec",
+        );
+    }
+}

@@ -154,7 +154,15 @@ async fn api_server_agrees_with_the_table() {
         let created = api.create(&params, &object(&manifest)).await;
         let created = created.unwrap_or_else(|error| panic!("{manifest}\n{error}"));
         let locally = admit(&with_api_version(&manifest), None).unwrap();
-        assert_eq!(created.data["spec"], locally["spec"], "the defaults differ");
+        let mut stored = with_api_version(&manifest);
+        stored["spec"] = created.data["spec"].clone();
+        assert_eq!(admit(&stored, None).unwrap()["spec"], locally["spec"], "the defaults differ");
+        let fields = |spec: &Value| Vec::from_iter(spec.as_object().unwrap().keys().cloned());
+        let is_stored = |field: &String| stored["spec"].get(field).is_some();
+        assert!(
+            fields(&locally["spec"]).iter().all(is_stored),
+            "a default is not stored: {stored}"
+        );
     }
     for refused in serde_yaml::from_str::<Vec<Refused>>(REFUSED).unwrap() {
         let api = api_of(&client, "default", &refused.manifest);

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use operator_api::{MqttAcl, MqttAclStatus};
 
-use crate::condition::{Finding, set_conditions};
+use crate::condition::{Finding, set_conditions, stall};
 use crate::policy::{AclFacts, Enforcement, Problem};
 use crate::user::status::enforced;
 
@@ -72,6 +72,9 @@ pub fn status(input: &AclStatusInput<'_>) -> MqttAclStatus {
     }
     let findings = [ready, compiled, enforced, conflicts(input)];
     set_conditions(&mut status.conditions, &findings, generation, input.now);
+    if input.facts.iter().flat_map(|facts| &facts.problems).any(|it| it.reason.needs_edit()) {
+        stall(&mut status.conditions);
+    }
     status
 }
 
@@ -102,7 +105,7 @@ fn conflicts(input: &AclStatusInput<'_>) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::condition::is_true;
+    use crate::condition::{is_stalled, is_true};
     use crate::policy::{Problem, ProblemReason};
 
     fn acl() -> MqttAcl {
@@ -155,6 +158,10 @@ mod tests {
             let now = Timestamp::from_second(1).unwrap();
             let status =
                 status(&AclStatusInput { acl: &acl, before: None, facts, enforcement, now });
+            assert_eq!(
+                is_stalled(&status.conditions),
+                facts.is_some_and(|it: &AclFacts| !it.problems.is_empty())
+            );
             is_true(&status.conditions, "Ready", Some(1))
         };
         assert!(ready(Some(&sound), &enforced));

@@ -57,19 +57,26 @@ impl Finding {
     }
 }
 
+/// The condition by which Flux and Argo CD tell a failure from a wait. It is there only while it is True.
+pub const STALLED: &str = "Stalled";
+
 /// The longest message that Kubernetes accepts in a condition, in bytes.
 const MESSAGE_LENGTH_MAX: usize = 32_768;
 
 /// Writes what was found into the conditions, about one generation of the object.
 ///
 /// `lastTransitionTime` moves only when a condition's status does, so that writing the same
-/// findings again changes nothing. Conditions that were not looked at stay as they are.
+/// findings again changes nothing. Conditions that were not looked at stay as they are, but
+/// a new `Ready` ends [`STALLED`].
 pub fn set_conditions(
     conditions: &mut Vec<Condition>,
     findings: &[Finding],
     generation: Option<i64>,
     now: Timestamp,
 ) {
+    if findings.iter().any(|finding| finding.type_ == "Ready") {
+        conditions.retain(|condition| condition.type_ != STALLED);
+    }
     for finding in findings {
         let mut message = finding.message.clone();
         if message.len() > MESSAGE_LENGTH_MAX {
@@ -95,6 +102,24 @@ pub fn set_conditions(
             None => conditions.push(condition),
         }
     }
+}
+
+/// Says that what `Ready` reports is a failure, not a wait. It does nothing unless `Ready` is False.
+pub fn stall(conditions: &mut Vec<Condition>) {
+    conditions.retain(|condition| condition.type_ != STALLED);
+    let ready =
+        conditions.iter().find(|one| one.type_ == "Ready" && one.status == "False").cloned();
+    conditions.extend(ready.map(|ready| Condition {
+        type_: STALLED.into(),
+        status: "True".into(),
+        ..ready
+    }));
+}
+
+/// Whether [`stall`] holds.
+#[cfg(test)]
+pub(crate) fn is_stalled(conditions: &[Condition]) -> bool {
+    conditions.iter().any(|condition| condition.type_ == STALLED && condition.status == "True")
 }
 
 /// Restores the times of conditions that changed and changed back while a status was put together.
@@ -151,6 +176,26 @@ mod tests {
         assert_eq!(conditions[0].last_transition_time.0, at(40));
         assert!(is_true(&conditions, "Ready", Some(2)));
         assert!(!is_true(&conditions, "Ready", Some(3)));
+    }
+
+    #[test]
+    fn a_stall_repeats_ready_changes_nothing_when_said_again_and_ends_with_the_next_ready() {
+        let say = |conditions: &mut Vec<Condition>, is_ready: bool, second| {
+            let ready = Finding::new("Ready", is_ready, "InvalidTopic", "mend it");
+            set_conditions(conditions, &[ready], Some(1), at(second));
+        };
+        let mut conditions = Vec::new();
+        say(&mut conditions, false, 1);
+        stall(&mut conditions);
+        let first = conditions.clone();
+        assert!(is_stalled(&first) && first[1].message == "mend it");
+        say(&mut conditions, false, 2);
+        assert!(!is_stalled(&conditions));
+        stall(&mut conditions);
+        assert_eq!(conditions, first);
+        say(&mut conditions, true, 3);
+        stall(&mut conditions);
+        assert!(!is_stalled(&conditions));
     }
 
     #[test]

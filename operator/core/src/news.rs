@@ -66,6 +66,12 @@ impl<'a> From<&'a IntegrationStatus> for Said<'a> {
 }
 
 impl<'a> Said<'a> {
+    /// Whether the operator has written no status yet.
+    #[must_use]
+    pub fn is_nothing(&self) -> bool {
+        self.conditions.is_empty()
+    }
+
     /// A crowded queue, or a certificate near its end.
     fn warning(&self) -> Option<&'a Condition> {
         let types = [QUEUE_HAS_ROOM, CERTIFICATE_RENEWED];

@@ -21,6 +21,10 @@ const WAIT_WITH_SECRET: Duration = Duration::from_secs(3);
 /// Shortest pause between two looks at the request.
 const LOOK: Duration = Duration::from_millis(25);
 
+/// What a user lacks who may not ask for a certificate.
+const LOGIN_ADVICE: &str = "ask for a ClusterRoleBinding to the chart's ClusterRole \
+    mqtt-operator-api-login (docs/reference/admin-api.md)";
+
 /// The operator's own certificate.
 pub(super) async fn shared(session: &Session, cluster: &str) -> Result<SecretData> {
     session.platform.secret(&session.namespace, &ClusterNames::new(cluster).admin_secret()).await
@@ -56,7 +60,15 @@ async fn personal(
 ) -> Result<SecretData> {
     let (api, key) = (Api::all(client.clone()), SigningRequest::new()?);
     let request = access::request(namespace, cluster, &key.pem);
-    let name = in_time(api.create(&PostParams::default(), &request)).await?.name_any();
+    let params = PostParams::default();
+    let create = async {
+        match api.create(&params, &request).await {
+            Err(kube::Error::Api(status)) if status.code == 403 => Ok(Err(status.message)),
+            other => other.map(Ok),
+        }
+    };
+    let name =
+        in_time(create).await?.map_err(|refusal| anyhow!("{refusal}: {LOGIN_ADVICE}"))?.name_any();
     let started = Instant::now();
     while started.elapsed() < wait {
         sleep(LOOK.max(started.elapsed() / 8)).await;

@@ -84,6 +84,8 @@ pub struct Settings {
     pub fleet: super::Fleet,
     /// Whether it answers requests for personal certificates, which takes cluster-wide rights.
     pub signs_personal_certificates: bool,
+    /// Whether Kubernetes gives each pod its user and groups.
+    pub assigns_users: bool,
     /// What tells it the date.
     pub clock: super::Clock,
 }

@@ -20,6 +20,7 @@ pub fn settings() -> Settings {
         identity: "operator-0".into(),
         cluster_domain: "cluster.local".into(),
         signs_personal_certificates: false,
+        assigns_users: false,
         monitoring: Default::default(),
         concurrency: 4,
         fleet: Default::default(),

@@ -9,6 +9,7 @@ use super::api_server::{World, clients};
 /// The status of a future operator: today's CRD is an old one for it.
 fn newer_status(replicas: Value, weather: &str) -> Value {
     json!({
+        "observedGeneration": 1,
         "replicas": replicas,
         "weather": weather,
         "tide": {"high": true},
@@ -29,6 +30,7 @@ async fn on_a_real_api_server_fields_that_the_crd_lacks_are_left_out_and_cause_n
 
     assert!(write(newer_status(json!(2), "fair")).await.unwrap());
     let declared = json!({
+        "observedGeneration": 1,
         "replicas": 2,
         "policy": {"users": 1, "rules": 2},
         "brokers": [{"name": "fleet-0"}, {"name": "fleet-1"}],

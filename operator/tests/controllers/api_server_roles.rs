@@ -104,7 +104,9 @@ async fn a_user_gets_a_certificate_with_the_role_that_rbac_grants() {
     world.brokers.set_feature_level(4);
     has(&whoami(&world, "viewer").await, CERTIFIED);
     has(&whoami(&world, "reader").await, "RBAC gives you no role");
-    has(&whoami(&world, "outsider").await, "cannot create resource \"certificatesigningrequests\"");
+    let refusal = whoami(&world, "outsider").await;
+    has(&refusal, "cannot create resource \"certificatesigningrequests\"");
+    has(&refusal, "a ClusterRoleBinding to the chart's ClusterRole mqtt-operator-api-login");
     for role in roles {
         let certificate = ask("fleet", role).await;
         has(&certificate, &format!("k8s:a-{role}"));

@@ -66,6 +66,7 @@ async fn a_revert_leaves_the_spec_survives_a_restart_and_can_be_tried_again() {
     world.apply_cluster(bad.clone());
     until_back(&world, 2).await;
     assert_eq!(world.cluster()["spec"], bad);
+    assert_eq!(World::reason(&world.cluster(), "Stalled"), "Reverted");
     assert!(world.cluster_message("Reverted").contains("ImagePullBackOff: no image"));
     world.until("an Event", |world| world.has_event("Warning Reverted")).await;
     running.stop().await;

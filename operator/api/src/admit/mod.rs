@@ -36,7 +36,11 @@ struct Rules {
 impl Rules {
     fn of<K: CustomResourceExt>() -> Self {
         let mut crd = serde_json::to_value(crd::<K>()).unwrap_or_default();
-        let schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].take();
+        let mut schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].take();
+        // The API server fills in that status when it reads an object, not when it admits one.
+        if let Some(status) = schema["properties"]["status"].as_object_mut() {
+            status.remove("default");
+        }
         let compiled = compile_schema(&schema);
         Self { schema, compiled }
     }

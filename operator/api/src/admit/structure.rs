@@ -24,12 +24,6 @@ impl Walk {
     }
 
     fn value(&mut self, schema: &Value, value: &Value, path: &str) {
-        if schema["x-kubernetes-int-or-string"] == true {
-            if !value.is_i64() && !value.is_string() {
-                self.refuse(path, "must be a whole number or a string".into());
-            }
-            return;
-        }
         match (schema["type"].as_str(), value) {
             (Some("object"), Value::Object(fields)) => self.object(schema, fields, path),
             (Some("array"), Value::Array(items)) => self.array(schema, items, path),
@@ -41,6 +35,11 @@ impl Walk {
                 self.number(schema, number.as_f64().unwrap_or(f64::MAX), path);
             }
             (None, _) if schema["pattern"].is_string() => self.word_or_object(schema, value, path),
+            (None, Value::Object(_) | Value::Array(_) | Value::Bool(_))
+                if schema["maxProperties"] == 0 =>
+            {
+                self.refuse(path, format!("must be a number or a string, not {}", kind_of(value)));
+            }
             (Some("boolean"), Value::Bool(_)) | (None, _) => {}
             (Some(wanted), _) => {
                 self.refuse(path, format!("must be {}, not {}", article(wanted), kind_of(value)));

@@ -90,7 +90,7 @@ impl ServiceType {
 /// The Service in front of a listener.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "!has(self.nodePort) || self.type != 'ClusterIP'",
+    {"rule": "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')",
      "message": "nodePort needs service.type NodePort or LoadBalancer"},
 ]))]
 #[serde(rename_all = "camelCase")]
@@ -136,12 +136,13 @@ impl Default for ListenerLimits {
 /// Where MQTT clients connect.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self.protocol in ['mqtts', 'wss'] || self.acknowledgePlaintext",
+    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || \
+         (has(self.acknowledgePlaintext) && self.acknowledgePlaintext)",
      "message": "this listener is not encrypted: use protocol mqtts or wss, or set acknowledgePlaintext: true"},
-    {"rule": "self.protocol in ['mqtts', 'wss'] || !has(self.authentication) || \
+    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || !has(self.authentication) || \
          !('x509' in self.authentication)",
      "message": "x509 needs an encrypted listener: use protocol mqtts or wss, or leave x509 out"},
-    {"rule": "self.protocol in ['mqtts', 'wss'] || !has(self.clientCertificates) || \
+    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || !has(self.clientCertificates) || \
          self.clientCertificates == 'none'",
      "message": "clientCertificates needs an encrypted listener: use protocol mqtts or wss, or leave it out"},
     {"rule": "!has(self.authentication) || !('x509' in self.authentication) || \

@@ -138,7 +138,8 @@ pub struct MqttClusterSpec {
     /// The brokers' image.
     #[serde(default)]
     pub image: Image,
-    /// The broker container's requests and limits.
+    /// The broker container's requests and limits. Where neither names `cpu` or `memory`, it requests 100m
+    /// and 256Mi, unless an operator before 0.2.0 made the cluster.
     #[serde(default)]
     pub resources: Resources,
     /// The brokers' volumes.

@@ -77,6 +77,7 @@
 - {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: New}}
 - {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: Backup}}
 - {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, foundedFrom: {backup: {name: nightly, at: latest}}}}
+- {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b, serviceAccountName: backups}}, encryption: {recipients: [age1a], privateKeysSecretRef: {name: k}}}}
 - {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: b}}}}
 - {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b, prefix: mqtt/a, credentialsSecretRef: {name: s}}}}}
 - {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: a}, authentication: {password: {hashSecretRef: {name: h}}}}}
@@ -112,3 +113,4 @@
 - {kind: MqttSink, metadata: {name: a}, spec: {clusterRef: {name: fleet}, http: {url: "https://a/b", headers: [{name: X, secretRef: {name: s}}]}}}
 - {kind: MqttRule, metadata: {name: a}, spec: {clusterRef: {name: fleet}, sql: x, actions: [{sink: {name: a, method: PUT}}, {republish: {topic: a, qos: 1}}, {bridge: {name: b, topic: a, qosFrom: "${qos}"}}], queue: {bytesMax: 1Gi, whenFull: DropNewest}}}
 - {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtts://b:8883", protocol: V311, clientID: p}, will: {topic: a}, topics: [{filter: "a/#"}, {direction: In, filter: "", localPrefix: a, remotePrefix: b}]}}
+- {kind: MqttCluster, metadata: {name: half-a-core}, spec: {version: 0.1.0, resources: {requests: {cpu: 0.5}, limits: {cpu: 2}}}}

@@ -70,6 +70,29 @@ fn a_backup_without_schedule_runs_once_and_once_for_each_request() {
 }
 
 #[test]
+fn a_new_public_key_makes_a_backup_due() {
+    let mut status = MqttBackupStatus::default();
+    let with = |key| backup(&format!("encryption: {{recipients: [{key}]}}"));
+    assert!(runs(&mut status, &backup(""), "01T00:00:00", None));
+    assert!(runs(&mut status, &with("age1first"), "01T00:01:00", None));
+    assert!(!runs(&mut status, &with("age1first"), "01T00:02:00", None));
+    assert!(runs(&mut status, &with("age1second"), "01T00:03:00", None));
+    assert!(status.conditions[0].message.contains("encrypted for …e1second"));
+}
+
+#[test]
+fn encrypted_and_plain_archives_are_one_series() {
+    let listing =
+        ["1T000000Z_AAAAAAAA.backup", "2T000000Z_AAAAAAAA.backup.age", "3T000000Z_AAAAAAAA.age"];
+    let (listing, series) =
+        (listing.map(|end| format!("iot_fleet_nightly_2026030{end}")), Series::of(&backup("")));
+    assert_eq!(series.expired(&listing, 1), [&listing[0]]);
+    for at in [At::Latest, At::parse(Some(&listing[1])).unwrap()] {
+        assert_eq!(series.pick(&listing, &at).unwrap(), listing[1]);
+    }
+}
+
+#[test]
 fn a_failure_is_tried_again_ever_later_and_at_once_after_an_edit() {
     let (mut backup, status) = (backup(""), &mut MqttBackupStatus::default());
     let times = ["01T12:00:00", "01T12:00:14", "01T12:00:15", "01T12:00:44", "01T12:00:45"];
@@ -88,7 +111,9 @@ fn a_failure_is_tried_again_ever_later_and_at_once_after_an_edit() {
 fn a_schedule_is_failing_from_a_failure_until_the_next_success() {
     let (backup, status) = (backup("schedule: '@daily'"), &mut MqttBackupStatus::default());
     let fails = |status: &MqttBackupStatus| {
-        is_failing(&MqttBackup { status: Some(status.clone()), ..backup.clone() })
+        let fails = is_failing(&MqttBackup { status: Some(status.clone()), ..backup.clone() });
+        assert_eq!(crate::condition::is_stalled(&status.conditions), fails);
+        fails
     };
     advance(status, &backup, None, at("01T12:00"));
     assert!(!fails(status), "the first backup is running");

@@ -6,13 +6,13 @@ use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use operator_api::backup::Destination;
+use operator_api::backup::{ENDPOINTS_ANNOTATION, MqttBackupSpec, S3};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{Failure, Reason};
 use crate::cluster::ValidatedCluster;
-use crate::cluster::build::metadata;
+use crate::cluster::build::{metadata, pod_security};
 use crate::cluster::names::{ADMIN_PORT, MANAGED_BY_LABEL, MANAGER, NAME_LABEL};
 
 /// The variable that holds a Job's order.
@@ -23,6 +23,8 @@ pub const MOUNTS: &str = "/mnt";
 pub const DESTINATION_MOUNT: &str = "destination";
 /// The mount of the certificate for the admin API.
 pub const ADMIN_MOUNT: &str = "admin";
+/// The mount of the Secret with the private keys of archives.
+pub const KEYS_MOUNT: &str = "keys";
 /// The mount of the packed identities: one file for each part, in the order of their names.
 pub const IDENTITIES_MOUNT: &str = "identities";
 /// The entry of a Secret that holds a part of packed identities.
@@ -31,7 +33,6 @@ pub const PART_ENTRY: &str = "part";
 pub const PARTS_MAX: usize = 128;
 
 const CLUSTER_LABEL: &str = "mqtt.dunlin.io/cluster";
-const USER_ID: i64 = 10001;
 const DEADLINE_SECONDS: i64 = 2 * 60 * 60;
 /// A failed restore is tried again when Kubernetes has removed its Job.
 const RESTORE_RETRY_SECONDS: i32 = 60;
@@ -81,12 +82,43 @@ pub struct JobRequest<'a> {
     pub name: String,
     /// Its work.
     pub work: Work,
-    /// The place of the archives.
-    pub destination: &'a Destination,
+    /// The place and the keys of the archives.
+    pub spec: &'a MqttBackupSpec,
     /// The operator's image.
     pub image: &'a str,
     /// The order, as JSON.
     pub order: String,
+}
+
+impl JobRequest<'_> {
+    /// The pod's ServiceAccount; `None` for the namespace's default.
+    fn service_account(&self) -> Option<String> {
+        let own = (self.work == Work::Fetch).then(|| account_name(&self.cluster.name));
+        self.spec.destination.service_account().map(str::to_owned).or(own)
+    }
+}
+
+/// Decides whether Jobs for `s3` may run as the ServiceAccount `name`, which is `account`.
+///
+/// # Errors
+/// The account is missing, or does not list the endpoint. Whoever writes an MqttBackup could
+/// otherwise use every role of the namespace, and have requests signed for a host of their choice.
+pub fn admit(s3: &S3, name: &str, account: Option<&ServiceAccount>) -> Result<(), Failure> {
+    let Some(account) = account else {
+        let message = format!("ServiceAccount {name} is missing: create it in this namespace");
+        return Err(Reason::CredentialsMissing.because(message));
+    };
+    let listed =
+        account.metadata.annotations.as_ref().and_then(|all| all.get(ENDPOINTS_ANNOTATION));
+    let endpoint = s3.endpoint.trim_end_matches('/');
+    let mut listed = listed.into_iter().flat_map(|list| list.split(','));
+    if listed.any(|one| one.trim().trim_end_matches('/') == endpoint) {
+        return Ok(());
+    }
+    Err(Reason::AccessDenied.because(format!(
+        "ServiceAccount {name} does not allow backups to {endpoint}: add that to its annotation \
+         {ENDPOINTS_ANNOTATION}"
+    )))
 }
 
 fn typed<K: DeserializeOwned + Default>(object: Value) -> K {
@@ -138,21 +170,14 @@ pub fn build(request: &JobRequest<'_>) -> Job {
     let pull_secrets: Vec<_> = cluster.pull_secrets.iter().map(|n| json!({"name": n})).collect();
     let pod = json!({
         "restartPolicy": "Never",
-        "serviceAccountName": (work == Work::Fetch).then(|| account_name(&cluster.name)),
+        "serviceAccountName": request.service_account(),
         "automountServiceAccountToken": work == Work::Fetch,
         "enableServiceLinks": false,
         "terminationGracePeriodSeconds": 1,
         "imagePullSecrets": pull_secrets,
         "nodeSelector": brokers["nodeSelector"],
         "tolerations": brokers["tolerations"],
-        "securityContext": {
-            "runAsNonRoot": true,
-            "runAsUser": USER_ID,
-            "runAsGroup": USER_ID,
-            "fsGroup": USER_ID,
-            "fsGroupChangePolicy": "OnRootMismatch",
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
+        "securityContext": pod_security(cluster),
         "containers": [container],
         "volumes": volumes,
     });
@@ -173,13 +198,17 @@ fn volumes(request: &JobRequest<'_>) -> Vec<Value> {
         json!({"name": name, "projected": {"defaultMode": 0o440, "sources": sources}})
     };
     let mut volumes = Vec::new();
-    if let Some(claim) = &request.destination.volume_claim {
+    if let Some(claim) = &request.spec.destination.volume_claim {
         let claim = json!({"claimName": claim.name});
         volumes.push(json!({"name": DESTINATION_MOUNT, "persistentVolumeClaim": claim}));
-    } else if let Some(s3) = &request.destination.s3 {
+    } else if let Some(name) = request.spec.destination.s3.as_ref().and_then(S3::secret) {
         // Optional, so that the Job starts and can say that the Secret is missing.
-        let secret = json!({"name": s3.credentials_secret_ref.name, "optional": true});
+        let secret = json!({"name": name, "optional": true});
         volumes.push(secrets(DESTINATION_MOUNT, vec![secret]));
+    }
+    let keys = request.spec.encryption.as_ref().and_then(|e| e.private_keys_secret_ref.as_ref());
+    if let Some(keys) = keys {
+        volumes.push(secrets(KEYS_MOUNT, vec![json!({"name": keys.name, "optional": true})]));
     }
     if request.work != Work::Fetch {
         let secret = json!({"name": request.cluster.names.admin_secret()});
@@ -211,9 +240,11 @@ pub fn network_policy(cluster: &ValidatedCluster) -> NetworkPolicy {
     }))
 }
 
-/// An account that may apply the Secrets of the cluster's handover, and do nothing else.
+/// An account that may apply the Secrets of the cluster's handover, and do nothing else. The
+/// binding gives that right to the account that the Job runs as.
 #[must_use]
-pub fn account(cluster: &ValidatedCluster) -> (ServiceAccount, Role, RoleBinding) {
+pub fn account(request: &JobRequest<'_>) -> (ServiceAccount, Role, RoleBinding) {
+    let (cluster, subject) = (request.cluster, request.service_account());
     let name = account_name(&cluster.name);
     let metadata = metadata(cluster, name.clone());
     let secrets: Vec<_> = (0..PARTS_MAX).map(|part| handover_secret(&cluster.name, part)).collect();
@@ -226,7 +257,7 @@ pub fn account(cluster: &ValidatedCluster) -> (ServiceAccount, Role, RoleBinding
     let binding = json!({
         "metadata": metadata,
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": name},
-        "subjects": [{"kind": "ServiceAccount", "name": name, "namespace": cluster.namespace}],
+        "subjects": [{"kind": "ServiceAccount", "name": subject, "namespace": cluster.namespace}],
     });
     let role = json!({"metadata": metadata, "rules": [rule]});
     (typed(json!({"metadata": metadata})), typed(role), typed(binding))

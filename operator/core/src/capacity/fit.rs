@@ -1,8 +1,9 @@
 //! Whether the memory and the disk of a spec can hold the queues that it allows. Pure.
 //!
-//! The answer follows from the spec alone, so neither traffic nor new figures change it.
+//! The answer follows from the spec and the pods' limit alone, so neither traffic nor new figures change it.
 
 use broker_config::{BUDGET_PERCENT, Config, Durability};
+use k8s_openapi::api::core::v1::Pod;
 use operator_api::{Condition, measure};
 
 use super::USABLE_PERCENT;
@@ -33,10 +34,27 @@ pub(super) const fn default_budget(limit: u64) -> u64 {
 /// The condition [`QUEUES_FIT`]; `None` if the brokers' configuration is invalid.
 #[must_use]
 pub fn queues_fit(cluster: &ValidatedCluster) -> Option<Finding> {
+    fit(cluster, memory_limit(cluster))
+}
+
+/// The same where the spec has no memory limit and a broker's pod has one, as a LimitRange gives it.
+/// `None` in every other case.
+#[must_use]
+pub fn queues_fit_in(cluster: &ValidatedCluster, pod: &Pod) -> Option<Finding> {
+    if memory_limit(cluster).is_some() {
+        return None;
+    }
+    let broker =
+        pod.spec.as_ref()?.containers.iter().find(|container| container.name == "broker")?;
+    let limit = broker.resources.as_ref()?.limits.as_ref()?.get("memory")?;
+    fit(cluster, Some(bytes(&limit.0)?))
+}
+
+fn fit(cluster: &ValidatedCluster, limit: Option<u64>) -> Option<Finding> {
     let config = configuration::effective(cluster)?;
     // Without Kubernetes, `resources` and `storage.size` have no effect.
     let is_kubernetes = cluster.platform != Platform::Local;
-    let limit = memory_limit(cluster).filter(|_| is_kubernetes);
+    let limit = limit.filter(|_| is_kubernetes);
     let configured = Some(config.limits.memory_bytes_max).filter(|bytes| *bytes > 0);
     let budget = configured.or(limit.map(default_budget));
     let usable =
@@ -81,7 +99,11 @@ fn memory_limit(cluster: &ValidatedCluster) -> Option<u64> {
         Some(value) => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
         None => cluster.resources.limits.get("memory")?.0.clone(),
     };
-    u64::try_from(measure::quantity(&text)? / 1_000_000_000).ok().filter(|bytes| *bytes > 0)
+    bytes(&text)
+}
+
+fn bytes(quantity: &str) -> Option<u64> {
+    u64::try_from(measure::quantity(quantity)? / 1_000_000_000).ok().filter(|bytes| *bytes > 0)
 }
 
 /// The bytes that a configuration allows. A share of an unknown budget is 0.

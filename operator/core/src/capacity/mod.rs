@@ -16,7 +16,7 @@ mod plan_test;
 
 pub use amount::Bytes;
 pub use figures::{Figures, FiguresError, Source};
-pub use fit::{QUEUES_FIT, queue_warning, queues_fit};
+pub use fit::{QUEUES_FIT, queue_warning, queues_fit, queues_fit_in};
 pub use fleet::{Fleet, FleetError};
 pub use fullness::fullness;
 pub use plan::{Bottleneck, Plan, Size, plan};

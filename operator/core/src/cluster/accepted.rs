@@ -67,6 +67,7 @@ mod tests {
             trust: build::TrustAnchors::default(),
             accepted: record(&cluster(spec), &History::default()),
             existing_volume_size: None,
+            has_default_requests: true,
         };
         build::build(&valid, &facts).config_map
     }

@@ -30,6 +30,19 @@ pub enum ProblemReason {
 }
 
 impl ProblemReason {
+    /// Whether only an edit of the spec ends it. The others wait for another object.
+    #[must_use]
+    pub fn needs_edit(self) -> bool {
+        matches!(
+            self,
+            Self::InvalidPodTemplate
+                | Self::InvalidConfiguration
+                | Self::InvalidValue
+                | Self::VersionSkipRefused
+                | Self::DowngradeRefused
+        )
+    }
+
     /// The reason of a condition.
     #[must_use]
     pub fn as_str(self) -> &'static str {

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use operator_api::{MqttCluster, MqttClusterStatus};
 
 use super::Problem;
-use crate::condition::{Finding, set_conditions};
+use crate::condition::{Finding, set_conditions, stall};
 
 /// The status of a cluster whose spec can't be acted upon: what was true of the brokers stays.
 #[must_use]
@@ -25,6 +25,9 @@ pub fn refuse_spec(
     let reason = problems.first().map_or("Invalid", |problem| problem.reason.as_str());
     let messages: Vec<&str> = problems.iter().map(|problem| problem.message.as_str()).collect();
     refuse(status, reason, &messages.join("; "), generation, now);
+    if problems.iter().any(|problem| problem.reason.needs_edit()) {
+        stall(&mut status.conditions);
+    }
 }
 
 /// Says that a cluster is not what the spec of a generation wants: the reason as one word, and what
@@ -89,6 +92,9 @@ mod tests {
         assert_eq!(refused.conditions[0].observed_generation, Some(3));
         assert_eq!(refused.conditions[1].reason, "SecretMissing");
         assert_eq!(refused.conditions[1].message, "create it; write it as in 10s");
+        assert!(crate::condition::is_stalled(&refused.conditions));
+        let waiting = invalid(&edited, &problems[..1], Timestamp::UNIX_EPOCH);
+        assert!(!crate::condition::is_stalled(&waiting.conditions), "the Secret may still come");
     }
 
     #[test]

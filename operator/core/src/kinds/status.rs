@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::{Condition, IntegrationStatus};
 
 use super::Object;
-use crate::condition::{Finding, Verdict, is_true, set_conditions};
+use crate::condition::{Finding, Verdict, is_true, set_conditions, stall};
 use crate::policy::{CompiledPolicy, Problem, Progress};
 use crate::rights::{Survey, is_serving};
 
@@ -134,6 +134,9 @@ impl Reports {
             count(&mut status, object, whole);
         }
         set_conditions(&mut status.conditions, &findings, generation, now);
+        if problem.is_some_and(|problem| problem.reason.needs_edit()) {
+            stall(&mut status.conditions);
+        }
         Some(status)
     }
 }

@@ -86,6 +86,22 @@ pub enum ProblemReason {
 }
 
 impl ProblemReason {
+    /// Whether only an edit of the object ends it. The others may end with another object of the same commit.
+    pub const fn needs_edit(self) -> bool {
+        matches!(
+            self,
+            Self::InvalidUsername
+                | Self::InvalidClientId
+                | Self::InvalidGroup
+                | Self::InvalidQuota
+                | Self::InvalidSubject
+                | Self::InvalidRule
+                | Self::InvalidTopic
+                | Self::InvalidSql
+                | Self::InvalidSpec
+        )
+    }
+
     /// The reason as it stands in a condition.
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use operator_api::user::CertificateReport;
 use operator_api::{Condition, MqttUser, MqttUserStatus};
 
-use crate::condition::{Finding, set_conditions};
+use crate::condition::{Finding, set_conditions, stall};
 use crate::expiry::{CERTIFICATE_RENEWED, finding_of_user};
 use crate::policy::{Enforcement, Problem, UserFacts};
 
@@ -136,6 +136,9 @@ pub fn build(input: &UserStatusInput<'_>) -> MqttUserStatus {
     match finding_of_user(user, &status, input.now) {
         Some(late) => set_conditions(&mut status.conditions, &[late], generation, input.now),
         None => status.conditions.retain(|condition| condition.type_ != CERTIFICATE_RENEWED),
+    }
+    if input.credentials.or(invalid).is_some_and(|problem| problem.reason.needs_edit()) {
+        stall(&mut status.conditions);
     }
     status
 }

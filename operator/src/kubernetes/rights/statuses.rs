@@ -242,8 +242,9 @@ where
     for<'a> Said<'a>: From<&'a S>,
 {
     fn new(object: &K, before: Option<&S>, after: S) -> Self {
-        let news = news(before.map(Said::from).unwrap_or_default(), Said::from(&after));
-        Self { object: object.clone(), after, news, is_first: before.is_none() }
+        let before = before.map(Said::from).unwrap_or_default();
+        let news = news(before, Said::from(&after));
+        Self { object: object.clone(), after, news, is_first: before.is_nothing() }
     }
 }
 

@@ -18,11 +18,11 @@ use crate::schema;
      "message": "set issuer and audience, so that tokens for other applications are refused"},
     {"rule": "!has(self.service) || !has(self.service.bearerTokenSecretRef)",
      "message": "remove service.bearerTokenSecretRef, because the client's token takes its place"},
-    {"rule": "!has(self.jwksURL) || self.tls.mode == 'Disable' || \
+    {"rule": "!has(self.jwksURL) || (has(self.tls) && has(self.tls.mode) && self.tls.mode == 'Disable') || \
          self.jwksURL.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')",
      "message": "jwksURL must be encrypted: use https://, or set tls.mode to Disable"},
     {"rule": "has(self.jwksURL) || has(self.jwksSecretRef) || has(self.sharedSecretRef) || \
-         !has(self.issuer) || self.tls.mode == 'Disable' || \
+         !has(self.issuer) || (has(self.tls) && has(self.tls.mode) && self.tls.mode == 'Disable') || \
          self.issuer.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')",
      "message": "issuer must be encrypted: use https://, or set tls.mode to Disable"},
 ]))]
@@ -90,7 +90,7 @@ pub enum TokenFrom {
 /// A web service that checks passwords.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self.tls.mode == 'Disable' || \
+    {"rule": "(has(self.tls) && has(self.tls.mode) && self.tls.mode == 'Disable') || \
          self.url.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')",
      "message": "url must be encrypted: use https://, or set tls.mode to Disable"},
 ]))]

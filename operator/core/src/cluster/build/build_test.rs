@@ -1,6 +1,7 @@
 //! Tests of the objects that are built: YAML, through the real validation, to the whole object.
 
 use serde::Serialize;
+use serde_json::json;
 
 use super::*;
 use crate::cluster::configuration::{Placement, render};
@@ -20,6 +21,7 @@ fn facts_of(cluster: &ValidatedCluster) -> BuildFacts {
         },
         accepted: "ACCEPTED".into(),
         existing_volume_size: None,
+        has_default_requests: true,
     }
 }
 
@@ -201,4 +203,47 @@ fn an_overlay_takes_nothing_that_the_operator_lives_by() {
                 broker, tty: true}]}}";
     let problems = pod_template::check_overlay(&serde_yaml::from_str(fine).unwrap());
     assert!(problems.is_empty(), "{problems:?}");
+}
+
+#[test]
+fn a_broker_requests_what_the_user_names_no_amount_for() {
+    let requests = |fields: &str| {
+        let set = json!(built(&format!("{{version: 0.1.0, {fields}}}")).stateful_set);
+        set["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"].clone()
+    };
+    assert_eq!(requests(""), json!({"cpu": "100m", "memory": "256Mi"}));
+    assert_eq!(
+        requests("resources: {requests: {cpu: 0.5}}"),
+        json!({"cpu": "0.5", "memory": "256Mi"})
+    );
+    let small = "resources: {limits: {memory: 128Mi}}";
+    assert_eq!(requests(small), json!({"cpu": "100m"}));
+    let overlay = format!("podTemplate: {{spec: {{containers: [{{name: broker, {small}}}]}}}}");
+    assert_eq!(requests(&overlay), json!({"cpu": "100m"}));
+    assert_eq!(requests(&format!("podTemplate: {{spec: {{{small}}}}}")), json!(null));
+}
+
+#[test]
+fn brokers_that_run_without_requests_are_not_restarted_for_them() {
+    let cluster = validated(SHORTEST);
+    let set = |has_default_requests| {
+        build(&cluster, &BuildFacts { has_default_requests, ..facts_of(&cluster) }).stateful_set
+    };
+    let (new, old) = (set(has_default_requests(None)), set(false));
+    assert!(has_default_requests(Some(&new)));
+    assert!(!has_default_requests(Some(&old)));
+    assert_eq!(old.spec.unwrap().template.spec.unwrap().containers[0].resources, None);
+}
+
+#[test]
+fn where_kubernetes_assigns_users_a_broker_names_no_user_and_no_group() {
+    let mut cluster = validated(SHORTEST);
+    let operator_namespace = "dunlin-system".to_owned();
+    cluster.platform =
+        crate::cluster::Platform::Kubernetes { operator_namespace, assigns_users: true };
+    let set = yaml(&build(&cluster, &facts_of(&cluster)).stateful_set);
+    for field in ["runAsUser:", "runAsGroup:", "fsGroup:"] {
+        assert!(!set.contains(field), "{set}");
+    }
+    assert!(set.contains("runAsNonRoot: true"), "{set}");
 }

@@ -18,6 +18,8 @@ mod container;
 pub(crate) mod network_policy;
 mod peer_discovery;
 pub mod pod_template;
+mod requests;
+mod security;
 mod service;
 mod stateful_set;
 
@@ -27,6 +29,8 @@ mod build_test;
 pub use config_map::{ACCEPTED, TrustAnchors};
 pub(super) use peer_discovery::TOKEN_FOLDER;
 pub use peer_discovery::{PeerDiscoveryRights, has_token};
+pub use requests::has_default_requests;
+pub(crate) use security::pod_security;
 
 /// What the objects depend on beside the cluster itself.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,6 +45,8 @@ pub struct BuildFacts {
     pub accepted: String,
     /// The volume size in the StatefulSet that is there; its volume templates can't change.
     pub existing_volume_size: Option<String>,
+    /// What [`has_default_requests`] says of the StatefulSet that is there.
+    pub has_default_requests: bool,
 }
 
 /// All objects of a cluster beside its Secrets, in no order.

@@ -25,7 +25,7 @@ pub(super) fn build(cluster: &ValidatedCluster) -> NetworkPolicy {
         ..NetworkPolicyPeer::default()
     };
     let operator_namespace = match &cluster.platform {
-        Platform::Kubernetes { operator_namespace } => operator_namespace,
+        Platform::Kubernetes { operator_namespace, .. } => operator_namespace,
         Platform::Local => &cluster.namespace,
     };
     let operator = NetworkPolicyPeer {

@@ -9,22 +9,22 @@ use k8s_openapi::api::apps::v1::{
 };
 use k8s_openapi::api::core::v1::{
     Affinity, ConfigMapProjection, KeyToPath, LocalObjectReference, PersistentVolumeClaim,
-    PersistentVolumeClaimSpec, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec,
-    PodTemplateSpec, ProjectedVolumeSource, SeccompProfile, SecretProjection,
-    TopologySpreadConstraint, Volume, VolumeProjection, VolumeResourceRequirements,
-    WeightedPodAffinityTerm,
+    PersistentVolumeClaimSpec, PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec,
+    ProjectedVolumeSource, SecretProjection, TopologySpreadConstraint, Volume, VolumeProjection,
+    VolumeResourceRequirements, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use operator_api::cluster::WhenDeleted;
 
 use super::container::{DATA_VOLUME, SETTINGS_VOLUME};
-use super::{BuildFacts, config_map, container, metadata, peer_discovery, pod_template};
+use super::{
+    BuildFacts, config_map, container, metadata, peer_discovery, pod_security, pod_template,
+    requests,
+};
 use crate::cluster::names::{CONFIG_DIGEST_ANNOTATION, REPLICAS_MAX, VERSION_ANNOTATION};
 use crate::cluster::{SecretFiles, ValidatedCluster};
 
-/// The user and group that brokers run as.
-const USER_ID: i64 = 10001;
 /// How long a broker has for moving its clients and handing leadership over.
 const TERMINATION_GRACE_SECONDS: i64 = 60;
 /// Files are readable by the broker's group and nobody else.
@@ -37,8 +37,14 @@ pub(super) fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> StatefulS
         WhenDeleted::Retain => "Retain",
         WhenDeleted::Delete => "Delete",
     };
+    let mut metadata = metadata(cluster, cluster.names.stateful_set());
+    let mut template = pod_template::merge_overlay(template(cluster, facts), &cluster.pod_template);
+    if facts.has_default_requests {
+        metadata.annotations = Some(BTreeMap::from([(requests::ANNOTATION.into(), "true".into())]));
+        template.spec.iter_mut().for_each(requests::fill_in);
+    }
     StatefulSet {
-        metadata: metadata(cluster, cluster.names.stateful_set()),
+        metadata,
         spec: Some(StatefulSetSpec {
             replicas: Some(facts.replicas.into()),
             service_name: Some(cluster.names.headless_service()),
@@ -49,7 +55,7 @@ pub(super) fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> StatefulS
                 rolling_update: None,
             }),
             selector: selector(cluster),
-            template: pod_template::merge_overlay(template(cluster, facts), &cluster.pod_template),
+            template,
             volume_claim_templates: Some(vec![volume_claim(cluster, facts)]),
             persistent_volume_claim_retention_policy: Some(
                 StatefulSetPersistentVolumeClaimRetentionPolicy {
@@ -97,18 +103,7 @@ fn pod(cluster: &ValidatedCluster) -> PodSpec {
         enable_service_links: Some(false),
         termination_grace_period_seconds: Some(TERMINATION_GRACE_SECONDS),
         image_pull_secrets: (!pull_secrets.is_empty()).then_some(pull_secrets),
-        security_context: Some(PodSecurityContext {
-            run_as_non_root: Some(true),
-            run_as_user: Some(USER_ID),
-            run_as_group: Some(USER_ID),
-            fs_group: Some(USER_ID),
-            fs_group_change_policy: Some("OnRootMismatch".into()),
-            seccomp_profile: Some(SeccompProfile {
-                type_: "RuntimeDefault".into(),
-                localhost_profile: None,
-            }),
-            ..PodSecurityContext::default()
-        }),
+        security_context: Some(pod_security(cluster)),
         containers: vec![container::build(cluster)],
         volumes: Some([settings(cluster)].into_iter().chain(token).collect()),
         topology_spread_constraints: Some(vec![

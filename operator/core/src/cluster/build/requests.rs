@@ -1,0 +1,38 @@
+//! The requests of a broker whose spec names none. Pure.
+//!
+//! They are no default of the schema, which would apply to every stored cluster. A cluster that runs
+//! without them stays so: new requests would restart its brokers, and a full node or a quota might refuse them.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::PodSpec;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+
+use super::container::CONTAINER_NAME;
+
+/// Marks a StatefulSet that was made with default requests.
+pub(super) const ANNOTATION: &str = "mqtt.dunlin.io/default-requests";
+const DEFAULTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi")];
+
+/// Whether brokers get default requests, given the StatefulSet that is there.
+#[must_use]
+pub fn has_default_requests(existing: Option<&StatefulSet>) -> bool {
+    existing
+        .is_none_or(|set| set.metadata.annotations.iter().any(|all| all.contains_key(ANNOTATION)))
+}
+
+/// Requests each resource for which the user names no amount. Kubernetes takes a limit for the request.
+pub(super) fn fill_in(pod: &mut PodSpec) {
+    // The containers' requests must not exceed those of the whole pod.
+    if pod.resources.is_some() {
+        return;
+    }
+    for broker in pod.containers.iter_mut().filter(|container| container.name == CONTAINER_NAME) {
+        let resources = broker.resources.get_or_insert_default();
+        for (name, amount) in DEFAULTS {
+            if !resources.limits.iter().any(|limits| limits.contains_key(name)) {
+                let requests = resources.requests.get_or_insert_default();
+                requests.entry(name.to_owned()).or_insert_with(|| Quantity(amount.to_owned()));
+            }
+        }
+    }
+}

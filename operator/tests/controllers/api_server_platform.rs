@@ -1,0 +1,126 @@
+//! What kubectl, GitOps tools, autoscalers and a LimitRange do to the resources, on a real API server.
+
+use std::path::Path;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
+use k8s_openapi::api::core::v1::LimitRange;
+use kube::api::{Patch, PatchParams};
+use operator_api::MqttCluster;
+use operator_api::kinds::KINDS;
+use serde_json::{Value, json};
+
+use super::api_server::{World, clients};
+use super::api_server_waits::{create, edit, until_object};
+
+/// With the quickstart, an object of every kind. Items of lists leave out what has a default.
+const MANIFESTS: [&str; 4] = ["-f", "../examples/quickstart", "-f", "tests/controllers/lists.yaml"];
+
+/// What kubectl prints, if it succeeds.
+async fn kubectl(program: &Path, world: &World, arguments: &[&str]) -> String {
+    let cache = tempfile::tempdir().expect("a folder");
+    let mut command = tokio::process::Command::new(program);
+    command.arg("--kubeconfig").arg(test_kit::kubeconfig().expect("as before"));
+    command.arg("--cache-dir").arg(cache.path()).current_dir(env!("CARGO_MANIFEST_DIR"));
+    command.args(["--namespace", &world.namespace]).args(arguments).args(MANIFESTS);
+    let output = command.output().await.expect("it ran");
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[tokio::test]
+async fn every_kind_moves_to_server_side_apply_without_a_conflict_or_a_change() {
+    let Some(program) = test_kit::program("kubectl") else { return };
+    let Some(accounts) = clients().await else { return };
+    let world = World::new(accounts, "platform-apply").await;
+    let kubectl = async |arguments: &[&str]| kubectl(&program, &world, arguments).await;
+    kubectl(&["apply"]).await;
+    let again = kubectl(&["apply"]).await;
+    assert!(again.lines().all(|line| line.ends_with(" unchanged")), "{again}");
+    kubectl(&["apply", "--server-side", "--field-manager=another", "--dry-run=server"]).await;
+    kubectl(&["apply", "--server-side"]).await;
+
+    let stored: Value = serde_json::from_str(&kubectl(&["get", "-o", "json"]).await).expect("JSON");
+    let objects = stored["items"].as_array().expect("a list");
+    for kind in KINDS.iter() {
+        assert!(
+            objects.iter().any(|it| it["kind"] == kind.name()),
+            "lists.yaml lacks {}",
+            kind.name()
+        );
+    }
+    for object in objects {
+        assert_eq!(object["metadata"]["generation"], 1, "{object}");
+        // No operator runs, and kstatus must not take the object for ready.
+        assert_eq!(object["status"], json!({"observedGeneration": -1}), "{object}");
+    }
+    world.delete_namespace().await;
+}
+
+/// The HorizontalPodAutoscaler of the manual.
+fn autoscaler() -> Value {
+    let page = include_str!("../../../docs/guides/autoscaling.md");
+    let blocks = page.split("```yaml\n").filter_map(|rest| rest.split_once("```"));
+    let mut objects = blocks.filter_map(|(yaml, _)| serde_yaml::from_str::<Value>(yaml).ok());
+    objects.find(|object| object["kind"] == "HorizontalPodAutoscaler").expect("an example")
+}
+
+#[tokio::test]
+async fn the_autoscaler_of_the_manual_may_write_every_count_in_its_range_and_restarts_nobody() {
+    let Some(accounts) = clients().await else { return };
+    let world = World::new(accounts, "platform-scale").await;
+    let cluster = json!({"metadata": {"name": "fleet"}, "spec": {"version": "0.1.0"}});
+    create(world.api::<MqttCluster>(), cluster).await;
+    let running = world.start();
+    world.until_ready().await;
+    let (clusters, sets) = (world.api::<MqttCluster>(), world.api::<StatefulSet>());
+    let before = json!(sets.get("fleet").await.expect("the brokers"));
+    let scale = clusters.get_scale("fleet").await.expect("a scale").status.expect("its status");
+    assert_eq!(scale.replicas, 3);
+    assert!(scale.selector.is_some_and(|selector| selector.contains("instance=fleet")));
+
+    let mut autoscaler = autoscaler();
+    let bound = |name: &str| autoscaler["spec"][name].as_i64().expect("a bound");
+    let (least, most) = (bound("minReplicas"), bound("maxReplicas"));
+    for replicas in least - 1..=most + 1 {
+        let patch = Patch::Merge(json!({"spec": {"replicas": replicas}}));
+        let answer = clusters.patch_scale("fleet", &PatchParams::default().dry_run(), &patch).await;
+        assert_eq!(answer.is_ok(), (least..=most).contains(&replicas), "{replicas}: {answer:?}");
+    }
+
+    // There are no metrics here. Without them Kubernetes' autoscaler still keeps to its bounds.
+    autoscaler["spec"]["minReplicas"] = json!(4);
+    create(world.api::<HorizontalPodAutoscaler>(), autoscaler).await;
+    let after = until_object("it grows", sets, "fleet", |set| set["spec"]["replicas"] == 4).await;
+    assert_eq!(after["spec"]["template"], before["spec"]["template"]);
+    running.stop().await;
+    world.delete_namespace().await;
+}
+
+#[tokio::test]
+async fn the_memory_limit_of_a_limit_range_counts_and_a_refused_spec_stalls_until_it_is_mended() {
+    let Some(accounts) = clients().await else { return };
+    let world = World::new(accounts, "platform-limits").await;
+    let limits = json!([{"type": "Container", "default": {"memory": "256Mi"}}]);
+    let range = json!({"metadata": {"name": "small"}, "spec": {"limits": limits}});
+    create(world.api::<LimitRange>(), range).await;
+    let spec = json!({"version": "0.1.0", "retained": {"bytesMax": "1Gi"}});
+    create(world.api::<MqttCluster>(), json!({"metadata": {"name": "fleet"}, "spec": spec})).await;
+    let running = world.start();
+    let until = async |type_: &str, reason: Option<&str>| {
+        let holds = |cluster: &Value| {
+            let mut conditions = cluster["status"]["conditions"].as_array().into_iter().flatten();
+            conditions.find(|it| it["type"] == type_).and_then(|it| it["reason"].as_str()) == reason
+        };
+        until_object(type_, world.api::<MqttCluster>(), "fleet", holds).await;
+    };
+    until("QueuesFit", Some("MemoryTooSmall")).await;
+    for (template, reason) in
+        [(json!({"spek": {}}), Some("InvalidPodTemplate")), (json!(null), None)]
+    {
+        edit(world.api::<MqttCluster>(), "fleet", json!({"spec": {"podTemplate": template}})).await;
+        until("Stalled", reason).await;
+    }
+    running.stop().await;
+    world.delete_namespace().await;
+}

@@ -1,0 +1,33 @@
+# The kinds and the lists that the quickstart lacks. Each item leaves out what has a default.
+apiVersion: mqtt.dunlin.io/v1alpha1
+kind: MqttCluster
+metadata: {name: lists}
+spec:
+  version: 0.1.0
+  resources: {requests: {cpu: 0.5}}
+  listeners:
+    - {name: tls, port: 8883}
+    - {name: web, port: 8884, protocol: wss, service: {type: NodePort}, limits: {connections: 10}}
+  authentication:
+    - {name: tokens, jwt: {issuer: "https://login.example", audience: mqtt}}
+    - {name: web, http: {url: "https://login.example/mqtt"}}
+---
+apiVersion: mqtt.dunlin.io/v1alpha1
+kind: MqttBackup
+metadata: {name: lists}
+spec: {clusterRef: {name: lists}, destination: {volumeClaim: {name: archives}}}
+---
+apiVersion: mqtt.dunlin.io/v1alpha1
+kind: MqttSink
+metadata: {name: lists}
+spec: {clusterRef: {name: lists}, http: {url: "https://sink.example", headers: [{name: X-Site, value: north}]}}
+---
+apiVersion: mqtt.dunlin.io/v1alpha1
+kind: MqttRule
+metadata: {name: lists}
+spec: {clusterRef: {name: lists}, sql: 'SELECT * FROM "a/#"', actions: [{sink: {name: lists}}, {republish: {topic: b}}]}
+---
+apiVersion: mqtt.dunlin.io/v1alpha1
+kind: MqttBridge
+metadata: {name: lists}
+spec: {clusterRef: {name: lists}, remote: {address: "mqtts://far.example:8883"}, topics: [{filter: "a/#"}]}
