@@ -62,15 +62,17 @@ pub(super) fn read(context: &AdminContext) -> DrainStatus {
     }
 }
 
+pub(super) fn check_rate(rate: u32) -> Result<(), Refusal> {
+    let max = DrainRequest::CLIENTS_PER_SECOND_MAX;
+    if (1..=max).contains(&rate) {
+        return Ok(());
+    }
+    Err(Refusal::new(Reason::InvalidField, format!("clients_per_second {rate}: give 1 to {max}")))
+}
+
 fn check(request: &DrainRequest) -> Result<(), Refusal> {
     let invalid = |message: String| Err(Refusal::new(Reason::InvalidField, message));
-    if !(1..=DrainRequest::CLIENTS_PER_SECOND_MAX).contains(&request.clients_per_second) {
-        return invalid(format!(
-            "clients_per_second {}: give 1 to {}",
-            request.clients_per_second,
-            DrainRequest::CLIENTS_PER_SECOND_MAX
-        ));
-    }
+    check_rate(request.clients_per_second)?;
     for (field, text, bytes_max) in [
         ("server_reference", &request.server_reference, DrainRequest::SERVER_REFERENCE_BYTES_MAX),
         ("requested_by", &request.requested_by, DrainRequest::REQUESTED_BY_BYTES_MAX),

@@ -16,6 +16,7 @@ mod console;
 mod drain;
 mod guard;
 mod membership;
+mod moves;
 mod permits;
 mod person;
 mod policy;
@@ -116,6 +117,7 @@ fn context(parts: AdminParts) -> AdminContext {
         tls: parts.tls,
         backups: Arc::new(Semaphore::new(1)),
         gauges,
+        moves: Arc::default(),
         metrics: Arc::new(move || metrics.text()),
     }
 }
@@ -168,4 +170,5 @@ pub struct AdminContext {
     logins: Arc<Logins>,
     integrations: Integrations,
     gauges: Arc<usage::Gauges>,
+    moves: Arc<moves::Moves>,
 }

@@ -15,8 +15,8 @@ use broker_admin_api::{BrokerStatus, Reason, path};
 use super::guard::{self, Guard};
 use super::refusal::Refusal;
 use super::{
-    AdminContext, access, audit, backup, binding, clients, cluster, drain, membership, person,
-    policy, revocation, rules, status, token,
+    AdminContext, access, audit, backup, binding, clients, cluster, drain, membership, moves,
+    person, policy, revocation, rules, status, token,
 };
 
 /// Longest body of a policy change: JSON is longer than the log's own form of it.
@@ -64,6 +64,7 @@ fn closed(context: &AdminContext) -> Router<AdminContext> {
         (Viewer, path::REVOCATIONS_LIST, post(revocation::list)),
         // These change neither rights nor membership.
         (Operator, path::CLIENTS_DISCONNECT, post(clients::disconnect)),
+        (Operator, path::CLIENTS_MOVE, post(moves::begin)),
         (Operator, path::DRAIN, post(drain::begin)),
         (Operator, path::TRANSFER, post(membership::transfer)),
         (Operator, path::AUDIT, get(audit::list)),

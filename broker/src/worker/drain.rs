@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::state::Worker;
 
@@ -34,10 +34,7 @@ pub(super) fn set_pace(worker: &Rc<Worker>, clients_per_second: u32) {
 }
 
 async fn run(worker: &Worker) {
-    let mut portions = Portions::default();
-    let mut interval = interval_at(Instant::now(), PORTION_INTERVAL);
-    // A thread that was late does not make up for it in one go.
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut portions, mut interval) = (Portions::default(), Portions::interval());
     loop {
         interval.tick().await;
         let pace = worker.pace.clients_per_second.get();
@@ -52,15 +49,23 @@ async fn run(worker: &Worker) {
     }
 }
 
-/// Cuts a pace into whole clients. Pure.
+/// Cuts a pace into whole clients.
 #[derive(Debug, Default)]
-struct Portions {
+pub(crate) struct Portions {
     /// What is left over, in clients times milliseconds per second.
     rest: u64,
 }
 
 impl Portions {
-    fn next(&mut self, clients_per_second: u32) -> usize {
+    /// Ticks when a portion is due.
+    pub(crate) fn interval() -> Interval {
+        let mut interval = interval(PORTION_INTERVAL);
+        // A thread that was late does not make up for it in one go.
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        interval
+    }
+
+    pub(crate) fn next(&mut self, clients_per_second: u32) -> usize {
         let interval = PORTION_INTERVAL.as_millis() as u64;
         let due = self.rest + u64::from(clients_per_second) * interval;
         self.rest = due % 1_000;

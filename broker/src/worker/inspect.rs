@@ -32,6 +32,9 @@ impl Worker {
             Inspect::Forget(person, from, reply) => {
                 let _ = reply.send(engine.forget(self.now(), &person, from));
             }
+            Inspect::Move { clients_max, is_forced, reply } => {
+                let _ = reply.send(engine.move_some(self.now(), clients_max, is_forced));
+            }
             Inspect::Disconnect(request, reply) => {
                 let _ = reply.send(engine.disconnect_client(self.now(), &request));
             }

@@ -52,6 +52,7 @@ use crate::login::{Logins, PasswordPool};
 use broker_cluster::threads::{Clock, ControlQueue, ToHub, ToWorker, WorkerHandle};
 use broker_tls::TlsStore;
 
+pub(crate) use drain::Portions;
 use state::Worker;
 
 /// From the request to stop until the thread ends, whatever the clients do.

@@ -185,6 +185,32 @@ fn a_drain_moves_clients_away_lets_none_in_and_can_be_taken_back() {
 }
 
 #[test]
+fn a_move_takes_so_many_clients_from_a_broker_that_stays_ready_and_keeps_a_note() {
+    let broker = Broker::founded();
+    let _clients: Vec<_> = (0..20).map(|n| broker.plain(&format!("c{n}"))).collect();
+    let ask = |body: &str| broker.call("POST", path::CLIENTS_MOVE, body);
+    let moves = || broker.status().moves.unwrap();
+    assert_eq!(ask(r#"{"clients": 7, "note": "first"}"#).0, 200);
+    eventually("seven have gone", || !moves().moving && broker.status().connections == 13);
+    assert!(broker.status().ready && moves().moved == 7, "{:?}", moves());
+
+    let long = format!(r#"{{"clients": 1, "note": "{}"}}"#, "x".repeat(1_025));
+    for (body, part) in
+        [(&*long, "at most 1024"), (r#"{"clients": 1, "clients_per_second": 0}"#, "give 1 to")]
+    {
+        let (code, answer) = ask(body);
+        assert!(code == 422 && answer.contains(part), "{code} {answer}");
+    }
+    assert!(ask(r#"{"clients": 13, "clients_per_second": 1}"#).1.contains(r#""moving":true"#));
+    assert!(ask(r#"{"clients": 0}"#).1.contains(r#""moving":false"#));
+    assert_eq!(ask(r#"{"clients": 18446744073709551615}"#).0, 200);
+    eventually("it ends with the last client", || {
+        !moves().moving && broker.status().connections == 0
+    });
+    assert_eq!(moves().note.as_deref(), Some("first"));
+}
+
+#[test]
 fn a_drain_names_another_server_and_tells_how_far_it_is() {
     let broker = Broker::founded();
     let mut clients: Vec<_> = (0..20).map(|n| broker.plain(&format!("c{n}"))).collect();

@@ -25,6 +25,8 @@ pub struct HubCounters {
     pub(super) local_filters: AtomicU64,
     pub(super) peer_filters: AtomicU64,
     pub(super) messages_waiting: AtomicU64,
+    /// Times that the workers began to send all clients away.
+    pub(super) absences: AtomicU64,
     /// When the hub last looked around, Unix milliseconds.
     pub(super) looked_at: AtomicU64,
 }

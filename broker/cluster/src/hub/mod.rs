@@ -92,6 +92,12 @@ impl<E: Environment> Hub<E> {
         &self.drain
     }
 
+    /// How often the broker has begun to send all its clients away, drained or fenced.
+    #[must_use]
+    pub fn absences(&self) -> u64 {
+        self.counters.absences.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// Whether the hub's thread has given a sign of life of late.
     #[must_use]
     pub fn is_alive(&self) -> bool {

@@ -269,6 +269,9 @@ impl<E: Environment> HubTask<E> {
         if self.told == told {
             return;
         }
+        if self.told.0 == 0 {
+            HubCounters::add(&lock(&self.core).counters.absences, 1);
+        }
         self.told = told;
         let (clients_per_second, server_reference) = &self.told;
         let drain = || ToWorker::Drain {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_admin_api::{ClientDetail, DisconnectRequest, PersonRequest};
-use broker_core::engine::ClientPortion;
+use broker_core::engine::{ClientPortion, MoveStep};
 use broker_core::person::Found;
 use tokio::sync::oneshot;
 
@@ -16,6 +16,15 @@ pub enum Inspect {
     Describe(String, oneshot::Sender<Option<ClientDetail>>),
     /// Ends a connection. The answer says whether the worker had it.
     Disconnect(DisconnectRequest, oneshot::Sender<bool>),
+    /// One step of a move.
+    Move {
+        /// How many clients it disconnects at most.
+        clients_max: usize,
+        /// Whether it also takes those that could miss a message.
+        is_forced: bool,
+        /// Gets what it has done.
+        reply: oneshot::Sender<MoveStep>,
+    },
     /// The step of a search for a user's messages that starts here. The answer names the next one.
     MessagesOf(Arc<PersonRequest>, usize, oneshot::Sender<(Found, Option<usize>)>),
     /// The same step of an erasure.

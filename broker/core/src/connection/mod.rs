@@ -244,6 +244,11 @@ impl Connections {
         self.slots.len()
     }
 
+    /// Every slot in use is below this number.
+    pub(crate) fn slot_count(&self) -> usize {
+        self.slots.capacity()
+    }
+
     pub(crate) fn get(&self, id: ConnectionId) -> Option<&Connection> {
         self.slots.get(slot_of(id) as usize).filter(|connection| connection.id == id)
     }

@@ -9,7 +9,7 @@
 //! | `receive` | splits input into packets |
 //! | `connect`, `exchange`, `assigned_id` | handle CONNECT and authentication |
 //! | `attach`, `connack`, `close` | attach a session to a connection, and detach it |
-//! | `handover`, `redirect` | move sessions between engines, and clients to other servers |
+//! | `handover`, `redirect`, `moves` | move sessions between engines, and clients to other servers |
 //! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements |
 //! | `deliver`, `frames` | send messages to clients |
 //! | `asked` | holds back what waits for the answer of a source of identity |
@@ -44,6 +44,7 @@ mod frames;
 mod handover;
 mod inspect;
 mod listener;
+mod moves;
 mod newcomers;
 mod outgoing;
 mod output;
@@ -86,6 +87,7 @@ pub use effect::*;
 pub use events::LOOP_GUARD_PROPERTY;
 pub use forwarding::FORWARD_BATCH_BYTES_MAX;
 pub use inspect::{ClientPortion, ConnectionNames};
+pub use moves::MoveStep;
 pub use rate::ListenerRates;
 pub use sys::SysValue;
 pub use topics::AutoSubscription;
@@ -133,6 +135,8 @@ pub struct Engine {
     spared: Option<(ConnectionId, bool)>,
     /// The Server Reference that clients get during a drain.
     drain_reference: Option<Arc<str>>,
+    /// The slot of the connection that a move looks at next.
+    move_cursor: usize,
     /// Access to the durable sessions in the replicated state.
     durable: durable::DurablePart,
     effects: Vec<Effect>,
@@ -163,6 +167,7 @@ impl Engine {
             unchecked: policy::Unchecked::new(),
             spared: None,
             drain_reference: None,
+            move_cursor: 0,
             handovers: handover::Handovers::new(&config),
             newcomers: newcomers::Newcomers::default(),
             config,

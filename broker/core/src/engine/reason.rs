@@ -26,6 +26,8 @@ pub(super) enum Fault {
     IdPrefix,
     /// An administrator ends the connection.
     Administrator,
+    /// The broker has more than its share of the clients.
+    Moved,
     /// The login of an outside user ends.
     Login(LoginEnd),
 }
@@ -63,6 +65,8 @@ impl Fault {
             Self::State(_) => ReasonCode::ProtocolError,
             Self::Code(reason_code) => *reason_code,
             Self::IdPrefix => ReasonCode::NotAuthorized,
+            // Clients know from drains that they should connect again after this code.
+            Self::Moved => ReasonCode::ServerShuttingDown,
             Self::Login(LoginEnd::Expired) => ReasonCode::MaximumConnectTime,
             Self::Administrator | Self::Login(_) => ReasonCode::AdministrativeAction,
         }
@@ -79,6 +83,7 @@ impl Fault {
             Self::Code(reason_code) => text(packet, *reason_code, config),
             Self::IdPrefix => Some(LACKS_ID_PREFIX.into()),
             Self::Login(end) => Some(end.text().into()),
+            Self::Moved => Some("the brokers even out their load: connect again".into()),
             Self::Administrator => Some("an administrator disconnected this client".into()),
         }
     }

@@ -36,7 +36,7 @@ impl DrainRequest {
     /// What the operator calls itself.
     pub const BY_OPERATOR: &str = "mqtt-operator";
 
-    const fn default_rate() -> u32 {
+    pub(crate) const fn default_rate() -> u32 {
         Self::CLIENTS_PER_SECOND_DEFAULT
     }
 

@@ -54,6 +54,8 @@ pub const CLIENTS_LIST: &str = "/v1/clients/list";
 pub const CLIENTS_DESCRIBE: &str = "/v1/clients/describe";
 /// `POST` [`crate::DisconnectRequest`]: [`crate::Disconnected`]. On the client's broker.
 pub const CLIENTS_DISCONNECT: &str = "/v1/clients/disconnect";
+/// `POST` [`crate::MoveRequest`]: [`crate::MoveStatus`]. On the broker that has too many clients.
+pub const CLIENTS_MOVE: &str = "/v1/clients/move";
 /// `GET`: [`crate::WhoAmI`].
 pub const WHOAMI: &str = "/v1/whoami";
 /// `GET`: a list of [`crate::TokenSummary`]. `POST` [`crate::TokenRequest`]: [`crate::TokenCreated`].

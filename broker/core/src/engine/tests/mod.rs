@@ -25,6 +25,7 @@ mod limits;
 mod listener;
 mod malformed;
 mod mosquitto;
+mod moves;
 mod network;
 mod newcomers;
 mod outbound_alias;

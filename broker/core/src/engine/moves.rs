@@ -1,0 +1,55 @@
+//! Some clients are disconnected, so that a load balancer can take them to another broker.
+
+use super::Engine;
+use super::reason::Fault;
+use crate::connection::Connection;
+use crate::session::Session;
+use crate::session::inspect::PORTION;
+use crate::types::{Millis, QoS};
+
+/// A session that lasts this long without its client is taken to outlive a move.
+const OUTLIVES_SECONDS: u32 = 60;
+
+/// What one step of a move has done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MoveStep {
+    /// Clients that were disconnected.
+    pub moved: usize,
+    /// Places for a connection that were looked at.
+    pub looked: usize,
+    /// All such places. Whoever has looked at so many has seen every client.
+    pub places: usize,
+}
+
+impl Engine {
+    /// Disconnects at most so many clients with 0x8B. A step looks at a few hundred places at most, and
+    /// the next one goes on behind them. So a client that returns here is not the next to go.
+    ///
+    /// Clients that could miss an acknowledged message stay, unless `is_forced`.
+    pub fn move_some(&mut self, now: Millis, clients_max: usize, is_forced: bool) -> MoveStep {
+        let mut step = MoveStep { moved: 0, looked: 0, places: self.connections.slot_count() };
+        while step.moved < clients_max && step.looked < step.places.min(PORTION) {
+            let slot = self.move_cursor % step.places;
+            self.move_cursor = slot + 1;
+            step.looked += 1;
+            let found = slot.try_into().ok().and_then(|slot| self.connections.at(slot));
+            if let Some(connection) = found.filter(|found| self.may_move(found, is_forced)) {
+                self.fail(now, connection.id, Fault::Moved);
+                step.moved += 1;
+            }
+        }
+        step
+    }
+
+    fn may_move(&self, connection: &Connection, is_forced: bool) -> bool {
+        let session = connection.session.and_then(|slot| self.sessions.get(slot));
+        connection.is_open() && session.is_some_and(|session| is_forced || loses_nothing(session))
+    }
+}
+
+/// Whether the session waits for its client, or is owed no message of QoS 1 or 2.
+fn loses_nothing(session: &Session) -> bool {
+    session.expiry_seconds >= OUTLIVES_SECONDS
+        || session.queue.len() + session.in_flight.unacknowledged() == 0
+            && session.subscriptions.iter().all(|one| one.options.qos == QoS::AtMostOnce)
+}

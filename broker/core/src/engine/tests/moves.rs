@@ -1,0 +1,69 @@
+//! Some clients are disconnected to even the load.
+
+use super::rig::*;
+use crate::codec::packet::*;
+use crate::engine::EngineConfig;
+use crate::session::inspect::PORTION;
+use crate::types::QoS;
+
+fn move_some(rig: &mut Rig, clients_max: usize, is_forced: bool) -> usize {
+    let step = rig.engine.move_some(rig.now, clients_max, is_forced);
+    rig.settle();
+    step.moved
+}
+
+#[test]
+fn a_move_spares_who_could_miss_an_acknowledged_message_unless_it_is_forced() {
+    let mut rig = Rig::new();
+    let properties =
+        ConnectProperties { session_expiry_seconds: Some(5), ..ConnectProperties::default() };
+    let brief = rig.connect(Connect { properties, ..returning("brief") });
+    let kept = rig.connect(returning("kept"));
+    let [clean, owed, casual, idle] = ["clean", "owed", "casual", "idle"].map(|id| rig.client(id));
+    for client in [brief, kept, clean, owed] {
+        rig.subscribe(client, "t", QoS::AtLeastOnce);
+    }
+    rig.subscribe(casual, "t", QoS::AtMostOnce);
+    rig.send(idle, &Packet::Publish(publish("t", QoS::AtLeastOnce, 1, "x")));
+    rig.send(owed, &unsubscribe(2, "t"));
+    let unknown = rig.open();
+
+    assert_eq!(move_some(&mut rig, 100, false), 3);
+    assert!([kept, casual, idle].iter().all(|client| rig.is_closed(*client)));
+    assert_eq!(move_some(&mut rig, 100, true), 3);
+    assert!([brief, clean, owed].iter().all(|client| rig.is_closed(*client)));
+    assert!(!rig.is_closed(unknown));
+}
+
+#[test]
+fn a_move_sends_nobody_to_the_server_that_a_drain_would_name() {
+    let elsewhere = Some("b.example:8883".into());
+    let config = EngineConfig::default().with(|it| it.redirect.server_reference = elsewhere);
+    let mut rig = Rig::with(config, open_policy());
+    let client = rig.client("a");
+    move_some(&mut rig, 1, false);
+    assert_eq!(rig.received(client), ["DISCONNECT 0x8b"]);
+}
+
+#[test]
+fn a_client_that_returns_is_not_moved_again_before_the_others() {
+    let mut rig = Rig::new();
+    let (first, second) = (rig.client("a"), rig.client("b"));
+    move_some(&mut rig, 1, false);
+    rig.lose(first);
+    let returned = rig.client("a");
+    move_some(&mut rig, 1, false);
+    assert!(rig.is_closed(second) && !rig.is_closed(returned));
+}
+
+#[test]
+fn a_step_of_a_move_is_bounded_however_many_clients_there_are() {
+    let mut rig = Rig::new();
+    assert_eq!(move_some(&mut rig, usize::MAX, false), 0);
+    for number in 0..PORTION + 10 {
+        rig.client(&format!("c{number}"));
+    }
+    let step = rig.engine.move_some(rig.now, usize::MAX, false);
+    assert_eq!((step.moved, step.looked), (PORTION, PORTION));
+    assert_eq!(move_some(&mut rig, usize::MAX, false), 10);
+}
