@@ -5,6 +5,7 @@
 pub mod archives;
 pub mod bench;
 pub mod chaos;
+pub mod crowd;
 pub mod device;
 pub mod exactly_once;
 pub mod exchange;

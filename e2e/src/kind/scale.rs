@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
+use super::balance;
 use super::cluster::{Cluster, NAME};
 use super::faults::delete_operator;
 use super::traffic::Traffic;
@@ -20,7 +21,9 @@ pub(super) async fn up_and_down(cluster: &Cluster) -> Result<()> {
     let traffic = Traffic::start(cluster, address).await?;
     let before = pods(cluster)?;
     let membership = memberships(cluster)?.len();
+    let crowd = balance::crowd(cluster, address).await?;
     to(cluster, 5).await?;
+    balance::evens_out(cluster, crowd, "the scale-out").await?;
     let roles = roles(cluster)?;
     let count = |role: &str| roles.iter().filter(|found| *found == role).count();
     ensure!(

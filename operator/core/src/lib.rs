@@ -7,6 +7,7 @@
 pub mod access;
 pub mod acl_status;
 pub mod backup;
+pub mod balance;
 pub mod capacity;
 pub mod cert_manager;
 pub mod cluster;

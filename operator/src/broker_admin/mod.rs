@@ -14,8 +14,8 @@ mod transfer;
 
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DrainRequest, DrainStatus,
-    MembershipChanged, PolicyChangeApplied, PromoteRequest, RemoveRequest, TransferAccepted,
-    TransferRequest, path,
+    MembershipChanged, MoveRequest, MoveStatus, PolicyChangeApplied, PromoteRequest, RemoveRequest,
+    TransferAccepted, TransferRequest, path,
 };
 use broker_policy::records::Ownership;
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
@@ -110,4 +110,6 @@ calls! {
     transfer(TransferRequest) -> TransferAccepted = TRANSFER;
     /// Starts or ends moving clients away.
     drain(DrainRequest) -> DrainStatus = DRAIN;
+    /// Moves some clients away from a broker that goes on serving.
+    move_clients(MoveRequest) -> MoveStatus = CLIENTS_MOVE;
 }

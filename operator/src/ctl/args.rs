@@ -108,6 +108,8 @@ pub(super) enum Command {
     Subscribe(SubscribeArgs),
     /// Move a broker's clients to the others, or let it take clients again.
     Drain(DrainArgs),
+    /// Move clients until each broker is within 20 % of its share.
+    Rebalance(RebalanceArgs),
     /// Save a cluster to a file, or run an MqttBackup now.
     Backup(BackupArgs),
     /// Found a new cluster (spec.foundedFrom: Backup) from a file.
@@ -293,6 +295,22 @@ pub(super) struct DrainArgs {
 }
 
 #[derive(Debug, Args)]
+pub(super) struct RebalanceArgs {
+    /// The MqttCluster.
+    #[arg(value_name = "CLUSTER", value_parser = name)]
+    pub(super) name: Option<String>,
+    /// Clients moved each second [default: spec.rollout.clientsMovedPerSecond].
+    #[arg(long, value_parser = value_parser!(u32).range(1..=i64::from(DrainRequest::CLIENTS_PER_SECOND_MAX)))]
+    pub(super) rate: Option<u32>,
+    /// Move nobody, and say whether the load is even.
+    #[arg(long, conflicts_with_all = ["rate", "force"])]
+    pub(super) dry_run: bool,
+    /// Also move subscribers of QoS 1 or 2 without a lasting session. They miss messages meanwhile.
+    #[arg(long)]
+    pub(super) force: bool,
+}
+
+#[derive(Debug, Args)]
 pub(super) struct BackupArgs {
     /// The MqttCluster.
     #[arg(value_name = "CLUSTER", value_parser = name)]
@@ -300,6 +318,9 @@ pub(super) struct BackupArgs {
     /// The archive to write [default: CLUSTER-TIME.backup].
     #[arg(short, long, value_parser = archive)]
     pub(super) file: Option<PathBuf>,
+    /// Encrypt the archive for this public key of age, or for those in this file. Can be repeated.
+    #[arg(long, value_name = "KEY-or-FILE", conflicts_with = "run")]
+    pub(super) encrypt_to: Vec<String>,
     /// Run this MqttBackup now, and write no file.
     #[arg(long, value_name = "BACKUP", value_parser = name, conflicts_with_all = ["file", "name"])]
     pub(super) run: Option<String>,
@@ -313,6 +334,9 @@ pub(super) struct RestoreArgs {
     /// The archive.
     #[arg(short, long, value_parser = archive)]
     pub(super) file: PathBuf,
+    /// A file of age-keygen with the private key of an encrypted archive. Can be repeated.
+    #[arg(long, value_name = "FILE")]
+    pub(super) key_file: Vec<PathBuf>,
     /// Accept the archive of a cluster with another name or namespace.
     #[arg(long)]
     pub(super) allow_foreign: bool,

@@ -24,6 +24,7 @@ mod output;
 mod person;
 mod platform;
 mod progress;
+mod rebalance;
 mod report;
 mod revoke;
 mod roles;
@@ -110,6 +111,7 @@ async fn answer(session: &Session, command: &Command) -> Result<Answer> {
         Command::Publish(args) => messages::publish(session, args).await,
         Command::Subscribe(args) => messages::subscribe(session, args).await,
         Command::Drain(args) => drain::drain(session, args).await,
+        Command::Rebalance(args) => rebalance::rebalance(session, args).await,
         Command::Backup(args) => backup::backup(session, args).await,
         Command::Restore(args) => backup::restore(session, args).await,
         Command::Report(args) => report::report(session, args).await,

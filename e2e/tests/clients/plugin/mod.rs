@@ -4,6 +4,7 @@ mod clients;
 mod inspect;
 mod operate;
 mod person;
+mod rebalance;
 mod revoke;
 mod roles;
 mod rules;

@@ -278,6 +278,7 @@ impl SimulatedCluster {
                 requested_by: broker.is_draining.then(|| DrainRequest::BY_OPERATOR.to_owned()),
                 ..DrainStatus::default()
             },
+            moves: None,
             connects: None,
             config_digest: String::new(),
             certificates: CertificateStatus::default(),

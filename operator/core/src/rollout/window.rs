@@ -35,7 +35,7 @@ impl Windows {
     }
 
     /// When the next window opens; `None` if restarts are allowed now.
-    pub(super) fn closed_until(&self, now: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn closed_until(&self, now: Timestamp) -> Option<Timestamp> {
         let not_yet_over = self.0.iter().filter_map(|(schedule, duration)| {
             schedule.next_after(now.checked_sub(*duration).ok()?)
         });

@@ -2,8 +2,8 @@
 
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DrainRequest, DrainStatus,
-    ErrorBody, MembershipChanged, PolicyChangeApplied, PromoteRequest, Reason, RemoveRequest,
-    TransferAccepted, TransferRequest,
+    ErrorBody, MembershipChanged, MoveRequest, MoveStatus, PolicyChangeApplied, PromoteRequest,
+    Reason, RemoveRequest, TransferAccepted, TransferRequest,
 };
 use broker_policy::records::{Owner, Ownership};
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
@@ -183,6 +183,25 @@ impl BrokerAdmin for FakeBrokers {
             let name = state.name_of(to);
             state.changes.push(format!("transfer {name}"));
             Ok(TransferAccepted { to })
+        })
+    }
+
+    fn move_clients<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        request: &'a MoveRequest,
+    ) -> Answer<'a, MoveStatus> {
+        self.answer(broker, |state| {
+            let brokers = state.brokers.len() as u64;
+            let spread = if state.spreads_clients { request.clients / brokers } else { 0 };
+            state.brokers.values_mut().for_each(|other| other.connections += spread);
+            let Some(found) = state.brokers.get_mut(&broker.name) else {
+                return Err(ErrorBody::new(Reason::NotFound, "no such broker"));
+            };
+            found.connections = found.connections.saturating_sub(spread * brokers);
+            found.moves.moved += request.clients;
+            found.moves.note = request.note.clone().or(found.moves.note.take());
+            Ok(found.moves.clone())
         })
     }
 

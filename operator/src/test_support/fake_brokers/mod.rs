@@ -36,6 +36,7 @@ impl FakeBrokers {
             enforced: RecordSet::default(),
             connections: 0,
             drain: DrainStatus::default(),
+            moves: Default::default(),
             certificates: Default::default(),
         };
         let brokers =
@@ -53,6 +54,7 @@ impl FakeBrokers {
                 provenance: Default::default(),
                 changes: Vec::new(),
                 is_policy_refused: false,
+                spreads_clients: false,
                 feature_level: 1,
                 integration: IntegrationStatus {
                     state: IntegrationState::Running,
@@ -115,6 +117,7 @@ impl FakeBrokers {
             broker.is_up = is_up;
             broker.applied = policy;
             if !is_up {
+                broker.moves.absences += 1;
                 broker.connections = 0;
                 broker.drain = DrainStatus::default();
             }
@@ -139,6 +142,17 @@ impl FakeBrokers {
         if let Some(broker) = self.lock().brokers.get_mut(name) {
             broker.connections = connections;
         }
+    }
+
+    /// From now on moved clients go to all brokers alike, as behind a Service.
+    pub fn spread_moved_clients(&self) {
+        self.lock().spreads_clients = true;
+    }
+
+    /// How many clients were moved to even the load.
+    #[must_use]
+    pub fn moved(&self) -> u64 {
+        self.lock().brokers.values().map(|broker| broker.moves.moved).sum()
     }
 
     /// What a broker reports that it serves and trusts.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_admin_api::{
     BrokerState, BrokerStatus, CertificateStatus, DrainStatus, IntegrationStatus, Member,
-    MembershipChanged, NodeId, PeerLink, PolicyCounts, PolicyStatus, RaftStatus, Role,
+    MembershipChanged, MoveStatus, NodeId, PeerLink, PolicyCounts, PolicyStatus, RaftStatus, Role,
 };
 use broker_policy::records::{Digest, Provenance};
 use broker_policy::{Record, RecordKey, RecordSet};
@@ -23,6 +23,8 @@ pub(super) struct State {
     pub(super) provenance: BTreeMap<RecordKey, Provenance>,
     pub(super) changes: Vec<String>,
     pub(super) is_policy_refused: bool,
+    /// Whether moved clients go to all brokers alike. Otherwise they return to their own.
+    pub(super) spreads_clients: bool,
     pub(super) feature_level: u32,
     /// What each broker reports of each integration.
     pub(super) integration: IntegrationStatus,
@@ -40,6 +42,7 @@ pub(super) struct Broker {
     pub(super) enforced: RecordSet,
     pub(super) connections: u64,
     pub(super) drain: DrainStatus,
+    pub(super) moves: MoveStatus,
     pub(super) certificates: CertificateStatus,
 }
 
@@ -133,6 +136,7 @@ impl State {
             connections: broker.connections,
             sessions: 0,
             drain: broker.drain.clone(),
+            moves: Some(broker.moves.clone()),
             connects: None,
             config_digest: String::new(),
             certificates: broker.certificates.clone(),

@@ -1,0 +1,99 @@
+//! The load evens out: by `rebalance`, and by itself after a drain and a scale-out.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::SocketAddr;
+
+use anyhow::{Result, ensure};
+use e2e::crowd::Crowd;
+use e2e::exchange::{Exchange, Way};
+use e2e::local::LocalUp;
+use e2e::tunnel::Credentials;
+use tokio::sync::watch;
+
+use super::{Ctl, WITHIN};
+use crate::cluster::{quickstart, ready_in, secret_entry};
+
+/// Picks one of its brokers at random, as a Service does.
+#[derive(Clone)]
+struct Service(watch::Sender<Vec<SocketAddr>>);
+
+impl Service {
+    fn pick(&self) -> SocketAddr {
+        let brokers = self.0.borrow();
+        brokers[RandomState::new().hash_one(()) as usize % brokers.len()]
+    }
+}
+
+/// Messages of QoS 2 between two durable sessions, and then 90 idle clients.
+async fn clients(up: &LocalUp, service: &Service) -> Result<(Exchange, Crowd)> {
+    let ca = secret_entry(up, "fleet-ca-bundle", "ca.crt")?;
+    let entry = |key| secret_entry(up, "control-room-mqtt", key);
+    let certificate = Some((entry("tls.crt")?, entry("tls.key")?));
+    let room = Credentials { ca: ca.clone(), certificate };
+    let password = String::from_utf8(secret_entry(up, "pump-17-mqtt", "password")?)?;
+    let ways = |credentials: Credentials, login: Option<(String, String)>| {
+        let service = service.clone();
+        move |_: usize| {
+            let (credentials, login) = (credentials.clone(), login.clone());
+            Ok(Way { address: service.pick(), server_name: "localhost".into(), credentials, login })
+        }
+    };
+    let pump = ways(Credentials { ca, certificate: None }, Some(("pump-17".into(), password)));
+    let pause = std::time::Duration::from_millis(50);
+    let exchange = Exchange::start(ways(room.clone(), None), pump, pause).await?;
+    exchange.flowing(WITHIN).await?;
+    let service = service.clone();
+    Ok((exchange, Crowd::start(90, "localhost", &room, move || service.pick())?))
+}
+
+/// Waits until the operator has said so often that the load is even, and all clients are there.
+async fn evens_out(up: &LocalUp, ctl: &Ctl, crowd: &Crowd, times: usize) -> Result<()> {
+    up.until("the operator evens the load", WITHIN * 3, async || {
+        ensure!(up.printed().matches("the load is even").count() >= times, "it has not said so");
+        crowd.spread(&ctl.says("rebalance --dry-run -o json", 0, &[])?).map(drop)
+    })
+    .await
+}
+
+async fn steps(up: &LocalUp) -> Result<()> {
+    let (ctl, brokers) = (Ctl(up.state.clone()), up.endpoints("fleet")?);
+    let service = Service(watch::Sender::new(brokers[..1].to_vec()));
+    let (exchange, crowd) = clients(up, &service).await?;
+    ctl.soon_says("rebalance --dry-run", 1, &["is uneven: fleet-0 has 92,"]).await?;
+    ctl.says("rebalance --rate 0", 2, &["1..=100000"])?;
+    ctl.says("rebalance", 1, &["30 clients were moved", "return to the same broker"])?;
+    ctl.soon_says("audit", 0, &["began to move 30 clients from fleet-0"]).await?;
+    service.0.send_replace(brokers);
+    ctl.soon_says("rebalance", 0, &["the load is even"]).await?;
+    exchange.flowing(WITHIN).await?;
+
+    let told = || up.printed().matches("the load is even").count();
+    ctl.says("drain fleet-1", 0, &[])?;
+    ctl.says("rebalance", 2, &["fleet-1 takes no clients"])?;
+    let before = told();
+    ctl.says("drain fleet-1 --undo", 0, &[])?;
+    evens_out(up, &ctl, &crowd, before + 1).await?;
+
+    let (path, before) = (up.manifests.join("cluster.yaml"), told());
+    std::fs::write(&path, std::fs::read_to_string(&path)?.replace("replicas: 3", "replicas: 4"))?;
+    up.until("a fourth broker has a port", WITHIN, async || {
+        service.0.send_replace(up.endpoints("fleet")?);
+        ensure!(service.0.borrow().len() == 4, "there are three");
+        Ok(())
+    })
+    .await?;
+    evens_out(up, &ctl, &crowd, before + 1).await?;
+    exchange.flowing(WITHIN).await?;
+    exchange.stop().await
+}
+
+#[test]
+fn the_load_evens_out_by_hand_and_by_itself_and_each_message_arrives_once() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let manifests = quickstart(folder.path())?;
+    let path = manifests.join("cluster.yaml");
+    let spec = "replicas: 3\n  rollout: {minimumStable: 0s}";
+    std::fs::write(&path, std::fs::read_to_string(&path)?.replace("replicas: 3", spec))?;
+    let up = ready_in(folder.path(), &manifests)?;
+    tokio::runtime::Runtime::new()?.block_on(steps(&up))
+}

@@ -1,0 +1,117 @@
+//! When the operator evens a cluster out, and what it remembers of that. Pure.
+
+use broker_admin_api::{BrokerStatus, MoveRequest};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::planner::{Ledger, Move, Outcome, Pace, Step, next_step};
+use crate::news::News;
+use crate::rollout::{Observed, ValidatedRollout};
+
+/// The facts of one pass.
+#[derive(Clone, Copy, Debug)]
+pub struct Situation<'a> {
+    /// The cluster's `spec.rollout`.
+    pub rollout: &'a ValidatedRollout,
+    /// Every broker, by ordinal.
+    pub observed: &'a [Observed],
+    /// Whether the planners of membership and rollout have nothing left to do.
+    pub is_settled: bool,
+    /// The time.
+    pub now: Timestamp,
+}
+
+/// The outcome of one pass.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Decision {
+    /// What brokers are asked, by name. The first request stores the note: if it fails, no other is sent.
+    pub requests: Vec<(String, MoveRequest)>,
+    /// What people are told once the note is stored.
+    pub news: Option<News>,
+    /// Whether the cluster should be looked at again soon.
+    pub is_under_way: bool,
+}
+
+/// What the first broker keeps for the operator.
+#[derive(Serialize, Deserialize)]
+struct Note {
+    /// Changes when a broker is added, removed, restarted, drained or cut off.
+    occasion: String,
+    /// `None`: this occasion is dealt with.
+    ledger: Option<Ledger>,
+}
+
+impl Situation<'_> {
+    /// Decides which clients are moved now.
+    #[must_use]
+    pub fn decide(&self) -> Decision {
+        self.try_decide().unwrap_or_default()
+    }
+
+    fn try_decide(&self) -> Option<Decision> {
+        if !self.rollout.rebalance || !self.is_settled || self.observed.len() < 2 {
+            return None;
+        }
+        let brokers: Vec<_> = self.observed.iter().map(taking_clients).collect::<Option<_>>()?;
+        // An older broker reports no moves, and can make none.
+        let moves: Vec<_> = brokers.iter().map(|one| one.moves.as_ref()).collect::<Option<_>>()?;
+        let lives = brokers.iter().zip(&moves);
+        let occasion: String =
+            lives.map(|(one, moves)| format!("{}.{} ", one.started_at, moves.absences)).collect();
+        let note =
+            moves[0].note.as_deref().and_then(|text| serde_json::from_str::<Note>(text).ok());
+        let ledger = match note.filter(|note| note.occasion == occasion) {
+            Some(note) => Some(note.ledger?),
+            None => None,
+        };
+        let rollout = self.rollout;
+        let is_held = rollout.paused || rollout.windows.closed_until(self.now).is_some();
+        let pace = Pace { clients_per_second: rollout.clients_moved_per_second, is_patient: true };
+        let clients: Vec<u64> = brokers.iter().map(|broker| broker.connections).collect();
+        let step = match moves.iter().any(|moves| moves.moving) {
+            true => Step::Wait,
+            false => next_step(&clients, ledger.as_ref(), pace, self.now),
+        };
+        let news = news(&step, ledger.is_some(), &brokers);
+        let (round, ledger) = match step {
+            Step::End(_) => (Vec::new(), None),
+            _ if is_held => return None,
+            Step::Wait => return Some(Decision { is_under_way: true, ..Decision::default() }),
+            Step::Round(round, ledger) => (round, Some(ledger)),
+        };
+        let note = serde_json::to_string(&Note { occasion, ledger }).ok();
+        let keep = Move { broker: 0, clients: 0, clients_per_second: 1 }.request();
+        let mut requests = vec![(self.observed[0].name.clone(), MoveRequest { note, ..keep })];
+        requests.extend(
+            round.iter().map(|one| (self.observed[one.broker].name.clone(), one.request())),
+        );
+        Some(Decision { requests, news, is_under_way: ledger.is_some() })
+    }
+}
+
+/// The status of a broker that the platform sends clients to.
+fn taking_clients(broker: &Observed) -> Option<&BrokerStatus> {
+    let is_staying = broker.instance.as_ref().is_some_and(|instance| !instance.is_terminating);
+    let status = broker.status.as_ref().ok()?;
+    (status.ready && is_staying && broker.is_ready_for_platform()).then_some(status)
+}
+
+/// People hear of the first round and of the end. A cluster that was even anyway is no news.
+fn news(step: &Step, has_begun: bool, brokers: &[&BrokerStatus]) -> Option<News> {
+    let (is_problem, reason, what) = match (step, has_begun) {
+        (Step::Round(..), false) => {
+            (false, "Rebalancing", "clients are moved to even the load".into())
+        }
+        (Step::End(even @ Outcome::Even), true) => (false, "Rebalanced", even.to_string()),
+        (Step::End(outcome), true) => (true, "NotRebalanced", outcome.to_string()),
+        _ => return None,
+    };
+    let note = format!("{what}: {}", spread(brokers.iter().copied()));
+    Some(News { is_problem, reason: reason.to_owned(), note })
+}
+
+/// The clients of each broker, as `fleet-0 has 90, fleet-1 has 0`.
+pub fn spread<'a>(brokers: impl IntoIterator<Item = &'a BrokerStatus>) -> String {
+    let one = |broker: &BrokerStatus| format!("{} has {}", broker.name, broker.connections);
+    brokers.into_iter().map(one).collect::<Vec<_>>().join(", ")
+}

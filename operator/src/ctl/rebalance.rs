@@ -1,0 +1,90 @@
+//! `rebalance`: moves clients until each broker is near its share.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use broker_admin_api::{BrokerStatus, MoveRequest, MoveStatus, path};
+use jiff::Timestamp;
+use operator_core::balance::{Outcome, Pace, Step, is_even, next_step, spread};
+use serde_json::json;
+
+use super::args::RebalanceArgs;
+use super::brokers::Brokers;
+use super::output::Answer;
+use super::session::Session;
+
+const LOOK: Duration = Duration::from_millis(250);
+
+pub(super) async fn rebalance(session: &Session, args: &RebalanceArgs) -> Result<Answer> {
+    let cluster = session.cluster(args.name.as_deref()).await?;
+    let brokers = Brokers::of(session, &cluster).await?;
+    let clients_per_second = args.rate.unwrap_or(cluster.spec.rollout.clients_moved_per_second);
+    let pace = Pace { clients_per_second, is_patient: false };
+    let mut statuses = all_serving(&brokers).await?;
+    if args.dry_run {
+        let is_even = is_even(&clients(&statuses));
+        let what = if is_even { "the load is even" } else { "the load is uneven" };
+        return Ok(answer(what, is_even, &statuses, 0));
+    }
+    let (moved_before, mut ledger) = (moved(&statuses), None);
+    loop {
+        session.progress.say(&format!("moving clients: {}", spread(&statuses)));
+        let step = match moves(&statuses).any(|moves| moves.moving) {
+            true => Step::Wait,
+            false => next_step(&clients(&statuses), ledger.as_ref(), pace, Timestamp::now()),
+        };
+        match step {
+            Step::Wait => {}
+            Step::Round(round, next) => {
+                ledger = Some(next);
+                for one in round {
+                    let request = MoveRequest { force: args.force, ..one.request() };
+                    let broker = &brokers.all[one.broker];
+                    brokers.ask::<MoveStatus>(broker, path::CLIENTS_MOVE, &request).await?;
+                }
+            }
+            Step::End(outcome) => {
+                let moved = moved(&statuses).saturating_sub(moved_before);
+                let what = format!("{moved} clients were moved, and {outcome}");
+                return Ok(answer(&what, outcome == Outcome::Even, &statuses, moved));
+            }
+        }
+        tokio::time::sleep(LOOK).await;
+        statuses = all_serving(&brokers).await?;
+    }
+}
+
+/// The status of every broker, by ordinal. Clients are moved only while all can take them.
+async fn all_serving(brokers: &Brokers) -> Result<Vec<BrokerStatus>> {
+    ensure!(!brokers.all.is_empty(), "no broker has been started yet");
+    let statuses = brokers.statuses().await.into_iter().map(|(broker, status)| {
+        let (name, status) = (&broker.name, status?);
+        ensure!(
+            status.moves.is_some(),
+            "broker {name} is too old for this command: upgrade the cluster (spec.version)"
+        );
+        let why = &status.ready_message;
+        ensure!(status.ready, "{name} takes no clients ({why}): try again when all brokers serve");
+        Ok(status)
+    });
+    statuses.collect()
+}
+
+fn clients(statuses: &[BrokerStatus]) -> Vec<u64> {
+    statuses.iter().map(|status| status.connections).collect()
+}
+
+fn moves(statuses: &[BrokerStatus]) -> impl Iterator<Item = &MoveStatus> {
+    statuses.iter().filter_map(|status| status.moves.as_ref())
+}
+
+fn moved(statuses: &[BrokerStatus]) -> u64 {
+    moves(statuses).map(|moves| moves.moved).sum()
+}
+
+fn answer(what: &str, is_even: bool, statuses: &[BrokerStatus], moved: u64) -> Answer {
+    let one = |status: &BrokerStatus| json!({"name": status.name, "clients": status.connections});
+    let brokers: Vec<_> = statuses.iter().map(one).collect();
+    let json = json!({"even": is_even, "moved": moved, "message": what, "brokers": brokers});
+    Answer { is_yes: is_even, ..Answer::done(&format!("{what}: {}", spread(statuses)), json) }
+}

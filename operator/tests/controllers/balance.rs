@@ -1,0 +1,39 @@
+//! The load evens out when a broker comes back, and a restart of the operator repeats nothing.
+
+use super::world::World;
+
+const BROKERS: [&str; 3] = ["fleet-0", "fleet-1", "fleet-2"];
+
+#[tokio::test]
+async fn a_broker_that_comes_back_gets_its_share_once_and_events_tell_of_it() {
+    let world = World::new();
+    world.apply_quickstart();
+    let running = world.start();
+    world.until("everything is ready", World::is_all_ready).await;
+    running.stop().await;
+
+    let unevenly = || {
+        for (broker, clients) in BROKERS.into_iter().zip([45, 0, 45]) {
+            world.brokers.set_connections(broker, clients);
+        }
+    };
+    world.brokers.set_up("fleet-1", false);
+    world.brokers.set_up("fleet-1", true);
+    world.brokers.spread_moved_clients();
+    unevenly();
+    let running = world.start();
+    let is_told =
+        |world: &World| world.has_event("Normal Rebalanced: the load is even: fleet-0 has");
+    world.until("the load is even", is_told).await;
+    let begun =
+        "Normal Rebalancing: clients are moved to even the load: fleet-0 has 45, fleet-1 has 0";
+    assert!(world.has_event(begun), "{:?}", world.cluster_events());
+    running.stop().await;
+
+    // No broker has come back since, so this is the clients' own choice.
+    unevenly();
+    let (moved, running) = (world.brokers.moved(), world.start());
+    world.until("some passes", |world| world.is_at_rest(&running)).await;
+    assert!(moved > 0 && world.brokers.moved() == moved);
+    running.stop().await;
+}
