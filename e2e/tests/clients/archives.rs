@@ -322,3 +322,84 @@ fn a_file_brings_the_credentials_into_a_cluster_that_has_issued_its_own() -> Res
         is_stored(&people.at(&up)?).await
     })
 }
+
+/// A new key file, and its public key.
+fn new_key(file: &str) -> Result<String> {
+    run("age-keygen", &["-o", file])?;
+    Ok(run("age-keygen", &["-y", file])?.trim().to_owned())
+}
+
+#[test]
+fn encrypted_archives_are_restored_with_their_key_after_it_was_changed() -> Result<()> {
+    if !test_kit::has(&["age-keygen"]) {
+        return Ok(());
+    }
+    at_a_site(async |site| {
+        let ((up, people), volume) = (site.original().await?, site.path("first/volumes/b"));
+        let [old_file, new_file, file, output] = ["old.txt", "new.txt", "a.age", "exported"]
+            .map(|name| site.path(name).display().to_string());
+        let (old, new) = (new_key(&old_file)?, new_key(&new_file)?);
+        let nightly = |key: &str, files: &[&String]| {
+            let mut entries = json!({});
+            for (n, file) in files.iter().enumerate() {
+                entries[format!("{n}.txt")] = json!(std::fs::read_to_string(file)?);
+            }
+            let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "keys"}, "stringData": entries});
+            let named = files.first().map(|_| json!({"name": "keys"}));
+            let spec = json!({"destination": {"volumeClaim": {"name": "b"}}, "encryption": {"recipients": [key], "privateKeysSecretRef": named}});
+            site.put(
+                "backup.yaml",
+                format!("---\n{secret}\n---\n{}\n", backup_manifest("nightly", spec)),
+            )
+        };
+        nightly(&old[..60], &[])?;
+        says(&up, "mqk", "nightly", &["InvalidKey", "recipients[0]"]).await?;
+        nightly(&old, &[])?;
+        let first = says(&up, "mqk", "nightly", &["BackedUp"]).await?["last"]["name"].take();
+        nightly(&new, &[&old_file])?;
+        says(&up, "mqk", "nightly", &["KeyMissing", "Secret keys"]).await?;
+        ensure!(json!(files(&volume)?) == json!([first]), "a bad key writes nothing");
+        nightly(&new, &[&new_file])?;
+        says(&up, "mqk", "nightly", &["BackedUp", &new[54..]]).await?;
+        for name in files(&volume)? {
+            let is_age = std::fs::read(volume.join(&name))?.starts_with(b"age-encryption.org/v1");
+            ensure!(is_age && name.ends_with(".backup.age"), "{name}");
+        }
+        ctl(&up, &["backup", "--file", &file, "--encrypt-to", &new])?;
+        drop(up);
+
+        let (operator, manifests) = (binaries().join("mqtt-operator"), site.path("manifests"));
+        let export = [
+            "export",
+            &manifests.to_string_lossy(),
+            "-o",
+            &output,
+            "--backup",
+            &file,
+            "--key-file",
+            &new_file,
+        ];
+        run(&operator.to_string_lossy(), &export)?;
+        ensure!(site.path("exported/mosquitto.db").exists());
+
+        std::fs::create_dir_all(site.path("second/volumes"))?;
+        std::fs::rename(&volume, site.path("second/volumes/b"))?;
+        site.found("fleet", json!({"backup": {"name": "nightly", "at": first}}))?;
+        let up = site.up("second")?;
+        says(&up, "mqc", "fleet", &["KeyMissing", "add its key file to Secret keys"]).await?;
+        nightly(&new, &[&new_file, &old_file])?;
+        wait_until_ready(&up)?;
+        let people = people.at(&up)?;
+        is_stored(&people).await?;
+        drop(up);
+
+        site.found("fleet", json!("Backup"))?;
+        let up = site.up("third")?;
+        says(&up, "mqc", "fleet", &["BackupAwaited"]).await?;
+        let wrong = ctl(&up, &["restore", "--file", &file, "--key-file", &old_file]).err();
+        ensure!(wrong.context("it is refused")?.to_string().contains("no private key fits"));
+        ctl(&up, &["restore", "--file", &file, "--key-file", &new_file])?;
+        wait_until_ready(&up)?;
+        is_stored(&people.at(&up)?).await
+    })
+}

@@ -11,6 +11,10 @@ use crate::schema;
 /// Each new value of this annotation starts one backup.
 pub const RUN_ANNOTATION: &str = "mqtt.dunlin.io/run";
 
+/// On a ServiceAccount, this annotation lets MqttBackups use the account's role. Its value lists the
+/// endpoints that they may use it with, separated by commas.
+pub const ENDPOINTS_ANNOTATION: &str = "mqtt.dunlin.io/backup-endpoints";
+
 /// Backups of a cluster.
 #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
@@ -70,6 +74,9 @@ pub struct MqttBackupSpec {
     pub time_zone: Option<String>,
     /// The place of the archives.
     pub destination: Destination,
+    /// Encrypts new archives in the `age` format; default: they are not encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
     /// The number of archives to keep. Older ones are removed after a new one was read back.
     #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 10_000))]
@@ -81,6 +88,23 @@ pub struct MqttBackupSpec {
 
 fn default_keep() -> u32 {
     7
+}
+
+/// The keys of the archives.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Encryption {
+    /// Public keys, as `age-keygen` prints them. The private key of each one opens a new archive.
+    #[schemars(length(min = 1, max = 16), inner(length(max = 2048)))]
+    #[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "self.all(key, key.startsWith('age1'))",
+     "message": "recipients takes public keys, which start with age1: a private key goes into a Secret"},
+]))]
+    pub recipients: Vec<String>,
+    /// The Secret with private keys: each entry is a key file of `age-keygen`. A restore needs it.
+    /// If it is named, each backup proves that one of its keys opens the new archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub private_keys_secret_ref: Option<SecretName>,
 }
 
 /// The place of the archives: exactly one of these.
@@ -97,6 +121,14 @@ pub struct Destination {
     /// A bucket of S3 or of a compatible store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3>,
+}
+
+impl Destination {
+    /// The ServiceAccount whose role opens the bucket.
+    #[must_use]
+    pub fn service_account(&self) -> Option<&str> {
+        self.s3.as_ref()?.service_account_name.as_deref()
+    }
 }
 
 impl std::fmt::Display for Destination {
@@ -123,6 +155,10 @@ pub struct VolumeClaim {
 
 /// A bucket.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "has(self.credentialsSecretRef) || has(self.serviceAccountName)",
+     "message": "s3 needs credentials: set credentialsSecretRef or serviceAccountName"},
+]))]
 #[serde(rename_all = "camelCase")]
 pub struct S3 {
     /// The store's URL, such as `https://s3.eu-central-1.amazonaws.com`.
@@ -153,10 +189,30 @@ pub struct S3 {
     pub region: Option<String>,
     /// The Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. It may also hold
     /// `AWS_SESSION_TOKEN`, and `ca.crt` for an endpoint with a private CA.
+    #[serde(default, skip_serializing_if = "is_unnamed")]
     pub credentials_secret_ref: SecretName,
+    /// The ServiceAccount of the Jobs, whose role (IRSA or EKS Pod Identity) takes the place of the
+    /// Secret's keys. Its annotation `mqtt.dunlin.io/backup-endpoints` must list `endpoint`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    #[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')",
+     "message": "must be the name of a ServiceAccount: lower-case letters, digits, - and ."},
+]))]
+    pub service_account_name: Option<String>,
+}
+
+fn is_unnamed(secret: &SecretName) -> bool {
+    secret.name.is_empty()
 }
 
 impl S3 {
+    /// The name of the bucket's Secret, if it has one.
+    #[must_use]
+    pub fn secret(&self) -> Option<&str> {
+        Some(&*self.credentials_secret_ref.name).filter(|name| !name.is_empty())
+    }
+
     /// The start of every key: empty, or the prefix with one `/` at its end.
     #[must_use]
     pub fn folder(&self) -> String {
@@ -219,7 +275,7 @@ pub struct Attempt {
     pub ended_at: Option<Time>,
     /// The generation of the spec at its start.
     pub generation: i64,
-    /// The destination at its start.
+    /// The destination at its start, and the ends of the public keys.
     pub destination: String,
     /// The annotation `mqtt.dunlin.io/run` at its start.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -2,6 +2,7 @@
 //!
 //! Layout, little endian: `DUNLIN-ARCHIVE`, `[u16 format]`, `[u32 length]`, the identities as
 //! gzipped JSON, SHA-256 of all that. A broker's backup follows unchanged, with its own checksum.
+//! An encrypted archive is an `age` file of all this.
 
 use std::io::{BufReader, BufWriter, Read as _};
 
@@ -17,7 +18,8 @@ use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Pieces;
+use super::keys::PrivateKeys;
+use super::{Pieces, encryption};
 
 const MAGIC: &[u8] = b"DUNLIN-ARCHIVE";
 const FORMAT: u16 = 1;
@@ -48,18 +50,21 @@ pub(super) fn join(identities: &Identities, state: Pieces) -> Pieces {
     prepend(front.into(), state)
 }
 
-fn prepend(first: Bytes, rest: Pieces) -> Pieces {
+pub(super) fn prepend(first: Bytes, rest: Pieces) -> Pieces {
     futures::stream::iter([Ok(first)]).chain(rest).boxed()
 }
 
-fn damaged(how: &str) -> Failure {
+pub(super) fn damaged(how: &str) -> Failure {
     let message = format!("the archive is damaged: {how}; take another copy, or an older one");
     Reason::ArchiveDamaged.because(message)
 }
 
-/// The reverse of [`join`]. A broker's bare backup has no identities.
-pub(crate) async fn split(mut pieces: Pieces) -> Result<(Option<Identities>, Pieces), Failure> {
-    let mut read = BytesMut::new();
+/// The reverse of [`join`], after decryption. A broker's bare backup has no identities.
+pub(crate) async fn split(
+    pieces: Pieces,
+    keys: &PrivateKeys,
+) -> Result<(Option<Identities>, Pieces), Failure> {
+    let (mut read, mut pieces) = (BytesMut::new(), encryption::open(pieces, keys).await?);
     fill(&mut read, &mut pieces, FRONT_BYTES).await?;
     let Some(mut numbers) = read.strip_prefix(MAGIC) else {
         return Ok((None, prepend(read.freeze(), pieces)));
@@ -83,7 +88,11 @@ pub(crate) async fn split(mut pieces: Pieces) -> Result<(Option<Identities>, Pie
     Ok((Some(identities), prepend(read.freeze(), pieces)))
 }
 
-async fn fill(read: &mut BytesMut, pieces: &mut Pieces, bytes: usize) -> Result<(), Failure> {
+pub(super) async fn fill(
+    read: &mut BytesMut,
+    pieces: &mut Pieces,
+    bytes: usize,
+) -> Result<(), Failure> {
     while read.len() < bytes {
         let piece = pieces.try_next().await?.ok_or_else(|| damaged("its end is missing"))?;
         read.extend_from_slice(&piece);
@@ -92,10 +101,13 @@ async fn fill(read: &mut BytesMut, pieces: &mut Pieces, bytes: usize) -> Result<
 }
 
 /// Reads an archive to its end and verifies both checksums.
-pub(super) async fn check(pieces: Pieces) -> Result<(Option<Identities>, BackupHeader), Failure> {
+pub(super) async fn check(
+    pieces: Pieces,
+    keys: &PrivateKeys,
+) -> Result<(Option<Identities>, BackupHeader), Failure> {
     let refused =
         |error: broker_backup::BackupError| Reason::ArchiveDamaged.because(error.to_string());
-    let (identities, mut state) = split(pieces).await?;
+    let (identities, mut state) = split(pieces, keys).await?;
     let mut reader = BackupReader::checking();
     while let Some(piece) = state.try_next().await? {
         reader.push(&piece).map_err(refused)?;
@@ -116,6 +128,10 @@ mod tests {
     fn pieces(bytes: &[u8]) -> Pieces {
         let all: Vec<_> = bytes.chunks(7).map(Bytes::copy_from_slice).map(Ok).collect();
         futures::stream::iter(all).boxed()
+    }
+
+    async fn check(pieces: Pieces) -> Result<(Option<Identities>, BackupHeader), Failure> {
+        super::check(pieces, &PrivateKeys::in_files(&[])).await
     }
 
     #[tokio::test]

@@ -5,15 +5,17 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use operator_api::backup::{ArchiveReport, Destination};
+use operator_api::backup::{ArchiveReport, Destination, Encryption, MqttBackupSpec};
 use operator_api::cluster::BackupSource;
 use operator_core::backup::job::{
-    ADMIN_MOUNT, DESTINATION_MOUNT, IDENTITIES_MOUNT, MOUNTS, ORDER_VARIABLE,
+    ADMIN_MOUNT, DESTINATION_MOUNT, IDENTITIES_MOUNT, KEYS_MOUNT, MOUNTS, ORDER_VARIABLE,
 };
 use operator_core::backup::{Failure, Reason, Series};
 use serde::{Deserialize, Serialize};
 
 use super::archive::unpack;
+use super::keys::{PrivateKeys, Seal};
+use super::role::Role;
 use super::store::ArchiveStore;
 use super::tasks::{self, BackUp};
 use crate::broker_admin::{AdminIdentity, BrokerEndpoint, HttpsAdmin};
@@ -38,8 +40,16 @@ pub struct JobArgs {
 /// The operator's instructions for a Job. They hold no secret.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Order {
-    pub(crate) destination: Destination,
-    pub(crate) task: Task,
+    destination: Destination,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    encryption: Option<Encryption>,
+    task: Task,
+}
+
+impl Order {
+    pub(crate) fn new(spec: &MqttBackupSpec, task: Task) -> Self {
+        Self { destination: spec.destination.clone(), encryption: spec.encryption.clone(), task }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -70,24 +80,32 @@ async fn run(args: &JobArgs, order: Order) -> Result<Option<ArchiveReport>, Fail
         identity.map(HttpsAdmin::new).map_err(|error| failed(chain(&error)))
     };
     let folder = args.mounts.join(DESTINATION_MOUNT);
+    let account = order.destination.service_account();
+    let role = account.map(|name| Role::of_pod(name, |key| std::env::var(key).ok())).transpose()?;
     let store =
-        ArchiveStore::open(&order.destination, folder, |_| Some(mounted(DESTINATION_MOUNT)))?;
+        ArchiveStore::open(&order.destination, folder, |_| Some(mounted(DESTINATION_MOUNT)), role)?;
+    let (encryption, key_files) = (order.encryption.as_ref(), |_: &str| Some(mounted(KEYS_MOUNT)));
     match order.task {
         Task::BackUp(backup) => {
             let packed: Vec<u8> = mounted(IDENTITIES_MOUNT).into_values().flatten().collect();
             let identities = unpack(&packed);
             let identities =
                 identities.ok_or_else(|| failed("the identities are unreadable".into()))?;
-            backup.run(&store, &admin()?, &identities).await.map(Some)
+            let seal = Seal::of(encryption, key_files)?;
+            backup.run(&store, seal.as_ref(), &admin()?, &identities).await.map(Some)
         }
         Task::Fetch { series, source, namespace, cluster } => {
-            let fetched = tasks::fetch(&store, &series, &source).await?;
+            let keys = PrivateKeys::of(encryption, key_files);
+            let fetched = tasks::fetch(&store, &keys, &series, &source).await?;
             let client =
                 kube::Client::try_default().await.map_err(|error| failed(chain(&error)))?;
             handover::write(&client, &namespace, &cluster, &fetched).await.map(|()| None)
         }
         Task::Restore { archive, broker } => {
-            tasks::restore(&store, &archive, &admin()?, &broker, Arc::new(drop)).await.map(|_| None)
+            let keys = PrivateKeys::of(encryption, key_files);
+            tasks::restore(&store, &keys, &archive, &admin()?, &broker, Arc::new(drop))
+                .await
+                .map(|_| None)
         }
     }
 }

@@ -15,6 +15,7 @@ use operator_core::cluster::ClusterNames;
 use operator_core::user::SecretData;
 use tokio::time::{Instant, sleep};
 
+use super::keys::{PrivateKeys, Seal};
 use super::store::ArchiveStore;
 use super::{archive, folder, tasks};
 use crate::broker_admin::{BrokerEndpoint, HttpsAdmin};
@@ -101,6 +102,14 @@ async fn identities(platform: &Platform, cluster: &MqttCluster) -> Result<Identi
     Ok(all.with_enrolment_ca(Some(platform.secret(&namespace, &secret).await?)))
 }
 
+/// A file that is to become an archive.
+pub struct NewFile<'a> {
+    /// Its place.
+    pub path: &'a Path,
+    /// Its keys; `None` leaves it unencrypted.
+    pub seal: Option<&'a Seal>,
+}
+
 /// Writes an archive of `cluster` to a new file of mode 0600, and reads it back. It holds keys.
 ///
 /// # Errors
@@ -110,18 +119,18 @@ pub async fn save(
     cluster: &MqttCluster,
     admin: &HttpsAdmin,
     broker: &BrokerEndpoint,
-    file: &Path,
+    file: NewFile<'_>,
     progress: Progress,
 ) -> Result<ArchiveReport, Failure> {
-    let name = file.to_string_lossy();
-    if file.exists() {
+    let name = file.path.to_string_lossy();
+    if file.path.exists() {
         let message = format!("{name} exists already: remove it, or choose another name");
         return Err(Reason::DestinationFailed.because(message));
     }
     let identities = identities(platform, cluster).await?;
     let (revision, state) = tasks::open_state(admin, std::slice::from_ref(broker)).await?;
     let pieces = tasks::counted(archive::join(&identities, state), progress);
-    tasks::write(&files(), &name, pieces, revision, Timestamp::now()).await
+    tasks::write(&files(), file.seal, &name, pieces, revision, Timestamp::now()).await
 }
 
 /// Fails if the operator has found a mistake that no waiting mends.
@@ -179,16 +188,17 @@ pub async fn run_now(
 /// the archive's CA. A broker's bare backup has no identities and names no cluster.
 ///
 /// # Errors
-/// The cluster waits for no file, or the file is damaged, or it is another cluster's archive and
+/// The cluster waits for no file, or no key opens it, it is damaged, or it is another cluster's archive and
 /// `allow_foreign` is not set. Nothing has changed then.
 pub async fn prepare_restore(
     platform: &Platform,
     cluster: &MqttCluster,
     file: &Path,
+    keys: &PrivateKeys,
     allow_foreign: bool,
 ) -> Result<(), Failure> {
     let (own, archive) = (full_name(cluster), file.display().to_string());
-    let checked = archive::check(folder::read(file).await?).await;
+    let checked = archive::check(folder::read(file).await?, keys).await;
     let (identities, _) = checked.map_err(|failure| failure.within(&archive))?;
     let is_awaited =
         cluster.status.as_ref().is_some_and(operator_core::backup::founding::is_awaited);
@@ -261,7 +271,8 @@ pub async fn restore(
     admin: &HttpsAdmin,
     broker: &BrokerEndpoint,
     file: &Path,
+    keys: &PrivateKeys,
     progress: Progress,
 ) -> Result<Restored, Failure> {
-    tasks::restore(&files(), &file.to_string_lossy(), admin, broker, progress).await
+    tasks::restore(&files(), keys, &file.to_string_lossy(), admin, broker, progress).await
 }

@@ -1,50 +1,47 @@
 //! Archives in an S3 bucket. IO.
 //!
-//! Credentials come from the named Secret alone. Redirects are not followed. A signed URL is a
-//! credential, so no message holds one.
+//! Credentials come from the named Secret, or from a Job's [`Role`]. A signed URL is a credential,
+//! so no message holds one.
 
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use broker_certificates::{ServerCheck, Trust, client_config, in_words, is_anchor, pem};
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::{Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use md5::{Digest as _, Md5};
 use operator_api::backup::S3;
 use operator_core::backup::{Failure, Reason};
 use operator_core::user::SecretData;
-use rustls::ClientConfig;
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Credentials, S3Action, UrlStyle};
 use tokio::time::timeout;
 
 use super::Pieces;
+use super::https::{self, ANSWER_WITHIN, Https};
+use super::role::Role;
 use crate::error_chain::chain;
 
 /// The size of an upload's parts. S3 demands at least 5 MiB, and some stores equal sizes.
 const PART_BYTES: usize = 5 << 20;
-const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// The most pages of a listing, each of up to 1,000 names.
 const PAGES_MAX: usize = 1000;
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
-const ANSWER_WITHIN: Duration = Duration::from_secs(120);
 const SIGNED_FOR: Duration = Duration::from_mins(15);
-/// The pauses before a request is repeated after a broken connection or a server error.
-const RETRIES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
 
 /// A folder in a bucket.
 pub(crate) struct Bucket {
     spec: S3,
     signer: rusty_s3::Bucket,
-    credentials: Credentials,
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    access: Access,
+    client: Https,
+}
+
+/// The source of a bucket's credentials.
+enum Access {
+    Keys(Credentials),
+    Role(Box<Role>),
 }
 
 /// A signed request.
@@ -78,44 +75,61 @@ fn call<'a, A: S3Action<'a>>(right: &'static str, action: &A) -> Call {
 }
 
 impl Bucket {
-    pub(super) fn open(spec: &S3, secret: &SecretData) -> Result<Self, Failure> {
-        let credentials = credentials(spec, secret)?;
+    pub(super) fn open(
+        spec: &S3,
+        secret: &SecretData,
+        role: Option<Role>,
+    ) -> Result<Self, Failure> {
+        let access = match role {
+            Some(role) => Access::Role(Box::new(role)),
+            None => Access::Keys(credentials(spec, secret)?),
+        };
         let endpoint = spec.endpoint.parse().map_err(|error| broken(spec, error))?;
         let region = spec.region.as_deref().or(aws_region(&spec.endpoint)).unwrap_or("us-east-1");
         let (name, region) = (spec.bucket.clone(), region.to_owned());
         let signer = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name, region)
             .map_err(|error| broken(spec, error))?;
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_connect_timeout(Some(CONNECT_WITHIN));
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls(spec, secret)?);
-        let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
-        let client = Client::builder(TokioExecutor::new()).build(connector);
-        Ok(Self { spec: spec.clone(), signer, credentials, client })
+        let client = Https::new(&spec.endpoint, secret.get("ca.crt").map(Vec::as_slice));
+        let client = client.map_err(|cause| broken(spec, cause))?;
+        Ok(Self { spec: spec.clone(), signer, access, client })
+    }
+
+    /// Each request asks anew, because a role's credentials end.
+    async fn credentials(&self) -> Result<Credentials, Failure> {
+        match &self.access {
+            Access::Keys(keys) => Ok(keys.clone()),
+            Access::Role(role) => role.credentials().await,
+        }
     }
 
     pub(super) async fn list(&self) -> Result<Vec<String>, Failure> {
-        let (folder, mut names) = (self.spec.folder(), Vec::new());
-        let mut action = self.signer.list_objects_v2(Some(&self.credentials));
-        action.with_delimiter("/");
-        if !folder.is_empty() {
-            action.with_prefix(folder.clone());
-        }
+        let (folder, mut names, mut next) = (self.spec.folder(), Vec::new(), None::<String>);
         for _ in 0..PAGES_MAX {
+            let credentials = self.credentials().await?;
+            let mut action = self.signer.list_objects_v2(Some(&credentials));
+            action.with_delimiter("/");
+            if !folder.is_empty() {
+                action.with_prefix(folder.clone());
+            }
+            if let Some(token) = next {
+                action.with_continuation_token(token);
+            }
             let text = self.ask(call("s3:ListBucket", &action), Bytes::new()).await?;
             let page = ListObjectsV2::parse_response(&as_aws(&text)).map_err(|_| self.no_s3())?;
             let keys = page.contents.iter().filter_map(|object| object.key.strip_prefix(&folder));
             names.extend(keys.map(str::to_owned));
-            let Some(token) = page.next_continuation_token else { return Ok(names) };
-            action.with_continuation_token(token);
+            next = page.next_continuation_token;
+            if next.is_none() {
+                return Ok(names);
+            }
         }
         let message = format!("{} holds too many objects: choose another prefix", self.spec);
         Err(Reason::DestinationFailed.because(message))
     }
 
     pub(super) async fn read(&self, name: &str) -> Result<Pieces, Failure> {
-        let key = self.spec.folder() + name;
-        let action = self.signer.get_object(Some(&self.credentials), &key);
+        let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
+        let action = self.signer.get_object(Some(&credentials), &key);
         let response = self.send(call("s3:GetObject", &action), Bytes::new()).await?;
         let body = response.into_body().into_data_stream();
         let pieces = futures::stream::try_unfold(body, |mut body| async move {
@@ -127,14 +141,17 @@ impl Bucket {
     }
 
     pub(super) async fn write(&self, name: &str, pieces: Pieces) -> Result<(), Failure> {
-        let (key, credentials) = (self.spec.folder() + name, Some(&self.credentials));
-        let action = self.signer.create_multipart_upload(credentials, &key);
+        let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
+        let action = self.signer.create_multipart_upload(Some(&credentials), &key);
         let text = self.ask(call("s3:PutObject", &action), Bytes::new()).await?;
         let upload =
             CreateMultipartUpload::parse_response(&as_aws(&text)).map_err(|_| self.no_s3())?;
         let written = self.upload(&key, upload.upload_id(), pieces).await;
-        if written.is_err() {
-            let action = self.signer.abort_multipart_upload(credentials, &key, upload.upload_id());
+        if written.is_err()
+            && let Ok(credentials) = self.credentials().await
+        {
+            let action =
+                self.signer.abort_multipart_upload(Some(&credentials), &key, upload.upload_id());
             // The first failure is the one to report.
             let _ = self.send(call("s3:AbortMultipartUpload", &action), Bytes::new()).await;
         }
@@ -142,7 +159,6 @@ impl Bucket {
     }
 
     async fn upload(&self, key: &str, id: &str, pieces: Pieces) -> Result<(), Failure> {
-        let credentials = Some(&self.credentials);
         let (mut pieces, mut pending, mut etags) = (pieces.fuse(), BytesMut::new(), Vec::new());
         for number in 1..u16::MAX {
             while pending.len() < PART_BYTES
@@ -154,14 +170,16 @@ impl Bucket {
                 break;
             }
             let part = pending.split_to(pending.len().min(PART_BYTES)).freeze();
-            let action = self.signer.upload_part(credentials, key, number, id);
+            let credentials = self.credentials().await?;
+            let action = self.signer.upload_part(Some(&credentials), key, number, id);
             let response = self.send(call("s3:PutObject", &action), part).await?;
             let etag = response.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok());
             etags.push(etag.ok_or_else(|| self.no_s3())?.to_owned());
         }
+        let credentials = self.credentials().await?;
         let (complete, body) = {
             let etags = etags.iter().map(String::as_str);
-            let action = self.signer.complete_multipart_upload(credentials, key, id, etags);
+            let action = self.signer.complete_multipart_upload(Some(&credentials), key, id, etags);
             (call("s3:PutObject", &action), action.body())
         };
         // S3 can report a failure of this request under status 200.
@@ -173,8 +191,8 @@ impl Bucket {
     }
 
     pub(super) async fn remove(&self, name: &str) -> Result<(), Failure> {
-        let key = self.spec.folder() + name;
-        let action = self.signer.delete_object(Some(&self.credentials), &key);
+        let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
+        let action = self.signer.delete_object(Some(&credentials), &key);
         self.send(call("s3:DeleteObject", &action), Bytes::new()).await.map(drop)
     }
 
@@ -183,14 +201,7 @@ impl Bucket {
     }
 
     async fn send(&self, call: Call, body: Bytes) -> Result<Response<Incoming>, Failure> {
-        let mut answer = self.send_once(&call, body.clone()).await;
-        for pause in RETRIES {
-            if answer.as_ref().is_ok_and(|response| !response.status().is_server_error()) {
-                break;
-            }
-            tokio::time::sleep(pause).await;
-            answer = self.send_once(&call, body.clone()).await;
-        }
+        let answer = self.client.send(call.request(body)).await;
         let response = answer.map_err(|cause| broken(&self.spec, cause))?;
         match response.status() {
             status if status.is_success() => Ok(response),
@@ -198,17 +209,8 @@ impl Bucket {
         }
     }
 
-    async fn send_once(&self, call: &Call, body: Bytes) -> Result<Response<Incoming>, String> {
-        let answer = self.client.request(call.request(body).map_err(|error| chain(&error))?);
-        let answer = timeout(ANSWER_WITHIN, answer).await.map_err(|error| chain(&error))?;
-        answer.map_err(|error| in_words(&error).unwrap_or_else(|| chain(&error)))
-    }
-
     async fn text(&self, response: Response<Incoming>) -> Result<String, Failure> {
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
-        let body = timeout(ANSWER_WITHIN, body).await.map_err(|error| broken(&self.spec, error))?;
-        let body = body.map_err(|error| broken(&self.spec, error))?.to_bytes();
-        Ok(String::from_utf8_lossy(&body).into_owned())
+        https::text(response).await.map_err(|cause| broken(&self.spec, cause))
     }
 
     fn no_s3(&self) -> Failure {
@@ -216,10 +218,14 @@ impl Bucket {
     }
 
     fn refusal(&self, right: &str, status: StatusCode, answer: &str) -> Failure {
-        // The rest of the answer may repeat the signed request.
-        let code = answer.split_once("<Code>").map_or("", |(_, rest)| rest);
-        let code: String = code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect();
-        let secret = &self.spec.credentials_secret_ref.name;
+        let code = https::error_code(answer);
+        let grant = match &self.access {
+            Access::Keys(_) => {
+                let secret = &self.spec.credentials_secret_ref.name;
+                format!("check the keys in Secret {secret}, and grant them")
+            }
+            Access::Role(role) => format!("grant the role of ServiceAccount {}", role.account),
+        };
         let (reason, advice) = match status.as_u16() {
             number if number == 507 || code.contains("Quota") => {
                 (Reason::DestinationFull, "make room in the bucket, or raise its quota".into())
@@ -228,10 +234,7 @@ impl Bucket {
                 (Reason::DestinationFailed, "set the clock of this machine, or of the store".into())
             }
             200 | 500.. => (Reason::DestinationFailed, "the store has failed: try again".into()),
-            401 | 403 => (
-                Reason::AccessDenied,
-                format!("check the keys in Secret {secret}, and grant them {right} on the bucket"),
-            ),
+            401 | 403 => (Reason::AccessDenied, format!("{grant} {right} on the bucket")),
             _ if code == "NoSuchBucket" => {
                 (Reason::DestinationFailed, "create the bucket, or correct its name".into())
             }
@@ -243,9 +246,8 @@ impl Bucket {
 
 fn broken(spec: &S3, cause: impl std::fmt::Display) -> Failure {
     Reason::DestinationFailed.because(format!(
-        "could not use {spec}: {cause}: check the endpoint; a private CA goes into Secret {} as \
-         ca.crt",
-        spec.credentials_secret_ref.name
+        "could not use {spec}: {cause}: check the endpoint; a private CA goes into {} as ca.crt",
+        spec.secret().map_or("a credentialsSecretRef".into(), |name| format!("Secret {name}"))
     ))
 }
 
@@ -255,30 +257,15 @@ fn credentials(spec: &S3, secret: &SecretData) -> Result<Credentials, Failure> {
     match (pair.or(entry("username").zip(entry("password"))), entry("AWS_SESSION_TOKEN")) {
         (Some((id, key)), Some(token)) => Ok(Credentials::new_with_token(id, key, token)),
         (Some((id, key)), None) => Ok(Credentials::new(id, key)),
+        (None, _) if spec.secret().is_none() => Err(Reason::CredentialsMissing.because(
+            "laptop mode has no ServiceAccounts: name a Secret with keys in credentialsSecretRef",
+        )),
         (None, _) => Err(Reason::CredentialsMissing.because(format!(
             "Secret {} is missing or incomplete: create it with AWS_ACCESS_KEY_ID and \
              AWS_SECRET_ACCESS_KEY",
             spec.credentials_secret_ref.name
         ))),
     }
-}
-
-/// Trusts the Secret's `ca.crt` if there is one, and the system's authorities otherwise.
-fn tls(spec: &S3, secret: &SecretData) -> Result<ClientConfig, Failure> {
-    let trust = match secret.get("ca.crt") {
-        Some(text) => {
-            let anchors = pem::authorities("ca.crt".as_ref(), &pem::without_marks(text));
-            Trust::of_servers(&anchors.map_err(|error| broken(spec, error))?)
-        }
-        None if spec.endpoint.starts_with("https:") => {
-            let mut anchors = rustls_native_certs::load_native_certs().certs;
-            anchors.retain(is_anchor);
-            Trust::strict(&anchors).map_err(|fault| broken(spec, fault))?
-        }
-        None => Trust::of_servers(&[]),
-    };
-    client_config(ServerCheck::ChainAndHost(trust.into()), None)
-        .map_err(|error| broken(spec, error))
 }
 
 /// The region in an endpoint such as `https://s3.eu-central-1.amazonaws.com`.

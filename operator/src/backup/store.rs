@@ -6,6 +6,7 @@ use operator_api::backup::Destination;
 use operator_core::backup::Failure;
 use operator_core::user::SecretData;
 
+use super::role::Role;
 use super::s3::Bucket;
 use super::{Pieces, folder};
 
@@ -17,14 +18,16 @@ pub(crate) enum ArchiveStore {
 
 impl ArchiveStore {
     /// Opens a destination. A volume is at `folder`. `secret` reads a bucket's Secret by its name.
+    /// A `role` takes the place of that Secret's keys.
     pub(crate) fn open(
         destination: &Destination,
         folder: PathBuf,
         secret: impl FnOnce(&str) -> Option<SecretData>,
+        role: Option<Role>,
     ) -> Result<Self, Failure> {
         let Some(s3) = &destination.s3 else { return Ok(Self::Folder(folder)) };
-        let secret = secret(&s3.credentials_secret_ref.name).unwrap_or_default();
-        Ok(Self::Bucket(Box::new(Bucket::open(s3, &secret)?)))
+        let secret = s3.secret().and_then(secret).unwrap_or_default();
+        Ok(Self::Bucket(Box::new(Bucket::open(s3, &secret, role)?)))
     }
 
     pub(super) async fn list(&self) -> Result<Vec<String>, Failure> {

@@ -10,16 +10,17 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::backup::ArchiveReport;
 use operator_api::cluster::BackupSource;
-use operator_core::backup::{At, Failure, Handover, Identities, Reason, Series};
+use operator_core::backup::{At, ENCRYPTED_SUFFIX, Failure, Handover, Identities, Reason, Series};
 use operator_core::cluster::status::short_revision;
 use operator_core::condition::whole_seconds;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::folder::PARTIAL;
+use super::keys::{PrivateKeys, Seal};
 use super::manual::Progress;
 use super::store::ArchiveStore;
-use super::{Pieces, archive};
+use super::{Pieces, archive, encryption};
 use crate::broker_admin::{AdminError, BrokerAdmin as _, BrokerEndpoint, HttpsAdmin};
 
 /// A new pod passes a NetworkPolicy only after a moment, and a broker writes one backup at a time.
@@ -43,6 +44,7 @@ impl BackUp {
     pub(crate) async fn run(
         &self,
         store: &ArchiveStore,
+        seal: Option<&Seal>,
         admin: &HttpsAdmin,
         identities: &Identities,
     ) -> Result<ArchiveReport, Failure> {
@@ -50,13 +52,15 @@ impl BackUp {
         let (id, predecessor) = (&identities.cluster_id, self.predecessor.as_deref());
         let (revision, state) = open_state(admin, &self.brokers).await?;
         let at = Timestamp::now();
-        let name = self.series.next_name(&listing, id, predecessor, at)?;
+        let name = self.series.next_name(&listing, id, predecessor, at)?
+            + seal.map_or("", |_| ENCRYPTED_SUFFIX);
         for left in &listing {
             if left.strip_suffix(PARTIAL).is_some_and(|name| self.series.contains(name)) {
                 store.remove(left).await?;
             }
         }
-        let report = write(store, &name, archive::join(identities, state), revision, at).await?;
+        let report =
+            write(store, seal, &name, archive::join(identities, state), revision, at).await?;
         listing.push(name);
         for expired in self.series.expired(&listing, self.keep) {
             let context = format!("{} is safe, but an old archive remains", report.name);
@@ -69,17 +73,22 @@ impl BackUp {
 /// Writes an archive and reads it back. An archive that fails the check is removed.
 pub(super) async fn write(
     store: &ArchiveStore,
+    seal: Option<&Seal>,
     name: &str,
     pieces: Pieces,
     revision: String,
     at: Timestamp,
 ) -> Result<ArchiveReport, Failure> {
+    let (pieces, keys) = match seal {
+        Some(seal) => (encryption::encrypt(pieces, seal)?, &seal.reader),
+        None => (pieces, &PrivateKeys::in_files(&[])),
+    };
     let bytes = Arc::new(AtomicU64::new(0));
     let total = Arc::clone(&bytes);
     store
         .write(name, counted(pieces, Arc::new(move |n| total.store(n, Ordering::Relaxed))))
         .await?;
-    if let Err(failure) = async { archive::check(store.read(name).await?).await }.await {
+    if let Err(failure) = async { archive::check(store.read(name).await?, keys).await }.await {
         let _ = store.remove(name).await;
         return Err(failure.within("the new archive could not be read back"));
     }
@@ -137,13 +146,14 @@ pub(super) async fn open_state(
 /// Chooses an archive, checks all of it, and returns its identities.
 pub(crate) async fn fetch(
     store: &ArchiveStore,
+    keys: &PrivateKeys,
     series: &Series,
     source: &BackupSource,
 ) -> Result<Handover, Failure> {
     let (at, listing) = (At::parse(source.at.as_deref())?, store.list().await?);
     let name = series.pick(&listing, &at)?;
     let (identities, _) =
-        archive::check(store.read(name).await?).await.map_err(|mut failure| {
+        archive::check(store.read(name).await?, keys).await.map_err(|mut failure| {
             if let (Reason::ArchiveDamaged, Some(older)) =
                 (failure.reason, series.before(&listing, name))
             {
@@ -174,6 +184,7 @@ pub(crate) async fn fetch(
 /// Sends the state of an archive to an empty broker, which checks it before it keeps anything.
 pub(crate) async fn restore(
     store: &ArchiveStore,
+    keys: &PrivateKeys,
     name: &str,
     admin: &HttpsAdmin,
     broker: &BrokerEndpoint,
@@ -181,7 +192,7 @@ pub(crate) async fn restore(
 ) -> Result<Restored, Failure> {
     let answers = || async move { admin.status(broker).await.map_err(broker_failed) };
     patiently(RESTORE_STARTS_WITHIN, answers).await?;
-    let (_, state) = archive::split(counted(store.read(name).await?, progress)).await?;
+    let (_, state) = archive::split(counted(store.read(name).await?, progress), keys).await?;
     let unread = Arc::new(OnceLock::new());
     let noted = Arc::clone(&unread);
     let state = state.map_err(move |f| std::io::Error::other(noted.get_or_init(|| f).clone()));
@@ -202,7 +213,8 @@ mod tests {
         for (piece, reason) in [broken, (Ok("DUNLIN-BACKUP\n".into()), Reason::ArchiveDamaged)] {
             let pieces =
                 archive::join(&Identities::default(), futures::stream::iter([piece]).boxed());
-            let written = write(&store, "a.backup", pieces, String::new(), Timestamp::now()).await;
+            let written =
+                write(&store, None, "a.backup", pieces, String::new(), Timestamp::now()).await;
             assert_eq!(written.unwrap_err().reason, reason);
             assert!(store.list().await.unwrap().is_empty());
         }

@@ -14,7 +14,8 @@ use super::certificate;
 use super::output::{Answer, file_name, relative};
 use super::platform::Platform;
 use super::session::Session;
-use crate::backup::manual;
+use crate::backup::keys::{PrivateKeys, Seal};
+use crate::backup::manual::{self, NewFile};
 
 fn platform(session: &Session) -> Result<manual::Platform> {
     match &session.platform {
@@ -39,6 +40,11 @@ pub(super) async fn backup(session: &Session, args: &BackupArgs) -> Result<Answe
         let line = format!("{name} wrote {} ({})", archive.name, HumanBytes(archive.bytes));
         return Ok(Answer::done(&line, json!({"backup": name, "archive": archive})));
     }
+    let seal = Seal::for_arguments(&args.encrypt_to)?;
+    let (ending, advice) = match seal {
+        Some(_) => ("backup.age", "It is encrypted: a restore needs the private key"),
+        None => ("backup", "It holds keys and passwords: keep it safe"),
+    };
     let cluster = session.cluster(args.name.as_deref()).await?;
     let brokers = Brokers::of(session, &cluster).await?;
     let able = brokers.current().await?.into_iter().find(|(_, raft)| leads(raft) || raft.caught_up);
@@ -46,13 +52,12 @@ pub(super) async fn backup(session: &Session, args: &BackupArgs) -> Result<Answe
         let (command, name) = (session.command(), cluster.name_any());
         format!("a backup needs a quorum, and no broker that answers has one: see `{command} status {name}`")
     })?;
-    let file = args.file.clone().unwrap_or_else(|| file_name(&cluster.name_any(), "backup"));
+    let file = args.file.clone().unwrap_or_else(|| file_name(&cluster.name_any(), ending));
     let progress = counting(session, format!("saving from {}", broker.name));
-    let archive =
-        manual::save(&platform, &cluster, &brokers.admin, broker, &file, progress).await?;
+    let new = NewFile { path: &file, seal: seal.as_ref() };
+    let archive = manual::save(&platform, &cluster, &brokers.admin, broker, new, progress).await?;
     let (file, size) = (file.display().to_string(), HumanBytes(archive.bytes));
-    let line =
-        format!("wrote and checked {file} ({size}). It holds keys and passwords: keep it safe");
+    let line = format!("wrote and checked {file} ({size}). {advice}");
     Ok(Answer::done(&line, json!({"file": file, "archive": archive})))
 }
 
@@ -60,13 +65,15 @@ pub(super) async fn restore(session: &Session, args: &RestoreArgs) -> Result<Ans
     let cluster = session.cluster(args.name.as_deref()).await?;
     let name = cluster.name_any();
     session.progress.say("checking the archive, and restoring the CA and the credentials");
-    manual::prepare_restore(&platform(session)?, &cluster, &args.file, args.allow_foreign).await?;
+    let keys = PrivateKeys::in_files(&args.key_file);
+    manual::prepare_restore(&platform(session)?, &cluster, &args.file, &keys, args.allow_foreign)
+        .await?;
     // Only now does the admin certificate come from the restored CA. A personal one may not yet.
     let brokers = Brokers::with(session, &cluster, certificate::shared(session, &name)).await?;
     let first = brokers.named(&ClusterNames::new(&name).broker(0))?;
     session.progress.say(&format!("waiting for {} to load its new certificates", first.name));
     let progress = counting(session, format!("sending to {}", first.name));
-    let restored = manual::restore(&brokers.admin, first, &args.file, progress).await?;
+    let restored = manual::restore(&brokers.admin, first, &args.file, &keys, progress).await?;
     let (age, command) = (relative(restored.backup.created_at), session.command());
     let line =
         format!("restored the state of {age}. The other brokers join now: {command} status {name}");

@@ -14,6 +14,7 @@ use operator_mosquitto::{Difference, ExportOptions, Exported, Manifests, export}
 
 use super::{manifests, output, read};
 use crate::backup::archive;
+use crate::backup::keys::PrivateKeys;
 
 const PLUGIN: &str = "mosquitto_dynamic_security.so";
 /// The folders in which distributions install it. The first is that of the Docker image.
@@ -40,6 +41,9 @@ pub struct ExportArgs {
     /// A backup of the cluster, to write mosquitto.db from.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
+    /// A file of age-keygen with the private key of an encrypted backup. Can be repeated.
+    #[arg(long, value_name = "FILE", requires = "backup")]
+    key_file: Vec<PathBuf>,
     /// The folder in which Mosquitto will find the files. Default: the output folder.
     #[arg(long, value_name = "DIR")]
     prefix: Option<PathBuf>,
@@ -60,7 +64,8 @@ impl ExportArgs {
         let mut manifests = manifests::read(&self.sources, self.cluster.as_deref())?;
         let (mut state, mut foreign) = (None, None);
         if let Some(path) = &self.backup {
-            let opened = futures::executor::block_on(open(read(path)?));
+            let keys = PrivateKeys::in_files(&self.key_file);
+            let opened = futures::executor::block_on(open(read(path)?, &keys));
             let (identities, content) = opened.with_context(|| path.display().to_string())?;
             foreign = identities.and_then(|own| add_secrets(&mut manifests, own).err());
             state = Some(content);
@@ -90,9 +95,9 @@ impl ExportArgs {
 }
 
 /// The identities and the state of an archive, or the state of a broker's backup.
-async fn open(file: Vec<u8>) -> Result<(Option<Identities>, Bytes)> {
+async fn open(file: Vec<u8>, keys: &PrivateKeys) -> Result<(Option<Identities>, Bytes)> {
     let (identities, mut pieces) =
-        archive::split(futures::stream::iter([Ok(file.into())]).boxed()).await?;
+        archive::split(futures::stream::iter([Ok(file.into())]).boxed(), keys).await?;
     let mut reader = BackupReader::default();
     while let Some(piece) = pieces.try_next().await? {
         reader.push(&piece)?;

@@ -3,7 +3,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::LazyLock;
 
+use age::secrecy::ExposeSecret as _;
 use broker_policy::Record;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::batch::v1::Job;
@@ -12,6 +14,7 @@ use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::api::{DynamicObject, ListParams, Patch, PatchParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Api, ResourceExt as _};
+use operator::backup::keys::PrivateKeys;
 use operator::backup::manual::{Platform, prepare_restore, run_now};
 use operator_api::MqttCluster;
 use operator_pki::SecretData;
@@ -21,6 +24,9 @@ use tokio::process::{Child, Command};
 use crate::api_server::{WAIT, World, clients};
 
 const OPERATOR: &str = env!("CARGO_BIN_EXE_mqtt-operator");
+
+/// The key of the archives.
+static KEY: LazyLock<age::pq::Identity> = LazyLock::new(age::pq::Identity::generate);
 
 async fn until<T>(probe: impl AsyncFn() -> Result<T, String>) -> T {
     let probe = async || probe().await.map_err(anyhow::Error::msg);
@@ -83,8 +89,12 @@ async fn site(test: &str, founded_from: Value) -> Option<World> {
     namespaces.patch(&world.namespace, &PatchParams::default(), &patch).await.expect("labelled");
     put(&world, "MqttCluster", "fleet", json!({"foundedFrom": founded_from})).await;
     put(&world, "MqttUser", "valve", json!({"authentication": {"x509": {}}})).await;
-    let backup =
-        json!({"destination": {"volumeClaim": {"name": "b"}}, "keep": 1, "suspended": true});
+    let keys = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "keys"},
+        "stringData": {"key.txt": KEY.to_string().expose_secret()}});
+    let (secrets, params) = (world.api::<Secret>(), PatchParams::apply("test"));
+    secrets.patch("keys", &params, &Patch::Apply(keys)).await.expect("applied");
+    let backup = json!({"destination": {"volumeClaim": {"name": "b"}}, "keep": 1, "suspended": true,
+        "encryption": {"recipients": [KEY.to_public().to_string()], "privateKeysSecretRef": {"name": "keys"}}});
     put(&world, "MqttBackup", "nightly", backup).await;
     Some(world)
 }
@@ -215,6 +225,7 @@ async fn back_up(world: &World, claim: &Path) -> PathBuf {
         tokio::join!(run_now(&platform, &world.namespace, "nightly"), job).0
     };
     let archive = run("unlimited").await.expect("backed up");
+    assert!(std::fs::read(claim.join(&archive.name)).expect("read").starts_with(b"age-encryption"));
     let full = run("8").await.expect_err("no room");
     assert!(full.message.contains("enlarge the volume"), "{full}");
     let status = says(world, "MqttBackup", "nightly", "DestinationFull").await;
@@ -256,9 +267,13 @@ async fn restore_from_file(world: &World, archive: &Path) {
     says(world, "MqttUser", "valve", "serialNumber").await;
     let cluster: MqttCluster = world.api().get("fleet").await.expect("read");
     let platform = Platform::Kubernetes(world.client.clone());
-    let foreign = prepare_restore(&platform, &cluster, archive, false).await.expect_err("foreign");
+    let file = archive.with_file_name("key.txt");
+    write(file.clone(), KEY.to_string().expose_secret());
+    let keys = PrivateKeys::in_files(&[file]);
+    let foreign =
+        prepare_restore(&platform, &cluster, archive, &keys, false).await.expect_err("foreign");
     assert!(foreign.message.contains("--allow-foreign"), "{foreign}");
-    prepare_restore(&platform, &cluster, archive, true).await.expect("prepared");
+    prepare_restore(&platform, &cluster, archive, &keys, true).await.expect("prepared");
 }
 
 /// The archived user without an MqttUser is reported, and has a record without a password.

@@ -1,6 +1,6 @@
 //! Backups follow their schedule. Their failures are reported, and harm no cluster.
 
-use operator_api::backup::Destination;
+use operator_api::backup::{Destination, ENDPOINTS_ANNOTATION};
 use serde_json::json;
 
 use crate::world::{World, fill};
@@ -95,4 +95,55 @@ async fn a_schedule_that_is_due_starts_a_job() {
     let has_job = |world: &World| world.server.paths().concat().contains("/jobs/nightly-backup-");
     world.until("its Job exists", has_job).await;
     running.stop().await;
+}
+
+#[tokio::test]
+async fn jobs_run_as_an_account_only_for_an_endpoint_that_it_lists() {
+    const ACCOUNT: &str = "/api/v1/namespaces/iot/serviceaccounts/backups";
+    let job = |world: &World| {
+        let path = world.server.paths().into_iter().find(|path| path.contains("/jobs/"))?;
+        Some(world.server.object(&path)?["spec"]["template"]["spec"].take())
+    };
+    for is_restore in [false, true] {
+        let world = World::new();
+        match is_restore {
+            true => world.apply_cluster(
+                json!({"version": "0.1.0", "foundedFrom": {"backup": {"name": "nightly"}}}),
+            ),
+            false => world.apply_quickstart(),
+        }
+        let s3 = json!({"endpoint": "https://s3.example", "bucket": "b", "serviceAccountName": "backups"});
+        let said = |world: &World| match is_restore {
+            true => world.cluster_message("Ready"),
+            false => World::message(&world.server.object(NIGHTLY).unwrap(), "Ready"),
+        };
+        for (keep, (listed, words)) in (1..).zip([
+            (None, "ServiceAccount backups is missing"),
+            (Some("https://s3.example.org"), "does not allow backups to https://s3.example:"),
+            (Some("https://other.example, https://s3.example/"), ""),
+        ]) {
+            if let Some(listed) = listed {
+                world.server.put(ACCOUNT, |account| {
+                    account["metadata"]["annotations"] = json!({ENDPOINTS_ANNOTATION: listed});
+                });
+            }
+            let spec =
+                json!({"clusterRef": {"name": "fleet"}, "destination": {"s3": s3}, "keep": keep});
+            world.server.put(NIGHTLY, |backup| fill(backup, "MqttBackup", spec));
+            let running = world.start();
+            let is_done = |world: &World| {
+                said(world).contains(words) && job(world).is_some() == words.is_empty()
+            };
+            world.until(words, is_done).await;
+            running.stop().await;
+        }
+        let pod = job(&world).unwrap();
+        assert_eq!(pod["serviceAccountName"], "backups");
+        assert_eq!(pod["automountServiceAccountToken"], is_restore);
+        assert!(!pod["volumes"].to_string().contains("destination"), "there is no Secret to mount");
+        let binding =
+            "/apis/rbac.authorization.k8s.io/v1/namespaces/iot/rolebindings/fleet.restore";
+        let subject = world.server.object(binding).map(|mut one| one["subjects"][0]["name"].take());
+        assert_eq!(subject, is_restore.then(|| json!("backups")));
+    }
 }

@@ -15,8 +15,12 @@ pub enum Reason {
     ClusterNotReady,
     /// `foundedFrom` can't be read, or names no MqttBackup.
     InvalidSource,
-    /// The bucket's Secret is missing or incomplete.
+    /// The bucket's Secret is missing or incomplete, or the ServiceAccount has no role.
     CredentialsMissing,
+    /// A public or private key is malformed.
+    InvalidKey,
+    /// No private key opens the archive.
+    KeyMissing,
     /// The destination denies access.
     AccessDenied,
     /// The destination has no room.

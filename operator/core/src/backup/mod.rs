@@ -17,6 +17,6 @@ mod backup_test;
 
 pub use failure::{Failure, Reason};
 pub(crate) use handover::CLAIM_WITHIN;
-pub use handover::Handover;
+pub use handover::{Claims, Handover};
 pub use identities::Identities;
-pub use series::{At, Series};
+pub use series::{At, ENCRYPTED_SUFFIX, Series};

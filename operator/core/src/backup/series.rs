@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::{Failure, Reason};
 
 const SUFFIX: &str = ".backup";
+/// What the name of an encrypted archive has after `.backup`.
+pub const ENCRYPTED_SUFFIX: &str = ".age";
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 /// The digits of a clusterID in a name: 40 of its random bits.
 const TAG_LENGTH: usize = 8;
@@ -43,7 +45,7 @@ impl At {
     pub fn parse(text: Option<&str>) -> Result<Self, Failure> {
         match text {
             None | Some("latest") => Ok(Self::Latest),
-            Some(name) if name.ends_with(SUFFIX) => Ok(Self::Name(name.to_owned())),
+            Some(name) if stem(name).is_some() => Ok(Self::Name(name.to_owned())),
             Some(time) => time.parse().map(Self::Time).map_err(|_| {
                 Reason::InvalidSource.because(format!(
                     "foundedFrom.backup.at is {time:?}: write latest, the name of an archive \
@@ -64,12 +66,17 @@ struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     fn parse(name: &'a str) -> Option<Self> {
-        let parts: Vec<&str> = name.strip_suffix(SUFFIX)?.split('_').collect();
+        let parts: Vec<&str> = stem(name)?.split('_').collect();
         let [namespace, cluster, backup, at, tag] = parts[..] else { return None };
         let at = Offset::UTC.to_timestamp(DateTime::strptime(TIME, at).ok()?).ok()?;
         let series = Series { cluster: format!("{namespace}/{cluster}"), backup: backup.into() };
         (tag.len() == TAG_LENGTH).then_some(Self { name, series, at, tag })
     }
+}
+
+/// An archive's name without its suffixes.
+fn stem(name: &str) -> Option<&str> {
+    name.strip_suffix(ENCRYPTED_SUFFIX).unwrap_or(name).strip_suffix(SUFFIX)
 }
 
 fn tag(cluster_id: &str) -> String {

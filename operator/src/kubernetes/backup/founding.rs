@@ -115,7 +115,7 @@ async fn work(
     let Some(backup) = backups.objects.get(&at) else {
         return Ok(founding::backup_missing(source));
     };
-    let (owner, destination) = (owner_reference(cluster), &backup.spec.destination);
+    let (owner, spec) = (owner_reference(cluster), &backup.spec);
     let (work, verb, task) = match (archive, endpoint(scope, cluster, 0)) {
         (None, _) => {
             let (series, namespace) =
@@ -129,7 +129,7 @@ async fn work(
         }
         (Some(_), None) => return Ok(founding::under_way(source)),
     };
-    let order = json!(Order { destination: destination.clone(), task });
+    let order = json!(Order::new(spec, task));
     // Another order has another name, so an edit replaces a failed Job at once.
     let name = format!("{}-{verb}-{:.8}", cluster.name, digest(&json!([order, cluster.uid])));
     jobs::remove(scope, &backups.jobs, object, |other| other != name).await?;
@@ -139,8 +139,11 @@ async fn work(
         // The Job mounts the admin certificate, which must be of the restored CA.
         None if work == Work::Restore && !uses_restored_authority(scope, object) => {}
         None => {
+            if let Err(failure) = jobs::admit(scope, &cluster.namespace, &spec.destination).await {
+                return Ok(failure);
+            }
             let (image, order) = (&*backups.image, order.to_string());
-            let request = JobRequest { cluster, owner, name, work, destination, image, order };
+            let request = JobRequest { cluster, owner, name, work, spec, image, order };
             jobs::start(scope, &request).await?;
         }
     }

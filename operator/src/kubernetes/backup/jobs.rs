@@ -2,13 +2,16 @@
 
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt as _};
+use operator_api::backup::Destination;
 use operator_api::kinds::Namespaced;
+use operator_core::backup::Failure;
 use operator_core::backup::job::{self, JobRequest, Progress, Work};
 use serde::de::DeserializeOwned;
 
 use super::super::apply::{apply, delete};
 use super::super::error::Error;
 use super::super::scope::Scope;
+use super::remote;
 
 fn is_owned_by(object: &impl Resource, owner: &impl Resource) -> bool {
     object.owner_references().iter().any(|one| Some(&one.uid) == owner.meta().uid.as_ref())
@@ -26,11 +29,24 @@ pub(super) fn progress<T: DeserializeOwned>(
     Some(job::progress(&job, pod.as_deref(), scope.now()))
 }
 
+/// Fails unless the ServiceAccount that `destination` names, if any, may be used for it.
+pub(super) async fn admit(
+    scope: &Scope,
+    namespace: &str,
+    destination: &Destination,
+) -> Result<(), Failure> {
+    let Some((s3, name)) = destination.s3.as_ref().zip(destination.service_account()) else {
+        return Ok(());
+    };
+    // The cache has only the operator's own accounts.
+    job::admit(s3, name, remote::get(&scope.kube_client, namespace, name).await?.as_ref())
+}
+
 /// Makes a Job, after the objects that give it access.
 pub(super) async fn start(scope: &Scope, request: &JobRequest<'_>) -> Result<(), Error> {
     let caches = &scope.caches;
     if request.work == Work::Fetch {
-        let (account, role, binding) = job::account(request.cluster);
+        let (account, role, binding) = job::account(request);
         ensure(scope, &caches.service_accounts, account).await?;
         ensure(scope, &caches.roles, role).await?;
         ensure(scope, &caches.role_bindings, binding).await?;

@@ -16,6 +16,7 @@ use super::super::state::write_private;
 use super::backups::Work;
 use super::{ClusterTask, now};
 use crate::backup::archive::{pack, unpack};
+use crate::backup::keys::PrivateKeys;
 use crate::backup::tasks;
 
 /// The pause before a step is tried again. An edit ends it.
@@ -137,11 +138,12 @@ impl ClusterTask {
         let backup = self.desired.backups.iter().find(|backup| backup.name_any() == source.name);
         let backup = backup.ok_or_else(|| founding::backup_missing(source))?;
         let store = self.destination(backup)?;
+        let keys = PrivateKeys::of(backup.spec.encryption.as_ref(), |name| self.given_secret(name));
         let Some(archive) = archive.map(str::to_owned) else {
             let (series, source) = (founding::series(source, backup), source.clone());
             let path = self.handover_path();
             return Ok(Work::start(async move {
-                let handover = tasks::fetch(&store, &series, &source).await?;
+                let handover = tasks::fetch(&store, &keys, &series, &source).await?;
                 Ok(write_private(&path, &pack(&handover))?)
             }));
         };
@@ -149,7 +151,7 @@ impl ClusterTask {
         let (admin, broker) =
             self.admin.clone().zip(broker).ok_or_else(|| founding::under_way(source))?;
         Ok(Work::start(async move {
-            tasks::restore(&store, &archive, &admin, &broker, Arc::new(drop)).await.map(drop)
+            tasks::restore(&store, &keys, &archive, &admin, &broker, Arc::new(drop)).await.map(drop)
         }))
     }
 

@@ -1,0 +1,98 @@
+//! Archives in the `age` format. Both directions hold one piece at a time.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use age::{DecryptError, Decryptor};
+use bytes::{Bytes, BytesMut};
+use futures::{AsyncReadExt as _, StreamExt as _, TryStreamExt as _};
+use operator_core::backup::{Failure, Reason};
+use parking_lot::Mutex;
+
+use super::Pieces;
+use super::archive::{damaged, fill, prepend};
+use super::keys::{PrivateKeys, Seal};
+
+const MAGIC: &[u8] = b"age-encryption.org/";
+const ARMOR: &[u8] = b"-----BEGIN AGE";
+const HEADER_END: &[u8] = b"\n--- ";
+/// The library reads a header of any length.
+const HEADER_BYTES_MAX: usize = 64 << 10;
+/// The size of the format's chunks.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// What the library has written and the stream has not yet passed on.
+#[derive(Clone, Default)]
+struct Written(Arc<Mutex<Vec<u8>>>);
+
+impl Write for Written {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Encrypts `plain`. If that ends with an error, the last chunk is never written.
+pub(super) fn encrypt(plain: Pieces, seal: &Seal) -> Result<Pieces, Failure> {
+    let failed = |error| Reason::JobFailed.because(format!("could not encrypt: {error}"));
+    let written = Written::default();
+    let writer = seal.encryptor()?.wrap_output(written.clone()).map_err(failed)?;
+    let pieces = futures::stream::try_unfold(Some((plain, writer)), move |open| {
+        let written = written.clone();
+        async move {
+            let Some((mut plain, mut writer)) = open else { return Ok(None) };
+            let next = match plain.try_next().await? {
+                Some(piece) => writer.write_all(&piece).map(|()| Some((plain, writer))),
+                None => writer.finish().map(|_| None),
+            };
+            let piece = Bytes::from(std::mem::take(&mut *written.0.lock()));
+            Ok(Some((piece, next.map_err(failed)?)))
+        }
+    });
+    Ok(pieces.boxed())
+}
+
+/// The plain bytes of an archive, whether it is encrypted or not.
+pub(super) async fn open(pieces: Pieces, keys: &PrivateKeys) -> Result<Pieces, Failure> {
+    let (mut read, mut pieces) = (BytesMut::new(), pieces.fuse().boxed());
+    fill(&mut read, &mut pieces, MAGIC.len()).await?;
+    if read.starts_with(ARMOR) {
+        let message = "the archive is encrypted as text: encrypt it without --armor";
+        return Err(Reason::ArchiveDamaged.because(message));
+    }
+    if !read.starts_with(MAGIC) {
+        return Ok(prepend(read.freeze(), pieces));
+    }
+    while read.len() < HEADER_BYTES_MAX
+        && let Some(piece) = pieces.try_next().await?
+    {
+        read.extend_from_slice(&piece);
+    }
+    let mut header = read.windows(HEADER_END.len()).take(HEADER_BYTES_MAX);
+    if !header.any(|bytes| bytes == HEADER_END) {
+        return Err(damaged("its header has no end"));
+    }
+    let input = prepend(read.freeze(), pieces).map_err(io::Error::other).into_async_read();
+    let refused = |error| match error {
+        DecryptError::NoMatchingKeys => keys.none_fits(),
+        DecryptError::Io(error) => unread(error),
+        _ => damaged("its header can't be read"),
+    };
+    let file = Decryptor::new_async_buffered(input).await.map_err(refused)?;
+    let reader = file.decrypt_async(keys.all()?).map_err(refused)?;
+    let plain = futures::stream::try_unfold(reader, |mut reader| async move {
+        let mut piece = vec![0; CHUNK_BYTES];
+        let length = reader.read(&mut piece).await.map_err(unread)?;
+        piece.truncate(length);
+        Ok((length > 0).then(|| (piece.into(), reader)))
+    });
+    Ok(plain.boxed())
+}
+
+/// The destination's own failure, or else damage.
+fn unread(error: io::Error) -> Failure {
+    error.downcast().unwrap_or_else(|_| damaged("its encrypted data is changed or cut short"))
+}

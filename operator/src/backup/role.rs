@@ -1,0 +1,177 @@
+//! The credentials of a pod's role, by IRSA or EKS Pod Identity. IO.
+//!
+//! Only the variables that the platform sets in a Job's pod say where the token goes, and only the
+//! system's authorities are trusted on the way. No resource has a say, and no instance metadata
+//! service is asked. The operator's own process never makes a [`Role`].
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use bytes::Bytes;
+use http::{Request, header};
+use http_body_util::Full;
+use jiff::{SignedDuration, Timestamp};
+use operator_core::backup::{Failure, Reason};
+use parking_lot::Mutex;
+use rusty_s3::Credentials;
+use serde_json::Value;
+use url::{Host, Url, form_urlencoded};
+
+use super::https::{self, Https};
+
+/// Credentials are renewed this long before their end. That covers a request with its retries.
+const RENEW_BEFORE: SignedDuration = SignedDuration::from_mins(10);
+/// The addresses of the Pod Identity agent on a node.
+const AGENT: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(169, 254, 170, 23)),
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23)),
+];
+
+/// The service that exchanges the pod's token for credentials.
+#[derive(Debug, PartialEq)]
+pub(super) struct Issuer {
+    pub(super) url: Url,
+    token_file: String,
+    /// The role that STS is asked for. The Pod Identity agent knows the role itself.
+    arn: Option<String>,
+}
+
+impl Issuer {
+    /// Reads the platform's variables. The error says what is wrong with them.
+    pub(super) fn of_pod(variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+        let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
+        let web = variable("AWS_ROLE_ARN").zip(variable("AWS_WEB_IDENTITY_TOKEN_FILE"));
+        let agent = variable("AWS_CONTAINER_CREDENTIALS_FULL_URI")
+            .zip(variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"));
+        let (url, token_file, arn) = match (web, agent) {
+            (Some((arn, token_file)), _) => (sts(variable), token_file, Some(arn)),
+            (None, Some((url, token_file))) => (url, token_file, None),
+            (None, None) => {
+                return Err(
+                    "the pod has neither the variables of IRSA nor those of Pod Identity: \
+                            annotate the account with eks.amazonaws.com/role-arn, or associate a \
+                            role with it"
+                        .into(),
+                );
+            }
+        };
+        let url = Url::parse(&url).ok().filter(is_private).ok_or(
+            "the platform names an address that the token can't safely go to: it must have https, \
+             or be that of the Pod Identity agent or of loopback",
+        )?;
+        Ok(Self { url, token_file, arn })
+    }
+
+    fn request(&self, token: &str) -> Result<Request<Full<Bytes>>, http::Error> {
+        let Some(arn) = &self.arn else {
+            let request = Request::get(self.url.as_str());
+            return request.header(header::AUTHORIZATION, token).body(Full::default());
+        };
+        let form = form_urlencoded::Serializer::new(String::new())
+            .append_pair("Action", "AssumeRoleWithWebIdentity")
+            .append_pair("Version", "2011-06-15")
+            .append_pair("RoleArn", arn)
+            .append_pair("RoleSessionName", "dunlin-backup")
+            .append_pair("WebIdentityToken", token)
+            .finish();
+        let request = Request::post(self.url.as_str());
+        request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(form.into())
+    }
+
+    /// The credentials in an answer, and their end. STS answers in XML, and the agent in JSON.
+    fn lease(&self, answer: &str) -> Option<(Credentials, Timestamp)> {
+        let json: Value = serde_json::from_str(answer).unwrap_or_default();
+        let field = |name| https::element(answer, name).or(json[name].as_str());
+        let token = field(if self.arn.is_some() { "SessionToken" } else { "Token" })?;
+        let keys =
+            Credentials::new_with_token(field("AccessKeyId")?, field("SecretAccessKey")?, token);
+        Some((keys, field("Expiration")?.parse().ok()?))
+    }
+}
+
+fn sts(variable: impl Fn(&str) -> Option<String>) -> String {
+    let is_global = variable("AWS_STS_REGIONAL_ENDPOINTS").is_some_and(|mode| mode == "legacy");
+    let usual = match variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION")) {
+        Some(region) if region.starts_with("cn-") => {
+            format!("https://sts.{region}.amazonaws.com.cn")
+        }
+        Some(region) if !is_global || region.starts_with("us-gov-") => {
+            format!("https://sts.{region}.amazonaws.com")
+        }
+        _ => "https://sts.amazonaws.com".to_owned(),
+    };
+    variable("AWS_ENDPOINT_URL_STS").or_else(|| variable("AWS_ENDPOINT_URL")).unwrap_or(usual)
+}
+
+/// Whether nobody on the network can read a request to `url`.
+fn is_private(url: &Url) -> bool {
+    let is_on_node = |address: IpAddr| address.is_loopback() || AGENT.contains(&address);
+    match (url.scheme(), url.host()) {
+        ("https", _) | ("http", Some(Host::Domain("localhost"))) => true,
+        ("http", Some(Host::Ipv4(address))) => is_on_node(address.into()),
+        ("http", Some(Host::Ipv6(address))) => is_on_node(address.into()),
+        _ => false,
+    }
+}
+
+/// The role of a Job's ServiceAccount.
+pub(crate) struct Role {
+    pub(super) account: String,
+    issuer: Issuer,
+    client: Https,
+    lease: Mutex<Option<(Credentials, Timestamp)>>,
+}
+
+impl Role {
+    /// The role of a pod that runs as `account` and has these variables.
+    pub(super) fn of_pod(
+        account: &str,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, Failure> {
+        let missing = |cause| failure(Reason::CredentialsMissing, account, cause);
+        let issuer = Issuer::of_pod(variable).map_err(missing)?;
+        let client = Https::new(issuer.url.as_str(), None).map_err(missing)?;
+        Ok(Self { account: account.to_owned(), issuer, client, lease: Mutex::default() })
+    }
+
+    /// Credentials for the next request. While a renewal fails, the old ones serve until their end.
+    pub(super) async fn credentials(&self) -> Result<Credentials, Failure> {
+        let lasting = |margin| {
+            let lease = self.lease.lock().clone();
+            lease.filter(|(_, end)| end.duration_since(Timestamp::now()) > margin).map(|l| l.0)
+        };
+        if let Some(credentials) = lasting(RENEW_BEFORE) {
+            return Ok(credentials);
+        }
+        match self.ask().await {
+            Ok(lease) => Ok(self.lease.lock().insert(lease).0.clone()),
+            Err(failure) => lasting(SignedDuration::ZERO).ok_or(failure),
+        }
+    }
+
+    async fn ask(&self) -> Result<(Credentials, Timestamp), Failure> {
+        let Issuer { url, token_file, .. } = &self.issuer;
+        let service = url.origin().ascii_serialization();
+        let missing = |cause| failure(Reason::CredentialsMissing, &self.account, cause);
+        let broken = |cause| missing(format!("{service}: {cause}: let the Job's pod reach it"));
+        // The kubelet replaces the token before it expires.
+        let token = tokio::fs::read_to_string(token_file).await;
+        let token =
+            token.map_err(|error| missing(format!("could not read {token_file}: {error}")))?;
+        let response = self.client.send(self.issuer.request(token.trim())).await.map_err(broken)?;
+        let (status, answer) = (response.status(), https::text(response).await.map_err(broken)?);
+        if status.is_client_error() {
+            let cause = format!(
+                "{service} refused its token with {status} ({}): let the role's trust policy admit \
+                 the account",
+                https::error_code(&answer)
+            );
+            return Err(failure(Reason::AccessDenied, &self.account, cause));
+        }
+        let lease = self.issuer.lease(&answer).filter(|_| status.is_success());
+        lease.ok_or_else(|| missing(format!("the answer of {service} ({status}) holds none")))
+    }
+}
+
+fn failure(reason: Reason, account: &str, cause: String) -> Failure {
+    reason.because(format!("ServiceAccount {account} gets no credentials for the bucket: {cause}"))
+}
