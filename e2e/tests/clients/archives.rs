@@ -329,6 +329,18 @@ fn new_key(file: &str) -> Result<String> {
     Ok(run("age-keygen", &["-y", file])?.trim().to_owned())
 }
 
+/// An MqttBackup for this public key. It names a Secret if there are key `files`.
+fn put_encrypted(site: &Site, key: &str, files: &[&String]) -> Result<()> {
+    let mut entries = json!({});
+    for (n, file) in files.iter().enumerate() {
+        entries[format!("{n}.txt")] = json!(std::fs::read_to_string(file)?);
+    }
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "keys"}, "stringData": entries});
+    let named = files.first().map(|_| json!({"name": "keys"}));
+    let spec = json!({"destination": {"volumeClaim": {"name": "b"}}, "encryption": {"recipients": [key], "privateKeysSecretRef": named}});
+    site.put("backup.yaml", format!("---\n{secret}\n---\n{}\n", backup_manifest("nightly", spec)))
+}
+
 #[test]
 fn encrypted_archives_are_restored_with_their_key_after_it_was_changed() -> Result<()> {
     if !test_kit::has(&["age-keygen"]) {
@@ -339,19 +351,7 @@ fn encrypted_archives_are_restored_with_their_key_after_it_was_changed() -> Resu
         let [old_file, new_file, file, output] = ["old.txt", "new.txt", "a.age", "exported"]
             .map(|name| site.path(name).display().to_string());
         let (old, new) = (new_key(&old_file)?, new_key(&new_file)?);
-        let nightly = |key: &str, files: &[&String]| {
-            let mut entries = json!({});
-            for (n, file) in files.iter().enumerate() {
-                entries[format!("{n}.txt")] = json!(std::fs::read_to_string(file)?);
-            }
-            let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "keys"}, "stringData": entries});
-            let named = files.first().map(|_| json!({"name": "keys"}));
-            let spec = json!({"destination": {"volumeClaim": {"name": "b"}}, "encryption": {"recipients": [key], "privateKeysSecretRef": named}});
-            site.put(
-                "backup.yaml",
-                format!("---\n{secret}\n---\n{}\n", backup_manifest("nightly", spec)),
-            )
-        };
+        let nightly = |key: &str, files: &[&String]| put_encrypted(site, key, files);
         nightly(&old[..60], &[])?;
         says(&up, "mqk", "nightly", &["InvalidKey", "recipients[0]"]).await?;
         nightly(&old, &[])?;
