@@ -152,7 +152,8 @@ impl Worker {
             Effect::Refused { connection, client_id, username, reason } => {
                 let address = self.socket(connection).and_then(|socket| socket.address());
                 let username = name_of(username.as_deref()).map(|name| self.shown(name));
-                connection_log::tell_refused(address, client_id.as_ref(), username, &reason);
+                let reason = self.reason_of_revoked(connection).unwrap_or(&reason);
+                connection_log::tell_refused(address, client_id.as_ref(), username, reason);
             }
             Effect::Denied { connection, client_id, username, action, topic } => {
                 let socket = connection.and_then(|connection| self.socket(connection));

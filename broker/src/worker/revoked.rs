@@ -6,6 +6,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use broker_core::codec::ReasonCode;
+use broker_core::types::ConnectionId;
 use broker_revocation::{Reason, Revocation};
 use rustls::pki_types::CertificateDer;
 
@@ -55,6 +56,14 @@ impl Worker {
         }
         tell(chain, "a client is refused: its certificate is revoked");
         Some(ReasonCode::NotAuthorized)
+    }
+
+    /// The reason for the log and the audit trail, if a refused client's certificate is revoked. The
+    /// engine knows only the reason code.
+    pub(super) fn reason_of_revoked(&self, connection: ConnectionId) -> Option<&'static str> {
+        let (socket, listed) = (self.socket(connection)?, self.shared.tls.revoked().listed());
+        let is_revoked = listed.refuses(socket.transport().client_chain());
+        is_revoked.then_some("CertificateRevoked")
     }
 
     /// Looks at some more sockets; `false` when none has a certificate that is revoked by now.

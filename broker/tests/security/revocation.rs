@@ -116,6 +116,24 @@ fn every_broker_closes_and_refuses_a_revoked_certificate_and_keeps_the_users_oth
 }
 
 #[test]
+fn the_log_and_the_audit_trail_say_that_a_refused_clients_certificate_is_revoked() {
+    let broker = &cluster(1)[0];
+    let device = Device::new(&broker.pki);
+    device.enter(broker, "first").ping();
+    revoke(broker, vec![device.entry()]);
+    eventually("the log has the reason", || {
+        assert_eq!(device.knock(broker, "thief").0, NOT_AUTHORIZED);
+        let mut lines = broker.process.lines().into_iter();
+        lines.any(|line| {
+            line["reason"] == "CertificateRevoked" && line.to_string().contains("client refused")
+        })
+    });
+    eventually("the trail has it", || {
+        broker.call("GET", path::AUDIT, "").1.contains("CertificateRevoked")
+    });
+}
+
+#[test]
 fn a_resumed_session_is_closed_like_any_other_and_its_ticket_is_void() {
     let broker = &cluster(1)[0];
     let device = Device::new(&broker.pki);
