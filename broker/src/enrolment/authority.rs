@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use broker_revocation::KeyId;
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PublicKeyData, SerialNumber, SignatureAlgorithm,
@@ -118,11 +119,10 @@ impl Authority {
         lifetime_seconds: u32,
         now: i64,
     ) -> Result<Issued, rcgen::Error> {
-        let mut serial = [0; 16];
-        let random = ring::rand::SystemRandom::new();
-        random.fill(&mut serial).map_err(|_| rcgen::Error::RingUnspecified)?;
-        // Positive, and without a leading zero.
-        serial[0] = (serial[0] & 0x7f) | 0x40;
+        let mut random = [0; 8];
+        let filled = ring::rand::SystemRandom::new().fill(&mut random);
+        filled.map_err(|_| rcgen::Error::RingUnspecified)?;
+        let serial = KeyId::of(&key.subject_public_key_info()).serial(random);
         let not_after = now.saturating_add(lifetime_seconds.into()).min(self.not_after);
         let date = |unix: i64| {
             rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(unix.max(0).cast_unsigned())
@@ -130,7 +130,7 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
-        params.serial_number = Some(SerialNumber::from_slice(&serial));
+        params.serial_number = Some(SerialNumber::from_slice(serial.as_bytes()));
         params.not_before = date(now.saturating_sub(BACKDATED_SECONDS).min(not_after));
         params.not_after = date(not_after);
         params.is_ca = IsCa::ExplicitNoCa;
@@ -138,7 +138,6 @@ impl Authority {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(key, &self.issuer)?.der().clone();
-        let serial = format!("{:032x}", u128::from_be_bytes(serial));
-        Ok(Issued { certificate, serial, not_after })
+        Ok(Issued { certificate, serial: serial.to_string(), not_after })
     }
 }

@@ -36,10 +36,10 @@ pub(super) async fn answer(
     let certificates = |content_type, body: String| {
         certificates(content_type, if breaks_lines { body } else { body.replace('\n', "") })
     };
-    let enrol = |operation| {
-        let token = head.headers.get(header::AUTHORIZATION).map(token_of);
-        let token = token.as_ref().map(|token| token.as_slice());
-        let issued = body.and_then(|body| lock(desk).enrol(operation, peer, token, &body));
+    let token = head.headers.get(header::AUTHORIZATION).map(token_of);
+    let token = token.as_ref().map(|token| token.as_slice());
+    let enrol = |operation| async move {
+        let issued = issue(desk, operation, peer, token, body).await;
         let issued = issued.inspect_err(|refusal| note_refusal(peer, refusal));
         issued.map(|body| certificates(ISSUED, body))
     };
@@ -50,13 +50,24 @@ pub(super) async fn answer(
         }
         // The CA wants no attributes.
         "csrattrs" if is_get => Ok(response(StatusCode::NO_CONTENT, String::new())),
-        "simpleenroll" if is_post => enrol(Operation::Enrol),
-        "simplereenroll" if is_post => enrol(Operation::Reenrol),
+        "simpleenroll" if is_post => enrol(Operation::Enrol).await,
+        "simplereenroll" if is_post => enrol(Operation::Reenrol).await,
         "cacerts" | "csrattrs" => Err(Refusal::Method("GET")),
         "simpleenroll" | "simplereenroll" => Err(Refusal::Method("POST")),
         _ => Err(Refusal::NotFound),
     };
     answer.unwrap_or_else(|refusal| refused(&refusal))
+}
+
+async fn issue(
+    desk: &Mutex<Desk>,
+    operation: Operation,
+    peer: &Peer,
+    token: Option<&[u8]>,
+    body: Result<Vec<u8>, Refusal>,
+) -> Result<String, Refusal> {
+    let signed = lock(desk).enrol(operation, peer, token, &body?)?;
+    signed.hand_out(peer).await
 }
 
 async fn read(mut body: Incoming) -> Result<Vec<u8>, Refusal> {

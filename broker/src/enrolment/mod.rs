@@ -14,6 +14,7 @@ mod registrar;
 mod report;
 mod request;
 mod serve;
+mod single_use;
 mod tokens;
 
 pub use files::EnrolmentFileError;

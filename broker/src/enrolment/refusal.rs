@@ -33,6 +33,12 @@ pub enum Refusal {
     /// The token has expired.
     #[error("the token has expired: ask for a new one")]
     ExpiredToken,
+    /// The token enrols only one device, and has done so.
+    #[error("the token works only once, and has been used: ask for a new one")]
+    SpentToken,
+    /// The key of the request is on the list.
+    #[error("the key of this request is revoked: make a new key, and a request for it")]
+    RevokedKey,
     /// The client certificate is refused, for a reason that follows its name.
     #[error(
         "the client certificate {0}: use simpleenroll with a token or a valid factory certificate"
@@ -70,8 +76,9 @@ impl Refusal {
     pub fn status(&self) -> u16 {
         match self {
             Self::BadRequest(_) => 400,
-            Self::NoCredentials | Self::UnknownToken | Self::ExpiredToken => 401,
+            Self::NoCredentials | Self::UnknownToken | Self::ExpiredToken | Self::SpentToken => 401,
             Self::Certificate(_)
+            | Self::RevokedKey
             | Self::NotEnrolled
             | Self::NotOwnName(_)
             | Self::NotTokenName(_)

@@ -61,6 +61,8 @@ pub enum Grant {
         line: usize,
         /// The pattern of the names that the token may ask for.
         names: Arc<str>,
+        /// The token's SHA-256, if it enrols only one device.
+        single_use: Option<[u8; 32]>,
     },
     /// It has a factory certificate with this name.
     Factory(Arc<str>),
@@ -121,7 +123,8 @@ impl Registrar {
         if token.expires_at.is_some_and(|end| now.unix >= end) {
             return Err(Refusal::ExpiredToken);
         }
-        Ok(Grant::Token { line: token.line, names: Arc::clone(&token.names) })
+        let names = Arc::clone(&token.names);
+        Ok(Grant::Token { line: token.line, names, single_use: token.single_use })
     }
 
     /// Allows one certificate for `name`, and counts it. A refused request uses up no allowance.

@@ -23,6 +23,7 @@ use super::files::Files;
 use super::http::answer;
 use crate::listener::bind_tcp;
 use crate::run::StartError;
+use broker_cluster::records::Records;
 use broker_cluster::threads::Gate;
 use broker_process::sync::lock;
 use broker_tls::enrolment::server_config;
@@ -66,6 +67,7 @@ impl Endpoint {
     }
 
     /// Starts the thread. It and a task of `tasks` end together. Gives the port's address.
+    /// Without `records`, single-use tokens are refused.
     ///
     /// # Errors
     /// The system gives no thread.
@@ -74,11 +76,13 @@ impl Endpoint {
         tasks: &mut JoinSet<()>,
         tls: &Arc<TlsStore>,
         gate: &Gate,
+        records: Option<Records>,
     ) -> Result<SocketAddr, StartError> {
         let failed = |source| StartError::Thread { name: "enrolment", source };
         let address = self.socket.local_addr().map_err(failed)?;
         let places = Places::new(self.config.limits.connections);
-        let desk = Mutex::new(Desk::new(self.config, self.files, Arc::clone(tls), gate.clone()));
+        let desk = Desk::new(self.config, self.files, Arc::clone(tls), gate.clone(), records);
+        let desk = Mutex::new(desk);
         let shared = Shared { desk, tls: Arc::clone(tls), is_tls13_only: self.is_tls13_only };
         let (mut running, ended) = oneshot::channel::<Infallible>();
         let socket = self.socket;

@@ -40,6 +40,8 @@ pub(super) struct Token {
     pub(super) names: Arc<str>,
     /// The first Unix second at which it is no longer valid.
     pub(super) expires_at: Option<i64>,
+    /// Its SHA-256, if it enrols only one device.
+    pub(super) single_use: Option<[u8; 32]>,
 }
 
 /// The tokens of a file. Only their digests are kept.
@@ -58,7 +60,8 @@ impl Tokens {
                 TokenSecret::Sha256(digest) => TokenDigest(digest),
             };
             let (names, expires_at) = (line.names.into(), line.expires_at);
-            (digest, Token { line: line.number, names, expires_at })
+            let single_use = line.is_single_use.then_some(digest.0);
+            (digest, Token { line: line.number, names, expires_at, single_use })
         });
         Ok(Self(tokens.collect()))
     }

@@ -42,10 +42,12 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::args::RunArgs;
+use crate::enrolment::Endpoint;
 use crate::forwarding::Integrations;
 use crate::listener::{self, BoundListener};
 use crate::shutdown::{Request, Signals};
 use broker_cluster::node_identity::Identity;
+use broker_cluster::records::Records;
 use broker_cluster::storage::count_set_aside;
 use broker_cluster::threads::{
     Admission, Clock, Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, MemoryCounters, WorkerHandle,
@@ -229,6 +231,11 @@ async fn serve(
     result
 }
 
+fn enrol(broker: &mut Broker, endpoint: Endpoint, gate: &Gate) -> Result<(), StartError> {
+    let records = Records::new(broker.cluster.meta.clone());
+    endpoint.start(&mut broker.tasks, &broker.tls, gate, Some(records)).map(drop)
+}
+
 /// Starts the threads. The receiver closes once every listener listens; in a cluster at once, since it
 /// is for others to say when.
 async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), StartError> {
@@ -281,7 +288,7 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     broker_tls::start_revocation_checks(&mut broker.tasks, &broker.tls, &config.data_dir);
     broker.tasks.spawn(crate::audit::run(broker.cluster.meta.clone(), config.cluster.is_none()));
     control::start(&broker, &config, commands)?;
-    prepared.enrolment.map(|it| it.start(&mut broker.tasks, &broker.tls, &gate)).transpose()?;
+    prepared.enrolment.map(|endpoint| enrol(&mut broker, endpoint, &gate)).transpose()?;
     watch.start(&mut broker);
     if config.cluster.is_some() {
         let Cluster { totals, links, .. } = &broker.cluster;

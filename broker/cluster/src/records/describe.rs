@@ -9,7 +9,7 @@ use broker_policy::record::{AccessKind, PRIORITY_UNSET};
 use broker_policy::{Client, Quotas, Record, Role, RoleAssignment, Settings};
 use broker_records::audit::{Event, Note};
 use broker_records::{Actor, Kind as _};
-use broker_revocation::Shard;
+use broker_revocation::{Shard, SpentToken};
 use serde_json::{Map, Value};
 
 /// Bytes of differences in one entry. Further ones are counted.
@@ -26,8 +26,8 @@ pub(crate) fn note_of(
     new: Option<&Record>,
 ) -> Option<Note> {
     let key = new.or(old).filter(|_| old != new)?.key();
-    // It only counts the commands.
-    if key.kind_name() == broker_control::State::KIND {
+    // One only counts the commands. A fleet's tokens would push all else out of the trail.
+    if [broker_control::State::KIND, SpentToken::KIND].contains(&key.kind_name()) {
         return None;
     }
     let [before, after] = [old, new].map(|record| record.map(facts_of).unwrap_or_default());

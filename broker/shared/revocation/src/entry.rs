@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{CertificateId, IssuerId};
+use crate::key::KeyId;
 use crate::serial::Serial;
 
 /// How long an entry outlives its certificate, because clocks differ.
@@ -124,6 +125,23 @@ impl Revocation {
         })
     }
 
+    /// Whether it is the [entry of a key](KeyId::entry).
+    pub fn is_key(&self) -> bool {
+        self.issuer == Some(IssuerId::OF_KEYS)
+    }
+
+    /// The entry that revokes this certificate's `key` with it. A certificate that is superseded or on
+    /// hold leaves its key alone.
+    pub fn with_key(&self, key: KeyId) -> Option<Self> {
+        let is_spared = matches!(self.reason, Reason::Superseded | Reason::CertificateHold);
+        (!is_spared).then(|| key.entry(self.reason))
+    }
+
+    /// The same, for a key that the serial number [names](KeyId::serial).
+    pub(crate) fn with_named_key(&self) -> Option<Self> {
+        self.with_key(KeyId::in_serial(&self.serial)?)
+    }
+
     /// What a broker looks for.
     pub fn id(&self) -> CertificateId {
         CertificateId::new(self.issuer, self.serial.as_bytes())
@@ -157,8 +175,8 @@ impl Revocation {
 
 impl fmt::Display for Revocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "certificate {}", self.serial)?;
-        if let Some(issuer) = self.issuer {
+        write!(f, "{} {}", if self.is_key() { "key" } else { "certificate" }, self.serial)?;
+        if let Some(issuer) = self.issuer.filter(|_| !self.is_key()) {
             write!(f, " of issuer {issuer}")?;
         }
         write!(f, " ({})", self.reason.as_str())

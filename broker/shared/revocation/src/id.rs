@@ -18,6 +18,8 @@ pub struct IssuerId(u64);
 impl IssuerId {
     /// Stands for every issuer in a [`CertificateId`].
     const ANY: Self = Self(0);
+    /// Marks the entries that are keys.
+    pub(crate) const OF_KEYS: Self = Self(u64::MAX);
 
     /// The issuer with this name: the whole DER element, with its tag and length.
     pub fn of_name(name: &[u8]) -> Self {
@@ -92,6 +94,11 @@ impl CertificateId {
         Self { serial: self.serial, issuer: IssuerId::ANY }
     }
 
+    /// Whether it stands for a key, and for no certificate.
+    pub fn is_key(&self) -> bool {
+        self.issuer == IssuerId::OF_KEYS
+    }
+
     /// The number of the shard that lists it. The issuer has no part in that.
     pub fn shard(&self) -> usize {
         usize::from(u16::from_be_bytes([self.serial[0], self.serial[1]])) % SHARD_COUNT
@@ -99,7 +106,7 @@ impl CertificateId {
 }
 
 /// The first bytes of the SHA-256.
-fn digest<const N: usize>(bytes: &[u8]) -> [u8; N] {
+pub(crate) fn digest<const N: usize>(bytes: &[u8]) -> [u8; N] {
     let whole = Sha256::digest(bytes);
     std::array::from_fn(|at| whole[at])
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use broker_policy::{Policy, RecordKey};
 use serde::{Deserialize, Serialize};
 
-use crate::entry::Revocation;
+use crate::entry::{Reason, Revocation};
 use crate::id::CertificateId;
+use crate::key::KeyId;
 use crate::serial::Serial;
 use crate::shard::{DECLARED, SHARD_COUNT, Shard};
 
@@ -98,8 +99,13 @@ impl List {
         self.0.is_empty()
     }
 
-    /// All entries. The declared ones come last.
+    /// The certificates. The declared ones come last.
     pub fn entries(&self) -> impl Iterator<Item = &Revocation> {
+        self.entries_and_keys().filter(|entry| !entry.is_key())
+    }
+
+    /// The certificates and the keys.
+    pub fn entries_and_keys(&self) -> impl Iterator<Item = &Revocation> {
         self.0.values().flat_map(|(_, shard)| shard.entries())
     }
 
@@ -110,9 +116,32 @@ impl List {
         shards.into_iter().flatten().flat_map(move |(_, shard)| shard.with_serial(serial))
     }
 
+    /// The entries that cover this certificate.
+    pub fn covering<'a>(
+        &'a self,
+        certificate: &'a Revocation,
+    ) -> impl Iterator<Item = &'a Revocation> {
+        let listed = self.with_serial(&certificate.serial);
+        listed.filter(|entry| entry.issuer.is_none() || entry.issuer == certificate.issuer)
+    }
+
     /// Whether an entry covers this certificate.
     pub fn covers(&self, certificate: &Revocation) -> bool {
-        let mut listed = self.with_serial(&certificate.serial);
-        listed.any(|entry| entry.issuer.is_none() || entry.issuer == certificate.issuer)
+        self.covering(certificate).next().is_some()
+    }
+
+    /// Whether this key is revoked.
+    pub fn has_key(&self, key: KeyId) -> bool {
+        self.covers(&key.entry(Reason::Unspecified))
+    }
+
+    /// A copy that also covers these entries. It serves look-ups, and can't follow the brokers.
+    #[must_use]
+    pub fn with(&self, mut more: Vec<Revocation>) -> Self {
+        let mut copy = self.clone();
+        let (_, declared) = copy.0.remove(DECLARED).unzip();
+        more.extend(declared.iter().flat_map(|shard| shard.entries()).cloned());
+        copy.0.insert(DECLARED.to_owned(), (0, Arc::new(Shard::declared(more))));
+        copy
     }
 }

@@ -28,13 +28,13 @@ pub struct RevokeRequest {
 /// Answer to a [`RevokeRequest`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revoked {
-    /// The new entries. The other certificates were listed before, or have expired.
+    /// The new certificates, without keys. The others were listed before, or have expired.
     pub added: usize,
     /// Whether every broker has confirmed that it refuses them and has closed their connections.
     pub enforced: bool,
 }
 
-/// The edit that lists the certificates at the Unix second `now`, and the number of new entries.
+/// The edit that lists the certificates at the Unix second `now`, and how many of them are new.
 /// Lapsed entries leave the shards that it touches.
 ///
 /// # Errors
@@ -48,7 +48,8 @@ pub fn revoke(
         return Err(format!("send at most {REQUEST_ENTRIES_MAX} certificates in one request"));
     }
     let mut by_shard: BTreeMap<usize, Vec<&Revocation>> = BTreeMap::new();
-    for certificate in certificates {
+    let keys: Vec<_> = certificates.iter().filter_map(Revocation::with_named_key).collect();
+    for certificate in certificates.iter().chain(&keys) {
         certificate.check()?;
         if certificate.reason == Reason::CertificateHold {
             return Err("a revocation is final: for certificateHold, suspend the user".to_owned());
@@ -68,12 +69,12 @@ pub fn revoke(
         for entry in new.into_iter().filter(|entry| !entry.has_lapsed(now)) {
             if let Err(at) = entries.binary_search_by(|other| other.key().cmp(&entry.key())) {
                 entries.insert(at, Revocation { revoked_at: Some(now), ..entry.clone() });
+                added += usize::from(!entry.is_key());
             }
         }
         if entries.len() > SHARD_ENTRIES_MAX {
             return Err("the list of revoked certificates is full: rotate the client CA".to_owned());
         }
-        added += entries.len() - kept;
         if (before, entries.len()) == (kept, kept) {
             continue;
         }

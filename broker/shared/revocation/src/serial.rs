@@ -27,6 +27,11 @@ impl Serial {
         }
     }
 
+    /// The number with these big-endian bytes, which are 1 to 64.
+    pub(crate) fn of_short(bytes: &[u8]) -> Self {
+        Self(significant(bytes).into())
+    }
+
     /// The big-endian bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0

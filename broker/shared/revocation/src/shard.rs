@@ -25,6 +25,8 @@ pub struct Shard {
 impl Shard {
     /// The operator's shard with these entries. Of equal certificates the first stays.
     pub fn declared(mut entries: Vec<Revocation>) -> Self {
+        let keys: Vec<_> = entries.iter().filter_map(Revocation::with_named_key).collect();
+        entries.extend(keys);
         entries.sort_by(|one, other| one.key().cmp(&other.key()));
         entries.dedup_by(|one, other| one.key() == other.key());
         Self { name: DECLARED.to_owned(), entries }

@@ -4,7 +4,8 @@
 use broker_policy::Policy;
 use broker_policy::records::json_bytes;
 use broker_revocation::{
-    EXPIRY_GRACE_SECONDS, IssuerId, List, REQUEST_ENTRIES_MAX, Reason, Revocation, Serial, revoke,
+    EXPIRY_GRACE_SECONDS, IssuerId, KeyId, List, REQUEST_ENTRIES_MAX, Reason, Revocation, Serial,
+    SpentToken, revoke,
 };
 
 const NOW: i64 = 1_800_000_000;
@@ -99,4 +100,29 @@ fn one_more_of_100_000_entries_costs_one_small_record() {
     let before = list.mark();
     assert_eq!(follow(&mut list, &policy.edited(&edit).unwrap()), 1);
     assert!(list.mark() != before && list.covers(&entry(100_000)));
+}
+
+#[test]
+fn a_serial_number_that_names_its_key_revokes_it_for_good_unless_it_is_superseded() {
+    let (stolen, kept) = (KeyId::of(b"stolen"), KeyId::of(b"kept"));
+    let certificates = [
+        Revocation { serial: stolen.serial([1; 8]), ..entry(0) },
+        Revocation { serial: kept.serial([1; 8]), reason: Reason::Superseded, ..entry(0) },
+    ];
+    assert_eq!(revoke(&Policy::default(), &certificates, NOW).unwrap().1, 2);
+    let (policy, mut list) = (revoked(&Policy::default(), &certificates, NOW), List::default());
+    follow(&mut list, &revoked(&policy, &[], NOW + 2 * EXPIRY_GRACE_SECONDS));
+    assert_eq!(list.entries().count(), 0);
+    assert!(list.has_key(stolen) && !list.has_key(kept));
+    assert!(List::default().with(certificates.to_vec()).has_key(stolen));
+}
+
+#[test]
+fn a_spent_token_allows_only_the_same_request_and_only_for_an_hour() {
+    let used = |name, key: &[u8], after| SpentToken::new(&[7; 32], name, key, NOW + after);
+    let first = used("d-1", b"key", 0);
+    assert!(used("d-1", b"key", 3_599).repeats(&first));
+    for other in [used("d-1", b"key", 3_600), used("d-2", b"key", 0), used("d-1", b"other", 0)] {
+        assert!(!other.repeats(&first), "{other:?}");
+    }
 }

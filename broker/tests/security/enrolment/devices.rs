@@ -128,27 +128,43 @@ fn an_expired_certificate_renews_nothing_and_does_not_stand_in_the_way_of_a_toke
     site.enrol("new", &format!("{WITH_TOKEN} {}", showing("old"))).is(200, "");
 }
 
+/// Revokes a certificate by its serial number and issuer. The request does not name its key.
+fn revoke(site: &Site, file: &str) {
+    let der = CertificateDer::from_pem_file(site.folder.path(file)).unwrap();
+    let certificates = vec![Revocation::of_certificate(&der, Reason::KeyCompromise).unwrap()];
+    let body = serde_json::json!(RevokeRequest { certificates, no_wait: false }).to_string();
+    eventually("the revocation is enforced", || {
+        let answer = site.broker.call("POST", path::REVOCATIONS, &body).1;
+        serde_json::from_str::<Revoked>(&answer).ok().filter(|revoked| revoked.enforced)
+    });
+}
+
+#[test]
+fn a_revoked_key_is_not_signed_again_and_its_other_certificate_renews_nothing() {
+    let Some(site) = Site::new() else { return };
+    site.folder.run("request d d-1; request next d-1");
+    site.enrol("d", WITH_TOKEN).is(200, "");
+    site.folder.run("cp d.crt first.crt");
+    site.reenrol("d", &showing("d")).is(200, "");
+    revoke(&site, "first.crt");
+    site.enrol("d", WITH_TOKEN).is(403, "the key of this request is revoked");
+    site.reenrol("next", &showing("d")).is(403, "has a revoked key");
+    site.enrol("next", WITH_TOKEN).is(200, "");
+    assert_eq!(site.broker.metric("revoked_certificates"), 1);
+}
+
 #[test]
 fn a_revoked_certificate_gets_no_successor() {
     let Some(site) = Site::new() else { return };
     site.folder.run("request made d-1; sign made factory; request d d-1; request next d-1");
     site.enrol("d", &showing("made")).is(200, "");
     let client = site.log_in("d");
-    let revoke = |file: &str| {
-        let der = CertificateDer::from_pem_file(site.folder.path(file)).unwrap();
-        let certificates = vec![Revocation::of_certificate(&der, Reason::KeyCompromise).unwrap()];
-        let body = serde_json::json!(RevokeRequest { certificates, no_wait: false }).to_string();
-        eventually("the revocation is enforced", || {
-            let answer = site.broker.call("POST", path::REVOCATIONS, &body).1;
-            serde_json::from_str::<Revoked>(&answer).ok().filter(|revoked| revoked.enforced)
-        });
-    };
-    revoke("d.crt");
+    revoke(&site, "d.crt");
     assert_eq!(client.unwrap().expect(DISCONNECT).body[0], 0x98);
     site.reenrol("next", &showing("d")).is(403, "certificate is revoked");
     site.enrol("next", &showing("d")).is(403, "certificate is revoked");
     site.enrol("next", &showing("made")).is(200, "");
-    revoke("made.crt");
+    revoke(&site, "made.crt");
     site.enrol("next", &showing("made")).is(403, "certificate is revoked");
 }
 

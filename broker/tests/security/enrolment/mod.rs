@@ -4,6 +4,7 @@ mod bad_input;
 mod decisions;
 mod devices;
 mod files;
+mod single_use;
 mod time;
 
 use std::net::SocketAddr;

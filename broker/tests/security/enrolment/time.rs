@@ -50,7 +50,7 @@ impl Running {
         let (runtime, mut tasks) = (Builder::new_current_thread().build().unwrap(), JoinSet::new());
         let endpoint = Endpoint::open(&config, &store).unwrap().unwrap();
         let address =
-            runtime.block_on(async { endpoint.start(&mut tasks, &store, &gate) }).unwrap();
+            runtime.block_on(async { endpoint.start(&mut tasks, &store, &gate, None) }).unwrap();
         Self { address, clock, store, _tasks: tasks, _runtime: runtime, folder }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_certificates::Facts;
-use broker_revocation::{CertificateId, SHARD_COUNT};
+use broker_revocation::{CertificateId, KeyId, Reason, SHARD_COUNT};
 use rustls::pki_types::CertificateDer;
 
 /// Certificates, at 24 bytes each. Collect it from [`CertificateId`]s. A clone shares them.
@@ -57,6 +57,12 @@ impl Listed {
         own.chain(self.sources.values()).any(|set| set.covers(id))
     }
 
+    /// Whether this key is revoked, so that it gets no certificate.
+    #[must_use]
+    pub fn has_key(&self, key: KeyId) -> bool {
+        self.contains(key.entry(Reason::Unspecified).id())
+    }
+
     /// Whether a source lists any certificate of a client's chain. A root that the client sends along
     /// doesn't count: many have the serial number 1, as the first certificate that they issue has.
     #[must_use]
@@ -74,9 +80,9 @@ impl Listed {
         self.shards.values().fold(0, |all, (mark, _)| all ^ mark)
     }
 
-    /// The entries of the cluster's own list.
+    /// The certificates on the cluster's own list.
     pub fn own_entries(&self) -> usize {
-        self.shards.values().map(|(_, set)| set.0.len()).sum()
+        self.shards.values().flat_map(|(_, set)| set.0.iter()).filter(|id| !id.is_key()).count()
     }
 
     /// The mark 0 removes the shard.

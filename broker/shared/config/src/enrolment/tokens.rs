@@ -1,6 +1,6 @@
 //! The token file of enrolment. Pure.
 //!
-//! A line is `TOKEN name=PATTERN [expires=TIME]`. `sha256:` and 64 hex digits may stand for the
+//! A line is `TOKEN name=PATTERN [expires=TIME] [once]`. `sha256:` and 64 hex digits may stand for the
 //! token. `#` begins a comment. Errors never quote a line, because it holds a secret.
 //!
 //! A line that is cut short could allow more than the whole one: other names, or all time. So a line
@@ -31,6 +31,8 @@ pub struct TokenLine<'a> {
     pub names: &'a str,
     /// The first Unix second at which it is no longer valid.
     pub expires_at: Option<i64>,
+    /// Whether it enrols only one device.
+    pub is_single_use: bool,
 }
 
 /// A line of the token file is wrong.
@@ -74,7 +76,7 @@ fn line<'a>(
     options: impl Iterator<Item = &'a str>,
 ) -> Result<TokenLine<'a>, &'static str> {
     let secret = secret(token)?;
-    let (mut names, mut expires_at) = (None, None);
+    let (mut names, mut expires_at, mut is_single_use) = (None, None, false);
     for option in options {
         match option.split_once('=') {
             Some(("name", pattern)) if names.is_none() && !pattern.is_empty() => {
@@ -85,11 +87,16 @@ fn line<'a>(
                 let time: jiff::Timestamp = time.parse().map_err(|_| advice)?;
                 expires_at = Some(time.as_second());
             }
-            _ => return Err("only one name=PATTERN and one expires=TIME may follow the token"),
+            None if option == "once" && !is_single_use => is_single_use = true,
+            _ => {
+                return Err(
+                    "only one name=PATTERN, one expires=TIME and once may follow the token",
+                );
+            }
         }
     }
     let names = names.ok_or("write name=PATTERN behind the token; name=* allows all names")?;
-    Ok(TokenLine { number, secret, names, expires_at })
+    Ok(TokenLine { number, secret, names, expires_at, is_single_use })
 }
 
 fn secret(token: &str) -> Result<TokenSecret<'_>, &'static str> {

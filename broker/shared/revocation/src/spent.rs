@@ -1,0 +1,46 @@
+//! The record of a single-use enrolment token that has been used. Pure.
+
+use broker_policy::records::Kind;
+use serde::{Deserialize, Serialize};
+
+use crate::id::digest;
+
+/// For so long a device that has lost the answer may ask again.
+const REPEAT_WITHIN_SECONDS: i64 = 3_600;
+
+/// The record `spent-token/DIGEST`. It names no device, so it is no personal data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpentToken {
+    /// The token's SHA-256 in hexadecimal.
+    token: String,
+    /// A digest of the name and the key that it was used for.
+    request: String,
+    /// Unix seconds.
+    at: i64,
+}
+
+impl SpentToken {
+    /// A use of the token with this SHA-256, for a name and a public key, at the Unix second `now`.
+    pub fn new(token: &[u8; 32], name: &str, public_key: &[u8], now: i64) -> Self {
+        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let request: [u8; 16] = digest(&[name.as_bytes(), &[0], public_key].concat());
+        Self { token: hex(token), request: hex(&request), at: now }
+    }
+
+    /// Whether this use only repeats the `first` one, so that it is allowed.
+    pub fn repeats(&self, first: &Self) -> bool {
+        self.request == first.request && self.at.saturating_sub(first.at) < REPEAT_WITHIN_SECONDS
+    }
+}
+
+impl Kind for SpentToken {
+    const KIND: &'static str = "spent-token";
+
+    fn name(&self) -> &str {
+        &self.token
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        Ok(())
+    }
+}

@@ -1,0 +1,49 @@
+//! Uses up a single-use token, for all brokers. IO: one commit.
+
+use broker_cluster::records::{Records, RecordsError};
+use broker_policy::{Edit, Policy, Record};
+use broker_records::{Actor, Kind as _, Owner, Via};
+use broker_revocation::SpentToken;
+
+use super::refusal::Refusal;
+
+const NOT_RECORDED: Refusal = Refusal::Unavailable("the use of the token can't be recorded");
+const LEVEL_TOO_LOW: Refusal = Refusal::Unavailable(
+    "single-use tokens need feature level 4. Finish the upgrade of all brokers",
+);
+
+/// A use of a token that has yet to be committed.
+pub(super) struct Use {
+    records: Records,
+    token: SpentToken,
+}
+
+impl Use {
+    /// Refuses a token that this broker knows as spent, before that costs a signature or a commit.
+    pub(super) fn begin(records: Option<&Records>, token: SpentToken) -> Result<Self, Refusal> {
+        let used = Self { records: records.ok_or(NOT_RECORDED)?.clone(), token };
+        used.plan(&used.records.current()).map(|_| used)
+    }
+
+    /// Of several uses at the same time, on any brokers, one succeeds.
+    pub(super) async fn commit(self) -> Result<(), Refusal> {
+        let plan = |policy: &Policy| match self.plan(policy) {
+            Ok(edit) => (edit, Ok(())),
+            Err(refusal) => (Edit::new(Owner::Console), Err(refusal)),
+        };
+        match self.records.edit(&Actor::new(Via::Broker, "enrolment"), plan).await {
+            Ok(edited) => edited.value,
+            Err(RecordsError::FeatureLevel { .. }) => Err(LEVEL_TOO_LOW),
+            Err(_) => Err(NOT_RECORDED),
+        }
+    }
+
+    fn plan(&self, policy: &Policy) -> Result<Edit, Refusal> {
+        let edit = Edit::new(Owner::Console);
+        match policy.get::<SpentToken>(self.token.name()) {
+            None => Ok(edit.put(Record::of(&self.token).map_err(|_| NOT_RECORDED)?)),
+            Some(first) if self.token.repeats(&first) => Ok(edit),
+            Some(_) => Err(Refusal::SpentToken),
+        }
+    }
+}
