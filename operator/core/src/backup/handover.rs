@@ -33,7 +33,31 @@ pub struct Handover {
     pub restored_at: Option<Timestamp>,
 }
 
+/// How far a restore has come, without secrets. It is small, so one write records it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claims {
+    restored_at: Option<Timestamp>,
+    /// For each user of the first handover, in order, whether it has left.
+    claimed: Vec<bool>,
+}
+
 impl Handover {
+    /// What has happened to the `first` handover, to become this open one.
+    #[must_use]
+    pub fn claims_since(&self, first: &Self) -> Claims {
+        let has_left = |name| !self.identities.users.contains_key(name);
+        let claimed = first.identities.users.keys().map(has_left).collect();
+        Claims { restored_at: self.restored_at, claimed }
+    }
+
+    /// The reverse of [`claims_since`](Self::claims_since).
+    #[must_use]
+    pub fn after(mut self, claims: Claims) -> Self {
+        let mut claimed = claims.claimed.into_iter();
+        self.identities.users.retain(|_, _| claimed.next() != Some(true));
+        Self { restored_at: claims.restored_at, ..self }
+    }
+
     /// Whether it still holds secrets: it is no receipt.
     #[must_use]
     pub fn is_open(&self) -> bool {

@@ -28,6 +28,9 @@ use crate::backup::archive::{pack, unpack};
 /// A Secret holds at most 1 MiB.
 const PART_BYTES: usize = 768 << 10;
 
+/// The entry of the first Secret that says which users have left the handover.
+const CLAIMS_ENTRY: &str = "claims";
+
 /// A handover, with the version of its first Secret.
 type Versioned = (String, Option<Arc<Handover>>);
 
@@ -84,10 +87,21 @@ pub(crate) async fn write(
     cluster: &OwnerReference,
     handover: &Handover,
 ) -> Result<(), Failure> {
-    let metadata =
-        |part| owned(namespace, &handover_secret(&cluster.name, part), &cluster.name, cluster);
+    put(client, namespace, cluster, split(&pack(handover), metadata(namespace, cluster))?).await
+}
+
+fn metadata(namespace: &str, cluster: &OwnerReference) -> impl Fn(usize) -> ObjectMeta {
+    move |part| owned(namespace, &handover_secret(&cluster.name, part), &cluster.name, cluster)
+}
+
+async fn put(
+    client: &Client,
+    namespace: &str,
+    cluster: &OwnerReference,
+    parts: Vec<Secret>,
+) -> Result<(), Failure> {
     let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
-    for mut secret in split(&pack(handover), metadata)?.into_iter().rev() {
+    for mut secret in parts.into_iter().rev() {
         // With this label a change wakes the controllers of the cluster.
         secret.labels_mut().insert(INSTANCE_LABEL.to_owned(), cluster.name.clone());
         let (name, params) = (secret.name_any(), PatchParams::apply(MANAGER).force());
@@ -95,6 +109,33 @@ pub(crate) async fn write(
         written.map_err(kubernetes::<Secret>("apply", namespace, &name))?;
     }
     Ok(())
+}
+
+/// The packed handover in these Secrets, as it was first written.
+fn joined(secrets: &[Arc<Secret>]) -> Vec<u8> {
+    secrets.iter().filter_map(|secret| data_of(secret).remove(PART_ENTRY)).flatten().collect()
+}
+
+/// Records a later state of the handover in one write, so that a killed operator leaves no parts that
+/// don't match. An open handover keeps its parts, and a receipt fits into the first.
+async fn record(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    handover: &Handover,
+) -> Result<(), Failure> {
+    let (client, namespace, owner) =
+        (&scope.kube_client, &cluster.namespace, owner_reference(cluster));
+    let packed = handover.is_open().then(|| joined(&secrets(scope, cluster)));
+    let Some((first, packed)) = packed.and_then(|all| Some((unpack::<Handover>(&all)?, all)))
+    else {
+        return write(client, namespace, &owner, handover).await;
+    };
+    let mut parts = split(&packed, metadata(namespace, &owner))?;
+    parts.truncate(1);
+    for data in parts.iter_mut().filter_map(|part| part.data.as_mut()) {
+        data.insert(CLAIMS_ENTRY.to_owned(), ByteString(pack(&handover.claims_since(&first))));
+    }
+    put(client, namespace, &owner, parts).await
 }
 
 /// The handover of a cluster, or its receipt.
@@ -106,8 +147,11 @@ pub(in super::super) fn find(scope: &Scope, cluster: &ValidatedCluster) -> Optio
         return handover.clone();
     }
     let secrets = secrets(scope, cluster);
-    let parts = secrets.iter().filter_map(|secret| data_of(secret).remove(PART_ENTRY));
-    let handover = unpack(&parts.collect::<Vec<_>>().concat()).map(Arc::new);
+    let claims = secrets.first().and_then(|first| unpack(data_of(first).get(CLAIMS_ENTRY)?));
+    let handover = unpack(&joined(&secrets)).map(|first: Handover| match claims {
+        Some(claims) => Arc::new(first.after(claims)),
+        None => Arc::new(first),
+    });
     // The parts don't match while the next handover is being written.
     let earlier = known.get(&first).filter(|(read, _)| read.starts_with(&cluster.uid));
     let handover = handover.or_else(|| earlier?.1.clone());
@@ -133,8 +177,8 @@ pub(in super::super) async fn settle(
     cluster: &ValidatedCluster,
     handover: &Handover,
 ) {
-    let (owner, note) = (owner_reference(cluster), handover.summary());
-    match write(&scope.kube_client, &cluster.namespace, &owner, handover).await {
+    let note = handover.summary();
+    match record(scope, cluster, handover).await {
         Ok(()) if handover.is_open() => {
             events::warning(scope, object, None, "RestoredUsersMissing", &note).await;
         }
