@@ -66,7 +66,9 @@ async fn main() -> anyhow::Result<()> {
             let (policy, seconds) = (brokers.policy().len(), started.elapsed().as_secs_f64());
             let took = took.as_secs_f64();
             println!("{seconds:.0} s: {policy} records, suspension in {took:.2} s, {}", memory());
-            if policy > count && ready(&users).await? > count {
+            // A list of all users costs the API server seconds, which the operator would wait for.
+            let statuses = operator.metrics.writes.with_label_values(&["MqttUser/status"]).get();
+            if policy > count && statuses > count as u64 && ready(&users).await? > count {
                 break;
             }
             tokio::time::sleep(Duration::from_secs(3)).await;

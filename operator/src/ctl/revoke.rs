@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use broker_admin_api::path;
-use broker_revocation::{List, NotRevocable, Reason, Revocation, RevokeRequest, Revoked, Serial};
+use broker_revocation::{
+    KeyId, List, NotRevocable, Reason, Revocation, RevokeRequest, Revoked, Serial,
+};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args};
 use kube::ResourceExt as _;
@@ -20,7 +22,7 @@ use super::brokers::Brokers;
 use super::certificate;
 use super::output::{Answer, columns, or_dash, relative};
 use super::session::Session;
-use crate::pass::revocation::{BATCH, certificates_of};
+use crate::pass::revocation::{BATCH, certificates_of, key_in};
 
 /// Longest file of certificates: more than 100,000 of them.
 const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -61,11 +63,13 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answe
     let mut certificates: Vec<Revocation> = args.serial.iter().map(of_serial).collect();
     certificates.iter().try_for_each(Revocation::check).map_err(|advice| anyhow!(advice))?;
     let mut files = Vec::new();
+    let mut keys = vec![None; certificates.len()];
     for file in &args.certificate {
         let read = of_file(file, reason);
         let (entries, blocks) =
             read.with_context(|| format!("could not use {}", file.display()))?;
         certificates.extend(entries);
+        keys.extend(blocks.iter().map(|der| KeyId::of_certificate(der)));
         files.push((file, blocks));
     }
     let mut user = None;
@@ -73,7 +77,8 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answe
         let found = session.user(name).await?.with_context(|| {
             format!("there is no MqttUser {name}: revoke by --serial or --certificate")
         })?;
-        certificates = of_user(session, &found, reason).await;
+        let (all, key) = of_user(session, &found, reason).await;
+        (certificates, keys) = (all, vec![key]);
         ensure!(
             !certificates.is_empty(),
             "{name} has no certificate. To replace its password, delete the Secret {}",
@@ -91,7 +96,7 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answe
         }
     }
     let brokers = Brokers::with(session, &cluster, std::future::ready(Ok(identity))).await?;
-    let revoked = send(session, &brokers, &certificates).await?;
+    let revoked = send(session, &brokers, &certificates, &keys).await?;
     let mut json = json!(revoked);
     json["certificates"] = json!(certificates);
     let text = summary(&certificates, revoked, user.as_ref());
@@ -119,16 +124,26 @@ fn instead(purpose: Purpose, holder: &str, cluster: &str) -> String {
     )
 }
 
-/// The last request waits for the brokers, which covers those before it.
-async fn send(session: &Session, brokers: &Brokers, all: &[Revocation]) -> Result<Revoked> {
+/// `keys` are those of the first certificates, where they are known. The last request waits for the
+/// brokers, which covers those before it.
+async fn send(
+    session: &Session,
+    brokers: &Brokers,
+    all: &[Revocation],
+    keys: &[Option<KeyId>],
+) -> Result<Revoked> {
     let (broker, mut total) = (brokers.newest().await?, Revoked { added: 0, enforced: false });
     for (number, batch) in all.chunks(BATCH).enumerate() {
         let sent = number * BATCH;
         session.progress.say(&format!("revoking: {sent} of {}", all.len()));
         let no_wait = sent + batch.len() < all.len();
-        let request = RevokeRequest { certificates: batch.to_vec(), no_wait };
+        let pairs = batch.iter().zip(keys.iter().skip(sent));
+        let keys = pairs.filter_map(|(certificate, key)| certificate.with_key((*key)?));
+        let certificates = batch.iter().cloned().chain(keys).collect();
+        let request = RevokeRequest { certificates, no_wait };
         let revoked: Revoked = brokers.ask(broker, path::REVOCATIONS, &request).await?;
-        total = Revoked { added: total.added + revoked.added, ..revoked };
+        // An older broker counts the keys too.
+        total = Revoked { added: total.added + revoked.added.min(batch.len()), ..revoked };
     }
     Ok(total)
 }
@@ -148,10 +163,7 @@ fn summary(certificates: &[Revocation], revoked: Revoked, user: Option<&MqttUser
         false => ". A broker has not confirmed it yet: run this again to see when it has",
     });
     if user.is_some_and(|user| user.given_secret().is_some()) {
-        text.push_str(
-            ". Replace its signing request with one for a new key, or remove it now. The old one \
-             would be signed again if the user or its Secret were made anew",
-        );
+        text.push_str(". It gets no certificate until you store a signing request for a new key");
     } else if let Some(user) = user {
         text.push_str(&format!(
             ". The operator puts a new one into the Secret {}",
@@ -161,12 +173,18 @@ fn summary(certificates: &[Revocation], revoked: Revoked, user: Option<&MqttUser
     text
 }
 
-async fn of_user(session: &Session, user: &MqttUser, reason: Reason) -> Vec<Revocation> {
+/// The certificates of a user, and the key of the first.
+async fn of_user(
+    session: &Session,
+    user: &MqttUser,
+    reason: Reason,
+) -> (Vec<Revocation>, Option<KeyId>) {
     let secret = session.platform.secret(&session.namespace, &user.secret_name()).await;
     if let Err(error) = &secret {
         session.progress.note(&format!("only the certificate in the status is known: {error:#}"));
     }
-    certificates_of(user, secret.as_ref().ok(), reason)
+    let secret = secret.as_ref().ok();
+    (certificates_of(user, secret, reason), secret.and_then(key_in))
 }
 
 /// The certificates in a file, as entries and as they are. Those of CAs, as in a chain, are passed over.
@@ -217,5 +235,10 @@ async fn list(session: &Session) -> Result<Answer> {
         true => "no certificate is revoked\n".to_owned(),
         false => columns(["SERIAL", "ISSUER", "REASON", "REVOKED", "EXPIRES"], rows),
     };
-    Ok(Answer { text, json: json!({"items": entries}), is_yes: true })
+    let keys: Vec<_> = list.entries_and_keys().filter(|entry| entry.is_key()).collect();
+    let text = match keys.len() {
+        0 => text,
+        count => format!("{text}revoked keys, which are not signed again: {count}\n"),
+    };
+    Ok(Answer { text, json: json!({"items": entries, "keys": keys}), is_yes: true })
 }

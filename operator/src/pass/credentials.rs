@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use broker_revocation::List;
+use broker_revocation::{KeyId, List};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::user::CertificateReport;
@@ -36,6 +36,8 @@ pub(crate) struct IssueRequest<'a> {
     pub(crate) uri: &'a str,
     /// What its Secret holds now.
     pub(crate) existing: Option<&'a SecretData>,
+    /// The revoked certificates and keys.
+    pub(crate) revoked: &'a List,
 }
 
 /// Credentials as they should be.
@@ -164,7 +166,10 @@ fn given_key(user: &MqttUser) -> &str {
 pub(crate) fn read_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, Problem> {
     let user = of.user;
     let read = DeviceRequest::read(given).and_then(|request| {
-        if of.existing.is_some_and(|data| is_revoked_key(data, request.public_key())) {
+        let key = request.public_key();
+        if of.revoked.has_key(KeyId::of(key))
+            || of.existing.is_some_and(|data| is_revoked_key(data, key))
+        {
             return Err(
                 "the certificate of its key is revoked: store a request for a new key".to_owned()
             );

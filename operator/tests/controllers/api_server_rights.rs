@@ -1,18 +1,20 @@
 //! Rights that are taken away, on a real API server.
 
 use broker_policy::{Record, RecordKey};
+use broker_revocation::{KeyId, REVOCATION_LEVEL, Reason, Revocation};
 use http::{Method, Request};
 use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
 use kube::api::DeleteParams;
 use kube::client::Body;
 use operator_api::MqttUser;
-use operator_pki::CertificateFacts;
+use operator_pki::{CertificateFacts, DeviceRequest};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::api_server::{Accounts, World, clients};
 use super::api_server_waits::{create, edit, until, until_next_second, until_object};
+use super::company::{encoded, signing_request};
 
 /// More new users than the operator works on at once.
 const BULK: usize = 50;
@@ -47,6 +49,12 @@ impl World {
     async fn create_user(&self, name: &str, authentication: Value) {
         let spec = json!({"clusterRef": {"name": "fleet"}, "authentication": authentication});
         create(self.api::<MqttUser>(), json!({"metadata": {"name": name}, "spec": spec})).await;
+    }
+
+    /// Waits until a user's conditions have this text.
+    async fn until_user_says(&self, name: &str, text: &str) -> Value {
+        let says = |user: &Value| user["status"]["conditions"].to_string().contains(text);
+        until_object(text, self.api::<MqttUser>(), name, says).await
     }
 
     /// The brokers' record of a user.
@@ -115,6 +123,69 @@ async fn on_a_real_api_server_a_user_that_is_created_again_shuts_out_its_earlier
     let admitted = i64::from(pump.certificates_since.expect("a limit").get())..;
     assert!(admitted.contains(&world.certificate_begins("pump-2-mqtt").await));
     assert!(!admitted.contains(&earlier), "{admitted:?} has {earlier}");
+    running.stop().await;
+    world.delete_namespace().await;
+}
+
+#[tokio::test]
+async fn on_a_real_api_server_a_revoked_key_outlasts_its_user_and_the_brokers_data() {
+    const REFUSED: &str = "store a request for a new key";
+    let Some(clients) = clients().await else {
+        return;
+    };
+    let world = World::new(clients, "revoked-key").await;
+    world.brokers.set_feature_level(REVOCATION_LEVEL);
+    world.apply(json!({})).await;
+    let (request, x509) =
+        (signing_request("valve"), json!({"x509": {"csrSecretRef": {"name": "csr"}}}));
+    let key = KeyId::of(DeviceRequest::read(&request).expect("a request").public_key());
+    let metadata = json!({"name": "csr", "labels": {"mqtt.dunlin.io/watch": "true"}});
+    let secret = json!({"metadata": metadata, "data": {"tls.csr": encoded(&request)}});
+    create(world.api::<Secret>(), secret).await;
+    world.create_user("valve", x509.clone()).await;
+    let running = world.start();
+    world.until_ready().await;
+    running.stop().await;
+
+    let valve = json!(world.api::<MqttUser>().get("valve").await.expect("a user"));
+    let serial = valve["status"]["certificate"]["serialNumber"].as_str().expect("a serial number");
+    let stolen = Revocation::of_serial(serial.parse().expect("hexadecimal"), Reason::KeyCompromise);
+    assert!(world.brokers.revoke_by_hand(std::slice::from_ref(&stolen)));
+    let running = world.start();
+    until("the key is listed", async || world.brokers.revoked().has_key(key), |is| *is).await;
+    world.api::<MqttUser>().delete("valve", &DeleteParams::default()).await.expect("deleted");
+    until_object("its Secret is gone", world.api::<Secret>(), "valve-mqtt", Value::is_null).await;
+    world.create_user("twin", x509.clone()).await;
+    assert!(world.until_user_says("twin", REFUSED).await["status"]["certificate"].is_null());
+    running.stop().await;
+
+    let copy = world.api::<Secret>().get("fleet.revoked-0").await.expect("a copy");
+    assert_eq!(copy.metadata.owner_references, None, "it outlives the cluster");
+    world.brokers.forget_revocations();
+    world.create_user("valve", x509).await;
+    let running = world.start();
+    assert!(world.until_user_says("valve", REFUSED).await["status"]["certificate"].is_null());
+    let is_back = async || {
+        let list = world.brokers.revoked();
+        list.covers(&stolen) && list.has_key(key)
+    };
+    until("the brokers have the list again", is_back, |is| *is).await;
+    running.stop().await;
+    world.delete_namespace().await;
+}
+
+#[tokio::test]
+async fn on_a_real_api_server_a_secret_that_comes_after_its_user_is_said_to_lack_the_label() {
+    let Some(clients) = clients().await else {
+        return;
+    };
+    let world = World::new(clients, "late-secret").await;
+    world.apply(json!({})).await;
+    world.create_user("valve", json!({"x509": {"csrSecretRef": {"name": "csr"}}})).await;
+    let running = world.start();
+    world.until_user_says("valve", "the Secret csr is not there").await;
+    create(world.api::<Secret>(), json!({"metadata": {"name": "csr"}})).await;
+    world.until_user_says("valve", "lacks a label").await;
     running.stop().await;
     world.delete_namespace().await;
 }

@@ -65,7 +65,7 @@ async fn a_serial_number_in_the_spec_replaces_the_users_key_and_leaves_with_its_
     assert_ne!(entry_of_secret(&world, "tls.key"), key);
     assert!(!world.brokers.revoked().covers(&certificate(&world)));
     declare(&world, json!({}));
-    world.until("the list is empty", |world| world.brokers.revoked().is_empty()).await;
+    world.until("the list is empty", |world| world.brokers.revoked().entries().count() == 0).await;
     running.stop().await;
 }
 
@@ -205,5 +205,33 @@ async fn old_brokers_and_a_short_serial_number_are_not_said_to_be_enforced() {
     declare(&world, json!({"certificates": [{"serialNumber": SERIAL}, short]}));
     world.until("the entry is named", says("certificates[1].serialNumber")).await;
     world.until("the other holds", |world| world.brokers.revoked().entries().count() == 1).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn brokers_that_lost_the_list_get_all_back_but_the_certificates_of_deleted_users() {
+    let (world, running) = ready(REVOCATION_LEVEL, json!({})).await;
+    let deleted = certificate(&world);
+    world.delete(&world.user_path("pump-2"));
+    world
+        .until("the user goes", |world| world.user("pump-2")["metadata"]["finalizers"][0].is_null())
+        .await;
+    assert!(world.brokers.revoked().covers(&deleted));
+    running.stop().await;
+    let serial = |n: u32| Serial::from_bytes(&[[0x41; 4], n.to_be_bytes()].concat()).unwrap();
+    let reason = Reason::CessationOfOperation;
+    let by_hand: Vec<_> = (0..8_001).map(|n| Revocation::of_serial(serial(n), reason)).collect();
+    assert!(world.brokers.revoke_by_hand(&by_hand));
+    let running = world.start();
+    let second = "/api/v1/namespaces/iot/secrets/fleet.revoked-1";
+    world.until("the copy has two parts", |world| world.server.object(second).is_some()).await;
+    running.stop().await;
+
+    world.brokers.forget_revocations();
+    let running = world.start();
+    let is_back = |world: &World| world.brokers.revoked().entries().count() >= by_hand.len();
+    world.until("the list is back", is_back).await;
+    let list = world.brokers.revoked();
+    assert!(by_hand.iter().all(|entry| list.covers(entry)) && !list.covers(&deleted));
     running.stop().await;
 }

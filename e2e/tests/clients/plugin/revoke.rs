@@ -148,6 +148,13 @@ async fn by_user(ctl: &Ctl, up: &LocalUp) -> Result<Credentials> {
     let listed = &ctl.json("revoke --list")?["items"][0];
     let serial = listed["serial"].as_str().context("a serial number")?;
     ctl.soon_says("audit", 0, &[serial, "keyCompromise"]).await?;
+    ctl.says("revoke --list", 0, &["revoked keys, which are not signed again: 1"])?;
+    up.until("the revocation is kept for a restore", WITHIN, async || {
+        let kept = std::fs::read_to_string(ctl.folder().join("state/revoked/fleet.json"))?;
+        ensure!(kept.contains(serial), "{kept}");
+        Ok(())
+    })
+    .await?;
     Ok(stolen)
 }
 

@@ -88,6 +88,13 @@ pub(super) struct Due {
     pub(super) revoked: Arc<List>,
 }
 
+impl Due {
+    /// Whether the user names a Secret that no watch shows.
+    pub(super) fn lacks_given_secret(&self) -> bool {
+        self.user.given_secret().is_some() && self.inputs.given.is_none()
+    }
+}
+
 /// What the credentials of all users of a cluster depend on.
 struct Common {
     cluster: Arc<ValidatedCluster>,

@@ -127,6 +127,11 @@ fn is_ready(scope: &Scope, prepared: &Prepared, name: &str) -> bool {
     conditions.is_some_and(|all| all.iter().any(|c| c.type_ == "Ready" && c.status == "True"))
 }
 
+/// A broker whose pod is ready.
+pub(super) fn any_ready(scope: &Scope, prepared: &Prepared) -> Option<BrokerEndpoint> {
+    endpoints(scope, prepared).into_iter().find(|broker| is_ready(scope, prepared, &broker.name))
+}
+
 /// Where the brokers of a cluster are.
 fn endpoints(scope: &Scope, prepared: &Prepared) -> Vec<BrokerEndpoint> {
     (0..REPLICAS_MAX).filter_map(|ordinal| endpoint(scope, &prepared.cluster, ordinal)).collect()

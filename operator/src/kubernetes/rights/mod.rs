@@ -25,6 +25,7 @@ mod enforce;
 mod events;
 mod finalizer;
 mod issue;
+mod kept;
 mod order;
 mod restored;
 mod revocations;

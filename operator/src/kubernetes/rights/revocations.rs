@@ -1,11 +1,12 @@
-//! A worker's part in revocation: it follows the list, publishes the CRL, and lists the certificates
-//! of deleted users. IO, all of it beside the passes.
+//! A worker's part in revocation: it follows the list, keeps a copy, publishes the CRL, and lists the
+//! certificates of deleted users. IO, all of it beside the passes.
 
 use std::sync::Arc;
 
 use broker_revocation::{List, Reason, Revocation};
 use operator_api::{MqttCluster, MqttUser};
 use operator_core::rights::Driver;
+use operator_core::user::SecretData;
 
 use super::super::apply::ensure_controlled_by;
 use super::super::cluster::brokers::{Prepared, endpoint};
@@ -13,13 +14,17 @@ use super::super::cluster::data_of;
 use super::super::events;
 use super::super::scope::Scope;
 use super::beside::Beside;
-use super::credentials::own_secret;
+use super::credentials::{Due, own_secret};
 use super::crl;
+use super::enforce::any_ready;
+use super::kept::Place;
+use super::order::issuer_of;
 use super::statuses::Objects;
 use super::worker::Worker;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 use crate::pass::revocation::{
-    self, CrlInput, CrlSchedule, Follower, certificates_of, revoke_deleted,
+    self, CrlInput, CrlSchedule, Follower, Keeper, Outcome, caught_up, certificates_of, is_listed,
+    put_on_list, unlisted_key,
 };
 
 /// What a worker knows of revoked certificates.
@@ -27,6 +32,7 @@ use crate::pass::revocation::{
 pub(super) struct Revocations {
     known: revocation::Revocations,
     following: Beside<Follower>,
+    keeping: Beside<Outcome>,
     /// The mark of the list that the users' certificates were last compared with.
     compared: u64,
     publishing: Beside<CrlSchedule>,
@@ -43,7 +49,20 @@ impl Revocations {
         (list, is_news)
     }
 
+    /// Notes the keys of users' revoked certificates, before their Secrets change. A deletion revokes
+    /// no key.
+    pub(super) fn owe_keys(&mut self, scope: &Scope, users: &[Arc<MqttUser>], list: &List) {
+        let revoked = users.iter().filter(|user| {
+            let report = user.status.as_ref().and_then(|status| status.certificate.as_ref());
+            user.metadata.deletion_timestamp.is_none() && is_listed(report, list)
+        });
+        self.known.keeper.owe(revoked.filter_map(|user| unlisted_key(&secret(scope, user)?, list)));
+    }
+
     fn take_outcomes(&mut self) {
+        if let Some(outcome) = self.keeping.ended() {
+            self.known.keeper.note(outcome);
+        }
         if let Some(follower) = self.following.ended() {
             self.known.follower = follower;
         }
@@ -53,12 +72,43 @@ impl Revocations {
     }
 }
 
-/// The certificates of a user. Only a Secret that the user controls is believed.
-pub(crate) fn certificates(scope: &Scope, user: &MqttUser, reason: Reason) -> Vec<Revocation> {
+/// The content of a user's Secret. Only one that the user controls is believed.
+fn secret(scope: &Scope, user: &MqttUser) -> Option<SecretData> {
     let uid = user.metadata.uid.as_deref().unwrap_or_default();
-    let secret = scope.caches.own_secrets.get(&own_secret(user));
-    let secret = secret.filter(|secret| ensure_controlled_by(&**secret, uid).is_ok());
-    certificates_of(user, secret.map(|secret| data_of(&secret)).as_ref(), reason)
+    let secret = scope.caches.own_secrets.get(&own_secret(user))?;
+    ensure_controlled_by(&*secret, uid).ok().map(|()| data_of(&secret))
+}
+
+/// The certificates of a user.
+pub(crate) fn certificates(scope: &Scope, user: &MqttUser, reason: Reason) -> Vec<Revocation> {
+    certificates_of(user, secret(scope, user).as_ref(), reason)
+}
+
+/// Finds all that is revoked right before keys are signed. The worker's own list may be seconds old,
+/// unread, or from an archive.
+pub(super) struct KeyCheck {
+    list: Arc<List>,
+    keeper: Keeper,
+    place: Place,
+    broker: Option<BrokerEndpoint>,
+}
+
+impl KeyCheck {
+    /// Without an answer of the brokers, the worker's list and the copy decide.
+    pub(super) async fn list(self, scope: &Scope, admin: &dyn BrokerAdmin) -> Arc<List> {
+        let fresh = match &self.broker {
+            Some(broker) => caught_up(&self.list, admin, broker).await.ok().flatten(),
+            None => None,
+        };
+        let (list, place) = (fresh.map_or(self.list, Arc::new), self.place);
+        self.keeper.complete(list, &place.version(scope), || place.read(scope))
+    }
+}
+
+/// Whether a user's next certificate may have a key that is not new.
+fn keeps_key(user: &MqttUser) -> bool {
+    issuer_of(user).is_some()
+        || user.spec.authentication.x509.is_some() && user.given_secret().is_some()
 }
 
 /// The leader and the mark of its list.
@@ -69,6 +119,41 @@ fn source(scope: &Scope, prepared: &Prepared, driver: &Driver) -> Option<(Broker
 }
 
 impl Worker {
+    /// `None` if the batch signs only new keys.
+    pub(super) fn key_check(&self, prepared: &Prepared, batch: &[Due]) -> Option<KeyCheck> {
+        let (scope, known) = (&*self.scope, &self.revocations.known);
+        let leader = source(scope, prepared, &self.driver).map(|source| source.0);
+        batch.iter().any(|due| keeps_key(&due.user)).then(|| KeyCheck {
+            list: Arc::clone(known.follower.list()),
+            keeper: known.keeper.clone(),
+            place: Place::of(&self.scope, &prepared.cluster),
+            broker: leader.or_else(|| any_ready(scope, prepared)),
+        })
+    }
+
+    /// Begins to bring the copy and the brokers' list together, where that is due.
+    pub(super) fn keep_revocations(&mut self, prepared: &Prepared) {
+        let Some((broker, mark)) = source(&self.scope, prepared, &self.driver) else { return };
+        let Revocations { known, keeping, .. } = &mut self.revocations;
+        let list = known.follower.list();
+        if !keeping.is_free() || !self.driver.can_revoke() || list.mark() != mark {
+            return;
+        }
+        let (scope, admin) = (Arc::clone(&self.scope), Arc::clone(&prepared.admin));
+        let place = Place::of(&self.scope, &prepared.cluster);
+        let Some(round) = known.keeper.due(list, &place.version(&scope), scope.now()) else {
+            return;
+        };
+        keeping.begin(&self.permits.writes, &self.wake, async move {
+            let merged = round.merge(place.read(&scope));
+            let stored = place.write(&scope, &merged).await;
+            if let Err(error) = &stored {
+                tracing::warn!(error = error.chain(), "the revocations are not kept for a restore");
+            }
+            round.finish(merged, stored.is_ok(), &*admin, &broker).await
+        });
+    }
+
     /// Begins to read the list and to publish the CRL, where that is due.
     pub(super) fn tend_revocations(
         &mut self,
@@ -154,7 +239,7 @@ impl Revoker {
         let is_done = match &self.broker {
             None => all.is_empty(),
             Some(broker) => {
-                let revoked = revoke_deleted(&*self.admin, broker, &all).await;
+                let revoked = put_on_list(&*self.admin, broker, &all).await;
                 if let Err(error) = &revoked {
                     tracing::warn!(
                         error = error.chain(),

@@ -149,6 +149,7 @@ impl Worker {
         let mut pause = None;
         let failures = format!("rights of {}", self.key);
         loop {
+            let idle_since = Instant::now();
             let is_woken = match pause {
                 None => {
                     self.wake.notified().await;
@@ -160,8 +161,9 @@ impl Worker {
                 // The cause of a failure may be gone now.
                 self.driver.retry_now();
                 self.scope.backoff.succeeded(&failures);
-                let pause = self.effort * PAUSE_PER_EFFORT;
-                tokio::time::sleep(pause.clamp(DEBOUNCE, DEBOUNCE_MAX)).await;
+                // The wait for a batch counts as rest, so the next one follows at once.
+                let rest = (self.effort * PAUSE_PER_EFFORT).min(DEBOUNCE_MAX);
+                tokio::time::sleep(rest.saturating_sub(idle_since.elapsed()).max(DEBOUNCE)).await;
             }
             let started = Instant::now();
             let outcome = self.pass().await;
@@ -195,8 +197,13 @@ impl Worker {
         // The revision depends on the feature level, which a restarted operator learns from the brokers.
         let is_founded = cluster.status.as_ref().is_some_and(|status| status.founded);
         let is_provisional = is_founded && self.driver.compiled().is_none();
-        self.compile(&prepared, &objects, is_news || is_handed_over).await;
+        if self.driver.compiled().is_none() {
+            let _permit = self.permit().await;
+            self.credentials.adopt(&self.scope, &objects.users);
+        }
+        // First, so that the API server has work during the compilation.
         self.issue(&prepared, &objects);
+        self.compile(&prepared, &objects, is_news || is_handed_over).await;
         self.restored.judge(&objects, &self.credentials);
         if !is_provisional {
             self.tell_cluster(&objects);
@@ -213,6 +220,7 @@ impl Worker {
         }
         let started = Instant::now();
         self.tend_revocations(&cluster, &prepared, &objects);
+        self.keep_revocations(&prepared);
         self.report(&cluster, &prepared, &objects, reached);
         self.effort = looked + started.elapsed();
         Outcome::Again(match reached {
@@ -297,11 +305,13 @@ impl Worker {
         let (revoked, is_news) = self.revocations.take_list();
         if is_news {
             self.credentials.expire_revoked(&revoked);
+            self.revocations.owe_keys(&self.scope, &objects.users, &revoked);
         }
         let batch =
             self.credentials.next_batch(&self.scope, prepared, &objects.users, handover, &revoked);
         if !batch.is_empty() {
-            let work = issue_all(Arc::clone(&self.scope), prepared.clone(), batch);
+            let check = self.key_check(prepared, &batch);
+            let work = issue_all(Arc::clone(&self.scope), prepared.clone(), batch, check);
             self.issuing.begin(&self.permits.writes, &self.wake, work);
         }
     }
@@ -321,9 +331,6 @@ impl Worker {
             return;
         }
         let _permit = self.permit().await;
-        if self.driver.compiled().is_none() {
-            self.credentials.adopt(&self.scope, &objects.users);
-        }
         let users = staying().filter_map(|user| {
             // Restored brokers may know a new user already. Without a record its sessions would end.
             let restored = prepared.cluster.awaits_backup.then_some(UserCredential::Missing);

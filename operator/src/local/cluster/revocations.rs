@@ -1,16 +1,17 @@
 //! Revocation on this machine: deleted users' certificates, the copy of the list, and the CRL file. IO.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use broker_revocation::{Reason, Revocation};
+use broker_revocation::{List, Reason, Revocation};
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
 
 use super::super::state::write_private;
 use super::{ClusterTask, now};
-use crate::broker_admin::BrokerAdmin;
+use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 use crate::error_chain::chain;
-use crate::pass::revocation::{CrlSchedule, certificates_in, revoke_deleted};
+use crate::pass::revocation::{CrlSchedule, certificates_in, is_listed, put_on_list, unlisted_key};
 
 /// The certificates of deleted users that the brokers don't list yet. The file stands in for a finalizer.
 const PENDING: &str = "revoking.json";
@@ -24,6 +25,51 @@ impl ClusterTask {
     /// The CRL in PEM; empty without one.
     pub(super) fn published_crl(&self) -> String {
         std::fs::read_to_string(self.revocation_file(CRL)).unwrap_or_default()
+    }
+
+    /// The copy of the list. It lies apart from the cluster's folder, which a restore replaces.
+    fn kept_file(&self) -> PathBuf {
+        self.platform.state.path(format!("revoked/{}.json", self.scoped_name))
+    }
+
+    fn kept(&self) -> Vec<Revocation> {
+        let json = std::fs::read(self.kept_file()).unwrap_or_default();
+        serde_json::from_slice(&json).unwrap_or_default()
+    }
+
+    /// All that is known to be revoked, also before the brokers run.
+    pub(super) fn known_as_revoked(&self) -> Arc<List> {
+        let list = Arc::clone(self.revocations.follower.list());
+        self.revocations.keeper.complete(list, self.cluster_id(), || self.kept())
+    }
+
+    /// Notes the keys of users' revoked certificates, before their Secrets change.
+    fn owe_keys(&mut self) {
+        let list = self.revocations.follower.list();
+        let keys = self.desired.users.iter().filter_map(|user| {
+            let known = self.rights.credentials.get(&user.name_any());
+            known.filter(|known| is_listed(known.certificate.as_ref(), list))?;
+            unlisted_key(&self.platform.store.secret(&self.namespace, &user.secret_name())?, list)
+        });
+        let keys: Vec<Revocation> = keys.collect();
+        self.revocations.keeper.owe(keys);
+    }
+
+    /// Brings the copy and the brokers' list together.
+    async fn keep(&mut self, admin: &dyn BrokerAdmin, broker: &BrokerEndpoint) {
+        let (version, known) = (self.cluster_id().to_owned(), &mut self.revocations);
+        let Some(round) = known.keeper.due(known.follower.list(), &version, now()) else { return };
+        let kept = self.kept();
+        let (merged, mut is_stored) = (round.merge(kept.clone()), true);
+        if merged != kept
+            && let Ok(json) = serde_json::to_vec(&merged)
+            && let Err(error) = write_private(&self.kept_file(), &json)
+        {
+            self.say(&format!("the revocations are not kept for a restore: {}", chain(&error)));
+            is_stored = false;
+        }
+        let outcome = round.finish(merged, is_stored, admin, broker).await;
+        self.revocations.keeper.note(outcome);
     }
 
     fn cluster_id(&self) -> &str {
@@ -67,7 +113,7 @@ impl ClusterTask {
         {
             let can_revoke = self.rights.driver().can_revoke();
             let pending = if can_revoke { self.pending_revocations() } else { Vec::new() };
-            if !pending.is_empty() && revoke_deleted(admin, &broker, &pending).await.is_ok() {
+            if !pending.is_empty() && put_on_list(admin, &broker, &pending).await.is_ok() {
                 // If it stays, the next pass revokes them again, which changes nothing.
                 let _ = std::fs::remove_file(self.revocation_file(PENDING));
             }
@@ -76,7 +122,11 @@ impl ClusterTask {
                 follower.follow(admin, &broker, source.mark, now()).await;
                 if self.rights.credentials.expire_revoked(follower.list()) {
                     self.certificates_at = None;
+                    self.owe_keys();
                 }
+            }
+            if can_revoke && self.revocations.follower.list().mark() == source.mark {
+                self.keep(admin, &broker).await;
             }
         }
         self.write_crl().await;

@@ -10,7 +10,7 @@ use operator_api::cluster::Crl;
 use operator_api::{MqttUser, measure};
 use operator_pki::{Authority, CrlEntry, Crls, ensure_crls};
 
-use super::Follower;
+use super::{Follower, Keeper};
 use crate::error_chain::chain;
 
 /// How often the published CRL is read, in case somebody has changed or deleted it.
@@ -24,6 +24,7 @@ const BYTES_PER_SECOND: usize = 250_000;
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
     pub(crate) follower: Follower,
+    pub(crate) keeper: Keeper,
     pub(crate) schedule: CrlSchedule,
     /// The certificates of suspended users, by the user's name and behind the version of its Secret.
     holds: HashMap<String, (Option<String>, Vec<Revocation>)>,

@@ -75,17 +75,31 @@ impl Follower {
                 .revoke(broker, &RevokeRequest { certificates: Vec::new(), no_wait: true })
                 .await?;
         }
-        let mut list = List::clone(&self.list);
-        // Each answer brings at least one shard.
-        for _ in 0..=SHARD_COUNT {
-            let changes = admin.revocations(broker, &list.query()).await?;
-            if list.apply(changes) {
-                let first_end = list.entries().filter_map(|entry| entry.expires_at).min();
-                self.prune_at = first_end.map(|end| end.saturating_add(EXPIRY_GRACE_SECONDS));
-                (self.list, self.is_read) = (Arc::new(list), true);
-                break;
-            }
+        if let Some(list) = caught_up(&self.list, admin, broker).await? {
+            let first_end = list.entries().filter_map(|entry| entry.expires_at).min();
+            self.prune_at = first_end.map(|end| end.saturating_add(EXPIRY_GRACE_SECONDS));
+            (self.list, self.is_read) = (Arc::new(list), true);
         }
         Ok(())
     }
+}
+
+/// The brokers' present list, read from what differs in a `known` one. `None` if it keeps changing.
+///
+/// # Errors
+/// The broker gave no answer, or has no quorum.
+pub(crate) async fn caught_up(
+    known: &List,
+    admin: &dyn BrokerAdmin,
+    broker: &BrokerEndpoint,
+) -> Result<Option<List>, AdminError> {
+    let mut list = known.clone();
+    // Each answer brings at least one shard.
+    for _ in 0..=SHARD_COUNT {
+        let changes = admin.revocations(broker, &list.query()).await?;
+        if list.apply(changes) {
+            return Ok(Some(list));
+        }
+    }
+    Ok(None)
 }

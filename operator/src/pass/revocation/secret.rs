@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use broker_revocation::{List, Reason, Revocation};
+use broker_revocation::{KeyId, List, Reason, Revocation};
 use jiff::Timestamp;
 use operator_api::MqttUser;
 use operator_api::user::CertificateReport;
@@ -20,6 +20,18 @@ const REVOKED: &str = "revoked";
 fn present(data: &SecretData) -> Option<Revocation> {
     let der = CertificateDer::from_pem_slice(data.get("tls.crt")?).ok()?;
     Revocation::of_certificate(&der, Reason::Unspecified).ok()
+}
+
+/// The key of a Secret's present certificate.
+pub(crate) fn key_in(data: &SecretData) -> Option<KeyId> {
+    operator_pki::public_key_of(data.get("tls.crt")?).map(|key| KeyId::of(&key))
+}
+
+/// The entry for the key of a Secret's revoked certificate, if the list lacks it. A serial number
+/// alone does not tell the brokers the key.
+pub(crate) fn unlisted_key(data: &SecretData, list: &List) -> Option<Revocation> {
+    let (certificate, key) = (present(data)?, key_in(data).filter(|key| !list.has_key(*key))?);
+    list.covering(&certificate).find_map(|entry| entry.with_key(key))
 }
 
 /// The certificates that a Secret knows of, the present one first.
@@ -56,7 +68,10 @@ pub(crate) fn is_listed(report: Option<&CertificateReport>, list: &List) -> bool
 
 /// Drops the key of a revoked certificate, so that the next certificate gets a new one.
 pub(crate) fn without_revoked_key(mut data: SecretData, list: &List) -> SecretData {
-    if !list.is_empty() && present(&data).is_some_and(|certificate| list.covers(&certificate)) {
+    if !list.is_empty()
+        && (present(&data).is_some_and(|certificate| list.covers(&certificate))
+            || key_in(&data).is_some_and(|key| list.has_key(key)))
+    {
         data.remove("tls.key");
         data.insert(REVOKED.to_owned(), b"true".to_vec());
     }

@@ -54,6 +54,11 @@ impl FakeBrokers {
         self.lock().revoked.revoke(certificates, 0).is_ok()
     }
 
+    /// Empties the list, as the restore of an older archive does.
+    pub fn forget_revocations(&self) {
+        self.lock().revoked = RevokedList::default();
+    }
+
     /// Lets revocations fail, or succeed again.
     pub fn fail_revocations(&self, fail: bool) {
         self.lock().revoked.is_unavailable = fail;
