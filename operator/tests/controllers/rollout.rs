@@ -232,13 +232,18 @@ async fn a_start_an_upgrade_and_a_scale_out_warn_nobody_but_a_lost_broker_does()
     world.until("it is rolled out", World::is_all_ready).await;
     world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["replicas"] = json!(4));
     world.until("it has grown", World::is_all_ready).await;
+    let revision = |world: &World| world.cluster()["status"]["policy"]["revision"].clone();
+    let before = revision(&world);
     world.edit_rule("other/%u");
-    world.until("the rule is enforced", World::is_all_ready).await;
+    let is_enforced = |world: &World| {
+        world.touch();
+        revision(world).is_string() && revision(world) != before && world.is_all_ready()
+    };
+    world.until("the rule is enforced", is_enforced).await;
     let warnings =
         Vec::from_iter(world.cluster_events().into_iter().filter(|it| it.starts_with("Warning")));
     assert_eq!(warnings, [""; 0]);
 
-    world.until("it is at rest", |world| World::is_ready(&world.cluster())).await;
     world.brokers.set_up("fleet-3", false);
     world.touch();
     world.until("the loss is told", |world| world.has_event("Warning BrokersNotServing")).await;
