@@ -99,15 +99,13 @@ spec:
                           - "Deny"
                         type: "string"
                       match:
-                        default: "Pattern"
-                        description: "How the topics compare with the filter of a subscription."
+                        description: "How the topics compare with the filter of a subscription. Default: `Pattern`."
                         enum:
                           - "Pattern"
                           - "Literal"
                         type: "string"
                       priority:
-                        default: 0
-                        description: "The order between rules of one MqttAcl; the higher one decides, then a Deny."
+                        description: "The order between rules of one MqttAcl; the higher one decides, then a Deny. Default: `0`."
                         format: "int32"
                         maximum: 1000.0
                         minimum: -1000.0
@@ -145,7 +143,7 @@ spec:
                     x-kubernetes-validations:
                       -
                         message: "match Literal is for the actions Subscribe and Unsubscribe: put the others into another rule"
-                        rule: "self.match == 'Pattern' || self.actions.all(a, a == 'Subscribe' || a == 'Unsubscribe')"
+                        rule: "!has(self.match) || self.match == 'Pattern' || self.actions.all(a, a == 'Subscribe' || a == 'Unsubscribe')"
                   maxItems: 64
                   minItems: 1
                   type: "array"
@@ -234,6 +232,8 @@ spec:
                 - "subjects"
               type: "object"
             status:
+              default:
+                observedGeneration: -1
               description: "What is true of an MqttAcl now."
               properties:
                 conditions:
@@ -273,6 +273,7 @@ spec:
                     - "type"
                   x-kubernetes-list-type: "map"
                 observedGeneration:
+                  default: -1
                   description: "The generation of the spec that this status speaks about."
                   format: "int64"
                   type: "integer"

@@ -119,11 +119,23 @@ spec:
                           description: "The bucket's region; default: the region in an AWS endpoint, otherwise `us-east-1`."
                           maxLength: 64
                           type: "string"
+                        serviceAccountName:
+                          description: "The ServiceAccount of the Jobs, whose role (IRSA or EKS Pod Identity) takes the place of the\nSecret's keys. Its annotation `mqtt.dunlin.io/backup-endpoints` must list `endpoint`."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                          x-kubernetes-validations:
+                            -
+                              message: "must be the name of a ServiceAccount: lower-case letters, digits, - and ."
+                              rule: "self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')"
                       required:
                         - "bucket"
-                        - "credentialsSecretRef"
                         - "endpoint"
                       type: "object"
+                      x-kubernetes-validations:
+                        -
+                          message: "s3 needs credentials: set credentialsSecretRef or serviceAccountName"
+                          rule: "has(self.credentialsSecretRef) || has(self.serviceAccountName)"
                     volumeClaim:
                       description: "A volume."
                       properties:
@@ -144,6 +156,35 @@ spec:
                     -
                       message: "destination takes exactly one of volumeClaim and s3: set one and leave the other out"
                       rule: "has(self.volumeClaim) != has(self.s3)"
+                encryption:
+                  description: "Encrypts new archives in the `age` format; default: they are not encrypted."
+                  properties:
+                    privateKeysSecretRef:
+                      description: "The Secret with private keys: each entry is a key file of `age-keygen`. A restore needs it.\nIf it is named, each backup proves that one of its keys opens the new archive."
+                      properties:
+                        name:
+                          description: "The name of the Secret."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "name"
+                      type: "object"
+                    recipients:
+                      description: "Public keys, as `age-keygen` prints them. The private key of each one opens a new archive."
+                      items:
+                        maxLength: 2048
+                        type: "string"
+                      maxItems: 16
+                      minItems: 1
+                      type: "array"
+                      x-kubernetes-validations:
+                        -
+                          message: "recipients takes public keys, which start with age1: a private key goes into a Secret"
+                          rule: "self.all(key, key.startsWith('age1'))"
+                  required:
+                    - "recipients"
+                  type: "object"
                 keep:
                   default: 7
                   description: "The number of archives to keep. Older ones are removed after a new one was read back."
@@ -171,13 +212,15 @@ spec:
                   message: "timeZone needs a schedule: set one, or leave timeZone out"
                   rule: "!has(self.timeZone) || has(self.schedule)"
             status:
+              default:
+                observedGeneration: -1
               description: "The state of the backups."
               properties:
                 attempt:
                   description: "The newest attempt."
                   properties:
                     destination:
-                      description: "The destination at its start."
+                      description: "The destination at its start, and the ends of the public keys."
                       type: "string"
                     endedAt:
                       description: "Its end; absent while it runs."
@@ -268,6 +311,7 @@ spec:
                   format: "date-time"
                   type: "string"
                 observedGeneration:
+                  default: -1
                   description: "The generation of the spec that this status speaks about."
                   format: "int64"
                   type: "integer"

@@ -296,10 +296,10 @@ spec:
                       x-kubernetes-validations:
                         -
                           message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                          rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                          rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
                           message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                          rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                          rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                     tryPrivate:
                       description: "V31 and V311: whether Mosquitto's bridge flag is tried first; default: true."
                       type: "boolean"
@@ -331,8 +331,7 @@ spec:
                     description: "Messages that cross. Each loses one side's prefix and gains the other's."
                     properties:
                       direction:
-                        default: "Out"
-                        description: "Which way they go."
+                        description: "Which way they go. Default: `Out`."
                         enum:
                           - "Out"
                           - "In"
@@ -407,6 +406,8 @@ spec:
                   message: "notifications Both needs the will for itself: leave will out, or use Local"
                   rule: "!has(self.will) || self.notifications != 'Both'"
             status:
+              default:
+                observedGeneration: -1
               description: "The state of a sink, a rule or a bridge. A broker's share of `matched`, `delivered` and `failed`\nstarts at 0 when it restarts."
               properties:
                 conditions:
@@ -469,6 +470,7 @@ spec:
                   minimum: 0.0
                   type: "integer"
                 observedGeneration:
+                  default: -1
                   description: "The generation of the spec that this status describes."
                   format: "int64"
                   type: "integer"

@@ -226,10 +226,10 @@ spec:
                       x-kubernetes-validations:
                         -
                           message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                          rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                          rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
                           message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                          rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                          rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                     "url":
                       description: "The URL. An action's path follows it. `http://` needs `tls.mode: Disable`."
                       maxLength: 1024
@@ -334,10 +334,10 @@ spec:
                       x-kubernetes-validations:
                         -
                           message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                          rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                          rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
                           message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                          rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                          rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                   required:
                     - "address"
                   type: "object"
@@ -413,10 +413,10 @@ spec:
                       x-kubernetes-validations:
                         -
                           message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                          rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                          rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
                           message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                          rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                          rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                   required:
                     - "address"
                     - "credentialsSecretRef"
@@ -494,10 +494,10 @@ spec:
                       x-kubernetes-validations:
                         -
                           message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                          rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                          rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
                           message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                          rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                          rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                   required:
                     - "address"
                     - "credentialsSecretRef"
@@ -601,10 +601,10 @@ spec:
                       x-kubernetes-validations:
                         -
                           message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                          rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                          rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
                           message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                          rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                          rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                   required:
                     - "address"
                   type: "object"
@@ -632,6 +632,8 @@ spec:
                   message: "a sink takes exactly one of postgresql, mysql, redis, kafka and http"
                   rule: "(has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + (has(self.redis) ? 1 : 0) + (has(self.kafka) ? 1 : 0) + (has(self.http) ? 1 : 0) == 1"
             status:
+              default:
+                observedGeneration: -1
               description: "The state of a sink, a rule or a bridge. A broker's share of `matched`, `delivered` and `failed`\nstarts at 0 when it restarts."
               properties:
                 conditions:
@@ -694,6 +696,7 @@ spec:
                   minimum: 0.0
                   type: "integer"
                 observedGeneration:
+                  default: -1
                   description: "The generation of the spec that this status describes."
                   format: "int64"
                   type: "integer"

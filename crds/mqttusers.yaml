@@ -137,6 +137,16 @@ spec:
                           required:
                             - "name"
                           type: "object"
+                        keyAlgorithm:
+                          description: "The kind and size of a key that an issuer certifies."
+                          enum:
+                            - "EcdsaP256"
+                            - "EcdsaP384"
+                            - "Ed25519"
+                            - "Rsa2048"
+                            - "Rsa3072"
+                            - "Rsa4096"
+                          type: "string"
                         lifetime:
                           default: "2160h"
                           description: "How long the certificate lives; it is renewed after two thirds."
@@ -148,6 +158,13 @@ spec:
                               message: "must be a duration from 1h to 87600h (ten years), as in 2160h"
                               rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && duration(self) <= duration('87600h')"
                       type: "object"
+                      x-kubernetes-validations:
+                        -
+                          message: "keyAlgorithm needs issuerRef and no csrSecretRef: change those, or leave keyAlgorithm out"
+                          rule: "!has(self.keyAlgorithm) || has(self.issuerRef) && !has(self.csrSecretRef)"
+                        -
+                          message: "the operator makes no RSA keys: make the key yourself, and name its request in csrSecretRef"
+                          rule: "!has(self.keyAlgorithm) || !(self.keyAlgorithm in ['Rsa2048', 'Rsa3072', 'Rsa4096'])"
                   type: "object"
                   x-kubernetes-validations:
                     -
@@ -247,6 +264,8 @@ spec:
                   message: "username must have at most 64 characters with x509: it is the certificate's common name"
                   rule: "!has(self.username) || !has(self.authentication.x509) || self.username.size() <= 64"
             status:
+              default:
+                observedGeneration: -1
               description: "What is true of a user now."
               properties:
                 certificate:
@@ -301,6 +320,7 @@ spec:
                     - "type"
                   x-kubernetes-list-type: "map"
                 observedGeneration:
+                  default: -1
                   description: "The generation of the spec that this status speaks about."
                   format: "int64"
                   type: "integer"

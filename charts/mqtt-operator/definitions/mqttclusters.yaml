@@ -196,8 +196,7 @@ spec:
                                     message: "must be a URL without credentials, as in https://login.example/mqtt"
                                     rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                               urlFromCertificate:
-                                default: false
-                                description: "Whether a responder that a verified certificate names is asked in place of `url`."
+                                description: "Whether a responder that a verified certificate names is asked in place of `url`. Default: `false`."
                                 type: "boolean"
                             type: "object"
                             x-kubernetes-validations:
@@ -205,8 +204,7 @@ spec:
                                 message: "name the responder in url, or set urlFromCertificate"
                                 rule: "has(self.url) || (has(self.urlFromCertificate) && self.urlFromCertificate)"
                           usernameFrom:
-                            default: "CommonName"
-                            description: "The part of the certificate that is the user name."
+                            description: "The part of the certificate that is the user name. Default: `CommonName`."
                             enum:
                               - "CommonName"
                               - "Subject"
@@ -228,8 +226,7 @@ spec:
                             message: "whenStale is about revocation lists: set crlURLs or crlSecretRef, or leave it out"
                             rule: "!has(self.whenStale) || has(self.crlURLs) || has(self.crlSecretRef)"
                       continueOnRefusal:
-                        default: false
-                        description: "Whether the next source is asked after a refusal or a failure."
+                        description: "Whether the next source is asked after a refusal or a failure. Default: `false`."
                         type: "boolean"
                       grace:
                         description: "How long connected users stay while the source is down; default: 1h."
@@ -328,15 +325,13 @@ spec:
                               - "name"
                             x-kubernetes-list-type: "map"
                           request:
-                            default: "Json"
-                            description: "The form of the request."
+                            description: "The form of the request. Default: `Json`."
                             enum:
                               - "Json"
                               - "Form"
                             type: "string"
                           response:
-                            default: "Identity"
-                            description: "The form of the response."
+                            description: "The form of the response. Default: `Identity`."
                             enum:
                               - "Identity"
                               - "Status"
@@ -353,8 +348,6 @@ spec:
                                 message: "must be a URL without credentials, as in https://login.example/mqtt"
                                 rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                           "tls":
-                            default:
-                              mode: "VerifyFull"
                             description: "TLS towards the service."
                             properties:
                               caSecretRef:
@@ -384,8 +377,7 @@ spec:
                                   - "name"
                                 type: "object"
                               mode:
-                                default: "VerifyFull"
-                                description: "How the server is verified."
+                                description: "How the server is verified. Default: `VerifyFull`."
                                 enum:
                                   - "VerifyFull"
                                   - "VerifyCa"
@@ -396,10 +388,10 @@ spec:
                             x-kubernetes-validations:
                               -
                                 message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                                rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
                                 message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                                rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                           "url":
                             description: "The URL that gets a POST for a login."
                             maxLength: 1024
@@ -415,13 +407,12 @@ spec:
                         x-kubernetes-validations:
                           -
                             message: "url must be encrypted: use https://, or set tls.mode to Disable"
-                            rule: "self.tls.mode == 'Disable' || self.url.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
+                            rule: "(has(self.tls) && has(self.tls.mode) && self.tls.mode == 'Disable') || self.url.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
                       "jwt":
                         description: "JSON Web Tokens, such as those of an OpenID Connect provider."
                         properties:
                           allowMissingExpiry:
-                            default: false
-                            description: "Whether a token without `exp` is accepted."
+                            description: "Whether a token without `exp` is accepted. Default: `false`."
                             type: "boolean"
                           audience:
                             description: "An `aud` of the tokens. Required unless the keys are in a Secret."
@@ -555,15 +546,13 @@ spec:
                                   - "name"
                                 x-kubernetes-list-type: "map"
                               request:
-                                default: "Json"
-                                description: "The form of the request."
+                                description: "The form of the request. Default: `Json`."
                                 enum:
                                   - "Json"
                                   - "Form"
                                 type: "string"
                               response:
-                                default: "Identity"
-                                description: "The form of the response."
+                                description: "The form of the response. Default: `Identity`."
                                 enum:
                                   - "Identity"
                                   - "Status"
@@ -580,8 +569,6 @@ spec:
                                     message: "must be a URL without credentials, as in https://login.example/mqtt"
                                     rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                               "tls":
-                                default:
-                                  mode: "VerifyFull"
                                 description: "TLS towards the service."
                                 properties:
                                   caSecretRef:
@@ -611,8 +598,7 @@ spec:
                                       - "name"
                                     type: "object"
                                   mode:
-                                    default: "VerifyFull"
-                                    description: "How the server is verified."
+                                    description: "How the server is verified. Default: `VerifyFull`."
                                     enum:
                                       - "VerifyFull"
                                       - "VerifyCa"
@@ -623,10 +609,10 @@ spec:
                                 x-kubernetes-validations:
                                   -
                                     message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                                    rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                                    rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                                   -
                                     message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                                    rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                                    rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                               "url":
                                 description: "The URL that gets a POST for a login."
                                 maxLength: 1024
@@ -642,7 +628,7 @@ spec:
                             x-kubernetes-validations:
                               -
                                 message: "url must be encrypted: use https://, or set tls.mode to Disable"
-                                rule: "self.tls.mode == 'Disable' || self.url.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
+                                rule: "(has(self.tls) && has(self.tls.mode) && self.tls.mode == 'Disable') || self.url.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
                           sharedSecretRef:
                             description: "The shared secret of HS256, HS384 and HS512; default key: `secret`."
                             properties:
@@ -659,8 +645,6 @@ spec:
                               - "name"
                             type: "object"
                           "tls":
-                            default:
-                              mode: "VerifyFull"
                             description: "TLS towards the issuer."
                             properties:
                               caSecretRef:
@@ -690,8 +674,7 @@ spec:
                                   - "name"
                                 type: "object"
                               mode:
-                                default: "VerifyFull"
-                                description: "How the server is verified."
+                                description: "How the server is verified. Default: `VerifyFull`."
                                 enum:
                                   - "VerifyFull"
                                   - "VerifyCa"
@@ -702,13 +685,12 @@ spec:
                             x-kubernetes-validations:
                               -
                                 message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                                rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
                                 message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                                rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                           tokenFrom:
-                            default: "Password"
-                            description: "The field of CONNECT that holds the token."
+                            description: "The field of CONNECT that holds the token. Default: `Password`."
                             enum:
                               - "Password"
                               - "Username"
@@ -731,10 +713,10 @@ spec:
                             rule: "!has(self.service) || !has(self.service.bearerTokenSecretRef)"
                           -
                             message: "jwksURL must be encrypted: use https://, or set tls.mode to Disable"
-                            rule: "!has(self.jwksURL) || self.tls.mode == 'Disable' || self.jwksURL.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
+                            rule: "!has(self.jwksURL) || (has(self.tls) && has(self.tls.mode) && self.tls.mode == 'Disable') || self.jwksURL.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
                           -
                             message: "issuer must be encrypted: use https://, or set tls.mode to Disable"
-                            rule: "has(self.jwksURL) || has(self.jwksSecretRef) || has(self.sharedSecretRef) || !has(self.issuer) || self.tls.mode == 'Disable' || self.issuer.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
+                            rule: "has(self.jwksURL) || has(self.jwksSecretRef) || has(self.sharedSecretRef) || !has(self.issuer) || (has(self.tls) && has(self.tls.mode) && self.tls.mode == 'Disable') || self.issuer.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
                       ldap:
                         description: "An LDAP directory, or Active Directory."
                         properties:
@@ -775,8 +757,7 @@ spec:
                             minLength: 1
                             type: "string"
                           flavor:
-                            default: "Generic"
-                            description: "The kind of directory. It chooses the defaults of other fields."
+                            description: "The kind of directory. It chooses the defaults of other fields. Default: `Generic`."
                             enum:
                               - "Generic"
                               - "ActiveDirectory"
@@ -792,8 +773,7 @@ spec:
                             minLength: 1
                             type: "string"
                           groupNames:
-                            default: "CommonName"
-                            description: "How an MqttAcl names the directory's groups."
+                            description: "How an MqttAcl names the directory's groups. Default: `CommonName`."
                             enum:
                               - "CommonName"
                               - "Dn"
@@ -808,8 +788,6 @@ spec:
                             minLength: 1
                             type: "string"
                           "tls":
-                            default:
-                              mode: "VerifyFull"
                             description: "TLS towards the server. It is on by default."
                             properties:
                               caSecretRef:
@@ -839,8 +817,7 @@ spec:
                                   - "name"
                                 type: "object"
                               mode:
-                                default: "VerifyFull"
-                                description: "How the server is verified."
+                                description: "How the server is verified. Default: `VerifyFull`."
                                 enum:
                                   - "VerifyFull"
                                   - "VerifyCa"
@@ -851,10 +828,10 @@ spec:
                             x-kubernetes-validations:
                               -
                                 message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                                rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
                                 message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                                rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                           "url":
                             description: "`ldaps://host`, or `ldap://host`, which uses StartTLS unless `tls.mode` is Disable."
                             maxLength: 512
@@ -938,8 +915,7 @@ spec:
                             minLength: 1
                             type: "string"
                           saltEncoding:
-                            default: "Base64"
-                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written."
+                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written. Default: `Base64`."
                             enum:
                               - "Base64"
                               - "Utf8"
@@ -950,8 +926,6 @@ spec:
                             minLength: 1
                             type: "string"
                           "tls":
-                            default:
-                              mode: "VerifyFull"
                             description: "TLS towards the server. It is on by default."
                             properties:
                               caSecretRef:
@@ -981,8 +955,7 @@ spec:
                                   - "name"
                                 type: "object"
                               mode:
-                                default: "VerifyFull"
-                                description: "How the server is verified."
+                                description: "How the server is verified. Default: `VerifyFull`."
                                 enum:
                                   - "VerifyFull"
                                   - "VerifyCa"
@@ -993,10 +966,10 @@ spec:
                             x-kubernetes-validations:
                               -
                                 message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                                rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
                                 message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                                rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                         required:
                           - "address"
                           - "credentialsSecretRef"
@@ -1055,8 +1028,7 @@ spec:
                             minLength: 1
                             type: "string"
                           saltEncoding:
-                            default: "Base64"
-                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written."
+                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written. Default: `Base64`."
                             enum:
                               - "Base64"
                               - "Utf8"
@@ -1067,8 +1039,6 @@ spec:
                             minLength: 1
                             type: "string"
                           "tls":
-                            default:
-                              mode: "VerifyFull"
                             description: "TLS towards the server. It is on by default."
                             properties:
                               caSecretRef:
@@ -1098,8 +1068,7 @@ spec:
                                   - "name"
                                 type: "object"
                               mode:
-                                default: "VerifyFull"
-                                description: "How the server is verified."
+                                description: "How the server is verified. Default: `VerifyFull`."
                                 enum:
                                   - "VerifyFull"
                                   - "VerifyCa"
@@ -1110,10 +1079,10 @@ spec:
                             x-kubernetes-validations:
                               -
                                 message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                                rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
                                 message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                                rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                         required:
                           - "address"
                           - "credentialsSecretRef"
@@ -1124,8 +1093,7 @@ spec:
                         description: "Password hashes in Redis."
                         properties:
                           acls:
-                            default: false
-                            description: "For mosquitto-go-auth: whether the sets `KEY:racls`, `common:racls` and the like are read."
+                            description: "For mosquitto-go-auth: whether the sets `KEY:racls`, `common:racls` and the like are read. Default: `false`."
                             type: "boolean"
                           address:
                             description: "`host` or `host:port`. With `cluster` or `sentinel`, several with commas between them."
@@ -1156,8 +1124,7 @@ spec:
                               - "name"
                             type: "object"
                           database:
-                            default: 0
-                            description: "The number of the database."
+                            description: "The number of the database. Default: `0`."
                             maximum: 65535.0
                             minimum: 0.0
                             type: "integer"
@@ -1167,15 +1134,13 @@ spec:
                             minLength: 1
                             type: "string"
                           layout:
-                            default: "Hash"
-                            description: "How users are stored."
+                            description: "How users are stored. Default: `Hash`."
                             enum:
                               - "Hash"
                               - "GoAuth"
                             type: "string"
                           saltEncoding:
-                            default: "Base64"
-                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written."
+                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written. Default: `Base64`."
                             enum:
                               - "Base64"
                               - "Utf8"
@@ -1203,12 +1168,9 @@ spec:
                               - "primary"
                             type: "object"
                           superusers:
-                            default: false
-                            description: "For mosquitto-go-auth: whether `KEY:su` is read."
+                            description: "For mosquitto-go-auth: whether `KEY:su` is read. Default: `false`."
                             type: "boolean"
                           "tls":
-                            default:
-                              mode: "VerifyFull"
                             description: "TLS towards the server. It is on by default."
                             properties:
                               caSecretRef:
@@ -1238,8 +1200,7 @@ spec:
                                   - "name"
                                 type: "object"
                               mode:
-                                default: "VerifyFull"
-                                description: "How the server is verified."
+                                description: "How the server is verified. Default: `VerifyFull`."
                                 enum:
                                   - "VerifyFull"
                                   - "VerifyCa"
@@ -1250,10 +1211,10 @@ spec:
                             x-kubernetes-validations:
                               -
                                 message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
-                                rule: "self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                                rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
                                 message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
-                                rule: "self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                                rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                         required:
                           - "address"
                         type: "object"
@@ -1501,7 +1462,7 @@ spec:
                       x-kubernetes-validations:
                         -
                           message: "nodePort needs service.type NodePort or LoadBalancer"
-                          rule: "!has(self.nodePort) || self.type != 'ClusterIP'"
+                          rule: "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')"
                     tokensSecretRef:
                       description: "The tokens that devices may show, one `TOKEN name=PATTERN [expires=TIME]` a line; default\nkey: `tokens`."
                       properties:
@@ -1629,8 +1590,7 @@ spec:
                     description: "Where MQTT clients connect."
                     properties:
                       acknowledgePlaintext:
-                        default: false
-                        description: "Must be true for a listener that is not encrypted."
+                        description: "Must be true for a listener that is not encrypted. Default: `false`."
                         type: "boolean"
                       authentication:
                         description: "How clients may say who they are; default: password, and x509 where it is encrypted."
@@ -1651,20 +1611,15 @@ spec:
                           - "required"
                         type: "string"
                       limits:
-                        default:
-                          connections: 100000
-                          connectionsPerSecond: 0
                         description: "Limits on each broker."
                         properties:
                           connections:
-                            default: 100000
-                            description: "How many connections may be open at once."
+                            description: "How many connections may be open at once. Default: `100000`."
                             maximum: 10000000.0
                             minimum: 1.0
                             type: "integer"
                           connectionsPerSecond:
-                            default: 0
-                            description: "How many connections may be opened each second. 0: as many as the broker can take beside its\nother work."
+                            description: "How many connections may be opened each second. 0: as many as the broker can take beside its\nother work. Default: `0`."
                             maximum: 1000000.0
                             minimum: 0.0
                             type: "integer"
@@ -1678,8 +1633,7 @@ spec:
                         format: "int32"
                         type: "integer"
                       protocol:
-                        default: "mqtts"
-                        description: "What is spoken: MQTT, or MQTT in WebSocket messages (ws, wss), on any path."
+                        description: "What is spoken: MQTT, or MQTT in WebSocket messages (ws, wss), on any path. Default: `mqtts`."
                         enum:
                           - "mqtt"
                           - "mqtts"
@@ -1687,8 +1641,6 @@ spec:
                           - "wss"
                         type: "string"
                       service:
-                        default:
-                          type: "ClusterIP"
                         description: "The Service in front of it."
                         properties:
                           annotations:
@@ -1705,8 +1657,7 @@ spec:
                             minimum: 1.0
                             type: "integer"
                           type:
-                            default: "ClusterIP"
-                            description: "The Service's type."
+                            description: "The Service's type. Default: `ClusterIP`."
                             enum:
                               - "ClusterIP"
                               - "NodePort"
@@ -1716,7 +1667,7 @@ spec:
                         x-kubernetes-validations:
                           -
                             message: "nodePort needs service.type NodePort or LoadBalancer"
-                            rule: "!has(self.nodePort) || self.type != 'ClusterIP'"
+                            rule: "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')"
                     required:
                       - "name"
                       - "port"
@@ -1724,13 +1675,13 @@ spec:
                     x-kubernetes-validations:
                       -
                         message: "this listener is not encrypted: use protocol mqtts or wss, or set acknowledgePlaintext: true"
-                        rule: "self.protocol in ['mqtts', 'wss'] || self.acknowledgePlaintext"
+                        rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || (has(self.acknowledgePlaintext) && self.acknowledgePlaintext)"
                       -
                         message: "x509 needs an encrypted listener: use protocol mqtts or wss, or leave x509 out"
-                        rule: "self.protocol in ['mqtts', 'wss'] || !has(self.authentication) || !('x509' in self.authentication)"
+                        rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || !has(self.authentication) || !('x509' in self.authentication)"
                       -
                         message: "clientCertificates needs an encrypted listener: use protocol mqtts or wss, or leave it out"
-                        rule: "self.protocol in ['mqtts', 'wss'] || !has(self.clientCertificates) || self.clientCertificates == 'none'"
+                        rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || !has(self.clientCertificates) || self.clientCertificates == 'none'"
                       -
                         message: "x509 needs client certificates: set clientCertificates to optional or required, or leave x509 out of authentication"
                         rule: "!has(self.authentication) || !('x509' in self.authentication) || !has(self.clientCertificates) || self.clientCertificates != 'none'"
@@ -1983,17 +1934,33 @@ spec:
                       rule: "self == 1 || (self >= 3 && self <= 7)"
                 resources:
                   default: {}
-                  description: "The broker container's requests and limits."
+                  description: "The broker container's requests and limits. Where neither names `cpu` or `memory`, it requests 100m\nand 256Mi, unless an operator before 0.2.0 made the cluster."
                   properties:
                     limits:
                       additionalProperties:
-                        x-kubernetes-int-or-string: true
+                        maxItems: 0
+                        maxProperties: 0
+                        "not":
+                          enum:
+                            - true
+                            - false
+                            - []
+                            - {}
+                        x-kubernetes-preserve-unknown-fields: true
                       description: "What it may use at most."
                       maxProperties: 16
                       type: "object"
                     requests:
                       additionalProperties:
-                        x-kubernetes-int-or-string: true
+                        maxItems: 0
+                        maxProperties: 0
+                        "not":
+                          enum:
+                            - true
+                            - false
+                            - []
+                            - {}
+                        x-kubernetes-preserve-unknown-fields: true
                       description: "What is set aside for it."
                       maxProperties: 16
                       type: "object"
@@ -2027,6 +1994,7 @@ spec:
                     onFailure: "Revert"
                     paused: false
                     progressDeadline: "5m"
+                    rebalance: true
                   description: "How brokers are replaced."
                   properties:
                     attempt:
@@ -2037,10 +2005,13 @@ spec:
                       type: "integer"
                     clientsMovedPerSecond:
                       default: 200
-                      description: "How many clients are moved away each second before their broker is restarted or removed: it\ntakes no new ones meanwhile, and is not restarted before all have gone. No effect where there\nis no other broker for them."
+                      description: "How many clients are moved away each second before their broker is restarted or removed: it\ntakes no new ones meanwhile, and is not restarted before all have gone. No effect where there\nis no other broker for them. It is also the pace at which the load is evened out."
                       maximum: 100000.0
                       minimum: 1.0
                       type: "integer"
+                    holdFeatureLevel:
+                      description: "Whether the cluster stays at its present feature level, so that an upgrade can be taken back.\nSetting it and taking it away each restart the brokers, one at a time."
+                      type: "boolean"
                     maintenanceWindows:
                       description: "When brokers may be restarted; default: at any time. Repairs and reverts don't wait."
                       items:
@@ -2102,6 +2073,10 @@ spec:
                         -
                           message: "must be a duration of whole hours, minutes and seconds, as in 168h, 90m or 10s"
                           rule: "self.matches('^([0-9]+(h|m|s))+$')"
+                    rebalance:
+                      default: true
+                      description: "Whether clients are moved after a rollout, a drain or a change of replicas, until each broker is\nwithin 20 % of its share. A pause and closed maintenance windows hold that back."
+                      type: "boolean"
                   type: "object"
                 sessions:
                   default:
@@ -2219,6 +2194,16 @@ spec:
                           required:
                             - "name"
                           type: "object"
+                        keyAlgorithm:
+                          description: "The kind and size of a key that an issuer certifies."
+                          enum:
+                            - "EcdsaP256"
+                            - "EcdsaP384"
+                            - "Ed25519"
+                            - "Rsa2048"
+                            - "Rsa3072"
+                            - "Rsa4096"
+                          type: "string"
                         rotation:
                           description: "Replaces CAs without cutting anybody off."
                           properties:
@@ -2232,11 +2217,25 @@ spec:
                               format: "int32"
                               minimum: 0.0
                               type: "integer"
+                            enrolment:
+                              description: "Raise it to replace the enrolment CA that the operator made."
+                              format: "int32"
+                              minimum: 0.0
+                              type: "integer"
                             peer:
                               description: "Raise it to replace the CA of the certificates between brokers."
                               format: "int32"
                               minimum: 0.0
                               type: "integer"
+                            replaceLost:
+                              description: "Gives up a CA whose Secret was deleted or damaged, and so locks out the devices that depend on\nit. The condition CertificatesValid names the value, which holds for that one loss."
+                              maxLength: 32
+                              minLength: 1
+                              type: "string"
+                              x-kubernetes-validations:
+                                -
+                                  message: "must be the value that CertificatesValid names, as in lost-3fa2b1c4d5e6f708"
+                                  rule: "self.matches('^lost-[0-9a-f]{16}$')"
                             retire:
                               description: "The ids of old CAs that leave now. A root takes its intermediates with it. Devices that\ndepend on one of them can't connect any more."
                               items:
@@ -2246,7 +2245,7 @@ spec:
                                 x-kubernetes-validations:
                                   -
                                     message: "must be an id from status.authority, as in root-3fa2b1c4d5e6f708"
-                                    rule: "self.matches('^(root|server|peer|client|admin)-[0-9a-f]{16}$')"
+                                    rule: "self.matches('^(root|server|peer|client|admin|enrolment)-[0-9a-f]{16}$')"
                               maxItems: 64
                               type: "array"
                             root:
@@ -2267,7 +2266,7 @@ spec:
                               x-kubernetes-validations:
                                 -
                                   message: "must be an id from status.authority, as in root-3fa2b1c4d5e6f708"
-                                  rule: "self.matches('^(root|server|peer|client|admin)-[0-9a-f]{16}$')"
+                                  rule: "self.matches('^(root|server|peer|client|admin|enrolment)-[0-9a-f]{16}$')"
                           type: "object"
                         secretName:
                           description: "A Secret with one CA (`tls.crt`, `tls.key`, `ca.crt`), below which the operator makes its\nintermediates; or with `root.crt`, and `<purpose>.crt` and `<purpose>.key` for server, peer,\nclient and admin. It needs the label `mqtt.dunlin.io/watch=true`."
@@ -2279,6 +2278,9 @@ spec:
                         -
                           message: "authority takes secretName or issuerRef, not both: leave one out"
                           rule: "!has(self.secretName) || !has(self.issuerRef)"
+                        -
+                          message: "keyAlgorithm needs issuerRef: name the issuer, or leave keyAlgorithm out"
+                          rule: "!has(self.keyAlgorithm) || has(self.issuerRef)"
                     leafLifetime:
                       default: "2160h"
                       description: "How long a certificate lives; it is renewed after two thirds."
@@ -2380,6 +2382,16 @@ spec:
                             required:
                               - "name"
                             type: "object"
+                          keyAlgorithm:
+                            description: "The kind and size of a key that an issuer certifies."
+                            enum:
+                              - "EcdsaP256"
+                              - "EcdsaP384"
+                              - "Ed25519"
+                              - "Rsa2048"
+                              - "Rsa3072"
+                              - "Rsa4096"
+                            type: "string"
                           secretRef:
                             description: "A Secret with the chain in `tls.crt` and its key in `tls.key`. It needs the label\n`mqtt.dunlin.io/watch=true`."
                             properties:
@@ -2411,6 +2423,9 @@ spec:
                           -
                             message: "issuerRef needs serverNames: list the DNS names that the certificate is for"
                             rule: "!has(self.issuerRef) || has(self.serverNames) && self.serverNames.size() > 0"
+                          -
+                            message: "keyAlgorithm needs issuerRef: name the issuer, or leave keyAlgorithm out"
+                            rule: "!has(self.keyAlgorithm) || has(self.issuerRef)"
                       maxItems: 8
                       type: "array"
                     subjectAltNames:
@@ -2469,15 +2484,17 @@ spec:
                   message: "a source in authentication names a listener that doesn't exist: use the names in spec.listeners"
                   rule: "!has(self.authentication) || self.authentication.all(s, !has(s.listeners) || s.listeners.all(n, self.listeners.exists(l, l.name == n)))"
             status:
+              default:
+                observedGeneration: -1
               description: "What is true of a cluster now."
               properties:
                 authority:
-                  description: "The cluster's CAs and their rotation; absent while it has the operator's first ones."
+                  description: "The cluster's CAs and their rotation."
                   properties:
                     certificates:
-                      description: "The roots and intermediates in use."
+                      description: "The CAs in use. The operator accepts no Secret that lacks one on which devices depend."
                       items:
-                        description: "A root or an intermediate."
+                        description: "A root, an intermediate or an enrolment CA."
                         properties:
                           "id":
                             default: ""
@@ -2611,10 +2628,15 @@ spec:
                         type: "string"
                     type: "object"
                   type: "array"
+                featureLevel:
+                  description: "The feature level of the cluster's data. It never falls, and a version that doesn't support it\ncan't run here."
+                  format: "int64"
+                  type: "integer"
                 founded:
                   description: "Whether the brokers' group was founded: from then on a broker with an empty disk joins it."
                   type: "boolean"
                 observedGeneration:
+                  default: -1
                   description: "The generation of the spec that this status speaks about."
                   format: "int64"
                   type: "integer"
@@ -2630,6 +2652,9 @@ spec:
                       format: "date-time"
                       type: "string"
                   type: "object"
+                operatorNamespace:
+                  description: "The namespace of the operator that wrote this status. Its Lease tells whether it still runs."
+                  type: "string"
                 plan:
                   description: "What will be done next, to which broker and why."
                   items:
@@ -2679,6 +2704,10 @@ spec:
                 selector:
                   description: "The label selector of the brokers' pods, for autoscalers."
                   type: "string"
+                supportedFeatureLevel:
+                  description: "The highest feature level that every broker supports. The level rises to it unless it is held."
+                  format: "int64"
+                  type: "integer"
                 targetVersion:
                   description: "The version that the brokers are being brought to; absent when they all run it."
                   type: "string"

@@ -305,6 +305,8 @@ spec:
                 - "sql"
               type: "object"
             status:
+              default:
+                observedGeneration: -1
               description: "The state of a sink, a rule or a bridge. A broker's share of `matched`, `delivered` and `failed`\nstarts at 0 when it restarts."
               properties:
                 conditions:
@@ -367,6 +369,7 @@ spec:
                   minimum: 0.0
                   type: "integer"
                 observedGeneration:
+                  default: -1
                   description: "The generation of the spec that this status describes."
                   format: "int64"
                   type: "integer"
