@@ -27,8 +27,8 @@ const ORDERED_SEARCH_DIVISOR: u32 = 20;
 /// The rules of a broker write dead letters of this size in turns. Each letter is copied several times
 /// on its way into the log, and many rules may fail on one message.
 const LARGE_LETTERS_BYTES: usize = 256 << 10;
-/// A turn ends after this time, so letters that the cluster doesn't take hold no other rule up.
-const LETTERS_TURN_MAX: Duration = Duration::from_secs(1);
+/// A rule waits this long for its turn, so letters that the cluster doesn't take hold no other rule up.
+const LETTERS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// What the batches of one action share.
 #[derive(Default)]
@@ -103,15 +103,12 @@ impl Running<'_> {
     }
 
     async fn write_dead_letters_in_turn(&self, batch: &mut Batch) {
-        if batch.failed_bytes() < LARGE_LETTERS_BYTES {
-            return self.write_dead_letters(batch).await;
-        }
-        let turn = self.context.site.readings.letters_turn.lock().await;
-        let mut writing = std::pin::pin!(self.write_dead_letters(batch));
-        if timeout(LETTERS_TURN_MAX, &mut writing).await.is_err() {
-            drop(turn);
-            writing.await;
-        }
+        let turns = &self.context.site.readings.letter_turns;
+        let _turn = match batch.failed_bytes() {
+            LARGE_LETTERS_BYTES.. => timeout(LETTERS_WAIT_MAX, turns.acquire()).await.ok(),
+            _ => None,
+        };
+        self.write_dead_letters(batch).await;
     }
 
     async fn write_dead_letters(&self, batch: &mut Batch) {

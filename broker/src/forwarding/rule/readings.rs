@@ -3,20 +3,25 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use broker_sql::{MESSAGE_BYTES_MAX, Reading};
-
 use broker_process::sync::lock;
+use broker_sql::{MESSAGE_BYTES_MAX, Reading};
+use tokio::sync::Semaphore;
 
 /// What waits for slower rules, and for those that run on other brokers. The oldest message leaves.
 const KEPT_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
 
 /// What the rules of a broker share.
-#[derive(Default)]
 pub(crate) struct Readings {
     /// The messages that one rule has begun and another has not.
     kept: Mutex<Kept>,
-    /// Held while a rule writes large dead letters.
-    pub(super) letters_turn: tokio::sync::Mutex<()>,
+    /// One permit, for the rule that writes large dead letters.
+    pub(super) letter_turns: Semaphore,
+}
+
+impl Default for Readings {
+    fn default() -> Self {
+        Self { kept: Mutex::default(), letter_turns: Semaphore::new(1) }
+    }
 }
 
 #[derive(Default)]
