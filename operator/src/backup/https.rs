@@ -36,6 +36,9 @@ impl Https {
             None if url.starts_with("https:") => {
                 let mut anchors = rustls_native_certs::load_native_certs().certs;
                 anchors.retain(is_anchor);
+                if anchors.is_empty() {
+                    return Err("this system trusts no CA: add ca.crt to the Secret".to_owned());
+                }
                 Trust::strict(&anchors).map_err(|fault| fault.to_string())?
             }
             None => Trust::of_servers(&[]),
