@@ -13,7 +13,7 @@ fn run(arguments: &[&str]) -> (Option<i32>, String, String) {
 #[test]
 fn the_version_is_printed() {
     let (code, out, _) = run(&["--version"]);
-    assert_eq!((code, out.trim()), (Some(0), "mqtt-broker 0.1.0"));
+    assert_eq!((code, out.trim()), (Some(0), concat!("mqtt-broker ", env!("CARGO_PKG_VERSION"))));
 }
 
 #[test]
