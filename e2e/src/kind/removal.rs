@@ -1,4 +1,4 @@
-//! Deleting the manifests leaves nothing but what `whenDeleted` keeps, and applying them again takes that up.
+//! Deleting the manifests leaves only the revocations and what `whenDeleted` keeps. Applying them again takes that up.
 
 use std::time::Duration;
 
@@ -11,6 +11,8 @@ use crate::program::eventually;
 const MANIFESTS: &str = "examples/quickstart/";
 /// The Secret that stays with the volumes.
 const AUTHORITY: &str = "secret/fleet-ca";
+/// The copy of the revocations. It stays until a person deletes it.
+const REVOCATIONS: &str = "secret/fleet.revoked-0";
 
 /// Deletes everything and applies it again: devices go on with the `ca.crt` they have.
 pub(super) async fn again(cluster: &Cluster) -> Result<()> {
@@ -31,6 +33,8 @@ pub(super) async fn again(cluster: &Cluster) -> Result<()> {
 }
 
 pub(super) async fn run(cluster: &Cluster) -> Result<()> {
+    // It is absent if no earlier scenario has revoked a certificate.
+    let copy = cluster.kubectl(&["get", REVOCATIONS, "--ignore-not-found", "-o", "name"])?;
     cluster.kubectl(&["delete", "-f", MANIFESTS, "--timeout=120s"])?;
     eventually("nothing is left", Duration::from_secs(120), async || {
         let left = cluster.kubectl(&[
@@ -38,7 +42,8 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
         ])?;
         let accounts = cluster.kubectl(&["get", "serviceaccounts,configmaps", "-o", "name"])?;
         let mine: Vec<_> = accounts.lines().filter(|line| line.contains(NAME)).collect();
-        ensure!(left.trim() == AUTHORITY && mine.is_empty(), "left: {left} {mine:?}");
+        let kept = std::iter::once(AUTHORITY).chain(copy.split_whitespace());
+        ensure!(left.split_whitespace().eq(kept) && mine.is_empty(), "left: {left} {mine:?}");
         Ok(())
     })
     .await?;
@@ -50,8 +55,9 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     cluster.kubectl(&["delete", "pvc", "--all", "--timeout=60s"])?;
     eventually("the authority goes with the last volume", Duration::from_secs(60), async || {
         let left = cluster.kubectl(&["get", "secrets", "-o", "name"])?;
-        ensure!(left.trim().is_empty(), "left: {left}");
+        ensure!(left.trim() == copy.trim(), "left: {left}");
         Ok(())
     })
-    .await
+    .await?;
+    cluster.kubectl(&["delete", REVOCATIONS, "--ignore-not-found"]).map(drop)
 }
