@@ -78,8 +78,10 @@ async fn each_recipient_and_the_seal_itself_open_an_archive_and_no_other_key_doe
         (PrivateKeys::of(None, |_| None), "encryption.privateKeysSecretRef"),
         (PrivateKeys::in_files(&[]), "--key-file"),
         (PrivateKeys::in_files(&["no/such/file".into()]), "no/such/file"),
+        (PrivateKeys::in_files(&[first.1.clone().into()]), "in place of a file's name"),
     ] {
         let failure = opened(&file, &keys).await.unwrap_err();
+        assert!(!failure.message.contains(&first.1[20..40]));
         assert!(
             failure.reason == Reason::KeyMissing && failure.message.contains(advice),
             "{failure}"

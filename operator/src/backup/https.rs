@@ -21,7 +21,7 @@ pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(120);
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 /// The pauses before a request is repeated after a broken connection or a server error.
-const RETRIES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
+pub(super) const RETRIES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
 
 pub(super) struct Https(Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
 

@@ -29,6 +29,9 @@ pub struct JobArgs {
     /// The task, as the operator writes it.
     #[arg(long, value_name = "JSON", env = ORDER_VARIABLE)]
     order: String,
+    /// Refuse an order without encryption. A version that can't encrypt refuses this argument.
+    #[arg(long)]
+    encrypted: bool,
     /// The folder with the Job's mounts.
     #[arg(long, value_name = "DIR", default_value = MOUNTS)]
     mounts: PathBuf,
@@ -39,6 +42,7 @@ pub struct JobArgs {
 
 /// The operator's instructions for a Job. They hold no secret.
 #[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Order {
     destination: Destination,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,16 +68,25 @@ pub(crate) enum Task {
 /// # Errors
 /// The task failed, or its result could not be written.
 pub fn main(args: &JobArgs) -> anyhow::Result<()> {
-    let order = serde_json::from_str(&args.order).context("read the order")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on(run(args, order));
+    let result = runtime.block_on(run(args, |key| std::env::var(key).ok()));
     let written = std::fs::write(&args.result, serde_json::to_vec(&result)?);
     result?;
     written.context("write the result")
 }
 
-async fn run(args: &JobArgs, order: Order) -> Result<Option<ArchiveReport>, Failure> {
+/// `variable` reads the variables of the pod.
+pub(super) async fn run(
+    args: &JobArgs,
+    variable: impl Fn(&str) -> Option<String>,
+) -> Result<Option<ArchiveReport>, Failure> {
     let failed = |cause: String| Reason::JobFailed.because(cause);
+    let order: Order = serde_json::from_str(&args.order).map_err(|error| {
+        failed(format!("could not read the order ({error}): give Jobs the operator's own image"))
+    })?;
+    if args.encrypted && order.encryption.is_none() {
+        return Err(failed("--encrypted needs an order with encryption".into()));
+    }
     let mounted = |name: &str| read_secret(&args.mounts.join(name)).unwrap_or_default();
     let admin = || {
         let identity = AdminIdentity::from_secret_data(&mounted(ADMIN_MOUNT));
@@ -81,7 +94,7 @@ async fn run(args: &JobArgs, order: Order) -> Result<Option<ArchiveReport>, Fail
     };
     let folder = args.mounts.join(DESTINATION_MOUNT);
     let account = order.destination.service_account();
-    let role = account.map(|name| Role::of_pod(name, |key| std::env::var(key).ok())).transpose()?;
+    let role = account.map(|name| Role::of_pod(name, variable)).transpose()?;
     let store =
         ArchiveStore::open(&order.destination, folder, |_| Some(mounted(DESTINATION_MOUNT)), role)?;
     let (encryption, key_files) = (order.encryption.as_ref(), |_: &str| Some(mounted(KEYS_MOUNT)));

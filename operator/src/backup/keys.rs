@@ -14,6 +14,7 @@ type Private = Box<dyn Identity + Send + Sync>;
 type Public = Box<dyn Recipient + Send + Sync>;
 
 const PUBLIC_START: &str = "age1";
+const PRIVATE_START: &str = "AGE-SECRET-KEY-";
 /// As many as an MqttBackup can name. They fit into the longest header that is read.
 const RECIPIENTS_MAX: usize = 16;
 
@@ -34,8 +35,11 @@ fn lines(file: &[u8]) -> Vec<(usize, String)> {
 
 fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     std::fs::read(path).map_err(|error| {
-        Reason::KeyMissing
-            .because(format!("could not read the key file {}: {error}", path.display()))
+        let path = path.display().to_string();
+        Reason::KeyMissing.because(match path.to_uppercase().contains(PRIVATE_START) {
+            true => "a private key stands in place of a file's name: name the key file".to_owned(),
+            false => format!("could not read the key file {path}: {error}"),
+        })
     })
 }
 
@@ -136,7 +140,7 @@ impl Seal {
     pub fn for_arguments(values: &[String]) -> Result<Option<Self>, Failure> {
         let mut keys = Vec::new();
         for value in values {
-            let is_key = value.starts_with(PUBLIC_START) || value.contains("AGE-SECRET-KEY-");
+            let is_key = value.starts_with(PUBLIC_START) || value.contains(PRIVATE_START);
             if is_key && !Path::new(value).exists() {
                 keys.push(("the value of --encrypt-to".to_owned(), value.trim().to_owned()));
                 continue;

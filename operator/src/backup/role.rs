@@ -142,9 +142,18 @@ impl Role {
         if let Some(credentials) = lasting(RENEW_BEFORE) {
             return Ok(credentials);
         }
-        match self.ask().await {
-            Ok(lease) => Ok(self.lease.lock().insert(lease).0.clone()),
-            Err(failure) => lasting(SignedDuration::ZERO).ok_or(failure),
+        let mut pauses = https::RETRIES.into_iter();
+        loop {
+            let failure = match self.ask().await {
+                Ok(lease) => return Ok(self.lease.lock().insert(lease).0.clone()),
+                Err(failure) => failure,
+            };
+            if let Some(credentials) = lasting(SignedDuration::ZERO) {
+                return Ok(credentials);
+            }
+            // Any refusal may pass: a busy service refuses too. The client has repeated the rest.
+            let pause = pauses.next().filter(|_| failure.reason == Reason::AccessDenied);
+            tokio::time::sleep(pause.ok_or(failure)?).await;
         }
     }
 
@@ -161,14 +170,29 @@ impl Role {
         let (status, answer) = (response.status(), https::text(response).await.map_err(broken)?);
         if status.is_client_error() {
             let cause = format!(
-                "{service} refused its token with {status} ({}): let the role's trust policy admit \
-                 the account",
-                https::error_code(&answer)
+                "{service} keeps answering {status} ({}). If that is about rights, let the role's \
+                 trust policy admit the account",
+                own_words(&answer, token.trim())
             );
             return Err(failure(Reason::AccessDenied, &self.account, cause));
         }
         let lease = self.issuer.lease(&answer).filter(|_| status.is_success());
         lease.ok_or_else(|| missing(format!("the answer of {service} ({status}) holds none")))
+    }
+}
+
+/// The start of what a service says in a refusal, on one line and without the token.
+fn own_words(answer: &str, token: &str) -> String {
+    let parts: Vec<_> =
+        ["Code", "Message"].iter().filter_map(|name| https::element(answer, name)).collect();
+    let text = if parts.is_empty() { answer.to_owned() } else { parts.join(": ") };
+    let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|w| !w.is_empty());
+    // A very long word may be a part of the token.
+    let is_secret = |word: &str| word.len() > 160 || !token.is_empty() && word.contains(token);
+    let words: Vec<_> = words.map(|word| if is_secret(word) { "…" } else { word }).collect();
+    match words.is_empty() {
+        true => "no reason given".to_owned(),
+        false => words.join(" ").chars().take(300).collect(),
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
+use clap::{Args as _, FromArgMatches as _};
 use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode, Uri};
 use jiff::{SignedDuration, Timestamp};
@@ -13,6 +14,7 @@ use operator_core::backup::{Failure, Reason};
 use parking_lot::Mutex;
 use serde_json::json;
 
+use super::job::{self, JobArgs};
 use super::role::{Issuer, Role};
 use super::store::ArchiveStore;
 
@@ -25,6 +27,8 @@ const AGENT_URL: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
 struct Aws {
     /// The life of new credentials. Without one the token is refused.
     minutes: Option<i64>,
+    /// The next answers to a token, from the last to the first.
+    refusals: Vec<(StatusCode, &'static str)>,
     /// The pod's tokens, as they were presented.
     presented: Vec<String>,
     /// The session token of each request to the bucket.
@@ -52,6 +56,9 @@ async fn answer(
             return ([("etag", "e")], upload).into_response();
         }
     };
+    if let Some(refusal) = aws.refusals.pop() {
+        return refusal.into_response();
+    }
     let Some(minutes) = aws.minutes else {
         let error = format!("<Error><Code>AccessDenied</Code><Message>{token}</Message></Error>");
         return (StatusCode::FORBIDDEN, error).into_response();
@@ -78,6 +85,7 @@ struct Pod {
     aws: Arc<Mutex<Aws>>,
     token: tempfile::NamedTempFile,
     store: ArchiveStore,
+    endpoint: String,
 }
 
 impl Pod {
@@ -103,7 +111,7 @@ impl Pod {
             |_| None,
             Some(role),
         );
-        Self { aws, token, store: store.unwrap() }
+        Self { aws, token, store: store.unwrap(), endpoint }
     }
 
     /// An upload of three requests. The kubelet replaces the token after the first.
@@ -151,6 +159,48 @@ async fn a_refused_or_missing_token_says_what_to_change_and_is_not_repeated() {
         assert!(pod.upload().await.unwrap_err().message.contains("could not read"));
         assert!(pod.aws.lock().signed.is_empty());
     }
+}
+
+#[tokio::test]
+async fn a_refusal_is_tried_again_and_then_quoted() {
+    let pod = Pod::start("sts", Some(9)).await;
+    pod.aws.lock().refusals = vec![(StatusCode::TOO_MANY_REQUESTS, "slow\ndown"); 3];
+    let message = pod.upload().await.unwrap_err().message;
+    assert!(message.contains("429 Too Many Requests (slow down)"), "{message}");
+    pod.aws.lock().refusals = vec![(StatusCode::BAD_REQUEST, "<Code>Throttling</Code>")];
+    pod.upload().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_job_signs_with_the_role_of_its_pod_and_refuses_an_order_that_it_cannot_follow() {
+    let pod = Pod::start("agent", Some(60)).await;
+    let url = format!("{}/agent", pod.endpoint);
+    let variables = [(AGENT_TOKEN.0, pod.token.path().to_str().unwrap()), (AGENT_URL, &*url)];
+    let mounts = tempfile::tempdir().unwrap();
+    let run = async |order: &serde_json::Value, more: &[&str]| {
+        let order = order.to_string();
+        let line = ["job", "--order", &*order, "--mounts", mounts.path().to_str().unwrap()];
+        let command = JobArgs::augment_args(clap::Command::new("job"));
+        let matches = command.try_get_matches_from(line.iter().chain(more).copied()).unwrap();
+        let args = JobArgs::from_arg_matches(&matches).unwrap();
+        job::run(&args, among(&variables)).await.unwrap_err().message
+    };
+    let mut order = json!({
+        "destination": {"s3": {"endpoint": pod.endpoint, "bucket": "b", "serviceAccountName": "backups"}},
+        "task": {"Fetch": {
+            "series": {"cluster": "iot/fleet", "backup": "daily"},
+            "source": {"name": "daily"},
+            "namespace": "iot",
+            "cluster": {"apiVersion": "v1", "kind": "MqttCluster", "name": "fleet", "uid": "1"},
+        }},
+    });
+    // The stand-in has no archive, so the Job ends after it has asked for the list.
+    let message = run(&order, &[]).await;
+    assert!(run(&order, &["--encrypted"]).await.contains("needs an order with encryption"));
+    order["newer"] = json!(true);
+    assert!(run(&order, &[]).await.contains("unknown field `newer`"));
+    assert_eq!(pod.aws.lock().presented, ["pod.token+1"], "{message}");
+    assert_eq!(pod.aws.lock().signed, ["1"], "{message}");
 }
 
 /// The address that these variables lead to. Nothing connects to it.

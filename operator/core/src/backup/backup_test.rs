@@ -7,7 +7,7 @@ use operator_api::cluster::FoundedFrom;
 use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus, MqttUser};
 
 use super::founding::{Step, next_step};
-use super::job::{Progress, progress};
+use super::job::{JobRequest, Progress, Work, build, progress};
 use super::status::{advance, finish, is_failing, obstacle, running};
 use super::{At, Handover, Identities, Reason, Series};
 use crate::cluster::fixture::{cluster, validated};
@@ -253,4 +253,23 @@ fn a_job_that_does_not_start_or_is_killed_says_why() {
     let killed =
         "status: {containerStatuses: [{name: backup, state: {terminated: {reason: OOM}}}]}";
     assert!(matches!(of(killed, "01T00:01"), Progress::Ended(Err(f)) if f.message.contains("OOM")));
+}
+
+#[test]
+fn the_job_of_an_encrypted_backup_has_an_argument_that_an_older_image_refuses() {
+    let args = |more: &str| {
+        let place = "clusterRef: {name: fleet}, destination: {volumeClaim: {name: v}}";
+        let job = build(&JobRequest {
+            cluster: &validated("{version: 0.1.0}"),
+            owner: yaml("{apiVersion: v1, kind: MqttBackup, name: daily, uid: u}"),
+            name: "daily-1".into(),
+            work: Work::BackUp { parts: 1 },
+            spec: &yaml(&format!("{{{place}{more}}}")),
+            image: "operator",
+            order: String::new(),
+        });
+        job.spec.unwrap().template.spec.unwrap().containers.remove(0).args.unwrap()
+    };
+    assert_eq!(args(""), ["backup-job"]);
+    assert_eq!(args(", encryption: {recipients: [age1a]}"), ["backup-job", "--encrypted"]);
 }

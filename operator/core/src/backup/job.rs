@@ -149,10 +149,12 @@ pub fn build(request: &JobRequest<'_>) -> Job {
     let mounts = volumes.iter().filter_map(|volume| volume["name"].as_str()).map(|name| {
         json!({"name": name, "mountPath": format!("{MOUNTS}/{name}"), "readOnly": !is_backup})
     });
+    // An older image passes over the order's encryption, but it refuses an unknown argument.
+    let encrypted = (is_backup && request.spec.encryption.is_some()).then_some("--encrypted");
     let container = json!({
         "name": "backup",
         "image": request.image,
-        "args": ["backup-job"],
+        "args": std::iter::once("backup-job").chain(encrypted).collect::<Vec<_>>(),
         "env": [{"name": ORDER_VARIABLE, "value": request.order}],
         "volumeMounts": mounts.collect::<Vec<_>>(),
         "terminationMessagePolicy": "FallbackToLogsOnError",
