@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use broker_admin_api::{BrokerStatus, MoveRequest, MoveStatus, path};
 use jiff::Timestamp;
-use operator_core::balance::{Outcome, Pace, Step, is_even, next_step, spread};
+use operator_core::balance::{Outcome, Pace, Step, is_even, spread, step_for};
 use serde_json::json;
 
 use super::args::RebalanceArgs;
@@ -29,11 +29,7 @@ pub(super) async fn rebalance(session: &Session, args: &RebalanceArgs) -> Result
     let (moved_before, mut ledger) = (moved(&statuses), None);
     loop {
         session.progress.say(&format!("moving clients: {}", spread(&statuses)));
-        let step = match moves(&statuses).any(|moves| moves.moving) {
-            true => Step::Wait,
-            false => next_step(&clients(&statuses), ledger.as_ref(), pace, Timestamp::now()),
-        };
-        match step {
+        match step_for(&statuses, ledger.as_ref(), pace, Timestamp::now()) {
             Step::Wait => {}
             Step::Round(round, next) => {
                 ledger = Some(next);
@@ -74,12 +70,8 @@ fn clients(statuses: &[BrokerStatus]) -> Vec<u64> {
     statuses.iter().map(|status| status.connections).collect()
 }
 
-fn moves(statuses: &[BrokerStatus]) -> impl Iterator<Item = &MoveStatus> {
-    statuses.iter().filter_map(|status| status.moves.as_ref())
-}
-
 fn moved(statuses: &[BrokerStatus]) -> u64 {
-    moves(statuses).map(|moves| moves.moved).sum()
+    statuses.iter().filter_map(|status| status.moves.as_ref()).map(|moves| moves.moved).sum()
 }
 
 fn answer(what: &str, is_even: bool, statuses: &[BrokerStatus], moved: u64) -> Answer {

@@ -1,7 +1,7 @@
 //! Evens the clients out among the brokers. Pure.
 //!
 //! A broker can only disconnect a client. A load balancer, or the client, chooses where it goes then.
-//! So [`next_step`] moves the surplus in rounds, and looks at what each round has gained:
+//! So [`step_for`] moves the surplus in rounds, and looks at what each round has gained:
 //!
 //! - It begins with a few clients, and only those that arrive at an emptier broker pay for more.
 //! - It stops when the moved clients don't connect again.
@@ -14,8 +14,8 @@
 mod planner;
 mod supervisor;
 
-pub use planner::{Ledger, Move, Outcome, Pace, Step, is_even, next_step};
-pub use supervisor::{Decision, Situation, spread};
+pub use planner::{Ledger, Move, Outcome, Pace, Step, is_even};
+pub use supervisor::{Decision, Situation, spread, step_for};
 
 #[cfg(test)]
 mod planner_test;

@@ -120,7 +120,12 @@ pub fn is_even(clients: &[u64]) -> bool {
 /// The next step for brokers with so many clients, none of which is moving any. `ledger` is that of the
 /// last round, and `None` before the first.
 #[must_use]
-pub fn next_step(clients: &[u64], ledger: Option<&Ledger>, pace: Pace, now: Timestamp) -> Step {
+pub(super) fn next_step(
+    clients: &[u64],
+    ledger: Option<&Ledger>,
+    pace: Pace,
+    now: Timestamp,
+) -> Step {
     let load = Load::of(clients);
     let awaited = ledger.filter(|ledger| ledger.round > 0);
     if let Some(step) = awaited.and_then(|ledger| ledger.await_return(load.total, now)) {
@@ -178,11 +183,14 @@ impl Ledger {
         let late = now.duration_since(self.ends_at);
         let missing = i64::from(self.clients) - total;
         // Other clients come and go meanwhile.
-        let are_many = missing > i64::from(self.round / 4 + self.clients / 500);
+        let has_round_lost = missing > i64::from(self.round / 4 + self.clients / 500);
+        // Small losses add up over the rounds. The moves can't have lost more clients than they moved.
+        let lost = (i64::from(self.peak) - total).min(self.moved.into());
+        let are_many = has_round_lost || lost > FEW + i64::from(self.peak / 50);
         if late.is_negative() || missing > 0 && late < ALL_BACK || are_many && late < MOST_BACK {
             return Some(Step::Wait);
         }
-        (are_many && late < STALE).then(|| Step::End(Outcome::Missing(narrow(missing))))
+        (are_many && late < STALE).then(|| Step::End(Outcome::Missing(narrow(missing.max(lost)))))
     }
 }
 

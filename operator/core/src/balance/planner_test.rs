@@ -4,7 +4,8 @@ use jiff::{SignedDuration, Timestamp};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::{Outcome, Pace, Step, is_even, next_step};
+use super::planner::next_step;
+use super::{Outcome, Pace, Step, is_even};
 
 /// What a client does that was disconnected.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +18,8 @@ enum Habit {
     StaysAway,
     /// So many in a hundred return to their broker, and the others go anywhere.
     Mixed(u64),
+    /// So many in a hundred stay away, and the others go anywhere.
+    Loses(u64),
 }
 
 #[derive(Debug)]
@@ -48,7 +51,8 @@ fn arrival(
         Habit::LateService(until) => (at, below(seed, brokers - u64::from(at < until)) as usize),
         Habit::Mixed(percent) if below(seed, 100) >= percent => (at, below(seed, brokers) as usize),
         Habit::Returns | Habit::Mixed(_) => (at, from),
-        Habit::StaysAway => return None,
+        Habit::Loses(percent) if below(seed, 100) >= percent => (at, below(seed, brokers) as usize),
+        Habit::StaysAway | Habit::Loses(_) => return None,
     })
 }
 
@@ -126,6 +130,15 @@ fn clients_that_come_and_go_neither_stop_useful_moves_nor_pay_for_useless_ones()
         assert_eq!(run(&start, Habit::Random(1), 200, 10, seed).outcome, Outcome::Even, "{seed}");
         let run = run(&start, Habit::Returns, 200, 10, seed);
         assert!(run.outcome == Outcome::Stuck && run.moved < 3_000, "{seed}: {run:?}");
+    }
+}
+
+#[test]
+fn small_losses_of_each_round_end_it_when_they_add_up() {
+    for percent in [10, 20] {
+        let run = run(&[15_000, 15_000, 0], Habit::Loses(percent), 200, 0, 1);
+        let lost = 30_000 - run.clients.iter().sum::<u64>();
+        assert!(run.outcome == Outcome::Missing(lost as u32) && lost < 1_200, "{run:?}");
     }
 }
 

@@ -67,11 +67,7 @@ impl Situation<'_> {
         let rollout = self.rollout;
         let is_held = rollout.paused || rollout.windows.closed_until(self.now).is_some();
         let pace = Pace { clients_per_second: rollout.clients_moved_per_second, is_patient: true };
-        let clients: Vec<u64> = brokers.iter().map(|broker| broker.connections).collect();
-        let step = match moves.iter().any(|moves| moves.moving) {
-            true => Step::Wait,
-            false => next_step(&clients, ledger.as_ref(), pace, self.now),
-        };
+        let step = step_for(brokers.iter().copied(), ledger.as_ref(), pace, self.now);
         let news = news(&step, ledger.is_some(), &brokers);
         let (round, ledger) = match step {
             Step::End(_) => (Vec::new(), None),
@@ -87,6 +83,23 @@ impl Situation<'_> {
         );
         Some(Decision { requests, news, is_under_way: ledger.is_some() })
     }
+}
+
+/// The next step for these brokers. It waits while one of them moves clients. `ledger` is that of the
+/// last round, and `None` before the first.
+#[must_use]
+pub fn step_for<'a>(
+    brokers: impl IntoIterator<Item = &'a BrokerStatus>,
+    ledger: Option<&Ledger>,
+    pace: Pace,
+    now: Timestamp,
+) -> Step {
+    let at_rest = |broker: &BrokerStatus| {
+        let is_moving = broker.moves.as_ref().is_some_and(|moves| moves.moving);
+        (!is_moving).then_some(broker.connections)
+    };
+    let clients: Option<Vec<u64>> = brokers.into_iter().map(at_rest).collect();
+    clients.map_or(Step::Wait, |clients| next_step(&clients, ledger, pace, now))
 }
 
 /// The status of a broker that the platform sends clients to.
