@@ -47,13 +47,15 @@ pub(crate) fn turn() -> MutexGuard<'static, ()> {
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A copy of the quickstart's manifests.
+/// A copy of the quickstart's manifests. It names the previous version, whose programs run no other.
 pub(crate) fn quickstart(folder: &Path) -> Result<PathBuf> {
     let manifests = folder.join("manifests");
     std::fs::create_dir(&manifests)?;
     for entry in std::fs::read_dir(root().join("examples/quickstart"))? {
         let entry = entry?;
-        std::fs::copy(entry.path(), manifests.join(entry.file_name()))?;
+        let text = std::fs::read_to_string(entry.path())?;
+        let text = text.replace(concat!("version: ", env!("CARGO_PKG_VERSION")), "version: 0.1.0");
+        std::fs::write(manifests.join(entry.file_name()), text)?;
     }
     Ok(manifests)
 }

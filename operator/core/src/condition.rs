@@ -117,8 +117,8 @@ pub fn stall(conditions: &mut Vec<Condition>) {
 }
 
 /// Whether [`stall`] holds.
-#[cfg(test)]
-pub(crate) fn is_stalled(conditions: &[Condition]) -> bool {
+#[must_use]
+pub fn is_stalled(conditions: &[Condition]) -> bool {
     conditions.iter().any(|condition| condition.type_ == STALLED && condition.status == "True")
 }
 

@@ -54,11 +54,14 @@ impl InUse<'_> {
 
     /// A CA that devices depend on, and that no step of a rotation can have taken from `stored`.
     fn lacking(&self, stored: &[Listed], retire: &[String], now: Timestamp) -> Option<String> {
+        let is_current = |ca: &&Listed| ca.standing == Standing::Current;
+        let named = || self.cas.iter().filter(|ca| retire.contains(&ca.id));
         // A root that is retired takes others with it.
-        if self.cas.iter().any(|ca| retire.contains(&ca.id)) {
+        if named().any(|ca| !is_current(&ca)) {
             return None;
         }
-        let is_current = |ca: &&Listed| ca.standing == Standing::Current;
+        // One that still issues stays, but old CAs below it leave.
+        let old_ones_leave = named().next().is_some();
         let has_switched = || {
             let mut issuing = self.cas.iter().filter(is_current);
             issuing.any(|ca| stored.iter().filter(is_current).all(|it| it.id != ca.id))
@@ -68,9 +71,10 @@ impl InUse<'_> {
                 [ROOT, Purpose::Client.as_str()].contains(&ca.role()) || ca.is_for_enrolment();
             let stays = match ca.standing {
                 Standing::Next => false,
-                Standing::Current | Standing::Retiring => true,
+                Standing::Current => true,
+                Standing::Retiring => !old_ones_leave,
                 // A switch to a root from outside ends the cross-certificates.
-                Standing::CrossSigning => !has_switched(),
+                Standing::CrossSigning => !old_ones_leave && !has_switched(),
             };
             is_for_devices && stays && ca.until.is_none_or(|until| now < until)
         };

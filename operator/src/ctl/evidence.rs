@@ -75,6 +75,7 @@ pub(super) async fn add_operators(session: &Session, all: &mut [Evidence], gaps:
         let runs = gaps.note("the operator's Lease", operator_runs(session, &namespace).await);
         for seen in all.iter_mut().filter(|seen| seen.operator_namespace() == Some(&namespace)) {
             seen.lacks_operator = runs == Some(false);
+            seen.is_operator_unchecked = runs.is_none();
         }
     }
 }

@@ -124,6 +124,14 @@ async fn a_cluster_is_not_healthy_while_nobody_renews_the_operators_lease() {
         renew("a", 2001);
     };
     assert!(tokio::join!(run(&api, "status"), renews).0.unwrap().is_yes);
+    api.refuse("GET /apis/coordination.k8s.io");
+    for (line, part) in [
+        ("status", "is Healthy (the operator was not checked)"),
+        ("status -A", "the operator was not checked"),
+    ] {
+        let Answer { text, is_yes, .. } = run(&api, line).await.unwrap();
+        assert!(is_yes && text.contains(part), "{text}");
+    }
 }
 
 #[tokio::test]

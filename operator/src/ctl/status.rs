@@ -20,6 +20,8 @@ use crate::local::table::span;
 const SYMPTOMS_SHOWN: usize = 4;
 /// Characters of a message in the list of clusters.
 const MESSAGE_SHOWN: usize = 80;
+/// Stands beside the verdict for a user who can't read the operator's Lease.
+const UNCHECKED: &str = "the operator was not checked";
 
 pub(super) async fn status(session: &Session, args: &StatusArgs) -> Result<Answer> {
     if args.all_namespaces || args.name.is_none() && session.chosen.is_none() {
@@ -61,6 +63,7 @@ async fn overview(
         let last =
             evidence.backups().filter_map(|one| Some(one.status.as_ref()?.last.as_ref()?.at.0));
         let first = diagnosis.symptoms.first().map(|first| shortened(&first.message));
+        let first = first.or_else(|| evidence.is_operator_unchecked.then(|| UNCHECKED.to_owned()));
         [
             or_dash(evidence.cluster.namespace()),
             evidence.cluster.name_any(),
@@ -97,8 +100,10 @@ pub(super) fn screen(evidence: &Evidence, gaps: &Gaps) -> Answer {
     if let more @ 1.. = diagnosis.symptoms.len().saturating_sub(SYMPTOMS_SHOWN) {
         symptoms += &format!("… and {more} more: {} why {}\n", evidence.command, evidence.object());
     }
+    let caveat =
+        if evidence.is_operator_unchecked { format!(" ({UNCHECKED})") } else { String::new() };
     let text = sections([
-        format!("{}/{name} is {:?}\n", or_dash(*namespace), diagnosis.health),
+        format!("{}/{name} is {:?}{caveat}\n", or_dash(*namespace), diagnosis.health),
         symptoms,
         summary(evidence),
         broker_table(evidence, &evidence.brokers),

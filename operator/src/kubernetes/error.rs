@@ -47,23 +47,12 @@ pub enum Error {
         source: PkiError,
     },
     /// A Secret of the cluster has lost a CA that devices depend on.
-    #[error(
-        "Secret {secret}: {problem}. The certificates in force stay until they expire. Put your newest \
-         copy back: kubectl -n {namespace} replace --force -f {secret}.yaml. Or confirm a new CA, which \
-         locks out the devices of the lost one: kubectl -n {namespace} patch mqttcluster {cluster} \
-         --type=merge -p '{patch}'"
-    )]
+    #[error("Secret {secret}: {problem}")]
     CaLost {
-        /// The cluster's namespace.
-        namespace: Box<str>,
-        /// The cluster.
-        cluster: Box<str>,
         /// The Secret.
-        secret: Box<str>,
-        /// What has happened to it.
+        secret: String,
+        /// What has happened to it, and the ways back.
         problem: String,
-        /// The edit of the cluster that gives the CA up, JSON.
-        patch: String,
     },
     /// The authority that was brought along is gone.
     #[error(
@@ -134,6 +123,11 @@ impl Error {
     #[must_use]
     pub(super) fn is_tried_again(&self) -> bool {
         matches!(self, Self::Kubernetes { .. } | Self::NameTaken { .. })
+    }
+
+    /// Whether a person must put a CA back, or give it up.
+    pub(super) fn is_lost_ca(&self) -> bool {
+        matches!(self, Self::CaLost { .. })
     }
 
     /// The message with those of its sources, for people.

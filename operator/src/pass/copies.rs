@@ -57,7 +57,7 @@ impl<B: Backend> Pass<'_, B> {
         }
     }
 
-    fn seen_copies(&self) -> SecretData {
+    pub(super) fn seen_copies(&self) -> SecretData {
         self.backend.seen(&self.cluster.names.copies_secret()).unwrap_or_default()
     }
 

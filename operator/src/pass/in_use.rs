@@ -2,6 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::cluster::CaReport;
+use operator_core::cluster::SecretFiles;
 use operator_pki::{InUse, Listed, PkiError, Standing, loss_id};
 
 use super::{Backend, Pass};
@@ -12,6 +13,14 @@ const STATES: [(Standing, &str); 4] = [
     (Standing::Retiring, "Retiring"),
     (Standing::CrossSigning, "CrossSigning"),
 ];
+
+/// A loss and the two ways back. The platform says how a copy is `put_back`, and how to `confirm`.
+pub(crate) fn loss_told(problem: &PkiError, put_back: &str, confirm: &str) -> String {
+    format!(
+        "{problem}. The certificates in force stay until they expire. Put your newest copy \
+         {put_back}. Or confirm a new CA, which locks out the devices of the lost one: {confirm}"
+    )
+}
 
 /// What the last status says of the CAs of one Secret.
 pub(super) struct Remembered {
@@ -44,21 +53,31 @@ impl<B: Backend> Pass<'_, B> {
     pub(super) fn remembered_authority(&self) -> Remembered {
         let is_own = self.cluster.authority_secret.is_none();
         let is_any = self.is_founded || is_own && self.backend.has_volumes_of_a_ca();
-        Remembered { is_any, ..self.remembered(|ca| !ca.is_for_enrolment()) }
+        Remembered { is_any, ..self.remembered("", |ca| !ca.is_for_enrolment()) }
     }
 
     pub(super) fn remembered_enrolment_ca(&self) -> Remembered {
-        self.remembered(Listed::is_for_enrolment)
+        let remembered = self.remembered(" enrolment", Listed::is_for_enrolment);
+        // The status of an earlier operator does not list it, and that of an earlier cluster is gone.
+        let is_copied = || {
+            let name = self.cluster.names.enrolment_ca_secret();
+            SecretFiles::of(self.cluster).copy_in(&self.seen_copies(), &name, "tls.key").is_some()
+        };
+        let is_any = remembered.is_any
+            || self.backend.has_volumes_of_an_enrolment_ca()
+            || self.is_founded && is_copied();
+        Remembered { is_any, ..remembered }
     }
 
-    fn remembered(&self, is_meant: impl Fn(&Listed) -> bool) -> Remembered {
+    /// `kind` keeps the losses of two Secrets apart while the status lists no CA.
+    fn remembered(&self, kind: &str, is_meant: impl Fn(&Listed) -> bool) -> Remembered {
         // Until the founding, an archive may still replace the CAs.
         let status = self.object.status.as_ref().filter(|status| status.founded && self.is_founded);
         let reports = status.and_then(|status| status.authority.as_ref());
         let reports = reports.iter().flat_map(|report| &report.certificates);
         let cas: Vec<Listed> = reports.filter_map(listed).filter(is_meant).collect();
         let cluster = self.cluster;
-        let loss_id = loss_id(&format!("{} {}", cluster.cluster_id, cluster.uid), &cas);
+        let loss_id = loss_id(&format!("{} {}{kind}", cluster.cluster_id, cluster.uid), &cas);
         let is_given_up = cluster.rotation.replace_lost.as_ref() == Some(&loss_id);
         Remembered { is_any: !cas.is_empty(), cas, loss_id, is_given_up }
     }

@@ -37,6 +37,7 @@ use operator_core::expiry::Warning;
 use operator_pki::{Authority, IssueReason, News, PkiError, SecretData};
 
 pub(crate) use certificates::{Certificates, authority_secret};
+pub(crate) use in_use::loss_told;
 
 /// Where a platform keeps the Secrets and the status of one cluster, and tells its events.
 pub(crate) trait Backend: Sync {
@@ -84,6 +85,9 @@ pub(crate) trait Backend: Sync {
 
     /// Whether the cluster has volumes that went with a CA, as those of an earlier cluster do.
     fn has_volumes_of_a_ca(&self) -> bool;
+
+    /// The same of an enrolment CA that the operator made.
+    fn has_volumes_of_an_enrolment_ca(&self) -> bool;
 }
 
 /// How old a Secret that is read may be.

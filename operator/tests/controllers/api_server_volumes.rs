@@ -149,8 +149,10 @@ async fn on_a_real_api_server_ready_names_a_refused_pod_a_wrong_class_and_a_dele
     };
     let world = World::new(clients, "hindered").await;
     let says = async |reason: &str, part: &str| {
-        let message = Conditions::message(&world.until_reason(reason).await, "Ready");
+        let cluster = world.until_reason(reason).await;
+        let message = Conditions::message(&cluster, "Ready");
         assert!(message.contains(part), "{message}");
+        assert_eq!(Conditions::reason(&cluster, "Stalled") == reason, reason != "PodNotCreated");
     };
     let spec = json!({"version": "0.1.0", "replicas": 1, "storage": {"className": "fast-ssd"},
         "podTemplate": {"spec": {"priorityClassName": "production"}}});

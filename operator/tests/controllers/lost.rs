@@ -43,6 +43,7 @@ async fn a_confirmation_that_stays_in_the_manifest_does_not_cover_the_next_loss(
         let before = roots(&world);
         world.delete(&format!("{SECRETS}/fleet-ca"));
         until_told(&world, "Secret fleet-ca: it is gone").await;
+        assert!(world.cluster_message("Stalled").contains("fleet-ca: it is gone"));
         assert_eq!((roots(&world), world.secret("fleet-ca")), (before.clone(), Value::Null));
         confirm(&world).await;
         assert_ne!(roots(&world), before);
@@ -80,6 +81,7 @@ async fn a_cluster_that_takes_up_volumes_gets_no_other_ca_than_theirs() {
     let running = world.start();
     let is_told = |world: &World| world.cluster_message("Ready").contains("fleet-ca: it is gone");
     world.until("the loss is told", is_told).await;
+    assert!(world.cluster_message("Stalled").contains("fleet-ca: it is gone"));
     confirm(&world).await;
     running.stop().await;
 }
@@ -144,5 +146,79 @@ async fn a_generated_password_that_is_made_again_is_warned_of_and_can_be_put_bac
     world.until("a Warning says so", |world| world.has_event(&start)).await;
     world.restore("pump-1-mqtt", "password", &before["password"]);
     world.until("it is as before", |world| world.secret("pump-1-mqtt")["data"] == before).await;
+    running.stop().await;
+}
+
+const ENROLMENT_CA: &str = "fleet-enrolment-ca";
+const CLAIM: &str = "/api/v1/namespaces/iot/persistentvolumeclaims/data-fleet-";
+
+/// A cluster that enrols devices. Its operator has noted that on the claims, and is stopped.
+async fn enrolling() -> World {
+    let (world, running) = World::ready_at(5).await;
+    world.set_spec("enrolment", json!({}));
+    let is_marked = |world: &World, ordinal: u16| {
+        let claim = world.server.object(&format!("{CLAIM}{ordinal}")).unwrap_or_default();
+        claim["metadata"]["annotations"]["mqtt.dunlin.io/had-enrolment-ca"] == "true"
+    };
+    let is_done = |world: &World| world.is_all_ready() && (0..3).all(|at| is_marked(world, at));
+    world.until("the claims name the enrolment CA", is_done).await;
+    running.stop().await;
+    world
+}
+
+#[tokio::test]
+async fn a_cluster_that_takes_up_volumes_waits_for_their_enrolment_ca() {
+    let world = enrolling().await;
+    let (root, enrolment) = (world.secret("fleet-ca"), world.secret(ENROLMENT_CA));
+    let spec = world.cluster()["spec"].take();
+    world.delete(&world.cluster_path());
+    world.delete(&format!("{SECRETS}/fleet-ca"));
+    world.apply_cluster(spec);
+    let running = world.start();
+    for (name, copy) in [("fleet-ca", root), (ENROLMENT_CA, enrolment)] {
+        until_told(&world, &format!("Secret {name}: it is gone")).await;
+        assert_eq!(world.secret(name), Value::Null);
+        world.server.put(&format!("{SECRETS}/{name}"), |secret| {
+            *secret = copy.clone();
+            secret["metadata"]["ownerReferences"] = json!([]);
+        });
+        let is_owned =
+            |world: &World| !world.secret(name)["metadata"]["ownerReferences"][0].is_null();
+        world.until("it is taken up", is_owned).await;
+        assert_eq!(world.secret(name)["data"], copy["data"]);
+    }
+    world.until("everything is ready again", World::is_all_ready).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn the_brokers_copy_vouches_for_an_enrolment_ca_that_nothing_else_names() {
+    let world = enrolling().await;
+    for ordinal in 0..3 {
+        let path = format!("{CLAIM}{ordinal}");
+        world.server.put(&path, |claim| claim["metadata"]["annotations"] = json!({}));
+    }
+    world.server.put(&world.cluster_path(), |it| it["status"]["authority"] = Value::Null);
+    world.delete(&format!("{SECRETS}/{ENROLMENT_CA}"));
+    let running = world.start();
+    until_told(&world, "Secret fleet-enrolment-ca: it is gone").await;
+    confirm(&world).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_current_root_in_retire_does_not_let_an_outdated_copy_in() {
+    let (world, running) = World::ready_at(5).await;
+    let outdated = world.secret("fleet-ca")["data"].take();
+    world.set_spec("tls", json!({"authority": {"rotation": {"root": 1}}}));
+    until_phase(&world, "Retiring", &[0, 1, 2]).await;
+    running.stop().await;
+    let listed = world.cluster()["status"]["authority"]["certificates"].take();
+    let is_it = |ca: &&Value| ca["state"] == "Current" && ca["id"].to_string().contains("root-");
+    let root = &listed.as_array().expect("CAs").iter().find(is_it).expect("a root")["id"];
+    world.set_spec("tls", json!({"authority": {"rotation": {"root": 1, "retire": [root]}}}));
+    put_data(&world, "fleet-ca", &outdated);
+    let running = world.start();
+    until_told(&world, "Secret fleet-ca: it lacks root-").await;
     running.stop().await;
 }

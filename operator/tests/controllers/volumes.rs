@@ -217,3 +217,23 @@ async fn a_size_that_the_storage_class_refuses_can_be_taken_back() {
         .await;
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_hold_is_in_force_from_the_first_start_on_volumes_that_are_taken_up() {
+    let (world, running) = World::ready_at(5).await;
+    world.until("volumes and authority are kept", is_kept).await;
+    running.stop().await;
+    world.delete(&world.cluster_path());
+    world.server.put(&format!("{CLAIMS}/data-fleet-0"), |claim| {
+        claim["metadata"]["creationTimestamp"] = json!("2001-01-01T00:00:00Z");
+    });
+    // No broker answers, so the status never says that the cluster is founded.
+    (0..3).for_each(|ordinal| world.brokers.set_up(&format!("fleet-{ordinal}"), false));
+    world.apply_cluster(json!({"version": "0.1.0", "rollout": {"holdFeatureLevel": true}}));
+    let running = world.start();
+    let config =
+        |world: &World| world.server.object("/api/v1/namespaces/iot/configmaps/fleet-config");
+    world.until("there is a configuration", |world| config(world).is_some()).await;
+    assert!(config(&world).unwrap_or_default().to_string().contains("feature_level_max"));
+    running.stop().await;
+}

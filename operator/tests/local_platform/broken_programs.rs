@@ -4,7 +4,7 @@ use crate::support::Desk;
 
 #[test]
 fn a_broker_that_crashes_is_started_again_later_and_later_and_its_log_is_shown() {
-    let script = "#!/bin/sh\nif [ \"$1\" = --version ]; then echo mqtt-broker 0.1.0; exit; fi\necho no room for a broker here >&2\nexit 3\n";
+    let script = "#!/bin/sh\nif [ \"$1\" = --version ]; then echo mqtt-broker 99.0.0; exit; fi\necho no room for a broker here >&2\nexit 3\n";
     let mut desk = Desk::with_script(script);
     desk.up();
     desk.until_printed("fleet-0: ended with exit code 3; starting it again in 500 ms");
@@ -27,7 +27,7 @@ fn a_program_that_is_no_broker_is_named() {
 
 #[test]
 fn a_broker_that_does_not_stop_is_hurried_by_a_second_signal() {
-    let script = "#!/bin/sh\nif [ \"$1\" = --version ]; then echo mqtt-broker 0.1.0; exit; fi\ntrap '' TERM\nwhile true; do sleep 1; done\n";
+    let script = "#!/bin/sh\nif [ \"$1\" = --version ]; then echo mqtt-broker 99.0.0; exit; fi\ntrap '' TERM\nwhile true; do sleep 1; done\n";
     let mut desk = Desk::with_script(script);
     desk.up();
     desk.until_printed("fleet-2: started");

@@ -13,6 +13,8 @@ pub const VOLUME_DELETED: &str = "VolumeDeleted";
 pub const STORAGE_CLASS_DIFFERS: &str = "StorageClassDiffers";
 /// The reason while the StatefulSet can't create a pod.
 pub const POD_NOT_CREATED: &str = "PodNotCreated";
+/// The type of an Event that tells of a failure.
+const WARNING: &str = "Warning";
 
 /// `Ready`, if something is wrong with the claims of the brokers that run or should run.
 #[must_use]
@@ -76,7 +78,7 @@ fn of_other_class(
 /// those of the StatefulSet. Its status does not tell.
 #[must_use]
 pub fn of_missing_pods(missing: &[&str], events: &[Event]) -> Option<Finding> {
-    let is_failure = |event: &Event| event.type_.as_deref() == Some("Warning");
+    let is_failure = |event: &Event| event.type_.as_deref() == Some(WARNING);
     missing.iter().find_map(|pod| {
         let names_it = |text: &str| text.split(' ').any(|word| word == *pod);
         let about = events.iter().filter(|event| event.message.as_deref().is_some_and(names_it));

@@ -22,6 +22,8 @@ pub const AUTHORITY_ANNOTATION: &str = "mqtt.dunlin.io/authority";
 /// The same of a root that is about to replace it. It is written before the Secret, so a claim names the Secret's root
 /// wherever the operator stops.
 pub const NEXT_AUTHORITY_ANNOTATION: &str = "mqtt.dunlin.io/next-authority";
+/// The annotation of a claim whose cluster has had an enrolment CA of the operator. A later cluster waits for that CA.
+pub const ENROLMENT_CA_ANNOTATION: &str = "mqtt.dunlin.io/had-enrolment-ca";
 
 /// The claim of a broker's volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +40,8 @@ pub struct Claim {
     pub authority: Option<String>,
     /// The one that is about to replace it, or has just done so.
     pub next_authority: Option<String>,
+    /// The mark of [`ENROLMENT_CA_ANNOTATION`].
+    pub enrolment_ca: Option<String>,
     /// When the claim was made.
     pub created: Timestamp,
     /// How much room it asks for.
@@ -66,6 +70,7 @@ impl Claim {
             cluster_id: note(CLUSTER_ID_ANNOTATION),
             authority: note(AUTHORITY_ANNOTATION),
             next_authority: note(NEXT_AUTHORITY_ANNOTATION),
+            enrolment_ca: note(ENROLMENT_CA_ANNOTATION),
             created: metadata.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |at| at.0),
             size: asked
                 .and_then(|asked| asked.get("storage"))

@@ -24,6 +24,7 @@ fn claim(ordinal: u16, cluster_id: Option<&str>) -> Claim {
         cluster_id: cluster_id.map(str::to_owned),
         authority: cluster_id.map(|id| format!("root of {id}")),
         next_authority: None,
+        enrolment_ca: None,
         created: at(100),
         size: "10Gi".into(),
         class_name: None,

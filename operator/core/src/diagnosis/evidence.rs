@@ -21,6 +21,8 @@ pub struct Evidence {
     pub stopped: Option<String>,
     /// Whether its operator's Lease shows that no operator runs.
     pub lacks_operator: bool,
+    /// Whether that Lease could not be read.
+    pub is_operator_unchecked: bool,
     /// Without Kubernetes: the refused manifests, in words.
     pub refusals: Vec<String>,
     /// The command that advice begins with, such as `kubectl mqtt -n iot`.
@@ -62,6 +64,7 @@ impl Evidence {
             dependents,
             stopped: None,
             lacks_operator: false,
+            is_operator_unchecked: false,
             refusals,
             command,
             now,

@@ -19,7 +19,7 @@ use super::super::error::{Error, kubernetes};
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
 use super::{given_secret, kept_authority, report, volumes};
-use crate::pass::{Age, Backend, Content, Event, Pass};
+use crate::pass::{Age, Backend, Content, Event, Pass, loss_told};
 
 /// The API server, for one pass over one cluster.
 pub(super) struct ApiServer<'a> {
@@ -159,21 +159,26 @@ impl Backend for ApiServer<'_> {
     }
 
     fn lost(&self, secret: &str, source: &PkiError, id: &str) -> Error {
+        let (namespace, cluster) = (&self.key.namespace, &self.key.name);
         let rotation = serde_json::json!({"rotation": {"replaceLost": id}});
-        Error::CaLost {
-            namespace: self.key.namespace.as_str().into(),
-            cluster: self.key.name.as_str().into(),
-            secret: secret.into(),
-            problem: source.to_string(),
-            patch: serde_json::json!({"spec": {"tls": {"authority": rotation}}}).to_string(),
-        }
+        let patch = serde_json::json!({"spec": {"tls": {"authority": rotation}}});
+        // Kubernetes deletes a Secret whose owners are all gone.
+        let put_back = format!(
+            "back, without its ownerReferences if the MqttCluster or its volumes were made again \
+             since: kubectl -n {namespace} replace --force -f {secret}.yaml"
+        );
+        let confirm =
+            format!("kubectl -n {namespace} patch mqttcluster {cluster} --type=merge -p '{patch}'");
+        Error::CaLost { secret: secret.into(), problem: loss_told(source, &put_back, &confirm) }
     }
 
     fn has_volumes_of_a_ca(&self) -> bool {
-        volumes::claims(self.scope, self.key).iter().any(|claim| {
-            let is_own = claim.cluster_id.as_ref() == Some(&self.cluster.cluster_id);
-            is_own && claim.authority.is_some() && !claim.is_terminating
-        })
+        let claims = volumes::claims_of(self.scope, self.key, &self.cluster.cluster_id);
+        claims.iter().any(|claim| claim.authority.is_some())
+    }
+
+    fn has_volumes_of_an_enrolment_ca(&self) -> bool {
+        volumes::had_enrolment_ca(self.scope, self.key, self.cluster)
     }
 }
 

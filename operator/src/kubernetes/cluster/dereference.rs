@@ -21,6 +21,11 @@ use crate::pass::expiry::Holders;
 pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) -> ClusterFacts {
     let namespace = cluster.namespace().unwrap_or_default();
     let secret = given_authority_secret(cluster);
+    // Volumes that are older than the object hold a group that an earlier cluster has founded.
+    let takes_up =
+        ClusterKey::of(cluster).zip(cluster.creation_timestamp()).is_some_and(|(key, made)| {
+            volumes::claims_of(scope, &key, &cluster_id).iter().any(|claim| claim.created < made.0)
+        });
     ClusterFacts {
         cluster_id,
         platform: Platform::Kubernetes {
@@ -28,7 +33,7 @@ pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) ->
             assigns_users: scope.settings.assigns_users,
         },
         cluster_domain: scope.settings.cluster_domain.clone(),
-        is_founded: cluster.status.as_ref().is_some_and(|status| status.founded),
+        is_founded: takes_up || cluster.status.as_ref().is_some_and(|status| status.founded),
         has_authority_secret: secret.is_some_and(|name| {
             scope.caches.given_secrets.get(&ObjectRef::new(&name).within(&namespace)).is_some()
         }),
@@ -82,8 +87,10 @@ pub(super) fn volume_size(scope: &Scope, cluster: &ValidatedCluster) -> Option<S
 /// Whether the brokers get default requests.
 pub(super) fn has_default_requests(scope: &Scope, cluster: &ValidatedCluster) -> bool {
     let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
+    let first = ObjectRef::new(&cluster.names.broker(0)).within(&cluster.namespace);
     operator_core::cluster::build::has_default_requests(
         scope.caches.stateful_sets.get(&at).as_deref(),
+        scope.caches.pods.get(&first).as_deref(),
     )
 }
 

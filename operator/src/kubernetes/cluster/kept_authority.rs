@@ -27,14 +27,20 @@ pub(super) fn is_left(
     secret: &Secret,
 ) -> bool {
     let (name, owners) = (secret.name_any(), secret.owner_references());
+    let mut controllers = owners.iter().filter(|owner| owner.controller == Some(true));
     if name == cluster.names.enrolment_ca_secret() {
+        // A copy that was put back names no owner that is still there.
+        if controllers.all(|owner| owner.kind == "MqttCluster" && owner.name == cluster.name)
+            && volumes::had_enrolment_ca(scope, key, cluster)
+        {
+            return true;
+        }
         // It is left with the authority that this cluster has taken up.
         let keeper = keeper_of(scope, cluster, None);
         return keeper.is_some_and(|keeper| owners.iter().any(|owner| owner.uid == keeper.uid));
     }
     // A volume says which authority went with it. Nothing else controls that but the earlier cluster, until Kubernetes has
     // noticed that it is gone.
-    let mut controllers = owners.iter().filter(|owner| owner.controller == Some(true));
     let root = secret.data.as_ref().and_then(|data| data.get("root.crt"));
     name == authority_secret(cluster)
         && controllers.all(|owner| owner.kind == "MqttCluster")
@@ -105,6 +111,8 @@ pub(super) async fn store(
     {
         // Taken up: from here on it is this cluster's.
         live.metadata.owner_references.clone_from(&wanted.metadata.owner_references);
+        // It is written even if nothing else differs.
+        live.data = None;
     }
     apply(scope, &wanted, live.as_ref()).await.map(drop)
 }

@@ -128,6 +128,13 @@ async fn run(
             let mut after = before.clone();
             let problems = report::messages(&certificates.problems, Some(&problem));
             refused::refuse_certificates(&mut after, &problems, generation, now);
+            if certificates.problems.iter().any(Error::is_lost_ca) {
+                operator_core::condition::stall(&mut after.conditions);
+                operator_core::condition::keep_transition_times(
+                    &mut after.conditions,
+                    &before.conditions,
+                );
+            }
             report::write(scope, object, &before, &after).await?;
             return Ok(Action::requeue(scope.backoff.next(&key.to_string())));
         }

@@ -8,7 +8,7 @@ use operator_core::capacity::QUEUES_FIT;
 use operator_core::cluster::hindrance::POD_NOT_CREATED;
 use operator_core::cluster::refused;
 use operator_core::cluster::status::{add_to_ready, differs_beyond_counters};
-use operator_core::condition::{Finding, keep_transition_times, set_conditions};
+use operator_core::condition::{Finding, is_stalled, keep_transition_times, set_conditions, stall};
 use operator_core::expiry::CERTIFICATES_RENEWED;
 
 use super::super::apply::write_status;
@@ -68,6 +68,10 @@ impl Problems {
         let certificates = messages(&self.certificates, None);
         let mut after = plan.status(&self.in_force.cluster, before, &certificates, now);
         let generation = cluster.metadata.generation;
+        // A rollout that has failed stays so, whatever `Ready` names first.
+        let needs_person = is_stalled(&after.conditions)
+            || self.certificates.iter().any(Error::is_lost_ca)
+            || self.hindrance.as_ref().is_some_and(|found| found.reason != POD_NOT_CREATED);
         if let Some(larger) = &plan.larger_volumes {
             add_to_ready(&mut after, larger);
         }
@@ -85,6 +89,9 @@ impl Problems {
         }
         if !self.in_force.problems.is_empty() {
             refused::refuse_spec(&mut after, &self.in_force.problems, generation, now);
+        }
+        if needs_person {
+            stall(&mut after.conditions);
         }
         keep_transition_times(&mut after.conditions, &before.conditions);
         after

@@ -7,7 +7,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::volumes::{
-    AUTHORITY_ANNOTATION, CLUSTER_ID_ANNOTATION, Claim, Known, NEXT_AUTHORITY_ANNOTATION, Obstacles,
+    AUTHORITY_ANNOTATION, CLUSTER_ID_ANNOTATION, Claim, ENROLMENT_CA_ANNOTATION, Known,
+    NEXT_AUTHORITY_ANNOTATION, Obstacles,
 };
 use operator_core::cluster::{ClusterNames, ValidatedCluster};
 use operator_core::rollout::Observed;
@@ -18,13 +19,29 @@ use super::super::apply::Applied;
 use super::super::error::{Error, kubernetes};
 use super::super::scope::{ClusterKey, Scope};
 use super::apply::Outcome;
-use super::dereference;
+use super::{cluster_secret, dereference};
 
 /// The claims of volumes of a cluster's name, by ordinal, whosever they are.
 pub(super) fn claims(scope: &Scope, key: &ClusterKey) -> Vec<Claim> {
     let find =
         |name: &str| scope.caches.volume_claims.get(&ObjectRef::new(name).within(&key.namespace));
     Claim::all(&ClusterNames::new(&*key.name), find)
+}
+
+/// The claims that stay and hold the data of the cluster with this identity.
+pub(super) fn claims_of(scope: &Scope, key: &ClusterKey, cluster_id: &str) -> Vec<Claim> {
+    let mut all = claims(scope, key);
+    all.retain(|claim| claim.cluster_id.as_deref() == Some(cluster_id) && !claim.is_terminating);
+    all
+}
+
+/// Whether the cluster's volumes went with an enrolment CA of the operator.
+pub(super) fn had_enrolment_ca(
+    scope: &Scope,
+    key: &ClusterKey,
+    cluster: &ValidatedCluster,
+) -> bool {
+    claims_of(scope, key, &cluster.cluster_id).iter().any(|claim| claim.enrolment_ca.is_some())
 }
 
 /// What names an authority on the claims: its root certificate's fingerprint.
@@ -71,12 +88,15 @@ pub(super) async fn bring_up_to_date(
         Some(_) if authority.has_foreign_intermediates() => None,
         _ => fingerprint(authority.root_pem().as_bytes()),
     };
+    let enrols = cluster_secret(scope, cluster, &cluster.names.enrolment_ca_secret()).is_some();
     for claim in claims(scope, key) {
         if claim.is_terminating {
             continue;
         }
         if known.is_own(&claim) {
-            outcome.note(note(scope, key, &claim, &cluster.cluster_id, authority.as_ref()).await);
+            outcome.note(
+                note(scope, key, &claim, &cluster.cluster_id, authority.as_ref(), enrols).await,
+            );
         }
         let is_small = claim.compared_with(cluster.storage.size_bytes) == Some(Ordering::Less);
         if claim.ordinal < cluster.replicas && is_small {
@@ -91,12 +111,17 @@ async fn note(
     claim: &Claim,
     cluster_id: &str,
     authority: Option<&String>,
+    enrols: bool,
 ) -> Result<Applied, Error> {
     let is_authority_noted = authority.is_none() || claim.authority.as_ref() == authority;
-    if claim.cluster_id.as_deref() == Some(cluster_id) && is_authority_noted {
+    let lacks_mark = enrols && claim.enrolment_ca.is_none();
+    if claim.cluster_id.as_deref() == Some(cluster_id) && is_authority_noted && !lacks_mark {
         return Ok(Applied::Unchanged);
     }
     let mut annotations = json!({CLUSTER_ID_ANNOTATION: cluster_id});
+    if lacks_mark {
+        annotations[ENROLMENT_CA_ANNOTATION] = "true".into();
+    }
     if let Some(authority) = authority {
         annotations[AUTHORITY_ANNOTATION] = authority.as_str().into();
         if claim.next_authority.is_some() {

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::super::state::write_private;
 use super::{ClusterTask, now};
 use crate::error_chain::chain;
-use crate::pass::{Age, Backend, Content, Event, Pass, authority_secret};
+use crate::pass::{Age, Backend, Content, Event, Pass, authority_secret, loss_told};
 
 /// The state folder and the terminal, for one pass over one cluster.
 pub(super) struct Laptop<'a> {
@@ -152,15 +152,17 @@ impl Backend for Laptop<'_> {
 
     fn lost(&self, secret: &str, source: &PkiError, id: &str) -> String {
         let folder = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
-        format!(
-            "{folder}: {source}. The certificates in force stay until they expire. Put your newest \
-             copy of that folder back. Or confirm a new CA, which locks out the devices of the lost \
-             one: set spec.tls.authority.rotation.replaceLost to {id}"
-        )
+        let confirm = format!("set spec.tls.authority.rotation.replaceLost to {id}");
+        format!("{folder}: {}", loss_told(source, "of that folder back", &confirm))
     }
 
     /// The cluster's record stays with its data folders, and says that it was founded.
     fn has_volumes_of_a_ca(&self) -> bool {
+        false
+    }
+
+    /// The brokers' copy of that CA stays with them, too.
+    fn has_volumes_of_an_enrolment_ca(&self) -> bool {
         false
     }
 }

@@ -229,9 +229,9 @@ fn brokers_that_run_without_requests_are_not_restarted_for_them() {
     let set = |has_default_requests| {
         build(&cluster, &BuildFacts { has_default_requests, ..facts_of(&cluster) }).stateful_set
     };
-    let (new, old) = (set(has_default_requests(None)), set(false));
-    assert!(has_default_requests(Some(&new)));
-    assert!(!has_default_requests(Some(&old)));
+    let (new, old) = (set(has_default_requests(None, None)), set(false));
+    assert!(has_default_requests(Some(&new), None));
+    assert!(!has_default_requests(Some(&old), None));
     assert_eq!(old.spec.unwrap().template.spec.unwrap().containers[0].resources, None);
 }
 

@@ -4,7 +4,7 @@
 //! without them stays so: new requests would restart its brokers, and a full node or a quota might refuse them.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::PodSpec;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::container::CONTAINER_NAME;
@@ -13,11 +13,19 @@ use super::container::CONTAINER_NAME;
 pub(super) const ANNOTATION: &str = "mqtt.dunlin.io/default-requests";
 const DEFAULTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi")];
 
-/// Whether brokers get default requests, given the StatefulSet that is there.
+/// Whether brokers get default requests, given the StatefulSet that is there. Without one, a
+/// broker's `pod` that it has left behind tells.
 #[must_use]
-pub fn has_default_requests(existing: Option<&StatefulSet>) -> bool {
-    existing
-        .is_none_or(|set| set.metadata.annotations.iter().any(|all| all.contains_key(ANNOTATION)))
+pub fn has_default_requests(existing: Option<&StatefulSet>, pod: Option<&Pod>) -> bool {
+    if let Some(set) = existing {
+        return set.metadata.annotations.iter().any(|all| all.contains_key(ANNOTATION));
+    }
+    let orphan = pod.filter(|pod| pod.metadata.owner_references.as_ref().is_none_or(Vec::is_empty));
+    orphan.and_then(|pod| pod.spec.as_ref()).is_none_or(|spec| {
+        let mut filled = spec.clone();
+        fill_in(&mut filled);
+        filled == *spec
+    })
 }
 
 /// Requests each resource for which the user names no amount. Kubernetes takes a limit for the request.
@@ -34,5 +42,22 @@ pub(super) fn fill_in(pod: &mut PodSpec) {
                 requests.entry(name.to_owned()).or_insert_with(|| Quantity(amount.to_owned()));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::core::v1::Container;
+
+    use super::*;
+
+    #[test]
+    fn an_orphaned_pod_without_requests_keeps_its_cluster_without_them() {
+        let broker = Container { name: CONTAINER_NAME.into(), ..Container::default() };
+        let spec = PodSpec { containers: vec![broker], ..PodSpec::default() };
+        let mut pod = Pod { spec: Some(spec), ..Pod::default() };
+        assert!(!has_default_requests(None, Some(&pod)));
+        fill_in(pod.spec.as_mut().unwrap());
+        assert!(has_default_requests(None, Some(&pod)));
     }
 }
