@@ -160,12 +160,13 @@ impl World {
 
     /// The same for the cluster of any namespace.
     pub(crate) fn touch_in(&self, namespace: &str) {
-        self.server.put(
-            &format!("/api/v1/namespaces/{namespace}/services/fleet-brokers"),
-            |service| {
+        let path = format!("/api/v1/namespaces/{namespace}/services/fleet-brokers");
+        // A Service that the test made would be in the operator's way.
+        if self.server.object(&path).is_some() {
+            self.server.put(&path, |service| {
                 service["metadata"]["annotations"]["touched"] = json!(Timestamp::now().to_string());
-            },
-        );
+            });
+        }
     }
 
     /// The Events about the cluster, each as "Type Reason: note".
