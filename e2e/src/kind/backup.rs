@@ -141,7 +141,7 @@ fn credentials(cluster: &Cluster) -> Result<[Vec<u8>; 3]> {
 
 async fn found(cluster: &Cluster, version: &str, replicas: u8, from: Value) -> Result<()> {
     let spec = json!({"version": version, "replicas": replicas, "foundedFrom": from,
-        "storage": {"whenDeleted": "Delete"}, "resources": {"requests": {"cpu": "10m"}}});
+        "storage": {"whenDeleted": "Delete"}});
     cluster.apply(&cluster_manifest(NAME, spec).to_string())?;
     cluster.kubectl(&[
         "apply",

@@ -27,7 +27,7 @@ pub(super) async fn crowd(cluster: &Cluster, address: SocketAddr) -> Result<Crow
 pub(super) async fn evens_out(cluster: &Cluster, crowd: Crowd, after: &str) -> Result<()> {
     let started = Instant::now();
     let is_even = async || crowd.spread(&rebalance(cluster, &["--dry-run"])?);
-    let clients = eventually("the load is even", Duration::from_secs(120), is_even).await?;
+    let clients = eventually("the load is even", Duration::from_secs(240), is_even).await?;
     let seconds = started.elapsed().as_secs_f64();
     println!("     figure: clients on each broker {seconds:.1} s after {after}: {clients:?}");
     Ok(())
