@@ -21,9 +21,9 @@ RELEASE := $(if $(BINARIES),@true,$(CARGO) build --workspace --release)
 # The programs that users run.
 PROGRAMS := --bin mqtt-broker --bin mqtt-operator --bin kubectl-mqtt
 # The parts of `make verify`.
-CHECKS := $(addprefix check-,format clippy without-drivers rustdoc tree licences charts)
+CHECKS := $(addprefix check-,format clippy without-drivers rustdoc tree licences charts workflows)
 
-.PHONY: $(CHECKS) help build run example-pipeline example-bridge test test-tools test-previous test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push chart deb install-test clean
+.PHONY: $(CHECKS) help build run example-pipeline example-bridge test test-tools test-previous test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
 
 help: ## what there is
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -51,11 +51,12 @@ test-previous: ## build the previous version once, and test upgrades from it
 	./e2e/previous.sh >/dev/null
 	ONLY=previous ./e2e/test.sh
 
-test-long: ## the tests that CI has no time for: the installation from git, fuzzing and chaos; and upgrades
+test-long: ## the tests that CI has no time for: the installation from git, fuzzing, chaos and arm64; and upgrades
 	$(MAKE) test-previous
 	$(MAKE) install-test
 	$(MAKE) fuzz
 	$(MAKE) chaos FAULTS=30
+	$(MAKE) arm-test
 
 sim: ## clusters under virtual time and seeded faults (SEEDS=1000 SEED=1)
 	$(RELEASE) --bin broker-sim
@@ -116,6 +117,8 @@ check-licences:
 	$(CARGO) deny --offline check licenses bans sources $$(./xtask/verify-tools.sh advisories)
 check-charts:
 	./charts/golden.sh --check
+check-workflows:
+	@if command -v actionlint >/dev/null; then actionlint; else echo "actionlint is not installed: .github was not checked"; fi
 
 fix: ## format, and write the generated files anew
 	$(CARGO) fmt --all
@@ -135,6 +138,15 @@ images: ## both images, from the release binaries (VERSION=… names another ver
 push: images ## push both images to IMAGE_PREFIX
 	docker push $(IMAGE_PREFIX)/mqtt-broker:$(VERSION)
 	docker push $(IMAGE_PREFIX)/mqtt-operator:$(VERSION)
+
+images-multiarch: ## both images for amd64 and arm64, with a bill of materials, in dist/images
+	./images/index.sh $(VERSION)
+
+push-multiarch: ## push those to IMAGE_PREFIX
+	./images/index.sh $(VERSION) $(IMAGE_PREFIX)
+
+arm-test: images-multiarch ## carry a message through the arm64 image's broker, under qemu
+	./e2e/install/arm.sh
 
 chart: ## the packaged Helm chart, with the CRDs, in dist/
 	helm package charts/mqtt-operator --version $(VERSION) --app-version $(VERSION) --destination dist

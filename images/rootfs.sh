@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Prepares the root folder of an image: the binary, the shared libraries that it names, a CA bundle, a user that is not root.
-#   images/rootfs.sh BINARY DIR
+#   images/rootfs.sh BINARY DIR [CROSS_COMPILER]   the compiler finds the libraries of another architecture
 set -euo pipefail
-binary=${1:?usage: images/rootfs.sh BINARY DIR} root=${2:?usage: images/rootfs.sh BINARY DIR}
+binary=${1:?usage: images/rootfs.sh BINARY DIR} root=${2:?usage: images/rootfs.sh BINARY DIR} cross=${3:-}
 [ -x "$binary" ] || { echo "$binary is not there: run 'make build' first" >&2; exit 1; }
 
 rm -rf "$root"
@@ -10,9 +10,14 @@ mkdir -p "$root"/{usr/local/bin,etc/ssl/certs,tmp,var/lib/dunlin}
 install -m 755 "$binary" "$root/usr/local/bin/$(basename "$binary")"
 
 # The loader and each library, at the path under which the binary looks for it.
-ldd "$binary" | grep -o '/[^ )]*' | sort -u | while read -r library; do
-	install -D -m 755 "$(readlink -f "$library")" "$root$library"
-done
+if [ -z "$cross" ]; then
+	for library in $(ldd "$binary" | grep -o '/[^ )]*'); do install -D -m 755 "$(readlink -f "$library")" "$root$library"; done
+else
+	loader=$(readelf --program-headers "$binary" | sed -n 's/.*interpreter: \(.*\)]/\1/p')
+	for library in "$loader" $(readelf --dynamic "$binary" | sed -n 's#.*NEEDED.*\[\(.*\)]#/lib/\1#p'); do
+		install -D -m 755 "$("$cross" -print-file-name="${library##*/}")" "$root$library"
+	done
+fi
 [ ! -r /etc/ssl/certs/ca-certificates.crt ] || install -m 644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/"
 echo 'dunlin:x:10001:10001:dunlin:/var/lib/dunlin:/sbin/nologin' >"$root/etc/passwd"
 echo 'dunlin:x:10001:' >"$root/etc/group"

@@ -1,0 +1,87 @@
+# Every push runs the checks of .ci/run. A tag such as v0.2.0 also publishes signed images, the chart and the Debian packages.
+name: ci
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+permissions:
+  contents: read
+
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+    # The tests of upgrades build an earlier commit.
+    - uses: actions/checkout@v5
+      with: {fetch-depth: 0, persist-credentials: false}
+    - uses: mamba-org/setup-micromamba@v2
+      with: {environment-name: ci, create-args: kubernetes-server=1.34}
+    - name: Make room for the builds
+      run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+    - name: Run the checks
+      shell: bash -el {0}
+      env:
+        E2E_ADDONS: e2e/install/prometheus-crds.sh
+      run: sudo -E env "PATH=$PATH" "JAVA_HOME=$JAVA_HOME_17_X64" .ci/run
+
+  packages:
+    if: github.ref_type == 'tag'
+    needs: check
+    strategy:
+      matrix:
+        # A package runs on the release that built it, and on newer ones.
+        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+    runs-on: ${{ matrix.runner }}
+    steps:
+    - uses: actions/checkout@v5
+      with: {persist-credentials: false}
+    - run: cargo install --locked cargo-deb@3.8.0 && make deb
+    - uses: actions/upload-artifact@v4
+      with: {name: "${{ matrix.runner }}", path: dist/*.deb}
+
+  publish:
+    needs: packages
+    runs-on: ubuntu-24.04
+    permissions: {contents: write, packages: write, id-token: write}
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+    - uses: actions/checkout@v5
+      with: {persist-credentials: false}
+    - name: Check the tag, and name the registry
+      run: |
+        grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml || { echo "set the version in Cargo.toml to ${GITHUB_REF_NAME#v}"; exit 1; }
+        prefix=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}
+        echo "IMAGE_PREFIX=$prefix" >>"$GITHUB_ENV"
+        # The chart, the CRDs and the operator must name the images that this job pushes.
+        git grep -lz 'ghcr.io/dunlin/' charts operator | xargs -0 sed -i "s#ghcr.io/dunlin/#$prefix/#g"
+    - uses: actions/download-artifact@v5
+      with: {path: dist, merge-multiple: true}
+    - uses: sigstore/cosign-installer@v4.0.0
+    - name: Install the cross-compiler
+      run: |
+        sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+        rustup target add aarch64-unknown-linux-gnu
+    - name: Log in
+      run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+    - name: Push and sign the images
+      run: |
+        make push-multiarch
+        for name in mqtt-broker mqtt-operator; do
+          image=$IMAGE_PREFIX/$name@$(cat "dist/images/$name.digest")
+          cosign sign --yes --recursive "$image"
+          for sbom in "dist/images/$name"-*.cdx.json; do cosign attest --yes --type cyclonedx --predicate "$sbom" "$image"; done
+        done
+    - name: Push and sign the chart
+      shell: bash
+      run: |
+        make chart
+        digest=$(helm push dist/mqtt-operator-*.tgz "oci://$IMAGE_PREFIX/charts" 2>&1 | tee /dev/stderr | sed -n 's/^Digest: //p')
+        cosign sign --yes "$IMAGE_PREFIX/charts/mqtt-operator@$digest"
+    - name: Sign the files, and make the release
+      run: |
+        mv dist/images/*.cdx.json dist/ && rm -r dist/images
+        for file in dist/*; do cosign sign-blob --yes --bundle "$file.sigstore.json" "$file"; done
+        gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md for the steps of an upgrade." dist/*
