@@ -70,8 +70,10 @@ async fn the_largest_packet_is_committed_by_way_of_a_follower_and_reaches_all() 
     let began = Instant::now();
     for (operations, first) in proposed {
         let mut outcome = first.await;
-        // A slow machine takes longer than a client is let wait, who then publishes again.
-        while matches!(outcome, Err(ProposeError::TimedOut)) && began.elapsed() < DEADLINE {
+        // A slow machine holds an election, or takes longer than a client is let wait, who then publishes again.
+        while matches!(outcome, Err(ProposeError::TimedOut | ProposeError::Unavailable))
+            && began.elapsed() < DEADLINE
+        {
             outcome = nodes[2].meta.propose_sessions(Millis(1), operations.clone()).await;
         }
         assert_eq!(outcome.unwrap().outcomes, [OperationOutcome::Done]);
