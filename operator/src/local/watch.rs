@@ -94,7 +94,8 @@ fn listing(folder: &Path) -> Listing {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    /// On a real clock, a busy machine lets the change settle before the wait is given up.
+    #[tokio::test(start_paused = true)]
     async fn a_change_is_told_even_when_waiting_for_it_was_given_up() {
         let dir = tempfile::tempdir().unwrap();
         let mut watch = FolderWatch::new(dir.path());
