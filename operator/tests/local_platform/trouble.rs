@@ -78,7 +78,7 @@ fn a_failed_restore_and_its_backup_point_to_the_page_with_their_reasons() {
     desk.up();
     apply_backup(&desk, "empty", "fleet", "@yearly");
     for reason in ["ArchiveMissing", "ClusterNotReady"] {
-        let advice = format!("{reason} under Conditions in docs/guides/backup.md");
+        let advice = format!("{reason} under Conditions in docs/reference/backups.md");
         desk.until(&advice, || said(&desk, "status").contains(&advice));
     }
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::condition::Finding;
 
-/// The reason of a `Ready` condition that is False. `docs/guides/backup.md` lists them.
+/// The reason of a `Ready` condition that is False. `docs/reference/backups.md` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reason {
     /// The schedule is malformed or never fires.

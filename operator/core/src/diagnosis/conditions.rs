@@ -118,7 +118,7 @@ pub(super) fn of_condition(area: Area, object: &str, condition: &Condition) -> S
     let is_of_restore = area == Area::Spec
         && serde_json::from_value::<backup::Reason>(reason.as_str().into()).is_ok();
     let advice = match area == Area::Backup || is_of_restore {
-        true => format!("see {reason} under Conditions in docs/guides/backup.md"),
+        true => format!("see {reason} under Conditions in docs/reference/backups.md"),
         false => format!("see {type_}: {reason} in the runbook (docs/reference/runbook.md)"),
     };
     Symptom::problem(area, object, format!("{reason}: {message}"), &advice)
