@@ -4,6 +4,7 @@
 
 pub mod archives;
 pub mod bench;
+pub mod browser;
 pub mod chaos;
 pub mod crowd;
 pub mod device;

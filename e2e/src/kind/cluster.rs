@@ -180,21 +180,20 @@ impl Cluster {
     /// # Errors
     /// kubectl could not.
     pub fn forward(&self, pod: &str) -> Result<Forward> {
+        self.forward_to(&format!("pod/{pod}"), 8883)
+    }
+
+    /// The same to any port of a pod or a Service, which is named as `service/NAME`.
+    pub(super) fn forward_to(&self, target: &str, port: u16) -> Result<Forward> {
         let mut command = Command::new("kubectl");
-        command.args([
-            "--namespace",
-            &self.namespace,
-            "port-forward",
-            &format!("pod/{pod}"),
-            ":8883",
-        ]);
+        command.args(["--namespace", &self.namespace, "port-forward", target, &format!(":{port}")]);
         let mut child = Process::spawn(command.stdout(Stdio::piped()).stderr(Stdio::null()))?;
         let mut line = String::new();
         let mut stdout = BufReader::new(child.stdout.take().context("stdout")?);
         stdout.read_line(&mut line)?;
         let port = line.split("127.0.0.1:").nth(1).and_then(|rest| rest.split(' ').next());
         let Some(port) = port.and_then(|p| p.parse::<u16>().ok()) else {
-            bail!("kubectl port-forward pod/{pod} printed {line:?}");
+            bail!("kubectl port-forward {target} printed {line:?}");
         };
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         Ok(Forward { _process: child, address, _stdout: stdout })

@@ -5,6 +5,7 @@ mod backup;
 mod balance;
 mod cert_manager;
 mod cluster;
+mod console;
 mod diagnostics;
 mod discovery;
 mod faults;
@@ -115,7 +116,7 @@ async fn in_other_namespaces(r: &Report, args: &KindArgs) {
     r.scenario("an import from mosquitto", minutes(5), import::from_mosquitto()).await;
     let name = "brokers find each other by endpoint slices (discovery)";
     r.scenario(name, minutes(5), discovery::by_endpoint_slices(version)).await;
-    let name = "sources of identity and dynamic security";
+    let name = "sources of identity and dynamic security, and the console";
     r.scenario(name, minutes(5), sources::outlive_their_secret(version)).await;
     let name = "a broker keeps a message under an arbitrary user";
     r.scenario(name, minutes(5), any_user::keeps_a_message(version)).await;

@@ -1,4 +1,4 @@
-//! A source of identity and dynamic security, in a cluster and a namespace of their own.
+//! A source of identity, dynamic security and the console, in a cluster and a namespace of their own.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde_json::json;
 
 use super::cluster::{Cluster, NAME};
-use super::diagnostics;
+use super::{console, diagnostics};
 use crate::outside_users;
 use crate::program::{eventually, run};
 use crate::tunnel::{Credentials, Tunnel};
@@ -27,12 +27,17 @@ pub(super) async fn outlive_their_secret(version: &str) -> Result<()> {
 async fn check(cluster: &Cluster, version: &str) -> Result<()> {
     run("kubectl", &["create", "namespace", NAMESPACE])?;
     cluster.apply(&outside_users::secret(outside_users::SIGNING_KEY).to_string())?;
-    cluster.apply(&outside_users::manifests(version).to_string())?;
+    let mut manifests = outside_users::manifests(version);
+    manifests["items"][0]["spec"]["console"] = json!({});
+    cluster.apply(&manifests.to_string())?;
     cluster.wait("mqttcluster", NAME, "Ready", WITHIN).await?;
     administer(cluster, "createClient").await?;
+    eventually("the exposed console", WITHIN, async || console::is_exposed(cluster).await).await?;
+    let proxy = console::Proxy::open(cluster)?;
     cluster.kubectl(&["delete", "secret", "signing"])?;
     cluster.kubectl(&["delete", "pod", &cluster.brokers()[0]])?;
-    administer(cluster, "getClient").await
+    administer(cluster, "getClient").await?;
+    proxy.shows_the_diagnosis().await
 }
 
 async fn administer(cluster: &Cluster, command: &str) -> Result<()> {

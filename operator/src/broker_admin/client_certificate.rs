@@ -44,7 +44,16 @@ impl AdminIdentity {
     /// # Errors
     /// [`IdentityError`]: an entry is missing, damaged, or does not fit the others.
     pub fn from_secret_data(data: &SecretData) -> Result<Self, IdentityError> {
-        let mut config = tls_config(data, true)?;
+        Self::new(data, true)
+    }
+
+    /// One that trusts the same brokers, and shows them no certificate.
+    pub(crate) fn anonymous(data: &SecretData) -> Result<Self, IdentityError> {
+        Self::new(data, false)
+    }
+
+    fn new(data: &SecretData, has_certificate: bool) -> Result<Self, IdentityError> {
+        let mut config = tls_config(data, has_certificate)?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(Self { config: Arc::new(config) })
     }

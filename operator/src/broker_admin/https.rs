@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_admin_api::path;
 use bytes::Bytes;
-use http::{Method, StatusCode};
+use http::{Method, Request, Response};
 use http_body_util::Full;
 use hyper::body::Body;
 use hyper::client::conn::http1::SendRequest;
@@ -26,13 +26,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// For a change: it waits for a commit, and for an election when the leader has just gone.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Connections kept to one broker while nothing is asked.
-const IDLE_CONNECTIONS_MAX: usize = 2;
+/// Connections kept to one broker while nothing is asked: as many as a browser uses at once.
+const IDLE_CONNECTIONS_MAX: usize = 6;
 /// Brokers to which connections are kept.
 const BROKERS_MAX: usize = 256;
 
 type Connection = SendRequest<Full<Bytes>>;
-type Outcome = Result<(StatusCode, Bytes), AdminError>;
+type Outcome = Result<Response<Bytes>, AdminError>;
 
 /// Speaks to brokers over HTTPS.
 #[derive(Debug)]
@@ -65,8 +65,7 @@ impl HttpsAdmin {
         path: impl Into<String>,
     ) -> Result<T, AdminError> {
         let question = Question::new(broker, Method::GET, path, READ_TIMEOUT + self.dial.detour());
-        let (status, answer) = self.ask(&question, Bytes::new()).await?;
-        question.decode(status, &answer)
+        question.decode(&self.ask(&question, Bytes::new()).await?)
     }
 
     /// The answer to a `POST` to one of the [`path`]s.
@@ -83,8 +82,16 @@ impl HttpsAdmin {
         let question = Question::new(broker, Method::POST, path, timeout);
         let body =
             serde_json::to_vec(body).map_err(|error| question.malformed(error.to_string()))?;
-        let (status, answer) = self.ask(&question, body.into()).await?;
-        question.decode(status, &answer)
+        question.decode(&self.ask(&question, body.into()).await?)
+    }
+
+    /// Passes a request on with all its headers. A refusal is an answer like any other.
+    pub(crate) async fn relay(&self, broker: &BrokerEndpoint, request: &Request<Bytes>) -> Outcome {
+        let timeout = CHANGE_TIMEOUT + self.dial.detour();
+        let path = request.uri().to_string();
+        let mut question = Question::new(broker, request.method().clone(), path, timeout);
+        question.headers.clone_from(request.headers());
+        self.ask(&question, request.body().clone()).await
     }
 
     /// The broker's metrics in the Prometheus text format.
@@ -94,11 +101,11 @@ impl HttpsAdmin {
     pub async fn metrics(&self, broker: &BrokerEndpoint) -> Result<String, AdminError> {
         let timeout = READ_TIMEOUT + self.dial.detour();
         let question = Question::new(broker, Method::GET, path::METRICS, timeout);
-        let (status, answer) = self.ask(&question, Bytes::new()).await?;
-        if !status.is_success() {
-            return Err(question.refused(status, &answer));
+        let answer = self.ask(&question, Bytes::new()).await?;
+        if !answer.status().is_success() {
+            return Err(question.refused(&answer));
         }
-        Ok(String::from_utf8_lossy(&answer).into_owned())
+        Ok(String::from_utf8_lossy(answer.body()).into_owned())
     }
 
     async fn ask(&self, question: &Question, body: Bytes) -> Outcome {

@@ -13,14 +13,15 @@ mod question;
 mod transfer;
 
 use broker_admin_api::{
-    AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DrainRequest, DrainStatus,
-    MembershipChanged, MoveRequest, MoveStatus, PolicyChangeApplied, PromoteRequest, RemoveRequest,
-    TransferAccepted, TransferRequest, path,
+    AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DiagnosisReport,
+    DrainRequest, DrainStatus, MembershipChanged, MoveRequest, MoveStatus, PolicyChangeApplied,
+    PromoteRequest, RemoveRequest, TransferAccepted, TransferRequest, path,
 };
 use broker_policy::records::Ownership;
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
 use broker_revocation::{ListChanges, ListQuery, RevokeRequest, Revoked};
 use futures::future::BoxFuture;
+use serde::de::IgnoredAny;
 
 pub(crate) use client_certificate::tls_config;
 pub use client_certificate::{AdminIdentity, IdentityError};
@@ -112,4 +113,6 @@ calls! {
     drain(DrainRequest) -> DrainStatus = DRAIN;
     /// Moves some clients away from a broker that goes on serving.
     move_clients(MoveRequest) -> MoveStatus = CLIENTS_MOVE;
+    /// Replaces what the console shows of the operator's findings.
+    diagnosis(DiagnosisReport) -> IgnoredAny = DIAGNOSIS;
 }

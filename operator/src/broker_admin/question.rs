@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_admin_api::ErrorBody;
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode, header};
+use http::{HeaderMap, Method, Request, Response, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::SendRequest;
@@ -21,6 +21,8 @@ pub(super) struct Question {
     pub(super) method: Method,
     path: String,
     pub(super) timeout: Duration,
+    /// They replace the usual ones.
+    pub(super) headers: HeaderMap,
 }
 
 impl Question {
@@ -30,17 +32,25 @@ impl Question {
         path: impl Into<String>,
         timeout: Duration,
     ) -> Self {
-        Self { broker: broker.clone(), method, path: path.into(), timeout }
+        Self {
+            broker: broker.clone(),
+            method,
+            path: path.into(),
+            timeout,
+            headers: HeaderMap::new(),
+        }
     }
 
     pub(super) fn request<B>(&self, content_type: &str, body: B) -> Result<Request<B>, AdminError> {
-        Request::builder()
+        let mut request = Request::builder()
             .method(self.method.clone())
             .uri(&self.path)
             .header(header::HOST, &self.broker.server_name)
             .header(header::CONTENT_TYPE, content_type)
             .body(body)
-            .map_err(|error| self.malformed(error.to_string()))
+            .map_err(|error| self.malformed(error.to_string()))?;
+        request.headers_mut().extend(self.headers.clone());
+        Ok(request)
     }
 
     pub(super) async fn send<B: Body + 'static>(
@@ -55,34 +65,33 @@ impl Question {
     pub(super) async fn read(
         &self,
         response: Response<Incoming>,
-    ) -> Result<(StatusCode, Bytes), AdminError> {
-        let status = response.status();
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
+    ) -> Result<Response<Bytes>, AdminError> {
+        let (head, body) = response.into_parts();
+        let body = Limited::new(body, ANSWER_BYTES_MAX)
             .collect()
             .await
             .map_err(|error| self.unexpected(error.to_string()))?;
-        Ok((status, body.to_bytes()))
+        Ok(Response::from_parts(head, body.to_bytes()))
     }
 
     pub(super) fn decode<T: DeserializeOwned>(
         &self,
-        status: StatusCode,
-        body: &[u8],
+        answer: &Response<Bytes>,
     ) -> Result<T, AdminError> {
-        if !status.is_success() {
-            return Err(self.refused(status, body));
+        if !answer.status().is_success() {
+            return Err(self.refused(answer));
         }
-        serde_json::from_slice(body).map_err(|error| self.unexpected(error.to_string()))
+        serde_json::from_slice(answer.body()).map_err(|error| self.unexpected(error.to_string()))
     }
 
-    pub(super) fn refused(&self, status: StatusCode, body: &[u8]) -> AdminError {
-        match serde_json::from_slice::<ErrorBody>(body) {
+    pub(super) fn refused(&self, answer: &Response<Bytes>) -> AdminError {
+        match serde_json::from_slice::<ErrorBody>(answer.body()) {
             Ok(refusal) => AdminError::Refused {
                 broker: self.broker.name.clone(),
                 path: self.path.clone(),
                 body: Box::new(refusal),
             },
-            Err(_) => self.unexpected(format!("HTTP status {status}")),
+            Err(_) => self.unexpected(format!("HTTP status {}", answer.status())),
         }
     }
 

@@ -42,8 +42,7 @@ impl HttpsAdmin {
             if response.status().is_success() {
                 return Ok(response.into_body().into_data_stream());
             }
-            let (status, body) = question.read(response).await?;
-            Err(question.refused(status, &body))
+            Err(question.refused(&question.read(response).await?))
         };
         let body = timeout(question.timeout, started).await.map_err(|_| question.timed_out())??;
         let pieces = futures::stream::try_unfold((body, question), |(mut body, question)| async {
@@ -80,8 +79,7 @@ impl HttpsAdmin {
         let mut connection = self.connect(broker).await?;
         let answered = async {
             let response = question.send(&mut connection, request).await?;
-            let (status, body) = question.read(response).await?;
-            question.decode(status, &body)
+            question.decode(&question.read(response).await?)
         };
         let stalled =
             async { while timeout(question.timeout, progress.notified()).await.is_ok() {} };

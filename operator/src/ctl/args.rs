@@ -12,6 +12,7 @@ use crate::args::duration;
 const AFTER_HELP: &str = "\
 Examples:
   kubectl mqtt status -A
+  kubectl mqtt -n iot console
   kubectl mqtt -n iot why mqu/pump-17
   kubectl mqtt -n iot can pump-17 publish fleet/pump-17/telemetry/flow
   kubectl mqtt -n iot subscribe -u control-room 'fleet/#'
@@ -96,6 +97,10 @@ pub(super) enum Command {
     Why(WhyArgs),
     /// Say whether a user may use a topic, and name the rule that decides.
     Can(CanArgs),
+    /// Open the console in your browser, with your own role.
+    Console(super::console::ConsoleArgs),
+    /// Print the packets of a client or a topic as they pass, with the reason for each verdict.
+    Trace(super::trace::TraceArgs),
     /// List and search clients, or show one client's session, subscriptions and queue.
     Clients(ClientsArgs),
     /// End a client's connection. The client may connect again.

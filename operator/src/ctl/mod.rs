@@ -12,10 +12,12 @@ mod can;
 mod certificate;
 mod clients;
 mod complete;
+mod console;
 mod drain;
 mod evidence;
 #[cfg(test)]
 mod kubernetes_test;
+mod lasting;
 mod log_source;
 mod login;
 mod logs;
@@ -31,6 +33,7 @@ mod roles;
 mod rule;
 mod session;
 mod status;
+mod trace;
 mod why;
 
 use std::process::ExitCode;
@@ -105,6 +108,8 @@ async fn answer(session: &Session, command: &Command) -> Result<Answer> {
         Command::Status(args) => status::status(session, args).await,
         Command::Why(args) => why::why(session, args).await,
         Command::Can(args) => can::can(session, args).await,
+        Command::Console(args) => console::console(session, args).await,
+        Command::Trace(args) => trace::trace(session, args).await,
         Command::Clients(args) => clients::clients(session, args).await,
         Command::Disconnect(args) => clients::disconnect(session, args).await,
         Command::Revoke(args) => revoke::revoke(session, args).await,

@@ -62,7 +62,7 @@ pub(super) enum BindingCommand {
     },
 }
 
-fn role() -> impl TypedValueParser<Value = AdminRole> {
+pub(super) fn role() -> impl TypedValueParser<Value = AdminRole> {
     let names = PossibleValuesParser::new(AdminRole::ALL.map(AdminRole::as_str));
     names.try_map(|name| name.parse::<AdminRole>())
 }

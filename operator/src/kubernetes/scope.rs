@@ -28,6 +28,7 @@ use super::rights::Rights;
 use super::secrets::Secrets;
 use crate::broker_admin::{AdminIdentity, BrokerAdmin};
 use crate::metrics::Metrics;
+use crate::pass::diagnosis::Diagnosed;
 
 /// Makes the client of the brokers' admin API from the operator's certificate for one cluster.
 pub type AdminFactory = Arc<dyn Fn(AdminIdentity) -> Arc<dyn BrokerAdmin> + Send + Sync>;
@@ -153,6 +154,8 @@ pub(crate) struct Scope {
     pub orders: super::cluster::orders::Orders,
     /// Writes statuses.
     pub status_writer: super::StatusWriter,
+    /// What the brokers were told for their console.
+    pub diagnosed: Mutex<HashMap<ClusterKey, Diagnosed>>,
     counters_written: Mutex<HashMap<ClusterKey, Instant>>,
 }
 
@@ -183,6 +186,7 @@ impl Scope {
             unchangeable: Unchangeable::default(),
             orders: Default::default(),
             status_writer: super::StatusWriter::default(),
+            diagnosed: Mutex::default(),
             counters_written: Mutex::default(),
         }
     }
@@ -208,6 +212,7 @@ impl Scope {
         self.orders.forget(key);
         self.metrics.forget_certificates(&key.namespace, &key.name);
         self.backoff.succeeded(&key.to_string());
+        self.diagnosed.lock().remove(key);
         self.counters_written.lock().remove(key);
     }
 

@@ -17,13 +17,26 @@ pub(crate) struct BrokerPorts {
     pub(crate) peer: u16,
     /// The admin API.
     pub(crate) admin: u16,
+    /// The console; `None` for a broker program that has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) console: Option<u16>,
 }
 
 impl BrokerPorts {
+    /// Those that are no listeners.
+    pub(crate) fn on_loopback(&self) -> impl Iterator<Item = u16> {
+        [self.peer, self.admin].into_iter().chain(self.console)
+    }
+
+    /// The URL of the console.
+    pub(crate) fn console_url(&self) -> Option<String> {
+        self.console.map(|port| format!("http://{}:{port}", Ipv4Addr::LOCALHOST))
+    }
+
     /// A port of these that another program listens on; listeners are at the address.
     pub(crate) fn occupied(&self, listeners_at: IpAddr) -> Option<u16> {
         let listeners = self.listeners.values().map(|port| (listeners_at, *port));
-        let own = [self.peer, self.admin].map(|port| (Ipv4Addr::LOCALHOST.into(), port));
+        let own = self.on_loopback().map(|port| (Ipv4Addr::LOCALHOST.into(), port));
         let mut all = listeners.chain(own);
         all.find(|(address, port)| !is_free(*address, *port)).map(|(_, port)| port)
     }
@@ -124,7 +137,7 @@ mod tests {
     fn a_brokers_port_that_another_program_has_is_named() {
         let (_listener, port) = occupied();
         let free = any().unwrap();
-        let ports = |admin| BrokerPorts { listeners: BTreeMap::new(), peer: free, admin };
+        let ports = |admin| BrokerPorts { peer: free, admin, ..BrokerPorts::default() };
         assert_eq!(ports(port).occupied(Ipv4Addr::LOCALHOST.into()), Some(port));
         assert_eq!(ports(any().unwrap()).occupied(Ipv4Addr::LOCALHOST.into()), None);
     }

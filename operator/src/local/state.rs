@@ -153,6 +153,12 @@ impl StateDir {
         is_alive.then_some(session)
     }
 
+    /// The manifests that the operator refuses, in words.
+    pub(crate) fn refusals(&self) -> Vec<String> {
+        let complaints = self.session().unwrap_or_default().complaints;
+        complaints.iter().filter(|one| one.is_refusal).map(ToString::to_string).collect()
+    }
+
     fn last_session(&self) -> Option<Session> {
         serde_json::from_slice(&std::fs::read(self.path(SESSION)).ok()?).ok()
     }

@@ -8,6 +8,7 @@
 //! 4. [`Pass::rotate`] takes a step of a rotation if their answers allow it.
 //! 5. The platform takes the planners' step, with [`membership_change`], or one of [`balance`].
 //! 6. [`Pass::report`] writes the status, and warns of certificates that end soon.
+//! 7. The brokers get the [`diagnosis`] for their console.
 //!
 //! No step goes back. What follows from step 4 is issued by step 1 of the next pass.
 //!
@@ -18,6 +19,7 @@ pub(crate) mod balance;
 mod certificates;
 mod copies;
 pub(crate) mod credentials;
+pub(crate) mod diagnosis;
 mod enrolment;
 pub(crate) mod expiry;
 mod given_certificates;

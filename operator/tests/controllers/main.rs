@@ -21,6 +21,7 @@ mod capacity;
 mod certificates;
 mod clock;
 mod company;
+mod console;
 mod device_keys;
 mod ending;
 mod enrolment;

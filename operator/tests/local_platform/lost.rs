@@ -16,6 +16,8 @@ fn a_removed_ca_is_replaced_only_on_the_users_word_and_a_removed_password_is_tol
     desk.up();
     let message = || desk.condition("mqc", "fleet", "CertificatesValid").1;
     desk.until("the loss is told", || message().contains("fleet-ca: it is gone"));
+    let stalled = || desk.condition("mqc", "fleet", "Stalled").0;
+    assert_eq!(stalled(), "True");
     assert!(!desk.state("secrets/fleet-ca").exists());
     assert_eq!(desk.read("secrets/fleet-ca-bundle/ca.crt"), roots);
 
@@ -26,5 +28,6 @@ fn a_removed_ca_is_replaced_only_on_the_users_word_and_a_removed_password_is_tol
     desk.until_printed("a lost CA is given up");
     desk.until_printed("the password or key of pump-17 has changed");
     desk.is_ready_within("120s");
+    assert_ne!(stalled(), "True");
     assert_ne!(desk.read("secrets/fleet-ca-bundle/ca.crt"), roots);
 }

@@ -1,6 +1,7 @@
 //! `mqtt-operator ctl` and `kubectl-mqtt` against real brokers.
 
 mod clients;
+mod console;
 mod inspect;
 mod operate;
 mod person;

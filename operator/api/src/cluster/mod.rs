@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub mod authentication;
+mod console;
 mod discovery;
 mod durability;
 mod enrolment;
@@ -23,6 +24,7 @@ mod status;
 mod tls;
 mod workload;
 
+pub use console::{Console, ConsoleOidc, ConsoleProtocol, ConsoleRoles};
 pub use discovery::Discovery;
 pub use durability::{Durability, DurabilityRule};
 pub use enrolment::{Enrolment, EnrolmentLimits};
@@ -163,6 +165,10 @@ pub struct MqttClusterSpec {
     /// `mqtt.dunlin.io/watch=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enrolment: Option<Enrolment>,
+    /// Exposes the console by a Service. `kubectl mqtt console` works without it. Its Secrets need the
+    /// label `mqtt.dunlin.io/watch=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console: Option<Console>,
     /// Certificates.
     #[serde(default)]
     pub tls: Tls,

@@ -67,6 +67,9 @@ pub struct MqttClusterStatus {
     /// Where clients connect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<Endpoint>,
+    /// Where the console's own port is: the Service of `spec.console`, or each broker in laptop mode.
+    #[serde(rename = "consoleURLs", skip_serializing_if = "Vec::is_empty")]
+    pub console_urls: Vec<String>,
     /// The Secret with `ca.crt`, which is all that a device needs to trust the brokers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_secret_name: Option<String>,

@@ -114,3 +114,4 @@
 - {kind: MqttRule, metadata: {name: a}, spec: {clusterRef: {name: fleet}, sql: x, actions: [{sink: {name: a, method: PUT}}, {republish: {topic: a, qos: 1}}, {bridge: {name: b, topic: a, qosFrom: "${qos}"}}], queue: {bytesMax: 1Gi, whenFull: DropNewest}}}
 - {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtts://b:8883", protocol: V311, clientID: p}, will: {topic: a}, topics: [{filter: "a/#"}, {direction: In, filter: "", localPrefix: a, remotePrefix: b}]}}
 - {kind: MqttCluster, metadata: {name: half-a-core}, spec: {version: 0.1.0, resources: {requests: {cpu: 0.5}, limits: {cpu: 2}}}}
+- {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.2.0, console: {service: {type: ClusterIP}, externalURL: "https://ops.example/mqtt", oidc: {issuer: "https://login.example", clientID: dunlin, clientSecretRef: {name: console}, roles: {administrator: [sre], viewer: [staff]}}}}}

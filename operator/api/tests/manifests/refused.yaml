@@ -266,3 +266,9 @@
   manifest: {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: fleet}, authentication: {x509: {issuerRef: {name: a}, keyAlgorithm: Rsa2048}}}}
 - says: "the value that CertificatesValid names"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {authority: {rotation: {replaceLost: "yes"}}}}}
+- says: "logins would cross the network as plain text"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.2.0, console: {protocol: http}}}
+- says: "neither 7883 (between brokers) nor 8443"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.2.0, console: {port: 8443}}}
+- says: "oidc needs externalURL"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.2.0, console: {oidc: {issuer: "https://a", clientID: b, roles: {viewer: [c]}}}}}

@@ -34,6 +34,8 @@ pub struct Placement {
     pub peer_listen: SocketAddr,
     /// Address and port of the admin API.
     pub admin_listen: SocketAddr,
+    /// Address and port of the console; `None`: it has no port of its own.
+    pub console_listen: Option<SocketAddr>,
     /// How the other brokers are found.
     pub discovery: RawDiscovery,
     /// Address to bind the listeners to.
@@ -62,6 +64,9 @@ impl Placement {
             copies_dir: folder,
             peer_listen: SocketAddr::new(any, PEER_PORT),
             admin_listen: SocketAddr::new(any, ADMIN_PORT),
+            console_listen: cluster
+                .console_port()
+                .map(|console| SocketAddr::new(any, u16::try_from(console.port).unwrap_or(0))),
             discovery: match cluster.discovery {
                 api::Discovery::Dns => RawDiscovery::Dns(RawDnsPeers { host, port: PEER_PORT }),
                 api::Discovery::Kubernetes => RawDiscovery::Kubernetes(RawKubernetesPeers {
@@ -159,6 +164,7 @@ fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
             .collect(),
         authentication: authentication::sources(cluster, &mut files),
         control: authentication::control(cluster, &mut files),
+        console: super::console::table(cluster, placement),
         ..RawConfig::default()
     }
 }
@@ -209,6 +215,7 @@ fn raw_listener(listener: &api::Listener, placement: &Placement) -> RawListener 
         unix_socket: None,
         proxy_protocol: false,
         proxy_tls: false,
+        http_dir: None,
         authentication: listener
             .authentication_methods()
             .iter()

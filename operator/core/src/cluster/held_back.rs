@@ -37,7 +37,8 @@ impl ValidatedCluster {
         let enrolment = self.hold_back_enrolment(history);
         let checks = self.hold_back_revocation_checks(history);
         let certificates = self.hold_back_certificates(history);
-        self.hold_back_level_4(history).or(enrolment).or(certificates).or(checks)
+        let console = self.hold_back_console(history);
+        self.hold_back_level_4(history).or(enrolment).or(certificates).or(checks).or(console)
     }
 
     fn hold_back_level_4(&mut self, history: &History) -> Option<Problem> {

@@ -8,6 +8,7 @@ pub(crate) mod authentication;
 pub mod build;
 mod cluster_id;
 pub mod configuration;
+mod console;
 mod enrolment;
 mod findings;
 mod held_back;
@@ -36,6 +37,7 @@ mod status_test;
 mod volumes_test;
 
 pub use cluster_id::new_cluster_id;
+pub use console::has_console;
 pub use enrolment::ENROLMENT;
 pub(crate) use findings::BROKER_CANNOT_START;
 pub(crate) use held_back::REMOVE_CAP;

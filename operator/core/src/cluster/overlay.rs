@@ -35,6 +35,7 @@ fn partly_open() -> [(&'static str, Vec<String>); 3] {
 /// Keys that a field of the spec stands for.
 const FIELDS: &[(&str, &str)] = &[
     ("authentication", "spec.authentication"),
+    ("console", "spec.console"),
     ("control", "spec.policy.dynamicSecurityAdministrators"),
     ("durability", "spec.durability"),
     ("enrolment", "spec.enrolment"),

@@ -166,6 +166,7 @@ impl SecretFiles {
         authentication::sources(cluster, &mut files);
         authentication::control(cluster, &mut files);
         enrolment::note_files(cluster, &mut files);
+        super::console::note_files(cluster, &mut files);
         super::server_certificates::named(cluster, &mut files);
         files
     }

@@ -125,6 +125,7 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     }
     status.policy = Some(policy);
     status.endpoints = input.endpoints.to_vec();
+    status.console_urls = Vec::from_iter(cluster.console_url());
     status.ca_secret_name = Some(ClusterNames::new(&*cluster.name).ca_bundle_secret());
     status.plan = input.plan.to_vec();
     if !revocation_checks::is_used(cluster) {

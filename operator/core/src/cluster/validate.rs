@@ -14,6 +14,7 @@ use operator_api::{MqttCluster, SecretKeyRef, measure};
 
 use super::build::pod_template::check_overlay;
 use super::configuration::{self, Placement};
+use super::console::CONSOLE;
 use super::names::ClusterNames;
 use super::server_certificates::{self, ServerChain};
 use super::{Problem, ProblemReason, authentication};
@@ -94,6 +95,8 @@ pub struct ValidatedCluster {
     pub authentication: Vec<IdentitySource>,
     /// The endpoint at which devices get their certificates.
     pub enrolment: Option<operator_api::cluster::Enrolment>,
+    /// The console's own port, and its logins.
+    pub console: Option<operator_api::cluster::Console>,
     /// The token that Prometheus shows; `None` if the metrics are open.
     pub metrics_token: Option<SecretKeyRef>,
     /// A CA that was brought along or ordered from cert-manager: the Secret with it.
@@ -193,6 +196,7 @@ pub fn validate(
     let validated = typed(cluster, facts, &mut problems);
     problems.extend(authentication::check(&validated));
     problems.extend(super::enrolment::check(&validated));
+    problems.extend(super::console::check(&validated));
     if let Err(problem) = configuration::render(&validated, &Placement::kubernetes(&validated)) {
         problems.push(problem);
     }
@@ -236,6 +240,7 @@ fn typed(
         listeners: spec.listeners.clone(),
         authentication: spec.authentication.clone(),
         enrolment: spec.enrolment.clone(),
+        console: spec.console.clone(),
         metrics_token: spec.monitoring.token_secret_ref.clone(),
         authority_secret: server_certificates::ordered_authority(cluster, facts)
             .or_else(|| spec.tls.authority.secret_name.clone()),
@@ -306,7 +311,8 @@ fn server_names(
     // What a person reaches by `kubectl port-forward`.
     all.push("localhost".to_owned());
     let enrolment = cluster.spec.enrolment.iter().map(|_| names.listener_service(super::ENROLMENT));
-    for service in listeners.chain(enrolment) {
+    let console = cluster.spec.console.iter().map(|_| names.listener_service(CONSOLE));
+    for service in listeners.chain(enrolment).chain(console) {
         all.push(format!("{service}.{namespace}"));
         all.push(format!("{service}.{namespace}.svc"));
         if !facts.cluster_domain.is_empty() {

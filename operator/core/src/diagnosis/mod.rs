@@ -1,5 +1,5 @@
-//! The decisions of `kubectl mqtt`: whether a cluster is well, which problem comes first, why an
-//! object waits, and which text must stay out of a report. Pure.
+//! The decisions of `kubectl mqtt` and the console's overview: whether a cluster is well, which problem
+//! comes first, why an object waits, and which text must stay out of a report. Pure.
 
 mod answers;
 mod brokers;
@@ -7,6 +7,7 @@ mod conditions;
 #[cfg(test)]
 mod diagnosis_test;
 mod evidence;
+mod findings;
 mod objects;
 mod redact;
 
@@ -14,6 +15,7 @@ use serde::Serialize;
 
 pub use answers::{Named, Overview, Why};
 pub use evidence::{BrokerEvidence, Evidence, PodEvidence};
+pub use findings::Findings;
 pub use objects::Dependent;
 pub use redact::{Redactor, redact_object};
 

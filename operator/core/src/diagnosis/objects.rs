@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::kinds::{KINDS, Kind};
-use operator_api::{Condition, MqttBackup, MqttUser, measure};
+use operator_api::{Condition, MqttBackup, MqttUser, MqttUserStatus, measure};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -55,46 +55,63 @@ impl Dependent {
     /// Its kind and name, as `mqttuser/pump-17`.
     #[must_use]
     pub fn object(&self) -> String {
-        let name = self.metadata.name.as_deref().unwrap_or_default();
-        format!("{}/{name}", self.kind.name().to_lowercase())
+        object(self.kind.name(), &self.metadata)
     }
 
     pub(super) fn symptoms(&self, now: Timestamp) -> Vec<Symptom> {
-        let (object, metadata) = (self.object(), &self.metadata);
-        let area = match self.kind.name() {
-            "MqttUser" | "MqttAcl" => Area::Rights,
-            "MqttBackup" => Area::Backup,
-            _ => Area::Integration,
-        };
-        if metadata.deletion_timestamp.is_some() {
-            let finalizers = metadata.finalizers.as_deref().unwrap_or_default().join(", ");
-            let message = format!("it is being deleted, and waits for {finalizers}");
-            return vec![Symptom::problem(area, &object, message, CHECK_OPERATOR)];
-        }
-        let find = |type_: &str| self.conditions.iter().find(|one| one.type_ == type_);
-        let ready = find("Ready").filter(|ready| ready.observed_generation >= metadata.generation);
-        let mut symptoms = match ready {
-            None => vec![Symptom::problem(area, &object, UNSEEN, CHECK_OPERATOR)],
-            Some(ready) if ready.status != "True" => vec![of_condition(area, &object, ready)],
-            Some(_) => Vec::new(),
-        };
-        let conflicts = find("Conflicts").filter(|conflicts| conflicts.status == "True");
-        let warning = conflicts.or_else(|| find(QUEUES_FIT).filter(|fit| fit.status == "False"));
-        symptoms.extend(warning.map(|one| of_condition(area, &object, one).into_warning()));
-        // An integration may be ready while its messages pile up.
-        let delivery = ["Connected", "QueueHasRoom"].into_iter().filter_map(find).filter(|one| {
-            one.status == "False" && ready.is_some_and(|ready| ready.reason != one.reason)
-        });
-        symptoms.extend(delivery.map(|one| of_condition(area, &object, one)));
-        symptoms.extend(self.certificate(now));
+        let mut symptoms = of_object(self.kind.name(), &self.metadata, &self.conditions);
+        let user = self.user.as_ref();
+        symptoms.extend(user.and_then(|user| of_certificate(user, user.status.as_ref()?, now)));
         symptoms
     }
+}
 
-    fn certificate(&self, now: Timestamp) -> Option<Symptom> {
-        let user = self.user.as_ref()?;
-        let end = user.status.as_ref()?.certificate.as_ref()?.not_after.as_ref()?.0;
-        certificate(&self.object(), end, &user.spec.authentication.x509.as_ref()?.lifetime, now)
+fn object(kind: &str, metadata: &ObjectMeta) -> String {
+    format!("{}/{}", kind.to_lowercase(), metadata.name.as_deref().unwrap_or_default())
+}
+
+pub(super) fn of_object(
+    kind: &str,
+    metadata: &ObjectMeta,
+    conditions: &[Condition],
+) -> Vec<Symptom> {
+    let object = object(kind, metadata);
+    let area = match kind {
+        "MqttUser" | "MqttAcl" => Area::Rights,
+        "MqttBackup" => Area::Backup,
+        _ => Area::Integration,
+    };
+    if metadata.deletion_timestamp.is_some() {
+        let finalizers = metadata.finalizers.as_deref().unwrap_or_default().join(", ");
+        let message = format!("it is being deleted, and waits for {finalizers}");
+        return vec![Symptom::problem(area, &object, message, CHECK_OPERATOR)];
     }
+    let find = |type_: &str| conditions.iter().find(|one| one.type_ == type_);
+    let ready = find("Ready").filter(|ready| ready.observed_generation >= metadata.generation);
+    let mut symptoms = match ready {
+        None => vec![Symptom::problem(area, &object, UNSEEN, CHECK_OPERATOR)],
+        Some(ready) if ready.status != "True" => vec![of_condition(area, &object, ready)],
+        Some(_) => Vec::new(),
+    };
+    let conflicts = find("Conflicts").filter(|conflicts| conflicts.status == "True");
+    let warning = conflicts.or_else(|| find(QUEUES_FIT).filter(|fit| fit.status == "False"));
+    symptoms.extend(warning.map(|one| of_condition(area, &object, one).into_warning()));
+    // An integration may be ready while its messages pile up.
+    let delivery = ["Connected", "QueueHasRoom"].into_iter().filter_map(find).filter(|one| {
+        one.status == "False" && ready.is_some_and(|ready| ready.reason != one.reason)
+    });
+    symptoms.extend(delivery.map(|one| of_condition(area, &object, one)));
+    symptoms
+}
+
+pub(super) fn of_certificate(
+    user: &MqttUser,
+    status: &MqttUserStatus,
+    now: Timestamp,
+) -> Option<Symptom> {
+    let end = status.certificate.as_ref()?.not_after.as_ref()?.0;
+    let lifetime = &user.spec.authentication.x509.as_ref()?.lifetime;
+    certificate(&object("MqttUser", &user.metadata), end, lifetime, now)
 }
 
 /// A certificate is renewed with a third of its lifetime left. With a sixth left, that is overdue.

@@ -19,6 +19,7 @@ use operator_core::backup::{Failure, Reason};
 
 use super::cache::{Change, Watches};
 use super::error::Error;
+use super::scope::ClusterKey;
 pub(super) use controller::run;
 
 /// The chart sets this variable to the operator's image.
@@ -49,6 +50,14 @@ impl Backups {
             handovers: handover::Unpacked::default(),
             image: std::env::var(IMAGE_VARIABLE).unwrap_or_else(|_| IMAGE_DEFAULT.to_owned()),
         }
+    }
+
+    /// The MqttBackups of a cluster.
+    pub(super) fn of(&self, key: &ClusterKey) -> Vec<Arc<MqttBackup>> {
+        self.objects.state_filter(|backup| {
+            backup.spec.cluster_ref.name == key.name
+                && backup.metadata.namespace.as_ref() == Some(&key.namespace)
+        })
     }
 
     /// Why no Job can be followed.

@@ -27,6 +27,7 @@ mod backend;
 pub(super) mod brokers;
 mod cluster_id;
 mod dereference;
+mod diagnosis;
 mod hindrance;
 mod in_force;
 mod kept_authority;
@@ -167,6 +168,7 @@ async fn run(
     scope.metrics.note_certificates(&key.namespace, &key.name, &outlook);
     pass.backend.passing = plan.passing(&before, &after);
     pass.report(&mut after, &outlook).await?;
+    diagnosis::tell(scope, key, (object, &after), &prepared, &plan.brokers).await;
 
     let is_ready = operator_core::condition::is_true(&after.conditions, "Ready", generation);
     let is_at_rest = is_ready || plan.is_held() || problems.may_rest(plan.is_settled());

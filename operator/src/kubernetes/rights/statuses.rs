@@ -39,9 +39,9 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Objects {
     pub(crate) users: Vec<Arc<MqttUser>>,
-    pub(super) acls: Vec<Arc<MqttAcl>>,
+    pub(crate) acls: Vec<Arc<MqttAcl>>,
     /// `None` while they can't be listed.
-    pub(super) integrations: Option<Vec<Object>>,
+    pub(crate) integrations: Option<Vec<Object>>,
 }
 
 impl Objects {

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use operator_api::{MqttCluster, MqttClusterStatus};
 use operator_core::cluster::ValidatedCluster;
@@ -20,13 +21,20 @@ pub(super) struct Laptop<'a> {
     cluster: &'a ValidatedCluster,
     /// What was issued, in words. The first certificates are told in one line.
     issued: Mutex<Vec<String>>,
+    /// Whether a lost CA was found.
+    pub(super) is_ca_lost: AtomicBool,
 }
 
 impl ClusterTask {
     /// Begins a pass.
     pub(super) fn begin<'a>(&'a self, cluster: &'a ValidatedCluster) -> Pass<'a, Laptop<'a>> {
         Pass {
-            backend: Laptop { task: self, cluster, issued: Mutex::default() },
+            backend: Laptop {
+                task: self,
+                cluster,
+                issued: Mutex::default(),
+                is_ca_lost: false.into(),
+            },
             object: Cow::Owned(self.with_status(self.statuses.cluster.clone())),
             cluster,
             is_founded: self.is_founded(),
@@ -151,6 +159,7 @@ impl Backend for Laptop<'_> {
     }
 
     fn lost(&self, secret: &str, source: &PkiError, id: &str) -> String {
+        self.is_ca_lost.store(true, Ordering::Relaxed);
         let folder = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
         let confirm = format!("set spec.tls.authority.rotation.replaceLost to {id}");
         format!("{folder}: {}", loss_told(source, "of that folder back", &confirm))

@@ -50,6 +50,7 @@ impl ClusterTask {
         }
         self.tell_copied(pass.copy(made.enrolment.as_ref()).await);
         made.problems.extend(pass.refused_copies());
+        let is_ca_lost = pass.backend.is_ca_lost.into_inner();
         if let Some(admin) = &made.admin
             && (self.admin.is_none() || made.admin != before.admin)
         {
@@ -60,7 +61,7 @@ impl ClusterTask {
         }
         let new = made.problems.iter().filter(|new| !self.certificates.problems.contains(new));
         new.for_each(|problem| self.say(&format!("certificates: {problem}")));
-        self.certificates = made;
+        (self.certificates, self.is_ca_lost) = (made, is_ca_lost);
     }
 
     pub(super) fn tell_copied(&self, copied: Result<(), String>) {

@@ -39,6 +39,8 @@ pub(super) struct Request<'a> {
     pub(super) listener_port_base: Option<u16>,
     /// Where clients connect.
     pub(super) client_address: ClientAddress,
+    /// Whether the broker program has a console.
+    pub(super) has_console: bool,
     /// Ports of brokers that run stay, free or not.
     pub(super) are_running: bool,
 }
@@ -56,9 +58,8 @@ pub(super) fn assign_ports(
     let mut ports = PortAllocator::new(request.client_address.ip());
     if request.are_running {
         for broker in record.ports.values() {
-            broker.listeners.values().chain([&broker.peer, &broker.admin]).for_each(|port| {
-                ports.reserve(*port);
-            });
+            let all = broker.listeners.values().copied().chain(broker.on_loopback());
+            all.for_each(|port| ports.reserve(port));
         }
     }
     // Every broker knows where all others would be: one that is added needs no restart of them.
@@ -89,6 +90,14 @@ pub(super) fn assign_ports(
             Some(port) => port,
             None => ports.any(Some(before.admin)).ok_or_else(none)?,
         };
+        if request.has_console {
+            let wanted = cluster.console.as_ref().and_then(|spec| spec.port?.try_into().ok());
+            let port = before.console.and_then(keep).or_else(|| match wanted {
+                Some(wanted) => ports.listener(None, wanted),
+                None => ports.any(before.console),
+            });
+            assigned.console = Some(port.ok_or_else(none)?);
+        }
         record.ports.insert(name, assigned);
     }
     Ok(())
@@ -140,6 +149,7 @@ fn placement(
         copies_dir: secret(cluster.names.copies_secret()),
         peer_listen: SocketAddr::new(loopback, ports.peer),
         admin_listen: SocketAddr::new(loopback, ports.admin),
+        console_listen: ports.console.map(|port| SocketAddr::new(loopback, port)),
         discovery: RawDiscovery::Static(peers.collect()),
         listener_address: request.client_address.ip(),
         listener_ports: ports.listeners.clone(),

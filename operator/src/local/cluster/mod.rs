@@ -11,6 +11,7 @@ mod configuration;
 mod credentials;
 mod declared;
 pub(crate) mod desired;
+mod for_console;
 mod founding;
 mod pass;
 pub(crate) mod record;
@@ -47,6 +48,7 @@ use super::store::Store;
 use crate::broker_admin::HttpsAdmin;
 use crate::metrics::Metrics;
 use crate::pass::Certificates;
+use crate::pass::diagnosis::Diagnosed;
 use crate::pass::revocation::Revocations;
 
 /// Brokers that ended and were not looked at yet.
@@ -119,6 +121,8 @@ pub(crate) struct ClusterTask {
     problems: Vec<Problem>,
     certificates: Certificates<String>,
     certificates_at: Option<Instant>,
+    /// Whether a CA is lost, which only a person can mend.
+    is_ca_lost: bool,
     /// How near the certificates are to their end, and when that was found.
     outlook: Option<(Instant, Outlook)>,
     admin: Option<Arc<HttpsAdmin>>,
@@ -137,6 +141,7 @@ pub(crate) struct ClusterTask {
     edits: Vec<Edit>,
     edits_noticed: Instant,
     told: report::Told,
+    diagnosed: Diagnosed,
 }
 
 impl ClusterTask {
@@ -165,6 +170,7 @@ impl ClusterTask {
             problems: Vec::new(),
             certificates: Certificates::default(),
             certificates_at: None,
+            is_ca_lost: false,
             outlook: None,
             admin: None,
             brokers: Brokers::new(exit),
@@ -178,6 +184,7 @@ impl ClusterTask {
             is_desired_new: true,
             edits: Vec::new(),
             told: report::Told::default(),
+            diagnosed: Diagnosed::default(),
         }
     }
 

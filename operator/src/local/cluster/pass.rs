@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use kube::ResourceExt as _;
 use operator_api::cluster::AuthenticationMethod;
 use operator_core::balance::Situation;
-use operator_core::cluster::{ClusterFacts, Problem, ProblemReason, ValidatedCluster, validate};
+use operator_core::cluster::{
+    ClusterFacts, Problem, ProblemReason, ValidatedCluster, has_console, validate,
+};
 use operator_core::membership::{self, Step};
 use operator_core::rollout::{NextStep, Wanted};
 use operator_core::user::credentials::client_listener;
@@ -64,6 +66,7 @@ impl ClusterTask {
         self.close_restore(is_enforced);
         self.back_up(&cluster);
         self.report(&cluster, &found, is_enforced).await;
+        self.diagnose(&admin, &found).await;
         if is_rotated || acted {
             return Duration::ZERO;
         }
@@ -151,6 +154,7 @@ impl ClusterTask {
             scoped_name: &self.scoped_name,
             listener_port_base: platform.listener_port_base,
             client_address: platform.client_address,
+            has_console: has_console(&platform.version),
             are_running: self.brokers.is_any_running(),
         };
         let before = record.clone();

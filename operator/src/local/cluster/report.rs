@@ -9,7 +9,7 @@ use operator_core::capacity::queue_warning;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::refused::refuse_spec;
 use operator_core::cluster::status::{self, SOURCES_ANSWER, StatusInput};
-use operator_core::condition::{is_true, keep_transition_times};
+use operator_core::condition::{is_true, keep_transition_times, stall};
 use operator_core::membership::Step;
 use operator_core::rollout::{Decision, NextStep, Observed, Wanted};
 
@@ -87,6 +87,11 @@ impl ClusterTask {
         if !self.problems.is_empty() {
             refuse_spec(&mut status, &self.problems, generation, now);
         }
+        if self.is_ca_lost {
+            stall(&mut status.conditions);
+        }
+        status.console_urls =
+            self.brokers.configured().filter_map(|broker| broker.ports.console_url()).collect();
         keep_transition_times(&mut status.conditions, &before.conditions);
         status.founded = self.is_founded();
         self.explain_restore(&mut status);
@@ -100,7 +105,7 @@ impl ClusterTask {
         // `put_cluster` tells of a failure itself.
         let _ = self.begin(cluster).report(&mut status, &outlook).await;
         self.statuses.cluster = Some(status);
-        self.tell_readiness(cluster, is_ready, problem.as_deref());
+        self.tell_readiness(cluster, is_ready, problem.as_deref()).await;
     }
 
     pub(super) fn put_cluster(&self, status: &MqttClusterStatus) {
@@ -272,7 +277,7 @@ impl ClusterTask {
         self.told.objects_of = self.rights.compilations();
     }
 
-    fn tell_readiness(
+    async fn tell_readiness(
         &mut self,
         cluster: &ValidatedCluster,
         is_ready: bool,
@@ -291,6 +296,7 @@ impl ClusterTask {
             return;
         }
         self.told.is_ready = true;
+        let console = if self.told.was_ever_ready { None } else { self.console_link().await };
         let revision =
             self.rights.driver().revision().map(|revision| revision.short()).unwrap_or_default();
         let text = format!(
@@ -302,11 +308,11 @@ impl ClusterTask {
         self.say(&text);
         if !std::mem::replace(&mut self.told.was_ever_ready, true) {
             self.edits.clear();
-            self.tell_summary(cluster);
+            self.tell_summary(cluster, console);
         }
     }
 
-    fn tell_summary(&self, cluster: &ValidatedCluster) {
+    fn tell_summary(&self, cluster: &ValidatedCluster, console: Option<String>) {
         let Some(compiled) = self.rights.driver().compiled() else { return };
         let summary = Summary {
             cluster,
@@ -316,6 +322,7 @@ impl ClusterTask {
             store: &self.platform.store,
             manifests: &self.platform.manifests,
             client_address: self.platform.client_address,
+            console,
         };
         self.platform.console.text(&format!("\n{}\n", summary.text()));
     }

@@ -26,6 +26,8 @@ pub(super) struct Summary<'a> {
     pub(super) store: &'a Store,
     pub(super) manifests: &'a str,
     pub(super) client_address: ClientAddress,
+    /// The link to the console.
+    pub(super) console: Option<String>,
 }
 
 /// Lines to paste: who publishes what, and who is given it under which filter.
@@ -47,6 +49,9 @@ impl Summary<'_> {
             let is_mqtt = at < self.cluster.listeners.len();
             let scheme = if is_mqtt { listener.protocol.scheme() } else { "https" };
             self.row(&mut text, &format!("{} ({scheme})", listener.name), &addresses.join("  "));
+        }
+        if let Some(link) = &self.console {
+            self.row(&mut text, "console", link);
         }
         self.row(&mut text, "CA certificate", &self.ca());
         for user in self.desired.users.iter().take(LISTED_MAX) {

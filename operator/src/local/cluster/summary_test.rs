@@ -77,6 +77,7 @@ impl Scene {
                 listeners: BTreeMap::from([("tls".to_owned(), 8883 + ordinal)]),
                 peer: 1,
                 admin: 2,
+                console: None,
             },
         };
         let brokers: Vec<Configured> = (0..3).map(configured).collect();
@@ -89,6 +90,7 @@ impl Scene {
             store: &Store::new(&state),
             manifests: "m",
             client_address: ClientAddress::default(),
+            console: None,
         };
         summary.text()
     }

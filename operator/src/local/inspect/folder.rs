@@ -32,8 +32,7 @@ impl StateFolder {
 
     /// The manifests that the operator refuses, in words.
     pub(crate) fn refusals(&self) -> Vec<String> {
-        let complaints = self.0.session().unwrap_or_default().complaints;
-        complaints.iter().filter(|one| one.is_refusal).map(ToString::to_string).collect()
+        self.0.refusals()
     }
 
     /// The objects of a kind, in one namespace or in all.

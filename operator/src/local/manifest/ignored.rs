@@ -3,13 +3,16 @@
 use serde_json::Value;
 
 /// Fields of an MqttCluster or an MqttUser that have no meaning here.
-const CLUSTER_FIELDS: [&str; 13] = [
+const CLUSTER_FIELDS: [&str; 16] = [
     "image",
     "resources",
     "storage.size",
     "storage.className",
     "discovery",
     "enrolment.service",
+    "console.service",
+    "console.protocol",
+    "console.acknowledgePlaintext",
     "tls.authority.issuerRef",
     "authentication.x509.issuerRef",
     "monitoring.podMonitor",

@@ -1,14 +1,15 @@
 //! What brokers in memory answer.
 
 use broker_admin_api::{
-    AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DrainRequest, DrainStatus,
-    ErrorBody, MembershipChanged, MoveRequest, MoveStatus, PolicyChangeApplied, PromoteRequest,
-    Reason, RemoveRequest, TransferAccepted, TransferRequest,
+    AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DiagnosisReport,
+    DrainRequest, DrainStatus, ErrorBody, MembershipChanged, MoveRequest, MoveStatus,
+    PolicyChangeApplied, PromoteRequest, Reason, RemoveRequest, TransferAccepted, TransferRequest,
 };
 use broker_policy::records::{Owner, Ownership};
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
 use broker_revocation::{ListChanges, ListQuery, RevokeRequest, Revoked};
 use operator_core::policy::OWNED_RECORDS_LEVEL;
+use serde::de::IgnoredAny;
 
 use super::FakeBrokers;
 use crate::broker_admin::{Answer, BrokerAdmin, BrokerEndpoint};
@@ -202,6 +203,18 @@ impl BrokerAdmin for FakeBrokers {
             found.moves.moved += request.clients;
             found.moves.note = request.note.clone().or(found.moves.note.take());
             Ok(found.moves.clone())
+        })
+    }
+
+    fn diagnosis<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        report: &'a DiagnosisReport,
+    ) -> Answer<'a, IgnoredAny> {
+        self.answer(broker, |state| {
+            state.diagnoses.push(report.clone());
+            // They answer as brokers of 0.1.0 do, which must be no fault.
+            Err(ErrorBody::new(Reason::NotFound, "no such path"))
         })
     }
 

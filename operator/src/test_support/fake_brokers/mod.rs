@@ -53,6 +53,7 @@ impl FakeBrokers {
                 foreign: Vec::new(),
                 provenance: Default::default(),
                 changes: Vec::new(),
+                diagnoses: Vec::new(),
                 is_policy_refused: false,
                 spreads_clients: false,
                 feature_level: 1,
@@ -221,6 +222,12 @@ impl FakeBrokers {
     #[must_use]
     pub fn changes(&self) -> Vec<String> {
         self.lock().changes.clone()
+    }
+
+    /// The diagnoses that were sent to any broker, in order.
+    #[must_use]
+    pub fn diagnoses(&self) -> Vec<broker_admin_api::DiagnosisReport> {
+        self.lock().diagnoses.clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

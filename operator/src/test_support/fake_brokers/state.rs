@@ -22,6 +22,7 @@ pub(super) struct State {
     pub(super) foreign: Vec<RecordKey>,
     pub(super) provenance: BTreeMap<RecordKey, Provenance>,
     pub(super) changes: Vec<String>,
+    pub(super) diagnoses: Vec<broker_admin_api::DiagnosisReport>,
     pub(super) is_policy_refused: bool,
     /// Whether moved clients go to all brokers alike. Otherwise they return to their own.
     pub(super) spreads_clients: bool,

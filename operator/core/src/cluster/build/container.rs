@@ -76,7 +76,7 @@ fn pod_name() -> EnvVar {
 }
 
 fn ports(cluster: &ValidatedCluster) -> Vec<ContainerPort> {
-    let public = cluster.public_ports();
+    let public = cluster.open_ports();
     let listeners = public.iter().map(|l| (l.name.as_str(), l.port));
     let own = [("peer", i32::from(PEER_PORT)), ("admin", i32::from(ADMIN_PORT))];
     own.into_iter()

@@ -60,7 +60,7 @@ pub struct ClusterResources {
     pub config_map: ConfigMap,
     /// The Service by which brokers find each other.
     pub headless_service: Service,
-    /// A Service for each listener.
+    /// A Service for each listener, and for an exposed console.
     pub listener_services: Vec<Service>,
     /// Keeps a quorum while nodes are drained; `None` where there is none to keep.
     pub pod_disruption_budget: Option<PodDisruptionBudget>,
@@ -82,6 +82,7 @@ pub fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> ClusterResources
             .public_ports()
             .iter()
             .map(|listener| service::build_for_listener(cluster, listener))
+            .chain(service::build_for_console(cluster))
             .collect(),
         pod_disruption_budget: pod_disruption_budget(cluster),
         network_policy: network_policy::build(cluster),

@@ -16,10 +16,10 @@ use crate::cluster::{Platform, ValidatedCluster};
 /// The label that Kubernetes puts on each namespace.
 pub(crate) const NAMESPACE_NAME_LABEL: &str = "kubernetes.io/metadata.name";
 
-/// Clients reach the listeners, brokers reach brokers, the operator's namespace reaches the admin API.
-/// The kubelet's probes are not subject to policies.
+/// Everybody reaches the listeners and an exposed console, brokers reach brokers, and the operator's
+/// namespace reaches the admin API. The kubelet's probes are not subject to policies.
 pub(super) fn build(cluster: &ValidatedCluster) -> NetworkPolicy {
-    let listeners = cluster.public_ports().iter().map(|listener| port(listener.port)).collect();
+    let listeners = cluster.open_ports().iter().map(|listener| port(listener.port)).collect();
     let brokers = NetworkPolicyPeer {
         pod_selector: Some(selector(cluster.names.selector_labels())),
         ..NetworkPolicyPeer::default()

@@ -1,12 +1,12 @@
-//! Services: one between the brokers, one in front of each listener. Pure.
+//! Services: one between the brokers, one in front of each listener and the console. Pure.
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use operator_api::cluster::Listener;
 
 use super::metadata;
-use crate::cluster::ValidatedCluster;
 use crate::cluster::names::{ADMIN_PORT, PEER_PORT};
+use crate::cluster::{ValidatedCluster, console};
 
 /// The headless Service: it names brokers before they are ready, as they become ready only once
 /// they have found each other.
@@ -42,6 +42,17 @@ pub(super) fn build_for_listener(cluster: &ValidatedCluster, listener: &Listener
         }),
         ..Service::default()
     }
+}
+
+/// The Service of an exposed console. It also leads to brokers that are not ready, because the console
+/// is needed most when none is.
+pub(super) fn build_for_console(cluster: &ValidatedCluster) -> Option<Service> {
+    let mut service = build_for_listener(cluster, &cluster.console_port()?);
+    let spec = service.spec.as_mut()?;
+    spec.publish_not_ready_addresses = Some(true);
+    spec.ports.as_mut()?.first_mut()?.app_protocol =
+        cluster.console.as_ref().map(|spec| console::scheme(spec).to_owned());
+    Some(service)
 }
 
 fn port(name: &str, port: i32) -> ServicePort {

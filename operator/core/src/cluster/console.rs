@@ -1,0 +1,156 @@
+//! `spec.console`: the brokers' `[console]`, and its port. Pure.
+
+use broker_config as config;
+use operator_api::cluster::{Console, ConsoleOidc, ConsoleProtocol, Listener};
+
+use super::authentication::{from_file, tls};
+use super::configuration::Placement;
+use super::secret_files::{Content, SecretFiles};
+use super::{Platform, Problem, ProblemReason, ValidatedCluster};
+use crate::rollout::{History, is_at_least};
+
+/// The name of its port and its Service.
+pub(super) const CONSOLE: &str = "console";
+/// The port on Kubernetes, unless the spec names one.
+const PORT: i32 = 8445;
+/// The feature level at which brokers know `[console]`.
+const LEVEL: u32 = 6;
+
+/// Whether a broker program of this version reads `[console]`. An older one would not start.
+#[must_use]
+pub fn has_console(version: &str) -> bool {
+    is_at_least(version, "0.2.0")
+}
+
+pub(super) fn scheme(spec: &Console) -> &'static str {
+    match spec.protocol {
+        ConsoleProtocol::Https => "https",
+        ConsoleProtocol::Http => "http",
+    }
+}
+
+impl ValidatedCluster {
+    /// The console's port on Kubernetes, in the form of a listener.
+    pub(super) fn console_port(&self) -> Option<Listener> {
+        let spec = self.console.as_ref()?;
+        let (port, service) = (spec.port.unwrap_or(PORT), spec.service.clone());
+        Some(Listener { name: CONSOLE.into(), port, service, ..Listener::tls() })
+    }
+
+    /// The ports of a pod that are open to everybody.
+    pub(super) fn open_ports(&self) -> Vec<Listener> {
+        self.public_ports().into_iter().chain(self.console_port()).collect()
+    }
+
+    /// The URL of the console's Service.
+    pub(super) fn console_url(&self) -> Option<String> {
+        let spec = self.console.as_ref().filter(|_| self.platform != Platform::Local)?;
+        Some(format!("{}://{}", scheme(spec), self.listener_address(&self.console_port()?)))
+    }
+
+    /// Removes `spec.console` while the brokers are too old for it.
+    pub(super) fn hold_back_console(&mut self, history: &History) -> Option<Problem> {
+        self.console.as_ref()?;
+        let problem = self.too_old(history, LEVEL, &["spec.console"])?;
+        self.console = None;
+        Some(problem)
+    }
+}
+
+/// Finds a listener with the console's name. The broker's own checks cover the rest.
+pub(super) fn check(cluster: &ValidatedCluster) -> Option<Problem> {
+    cluster.console.as_ref()?;
+    let message = format!("console: its Service needs the name {CONSOLE:?}: rename that listener");
+    let is_taken = cluster.listeners.iter().any(|listener| listener.name == CONSOLE);
+    is_taken.then(|| Problem::new(ProblemReason::InvalidValue, message))
+}
+
+/// `[console]`. A port on loopback speaks plain HTTP, so that a browser needs no CA.
+pub(super) fn table(cluster: &ValidatedCluster, placement: &Placement) -> config::Console {
+    let listen = placement.console_listen;
+    let (Some(address), Some(spec)) = (listen, &cluster.console) else {
+        return config::Console { listen, ..config::Console::default() };
+    };
+    let is_open = !address.ip().is_loopback();
+    let tls = is_open && spec.protocol == ConsoleProtocol::Https;
+    let mut files = SecretFiles::within(&placement.copies_dir);
+    config::Console {
+        listen,
+        tls,
+        acknowledge_plaintext: is_open && !tls && spec.acknowledge_plaintext,
+        external_url: spec.external_url.clone(),
+        read_only: spec.read_only,
+        oidc: spec.oidc.as_ref().map(|spec| oidc(spec, &mut files)),
+        ..config::Console::default()
+    }
+}
+
+/// Notes the entries of Secrets that the brokers read for logins.
+pub(super) fn note_files(cluster: &ValidatedCluster, files: &mut SecretFiles) {
+    if let Some(spec) = cluster.console.as_ref().and_then(|console| console.oidc.as_ref()) {
+        oidc(spec, files);
+    }
+}
+
+fn oidc(spec: &ConsoleOidc, files: &mut SecretFiles) -> config::ConsoleOidc {
+    files.field = "console.oidc".into();
+    let (secret, roles) = (spec.client_secret_ref.as_ref(), spec.roles.clone());
+    config::ConsoleOidc {
+        issuer: spec.issuer.clone(),
+        client_id: spec.client_id.clone(),
+        client_secret: secret.map(|at| from_file(files.key(at, "clientSecret", Content::Text))),
+        scopes: spec.scopes.clone(),
+        username_claim: spec.username_claim.clone(),
+        groups_claim: spec.groups_claim.clone(),
+        roles: config::OidcRoles {
+            viewer: roles.viewer,
+            operator: roles.operator,
+            administrator: roles.administrator,
+        },
+        tls: tls(&spec.tls, files),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::configuration::render;
+    use crate::cluster::fixture::{cluster, facts, validated};
+    use crate::cluster::validate;
+
+    #[test]
+    fn only_a_port_that_others_reach_gets_tls_or_the_acknowledgement() {
+        let table = |spec: &str, listen: &str| {
+            let cluster = validated(&format!("{{version: 0.2.0, console: {spec}}}"));
+            let console_listen = listen.parse().ok();
+            let placement = Placement { console_listen, ..Placement::kubernetes(&cluster) };
+            let text = render(&cluster, &placement).unwrap().text;
+            let table = config::Config::parse(&text).unwrap().console;
+            text.contains("[console]").then_some((table.tls, table.acknowledge_plaintext))
+        };
+        let plain = "{protocol: http, acknowledgePlaintext: true}";
+        assert_eq!(table("{}", "[::]:8445"), Some((true, false)));
+        assert_eq!(table(plain, "[::]:8445"), Some((false, true)));
+        assert_eq!(table("{}", "127.0.0.1:8445"), Some((false, false)));
+        assert_eq!(table("null", "127.0.0.1:8445"), Some((false, false)));
+        assert_eq!(table("{readOnly: true}", "none, for an older program"), None);
+        assert!(has_console(env!("CARGO_PKG_VERSION")) && !has_console("0.1.0"));
+    }
+
+    #[test]
+    fn a_console_that_cannot_work_is_refused_with_its_field() {
+        let oidc = "externalURL: 'https://a', oidc: {issuer: 'https://b', clientID: c, roles: {}}";
+        for (spec, said) in [
+            ("console: {}, listeners: [{name: console, port: 8883}]", "rename that listener"),
+            ("console: {port: 8883}", "console.listen and listener"),
+            ("console: {port: 8444}, enrolment: {}", "console.listen"),
+            ("console: {externalURL: 'https://a/?b'}", "spec.console: "),
+            (&format!("console: {{{oidc}}}"), "name the groups"),
+            ("brokerConfig: {console: {tls: true}}", "spec.console"),
+        ] {
+            let spec = format!("{{version: 0.2.0, {spec}}}");
+            let problems = validate(&cluster(&spec), &facts()).unwrap_err();
+            assert!(problems.iter().any(|it| it.message.contains(said)), "{spec}: {problems:?}");
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! The operator's own diagnosis, for the console's overview. It borrows the objects, because a cluster
+//! may have ten thousand users. Pure.
+
+use broker_admin_api::{DiagnosisReport, OperatorFinding};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use operator_api::{Condition, MqttUser, MqttUserStatus};
+
+use super::conditions::{self, CHECK_OPERATOR};
+use super::{Area, Evidence, Symptom, objects};
+use crate::condition::is_true;
+
+/// A longer message is cut. The object's status has all of it.
+const MESSAGE_CHARS_MAX: usize = 500;
+
+/// What is wrong with a cluster and its objects.
+#[derive(Debug)]
+pub struct Findings {
+    symptoms: Vec<Symptom>,
+    is_cluster_ready: bool,
+    now: Timestamp,
+}
+
+impl Findings {
+    /// Those in the cluster's own status, and its refused manifests.
+    #[must_use]
+    pub fn of(evidence: &Evidence) -> Self {
+        let mut symptoms = conditions::symptoms(evidence);
+        conditions::reduce_to_restore(evidence, &mut symptoms);
+        let generation = evidence.cluster.status.as_ref().and_then(|it| it.observed_generation);
+        let is_cluster_ready = is_true(evidence.conditions(), "Ready", generation);
+        Self { symptoms, is_cluster_ready, now: evidence.now }
+    }
+
+    /// Whether the cluster's status says `Ready`.
+    #[must_use]
+    pub const fn is_cluster_ready(&self) -> bool {
+        self.is_cluster_ready
+    }
+
+    /// Adds those of an object that names the cluster. `conditions` is `None` without a status.
+    pub fn add(&mut self, kind: &str, metadata: &ObjectMeta, conditions: Option<&[Condition]>) {
+        let found = objects::of_object(kind, metadata, conditions.unwrap_or_default());
+        self.symptoms.extend(found.into_iter().map(Symptom::into_warning));
+    }
+
+    /// Adds those of a user and its certificate.
+    pub fn add_user(&mut self, user: &MqttUser, status: Option<&MqttUserStatus>) {
+        let Some(status) = status else { return };
+        self.add("MqttUser", &user.metadata, Some(&status.conditions));
+        let overdue = objects::of_certificate(user, status, self.now);
+        self.symptoms.extend(overdue.map(Symptom::into_warning));
+    }
+
+    /// The report, with causes before effects. The same findings give the same report.
+    #[must_use]
+    pub fn report(mut self) -> DiagnosisReport {
+        // The brokers know better whether they serve, and the operator is about to see the latest edit.
+        self.symptoms.retain(|one| {
+            !matches!(one.area, Area::Quorum | Area::Readiness) && one.advice != CHECK_OPERATOR
+        });
+        self.symptoms
+            .sort_by(|a, b| (a.severity, a.area, &a.object).cmp(&(b.severity, b.area, &b.object)));
+        let (count, room) = (self.symptoms.len(), DiagnosisReport::FINDINGS_MAX - 1);
+        let mut findings: Vec<_> = self.symptoms.into_iter().take(room).map(finding).collect();
+        findings.extend((count > room).then(|| OperatorFinding {
+            object: "other objects".to_owned(),
+            message: format!("{} more findings are left out", count - room),
+            next_step: Some("`kubectl mqtt status -o json` lists all".to_owned()),
+        }));
+        DiagnosisReport { findings }
+    }
+}
+
+fn finding(symptom: Symptom) -> OperatorFinding {
+    let Symptom { object, mut message, advice, .. } = symptom;
+    if let Some((end, _)) = message.char_indices().nth(MESSAGE_CHARS_MAX) {
+        message.replace_range(end.., "…");
+    }
+    OperatorFinding { object, message, next_step: Some(advice) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::fixture::cluster;
+    use crate::condition::{Finding, set_conditions};
+
+    const NOW: Timestamp = Timestamp::UNIX_EPOCH;
+
+    fn failing(types: &[&'static str], message: &str) -> Vec<Condition> {
+        let found: Vec<_> =
+            types.iter().map(|it| Finding::new(it, false, "Bad", message)).collect();
+        let mut conditions = Vec::new();
+        set_conditions(&mut conditions, &found, Some(1), NOW);
+        conditions
+    }
+
+    #[test]
+    fn a_report_is_bounded_and_leaves_out_what_brokers_know_or_what_passes() {
+        let mut cluster = cluster("{version: 0.2.0}");
+        let types = ["QuorumHealthy", "Available", "CertificatesValid"];
+        cluster.status.get_or_insert_default().conditions = failing(&types, &"ä".repeat(9_000));
+        let mut findings = Findings::of(&Evidence::new(cluster, String::new(), NOW));
+        let named = |name: String| ObjectMeta { name: Some(name), ..ObjectMeta::default() };
+        findings.add("MqttAcl", &named("a-new-one".into()), None);
+        for number in (0..150).rev() {
+            findings.add(
+                "MqttAcl",
+                &named(format!("b{number:03}")),
+                Some(&failing(&["Ready"], "")),
+            );
+        }
+        let all = findings.report().findings;
+        assert_eq!([&all[0].object, &all[1].object], ["mqttcluster/fleet", "mqttacl/b000"]);
+        assert_eq!(all[0].message.chars().count(), MESSAGE_CHARS_MAX + 1);
+        assert_eq!(all.len(), DiagnosisReport::FINDINGS_MAX);
+        assert_eq!(all[99].message, "52 more findings are left out");
+    }
+}

@@ -1,0 +1,109 @@
+//! `console`: a proxy on loopback for the caller's browser, or a link to the console's own port.
+
+mod gate;
+mod proxy;
+
+use std::net::Ipv4Addr;
+use std::process::Stdio;
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use broker_admin_api::{AdminRole, LinkRequest, LoginLink, path};
+use clap::Args;
+use kube::ResourceExt as _;
+use operator_api::MqttCluster;
+use serde_json::json;
+use tokio::net::TcpListener;
+
+use self::gate::Gate;
+use self::proxy::Proxy;
+use super::brokers::Brokers;
+use super::lasting::Lasting;
+use super::output::Answer;
+use super::platform::Platform;
+use super::session::Session;
+
+#[derive(Debug, Args)]
+pub(super) struct ConsoleArgs {
+    /// The MqttCluster.
+    #[arg(value_name = "CLUSTER", value_parser = super::args::name)]
+    name: Option<String>,
+    /// Print a one-time link to the console's own port, and end. On Kubernetes it needs spec.console.
+    #[arg(long, conflicts_with_all = ["port", "no_browser"])]
+    print: bool,
+    /// Give that link a lower role than yours.
+    #[arg(long, requires = "print", value_parser = super::roles::role())]
+    role: Option<AdminRole>,
+    /// The proxy's port on 127.0.0.1 [default: any free one].
+    #[arg(long)]
+    port: Option<u16>,
+    /// Print the proxy's link, and don't open it [default: open it with $BROWSER or the desktop's browser].
+    #[arg(long)]
+    no_browser: bool,
+}
+
+pub(super) async fn console(session: &Session, args: &ConsoleArgs) -> Result<Answer> {
+    let cluster = session.cluster(args.name.as_deref()).await?;
+    if args.print {
+        return link(session, &cluster, args.role).await;
+    }
+    let port = args.port.unwrap_or(0);
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
+    let listener =
+        listener.with_context(|| format!("port {port} can't be used: choose another"))?;
+    let proxy = Arc::new(Proxy {
+        gate: Gate::new(listener.local_addr()?.port()).into(),
+        brokers: Lasting::open(session, &cluster).await?,
+        is_json: session.is_json,
+    });
+    session.progress.stop();
+    let link = proxy.print_link();
+    let name = cluster.name_any();
+    session
+        .progress
+        .note(&format!("the link works once; the console of {name} is open until Ctrl-C"));
+    let browser = async {
+        if !args.no_browser && !open_browser(&link) {
+            session.progress.note("no browser was started: open the link yourself");
+        }
+        proxy.brokers.keep(session).await
+    };
+    tokio::select! {
+        served = Arc::clone(&proxy).serve(listener) => served.context("the proxy has failed")?,
+        never = browser => match never {},
+    }
+    Ok(Answer::STREAMED)
+}
+
+/// Returns whether a program for that was found. It may run for as long as the browser does.
+fn open_browser(link: &str) -> bool {
+    let usual = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
+    let named = std::env::var_os("BROWSER").filter(|name| !name.is_empty());
+    let mut command = tokio::process::Command::new(named.unwrap_or(usual.into()));
+    command.arg(link).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    // Ctrl-C is for the proxy, and must not close the browser.
+    command.process_group(0).spawn().is_ok()
+}
+
+async fn link(session: &Session, cluster: &MqttCluster, role: Option<AdminRole>) -> Result<Answer> {
+    let urls = cluster.status.as_ref().map_or(&[][..], |status| &status.console_urls);
+    let first = urls.first().with_context(|| match session.platform {
+        Platform::Kubernetes(_) => {
+            "this cluster exposes no console: leave --print out, or set spec.console"
+        }
+        Platform::Local(_) => {
+            "the brokers have no console: wait for their start, or use a newer mqtt-broker"
+        }
+    })?;
+    let brokers = Brokers::of(session, cluster).await?;
+    let broker = brokers.newest().await?;
+    let link: LoginLink = brokers.ask(broker, path::LOGIN_LINKS, &LinkRequest { role }).await?;
+    // Without Kubernetes, each broker has its own address.
+    let own = brokers.all.iter().zip(urls).find(|(one, _)| *one == broker).map(|(_, url)| url);
+    let external = cluster.spec.console.as_ref().and_then(|spec| spec.external_url.as_ref());
+    if external.is_none() && matches!(session.platform, Platform::Kubernetes(_)) {
+        session.progress.note("this address works inside Kubernetes: set spec.console.externalURL");
+    }
+    let url = link.at(external.or(own).unwrap_or(first));
+    Ok(Answer::done(&url, json!({"url": url, "expires_at": link.expires_at})))
+}

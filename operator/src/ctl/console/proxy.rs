@@ -1,0 +1,123 @@
+//! The proxy's HTTP: it answers logins itself, and passes the rest to a broker's admin port.
+
+use std::sync::Arc;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse as _, Response};
+use axum::{Json, Router};
+use broker_admin_api::{
+    CONSOLE_HEADER, ErrorBody, LoggedOut, LoginMethods, LoginRequest, Reason, path,
+};
+use bytes::Bytes;
+use http::request::Parts;
+use http::{StatusCode, header};
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::net::TcpListener;
+
+use super::super::lasting::{Asker, Lasting};
+use super::super::output::write_entry;
+use super::gate::{Gate, Verdict};
+
+/// The largest body of the browser that has logged in, in bytes.
+const BODY_BYTES_MAX: usize = 16 << 20;
+const LOGIN_BYTES_MAX: usize = 4 << 10;
+/// The browser's headers that reach a broker. Its cookies and tokens don't.
+const PASSED_ON: [&str; 5] =
+    ["accept", "accept-encoding", "content-type", "if-none-match", CONSOLE_HEADER];
+/// A broker's headers that concern only its own connection or address.
+const KEPT_BACK: [&str; 4] =
+    ["connection", "transfer-encoding", "set-cookie", "strict-transport-security"];
+
+pub(super) struct Proxy {
+    pub(super) gate: Mutex<Gate>,
+    pub(super) brokers: Lasting,
+    pub(super) is_json: bool,
+}
+
+impl Proxy {
+    pub(super) async fn serve(self: Arc<Self>, listener: TcpListener) -> std::io::Result<()> {
+        axum::serve(listener, Router::new().fallback(answer).with_state(self)).await
+    }
+
+    /// Ends the browser's session, and prints the link for the next one.
+    pub(super) fn print_link(&self) -> String {
+        let link = self.gate.lock().new_link();
+        // The browser may have the link although nobody reads the output.
+        let _ = write_entry(self.is_json, &link, &json!({"url": link}));
+        link
+    }
+
+    async fn log_in(&self, body: Body) -> Response {
+        let body = to_bytes(body, LOGIN_BYTES_MAX).await.unwrap_or_default();
+        let link = serde_json::from_slice::<LoginRequest>(&body).ok().and_then(|it| it.link);
+        let Some(cookie) = link.and_then(|link| self.gate.lock().redeem(&link)) else {
+            let message =
+                "this proxy takes only its own link, once: run the command `console` again";
+            return refusal(Reason::Unauthenticated, message);
+        };
+        let mut whoami = http::Request::new(Bytes::new());
+        *whoami.uri_mut() = http::Uri::from_static(path::WHOAMI);
+        // The link is spent, so the browser gets its cookie even if no broker answers now.
+        ([(header::SET_COOKIE, cookie)], self.send(Asker::Caller, &whoami).await).into_response()
+    }
+
+    async fn pass_on(&self, asker: Asker, head: &Parts, target: &str, body: Body) -> Response {
+        let limit = if asker == Asker::Caller { BODY_BYTES_MAX } else { 0 };
+        let Ok(body) = to_bytes(body, limit).await else {
+            return refusal(Reason::PayloadTooLarge, &format!("send at most {limit} bytes"));
+        };
+        let mut request = http::Request::builder().method(head.method.clone()).uri(target);
+        for (name, value) in head.headers.iter().filter(|it| PASSED_ON.contains(&it.0.as_str())) {
+            request = request.header(name, value);
+        }
+        match request.body(body) {
+            Ok(request) => self.send(asker, &request).await,
+            Err(error) => refusal(Reason::BadRequest, &error.to_string()),
+        }
+    }
+
+    async fn send(&self, asker: Asker, request: &http::Request<Bytes>) -> Response {
+        match self.brokers.send(asker, request).await {
+            // The page would show its login, which can't help here.
+            Ok(answer) if answer.status() == StatusCode::UNAUTHORIZED && asker == Asker::Caller => {
+                let said = serde_json::from_slice::<ErrorBody>(answer.body()).map(|it| it.message);
+                let message =
+                    format!("the broker refuses your certificate: {}", said.unwrap_or_default());
+                refusal(Reason::Unavailable, &message)
+            }
+            Ok(mut answer) => {
+                for name in KEPT_BACK {
+                    answer.headers_mut().remove(name);
+                }
+                answer.map(Body::from)
+            }
+            Err(error) => refusal(Reason::Unavailable, &format!("{error:#}")),
+        }
+    }
+}
+
+async fn answer(State(proxy): State<Arc<Proxy>>, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    let verdict = proxy.gate.lock().judge(&head);
+    match verdict {
+        Verdict::Admitted(target) => proxy.pass_on(Asker::Caller, &head, target, body).await,
+        Verdict::Anonymous(target) => proxy.pass_on(Asker::Stranger, &head, target, body).await,
+        Verdict::Login => proxy.log_in(body).await,
+        Verdict::Logout => {
+            proxy.print_link();
+            Json(LoggedOut { ended: true }).into_response()
+        }
+        Verdict::Methods => Json(LoginMethods { oidc: false, accounts: false }).into_response(),
+        Verdict::Unauthenticated => {
+            refusal(Reason::Unauthenticated, "open the link that the command `console` has printed")
+        }
+        Verdict::Forbidden(message) => refusal(Reason::Forbidden, message),
+    }
+}
+
+fn refusal(reason: Reason, message: &str) -> Response {
+    let status = StatusCode::from_u16(reason.http_status()).unwrap_or(StatusCode::BAD_GATEWAY);
+    (status, Json(ErrorBody::new(reason, message))).into_response()
+}
