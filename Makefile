@@ -18,12 +18,19 @@ FAULTS ?= 300
 BINARIES ?=
 BIN     := $(or $(BINARIES),$(TARGET)/release)
 RELEASE := $(if $(BINARIES),@true,$(CARGO) build --workspace --release)
+# broker/build.rs tries again to build a missing console when this changes.
+NODE_VERSION := $(shell node --version 2>/dev/null)
+ifneq ($(NODE_VERSION),)
+export DUNLIN_NODE := $(NODE_VERSION)
+endif
 # The programs that users run.
 PROGRAMS := --bin mqtt-broker --bin mqtt-operator --bin kubectl-mqtt
+CONSOLE := broker/console
+BROWSER  = BINARIES=$(abspath $(or $(BINARIES),$(TARGET)/debug)) CHROMIUM=$${CHROMIUM:-$$(command -v chromium)}
 # The parts of `make verify`.
-CHECKS := $(addprefix check-,format clippy without-drivers rustdoc tree licences charts workflows)
+CHECKS := $(addprefix check-,format clippy console without-drivers rustdoc tree licences charts workflows)
 
-.PHONY: $(CHECKS) help build run example-pipeline example-bridge test test-tools test-previous test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
+.PHONY: $(CHECKS) help build run example-fleet example-pipeline example-bridge test test-console screenshot test-tools test-previous test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
 
 help: ## what there is
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -35,6 +42,10 @@ run: ## three brokers on this machine from examples/quickstart, until Ctrl-C
 	$(CARGO) build --workspace --profile quick $(PROGRAMS)
 	$(TARGET)/quick/mqtt-operator local up -f examples/quickstart/
 
+example-fleet: ## a few hundred simulated devices and the console on this machine, until Ctrl-C
+	$(CARGO) build --workspace --profile quick $(PROGRAMS) --bin example-fleet
+	./examples/fleet/run.sh $(TARGET)/quick
+
 example-pipeline: ## devices, a rule and PostgreSQL on this machine
 example-bridge: ## a bridge to Mosquitto on this machine
 example-pipeline example-bridge:
@@ -43,6 +54,16 @@ example-pipeline example-bridge:
 
 test: ## unit, golden and property tests, controllers, real brokers and clients on loopback (CRATE=broker-core, ONLY=word)
 	./e2e/test.sh
+
+test-console: $(CONSOLE)/node_modules ## the console in Chromium, against real brokers (ONLY=word)
+	$(if $(BINARIES),@true,$(CARGO) build --workspace --examples $(PROGRAMS) --bin example-fleet)
+	$(BROWSER) npm test --silent --prefix $(CONSOLE) -- $(if $(ONLY),--grep "$(ONLY)")
+
+screenshot: ## the README's picture of the console, from the example's fleet
+	PICTURE=1 $(MAKE) --no-print-directory test-console
+
+$(CONSOLE)/node_modules: $(CONSOLE)/package-lock.json
+	npm ci --silent --ignore-scripts --prefix $(CONSOLE) && touch $@
 
 test-tools: ## fetch Paho, MQTT.js, a login service and Kafka for the tests that use them
 	./e2e/tools.sh
@@ -90,7 +111,7 @@ bench-micro: ## decode, encode, match, rights, without sockets (ARGS='-- decode'
 
 verify: ## read-only checks: format, lints, docs, layers, conformance, licences, advisories, generated files
 	@./xtask/verify-tools.sh $(VERIFY_WITHOUT)
-	@$(MAKE) --no-print-directory $(filter-out $(VERIFY_WITHOUT:deny=check-licences) $(VERIFY_WITHOUT:helm=check-charts),$(CHECKS))
+	@$(MAKE) --no-print-directory $(filter-out $(VERIFY_WITHOUT:deny=check-licences) $(VERIFY_WITHOUT:helm=check-charts) $(VERIFY_WITHOUT:npm=check-console),$(CHECKS))
 ifeq ($(filter machete,$(VERIFY_WITHOUT)),)
 	@if command -v cargo-machete >/dev/null; then $(CARGO) machete; \
 	else echo "cargo-machete is not installed: unused dependencies were not looked for (cargo install --locked cargo-machete)"; fi
@@ -100,6 +121,8 @@ check-format:
 	$(CARGO) fmt --all --check
 check-clippy:
 	$(CARGO) clippy --quiet --workspace --all-targets -- -D warnings
+check-console: $(CONSOLE)/node_modules
+	npm run --silent check --prefix $(CONSOLE)
 # In a build of the workspace, the simulation would switch the drivers on again.
 check-without-drivers:
 	$(CARGO) clippy --quiet --package broker --no-default-features -- -D warnings
@@ -126,6 +149,7 @@ fix: ## format, and write the generated files anew
 	$(TARGET)/debug/xtask crds
 	$(TARGET)/debug/xtask reference
 	@if command -v helm >/dev/null; then ./charts/golden.sh; fi
+	@if [ -d $(CONSOLE)/node_modules ]; then npm run --silent fix --prefix $(CONSOLE); fi
 
 crds: ## write the CRDs in crds/ and in the chart from the Rust types
 	$(CARGO) xtask crds
@@ -154,6 +178,7 @@ chart: ## the packaged Helm chart, with the CRDs, in dist/
 deb: ## the broker's Debian package in dist/, with Cargo.toml's version
 	@$(CARGO) deb --version >/dev/null 2>&1 || { echo "make deb needs cargo-deb: cargo install --locked cargo-deb" >&2; exit 1; }
 	$(RELEASE) --bin mqtt-broker
+	./images/has-console.sh $(BIN)/mqtt-broker
 	mkdir -p dist
 	install -D $(BIN)/mqtt-broker $(TARGET)/deb/release/mqtt-broker
 	CARGO_TARGET_DIR=$(TARGET)/deb $(CARGO) deb --package broker --no-build $(if $(filter %/debug,$(BINARIES)),--fast) --output dist/

@@ -69,7 +69,7 @@ const UNFINISHED: [&str; 4] = ["todo!(", "unimplemented!(", "FIXME", "#[ignore"]
 pub(crate) fn run(root: &Path) -> Result<()> {
     let mut breaches = Vec::new();
     let mut sources = Vec::new();
-    let folders = ["broker", "operator", "e2e", "xtask"].map(|name| root.join(name));
+    let folders = ["broker", "operator", "e2e", "examples", "xtask"].map(|name| root.join(name));
     for file in files_of_type("rs", &folders)? {
         let text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
         let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
@@ -186,7 +186,8 @@ pub(crate) fn files_of_type(wanted: &str, folders: &[PathBuf]) -> Result<Vec<Pat
         for entry in fs::read_dir(&folder).with_context(|| folder.display().to_string())? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if path.is_dir() && name != "target" && !name.starts_with('.') {
+            if path.is_dir() && name != "target" && name != "node_modules" && !name.starts_with('.')
+            {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extension == wanted) {
                 found.push(path);

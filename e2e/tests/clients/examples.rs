@@ -2,6 +2,10 @@
 
 use std::process::Command;
 
+use anyhow::{Result, ensure};
+use e2e::browser::Browser;
+use test_kit::{DEADLINE, Process, within};
+
 use crate::cluster::{binaries, root, turn};
 
 /// The example prints these texts in this order, and leaves no file behind.
@@ -37,4 +41,30 @@ fn the_bridge_carries_both_ways_and_through_an_outage_of_mosquitto() {
             "headquarters receives plant-7/telemetry/pump-2 63.5",
         ],
     );
+}
+
+#[test]
+fn the_fleet_connects_gives_the_console_something_to_show_and_stops() -> Result<()> {
+    let (folder, log) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
+    let mut command = Command::new(root().join("examples/fleet/run.sh"));
+    command.arg(binaries()).arg(format!("--listener-port-base={}", test_kit::free_ports(8)));
+    let mut fleet =
+        Process::logged(command.env("TMPDIR", folder.path()), log.path())?.ending_in_order();
+    let wait = within(3 * DEADLINE).every(std::time::Duration::from_millis(500));
+    let mut browser = fleet.until(wait, "a link", |fleet| Browser::with_link(&fleet.printed()))?;
+    browser.log_in()?;
+    for (path, body, part) in [
+        ("v1/all/clients/list", r#"{"search": "gateway-porto-03"}"#, "gateway-porto-03"),
+        ("v1/clients/events", r#"{"only_refused": true}"#, "charger-leeds-09"),
+        ("v1/dead-letters/list", r#"{"name": "too-warm"}"#, "fridge-porto-02"),
+    ] {
+        fleet.until(wait, part, |_| {
+            let text = browser.ask("POST", path, body)?.text();
+            ensure!(text.contains(part), "{text}");
+            Ok(())
+        })?;
+    }
+    drop(fleet);
+    ensure!(folder.path().read_dir()?.count() == 0, "it leaves no file behind");
+    Ok(())
 }

@@ -1,0 +1,5 @@
+# Three brokers. run.sh adds an MqttUser for each device and service.
+apiVersion: mqtt.dunlin.io/v1alpha1
+kind: MqttCluster
+metadata: {name: fleet}
+spec: {version: 0.2.0, replicas: 3}

@@ -1,0 +1,150 @@
+//! The devices and services of the fleet, and their MqttUsers. Pure.
+
+use std::collections::BTreeMap;
+
+use crate::readings::{CHARGER, FRIDGE, GATEWAY, Kind, METER, PUMP};
+
+const SITES: [&str; 4] = ["gdansk", "leeds", "lyon", "porto"];
+/// The devices of each site.
+const KINDS: [(&Kind, u8); 5] =
+    [(&METER, 30), (&PUMP, 14), (&CHARGER, 12), (&FRIDGE, 6), (&GATEWAY, 3)];
+
+/// The devices that give the console something to explain.
+const HABITS: [(&str, Habit); 10] = [
+    ("pump-gdansk-04", Habit::Flaps),
+    ("charger-leeds-09", Habit::WrongPassword),
+    ("meter-lyon-07", Habit::WrongTopic),
+    ("fridge-porto-02", Habit::BrokenProbe),
+    ("fridge-lyon-05", Habit::TooWarm),
+    ("pump-leeds-11", Habit::Leaves),
+    ("pump-porto-03", Habit::Leaves),
+    ("charger-porto-06", Habit::Leaves),
+    ("charger-porto-07", Habit::Leaves),
+    ("gateway-gdansk-03", Habit::Leaves),
+];
+
+/// How a client behaves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Habit {
+    Steady,
+    /// It loses its connection every few seconds.
+    Flaps,
+    /// It connects once, so the queue of its session grows.
+    Leaves,
+    WrongPassword,
+    /// It reports under a topic that no ACL allows.
+    WrongTopic,
+    /// Some of its readings are no numbers.
+    BrokenProbe,
+    /// Its readings trigger the rule.
+    TooWarm,
+}
+
+/// What a client does.
+pub(crate) enum Job {
+    /// It reports below this topic, and takes commands.
+    Device(&'static Kind, String),
+    /// It subscribes to these filters.
+    Reader(&'static [&'static str]),
+    /// It sends commands to these topics in turn.
+    Dispatcher(Vec<String>),
+}
+
+/// One client.
+pub(crate) struct Member {
+    pub(crate) client_id: String,
+    pub(crate) user: String,
+    pub(crate) job: Job,
+    pub(crate) habit: Habit,
+    pub(crate) has_certificate: bool,
+    /// Whether its session outlives its connection.
+    pub(crate) is_durable: bool,
+}
+
+impl Member {
+    fn service(client_id: &str, user: &str, job: Job) -> Self {
+        let (client_id, user) = (client_id.to_owned(), user.to_owned());
+        Self {
+            client_id,
+            user,
+            job,
+            habit: Habit::Steady,
+            has_certificate: false,
+            is_durable: false,
+        }
+    }
+
+    fn device(site: &str, kind: &'static Kind, number: u8) -> Self {
+        let name = format!("{}-{site}-{number:02}", kind.name);
+        let job = Job::Device(kind, format!("sites/{site}/{}/{name}", kind.name));
+        Self {
+            habit: HABITS.iter().find(|(own, _)| *own == name).map_or(Habit::Steady, |it| it.1),
+            has_certificate: kind.has_certificate,
+            is_durable: kind.is_durable,
+            ..Self::service(&name, &name, job)
+        }
+    }
+
+    fn manifest(&self) -> String {
+        let labels = match &self.job {
+            Job::Device(kind, _) => format!("role: device, kind: {}", kind.name),
+            Job::Reader(_) => "role: reader".to_owned(),
+            Job::Dispatcher(_) => "role: dispatcher".to_owned(),
+        };
+        let method = if self.has_certificate { "x509" } else { "password" };
+        format!(
+            "---\napiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttUser\n\
+             metadata: {{name: {}, labels: {{{labels}}}}}\n\
+             spec: {{clusterRef: {{name: fleet}}, authentication: {{{method}: {{}}}}}}\n",
+            self.user
+        )
+    }
+}
+
+/// All clients, the services first.
+pub(crate) fn members() -> Vec<Member> {
+    let mut devices = Vec::new();
+    for site in SITES {
+        for (kind, count) in KINDS {
+            devices.extend((1..=count).map(|number| Member::device(site, kind, number)));
+        }
+    }
+    let ingest =
+        |id| Member::service(id, "ingest", Job::Reader(&["$share/ingest/sites/+/+/+/telemetry"]));
+    let reader = |name, filters| Member::service(name, name, Job::Reader(filters));
+    let services = [
+        ingest("ingest-1"),
+        ingest("ingest-2"),
+        ingest("ingest-3"),
+        Member {
+            has_certificate: true,
+            ..reader("control-room", &["alerts/#", "sites/+/+/+/state"])
+        },
+        Member {
+            habit: Habit::Leaves,
+            is_durable: true,
+            ..reader("cold-chain-archive", &["sites/lyon/fridge/+/telemetry", "alerts/#"])
+        },
+        Member::service("dispatcher", "dispatcher", Job::Dispatcher(commanded(&devices))),
+    ];
+    services.into_iter().chain(devices).collect()
+}
+
+/// The topics of commands. Every second command goes to an absent device.
+fn commanded(devices: &[Member]) -> Vec<String> {
+    let topics = |habit| {
+        let chosen = devices.iter().filter(move |it| it.is_durable && it.habit == habit);
+        chosen.filter_map(|device| match &device.job {
+            Job::Device(_, base) => Some(format!("{base}/commands")),
+            _ => None,
+        })
+    };
+    let pairs = topics(Habit::Steady).zip(topics(Habit::Leaves).cycle());
+    pairs.flat_map(<[String; 2]>::from).collect()
+}
+
+/// One MqttUser for each user, as YAML.
+pub(crate) fn manifests() -> String {
+    let by_user = members().into_iter().map(|member| (member.user.clone(), member.manifest()));
+    by_user.collect::<BTreeMap<_, _>>().into_values().collect()
+}
