@@ -3,6 +3,7 @@
 //! Nothing here opens a socket, reads a clock, draws a random number or starts a thread: bytes and
 //! times come in as arguments, frames and effects go out as values.
 
+pub mod bans;
 pub mod claim;
 pub mod cluster_state;
 mod connection;
@@ -18,6 +19,10 @@ pub mod retained;
 pub mod router;
 pub mod session;
 pub mod stored;
+pub mod survey;
 pub mod suspicion;
+pub mod tap;
+pub mod timeline;
+pub mod way;
 
 pub use mqtt_protocol::{codec, topic, types};

@@ -8,25 +8,40 @@
 mod access;
 mod audit;
 mod backup;
+mod bans;
 mod binding;
 mod caller;
+mod certificates;
 mod clients;
 mod cluster;
 mod console;
+mod definitions;
 mod drain;
 mod guard;
+mod history;
+mod live;
+mod login;
 mod membership;
+mod messages;
 mod moves;
+mod openapi;
+mod overview;
+mod paging;
+mod peers;
 mod permits;
 mod person;
 mod policy;
 mod refusal;
 mod revocation;
+mod rights;
+mod route;
 mod routes;
+mod rule_trial;
 mod rules;
 mod serve;
 mod socket;
 mod status;
+mod timeline;
 mod token;
 mod usage;
 
@@ -41,6 +56,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::forwarding::Integrations;
+use crate::history::History;
 use crate::login::Logins;
 use crate::metrics::Metrics;
 use broker_cluster::Links;
@@ -53,8 +69,15 @@ use broker_tls::TlsStore;
 use serve::{serve, serve_open};
 
 pub use crate::parts::AdminParts;
+pub use openapi::openapi;
+pub(crate) use permits::RequestPermits;
+pub(crate) use refusal::Refusal;
+pub(crate) use rights::{FileTerms, RightsFiles};
 pub use serve::ADMIN_CONNECTIONS_MAX;
-pub(crate) use socket::serve_socket;
+pub(crate) use serve::{
+    ConnectionError, HANDSHAKE_TIMEOUT, OPEN_HEAD_TIMEOUT, requests, serve_console,
+};
+pub(crate) use socket::{serve_socket, socket_path};
 
 /// Binds the admin listener and serves in a task of `tasks`; gives the address.
 ///
@@ -63,10 +86,12 @@ pub(crate) use socket::serve_socket;
 pub async fn start(
     tasks: &mut JoinSet<()>,
     listen: SocketAddr,
-    parts: AdminParts,
+    context: AdminContext,
 ) -> io::Result<SocketAddr> {
     let (listener, address) = bind(listen).await?;
-    tasks.spawn(serve(listener, context(parts)));
+    tasks.spawn(login::catch_up(context.clone()));
+    tasks.spawn(peers::serve(context.clone(), routes::questions()));
+    tasks.spawn(serve(listener, context));
     Ok(address)
 }
 
@@ -78,10 +103,10 @@ pub async fn start(
 pub async fn start_metrics(
     tasks: &mut JoinSet<()>,
     listen: SocketAddr,
-    parts: AdminParts,
+    context: AdminContext,
 ) -> io::Result<SocketAddr> {
     let (listener, address) = bind(listen).await?;
-    tasks.spawn(serve_open(listener, context(parts)));
+    tasks.spawn(serve_open(listener, context));
     Ok(address)
 }
 
@@ -91,10 +116,15 @@ async fn bind(listen: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
     Ok((listener, address))
 }
 
-fn context(parts: AdminParts) -> AdminContext {
+/// What all listeners of the admin API share.
+#[must_use]
+pub fn context(parts: AdminParts) -> AdminContext {
     let started_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    parts.meta.sessions().set_started_at(broker_core::types::Millis(started_at * 1_000));
     let gauges = Arc::new(usage::Gauges::of(&parts));
+    let desk = Arc::new(login::Desk::of(&parts));
     let metrics = Metrics::new(parts.clone());
+    let history = Arc::new(History::new(parts.clone()));
     AdminContext {
         facts: Arc::new(NodeFacts {
             cluster_id: parts.identity.cluster_id,
@@ -117,7 +147,13 @@ fn context(parts: AdminParts) -> AdminContext {
         tls: parts.tls,
         backups: Arc::new(Semaphore::new(1)),
         gauges,
+        history,
+        diagnosis: Arc::default(),
+        files: parts.files,
+        config: parts.config,
+        desk,
         moves: Arc::default(),
+        live: live::Desk::default(),
         metrics: Arc::new(move || metrics.text()),
     }
 }
@@ -170,5 +206,11 @@ pub struct AdminContext {
     logins: Arc<Logins>,
     integrations: Integrations,
     gauges: Arc<usage::Gauges>,
+    pub(crate) history: Arc<History>,
+    diagnosis: Arc<overview::Diagnosis>,
+    files: Option<Arc<dyn RightsFiles>>,
+    config: Arc<broker_config::Config>,
+    desk: Arc<login::Desk>,
     moves: Arc<moves::Moves>,
+    live: live::Desk,
 }

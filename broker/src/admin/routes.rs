@@ -1,123 +1,143 @@
-//! Paths, their roles and their handlers.
+//! The table of routes, and the router that follows from it.
 
 use std::time::Duration;
 
-use axum::extract::rejection::JsonRejection;
-use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, get, post};
+use axum::routing::{self, MethodRouter};
 use axum::{Json, Router};
-use broker_admin_api::AdminRole::{self, Administrator, Operator, Viewer};
-use broker_admin_api::{BrokerStatus, Reason, path};
+use broker_admin_api::AdminRole::{self, Viewer};
+use broker_admin_api::{Reason, path};
+use serde_json::Value;
 
 use super::guard::{self, Guard};
+use super::peers::Served;
 use super::refusal::Refusal;
-use super::{
-    AdminContext, access, audit, backup, binding, clients, cluster, drain, membership, moves,
-    person, policy, revocation, rules, status, token,
-};
-
-/// Longest body of a policy change: JSON is longer than the log's own form of it.
-const CHANGE_BYTES_MAX: usize = 16 << 20;
+use super::route::{Answer, Route, get};
+use super::{AdminContext, status};
 
 /// Longest time of a request; above what the meta group gives a step.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(super) type Answer<T> = Result<Json<T>, Refusal>;
-pub(super) type Body<T> = Result<Json<T>, JsonRejection>;
+/// What a broker that stands alone refuses. Its files give its policy, and it has no peers.
+const OF_CLUSTERS: [&str; 9] = [
+    path::BOOTSTRAP,
+    path::CLIENTS_MOVE,
+    path::DEMOTE,
+    path::LEARNERS,
+    path::POLICY_CHANGES,
+    path::REMOVE,
+    path::RESTORE,
+    path::TRANSFER,
+    path::VOTERS,
+];
 
-/// A route, after the lowest role that may call it. Only probes and metrics have none.
-type Route<'a> = (AdminRole, &'a str, MethodRouter<AdminContext>);
-
-fn probes() -> Router<AdminContext> {
-    Router::new().route(path::HEALTHZ, get(healthz)).route(path::READYZ, get(readyz))
+/// All routes but probes and metrics. A viewer's routes change nothing, and show neither payloads nor
+/// hashes. An operator's change neither rights nor membership.
+pub(super) fn table() -> impl Iterator<Item = Route> {
+    let areas = [
+        vec![
+            get(Viewer, path::WHOAMI, guard::whoami, "The caller's name and role."),
+            get(Viewer, path::OPENAPI, document, "This document."),
+        ],
+        super::access::routes(),
+        super::audit::routes(),
+        super::backup::routes(),
+        super::bans::routes(),
+        super::binding::routes(),
+        super::certificates::routes(),
+        super::clients::routes(),
+        super::cluster::routes(),
+        super::definitions::routes(),
+        super::drain::routes(),
+        super::history::routes(),
+        super::login::routes(),
+        super::membership::routes(),
+        super::live::routes(),
+        super::messages::routes(),
+        super::moves::routes(),
+        super::overview::routes(),
+        super::person::routes(),
+        super::policy::routes(),
+        super::revocation::routes(),
+        super::rights::routes(),
+        super::rule_trial::routes(),
+        super::rules::routes(),
+        super::status::routes(),
+        super::timeline::routes(),
+        super::token::routes(),
+    ];
+    areas.into_iter().flatten()
 }
 
-fn open() -> Router<AdminContext> {
-    probes().route(path::METRICS, get(metrics))
+/// All questions that peers may ask.
+pub(super) fn questions() -> Vec<Served> {
+    let areas = [
+        super::clients::questions(),
+        super::certificates::questions(),
+        super::login::questions(),
+        super::live::questions(),
+        super::messages::questions(),
+        super::history::questions(),
+        super::overview::questions(),
+        super::rules::questions(),
+        super::timeline::questions(),
+    ];
+    areas.into_iter().flatten().collect()
+}
+
+fn probes() -> Router<AdminContext> {
+    Router::new()
+        .route(path::HEALTHZ, routing::get(healthz))
+        .route(path::READYZ, routing::get(readyz))
 }
 
 /// Numbers and health, and nothing else: what is served without TLS.
 pub(super) fn open_routes(context: AdminContext) -> Router {
     let paths = "here are /metrics, /healthz and /readyz, for GET";
-    open()
+    probes()
+        .route(path::METRICS, routing::get(metrics))
         .fallback(async move || (StatusCode::NOT_FOUND, paths))
         .layer(from_fn(in_time))
         .with_state(context)
 }
 
-fn closed(context: &AdminContext) -> Router<AdminContext> {
-    let bucket = format!("{}/{{number}}", path::POLICY_BUCKETS);
-    let long = DefaultBodyLimit::max(CHANGE_BYTES_MAX);
-    let routes = [
-        // These change nothing, and show neither payloads nor hashes.
-        (Viewer, path::WHOAMI, get(guard::whoami)),
-        (Viewer, path::STATUS, get(read_status)),
-        (Viewer, path::CLUSTER, get(cluster::cluster)),
-        (Viewer, path::SHARDS, get(cluster::shards)),
-        (Viewer, path::DRAIN, get(drain::status)),
-        (Viewer, path::POLICY_EXPLAIN, post(access::explain)),
-        (Viewer, path::CLIENTS_LIST, post(clients::list)),
-        (Viewer, path::CLIENTS_DESCRIBE, post(clients::describe)),
-        (Viewer, path::REVOCATIONS_LIST, post(revocation::list)),
-        // These change neither rights nor membership.
-        (Operator, path::CLIENTS_DISCONNECT, post(clients::disconnect)),
-        (Operator, path::CLIENTS_MOVE, post(moves::begin)),
-        (Operator, path::DRAIN, post(drain::begin)),
-        (Operator, path::TRANSFER, post(membership::transfer)),
-        (Operator, path::AUDIT, get(audit::list)),
-        // Rights, membership and stored data.
-        (Administrator, path::POLICY_DIGESTS, get(policy::digests)),
-        (Administrator, bucket.as_str(), get(policy::bucket)),
-        (Administrator, path::POLICY_CHANGES, post(policy::change).layer(long)),
-        (Administrator, path::POLICY_OWNERS, post(policy::owners).layer(long)),
-        (Administrator, path::POLICY_RECORDS, post(policy::records).layer(long)),
-        (Administrator, path::TOKENS, get(token::list).post(token::create)),
-        (Administrator, path::TOKENS_REVOKE, post(token::revoke)),
-        (Administrator, path::BINDINGS, get(binding::list).post(binding::set)),
-        (Administrator, path::BINDINGS_REMOVE, post(binding::remove)),
-        (Administrator, path::REVOCATIONS, post(revocation::revoke).layer(long)),
-        (Administrator, path::BOOTSTRAP, post(membership::bootstrap)),
-        (Administrator, path::LEARNERS, post(membership::add_learner)),
-        (Administrator, path::VOTERS, post(membership::promote)),
-        (Administrator, path::DEMOTE, post(membership::demote)),
-        (Administrator, path::REMOVE, post(membership::remove)),
-        (Administrator, path::BACKUP, get(backup::backup)),
-        (Administrator, path::PERSON_DESCRIBE, post(person::find)),
-        (Administrator, path::PERSON_EXPORT, post(person::export)),
-        (Administrator, path::PERSON_FORGET, post(person::forget)),
-    ];
-    guarded(context, routes).merge(guarded(context, rules::routes()))
-}
-
-fn guarded<const N: usize>(context: &AdminContext, routes: [Route<'_>; N]) -> Router<AdminContext> {
-    routes.into_iter().fold(Router::new(), |router, (needed, path, handlers)| {
-        let guard = Guard { records: context.records.clone(), needed, path: path.into() };
-        router.route(path, handlers.route_layer(from_fn_with_state(guard, guard::check)))
-    })
-}
-
 /// All paths.
 pub(super) fn routes(context: AdminContext) -> Router {
-    // A whole state takes the time that it takes; each piece of it has a time of its own.
-    let untimed = guarded(&context, [(Administrator, path::RESTORE, post(backup::restore))])
-        .method_not_allowed_fallback(wrong_method)
-        .route_layer(DefaultBodyLimit::disable());
-    let health = match context.metrics_need_viewer {
-        true => probes().merge(guarded(&context, [(Viewer, path::METRICS, get(metrics))])),
-        false => open(),
+    let guarded = |role: Option<AdminRole>, path: &str, handler: MethodRouter<_>| match role {
+        None => handler,
+        Some(needed) => {
+            let guard = Guard { context: context.clone(), needed, path: path.into() };
+            handler.route_layer(from_fn_with_state(guard, guard::check))
+        }
     };
-    with_refusals(health.merge(closed(&context))).merge(untimed).with_state(context)
-}
-
-/// Refuses other paths, other methods and requests that take too long.
-pub(super) fn with_refusals<S: Clone + Send + Sync + 'static>(router: Router<S>) -> Router<S> {
+    let is_alone = context.gauges.config.cluster.is_none();
+    let numbers = routing::get(metrics).layer(from_fn(in_time));
+    let numbers = guarded(context.metrics_need_viewer.then_some(Viewer), path::METRICS, numbers);
+    let router = table().fold(probes().route(path::METRICS, numbers), |router, route| {
+        let handler = match is_alone && OF_CLUSTERS.contains(&route.path) {
+            true => routing::post(no_cluster),
+            false => route.handler,
+        };
+        let handler = guarded(route.role, route.path, handler);
+        router.route(
+            route.path,
+            match route.is_timed {
+                true => handler.layer(from_fn(in_time)),
+                false => handler,
+            },
+        )
+    });
     router
         .fallback(async || Refusal::new(Reason::NotFound, "no such path in the admin API"))
         .method_not_allowed_fallback(wrong_method)
-        .layer(from_fn(in_time))
+        .with_state(context)
+}
+
+async fn no_cluster() -> Refusal {
+    Refusal::new(Reason::NotFound, "this route is for clusters, and this broker stands alone")
 }
 
 async fn wrong_method() -> Refusal {
@@ -156,6 +176,6 @@ async fn metrics(State(context): State<AdminContext>) -> Result<String, Refusal>
     Ok(tokio::task::spawn_blocking(move || (context.metrics)()).await?)
 }
 
-async fn read_status(State(context): State<AdminContext>) -> Json<BrokerStatus> {
-    Json(status::read(&context))
+async fn document() -> Answer<Value> {
+    Ok(Json(tokio::task::spawn_blocking(super::openapi).await?))
 }

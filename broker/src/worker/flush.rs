@@ -17,6 +17,7 @@ use super::authentication::{
 };
 use super::connection::{close_in_time, linger, write_when_there_is_room};
 use super::connection_log;
+use super::refused::{QUOTA_USED, Why};
 use super::socket::{Phase, Socket};
 use super::state::Worker;
 use broker_cluster::threads::ToHub;
@@ -61,6 +62,7 @@ impl Worker {
         }
         self.forward();
         self.tell_applied();
+        self.engine.borrow_mut().stamp_taps(|| self.now());
         let engine = self.engine.borrow();
         self.handle.counters.publish(engine.counters());
         let waiting = self.hub.waiting()
@@ -95,6 +97,7 @@ impl Worker {
                 Ok(bytes) => {
                     // The first that a client is told is whether it is in.
                     socket.place.waits_for_client();
+                    socket.bytes_out.update(|sum| sum + bytes as u64);
                     self.engine.borrow_mut().output_written(self.now(), connection, bytes);
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
@@ -150,10 +153,7 @@ impl Worker {
             Effect::Control(message) => self.submit(*message),
             Effect::Dropping { client_id } => tell_dropping(&client_id),
             Effect::Refused { connection, client_id, username, reason } => {
-                let address = self.socket(connection).and_then(|socket| socket.address());
-                let username = name_of(username.as_deref()).map(|name| self.shown(name));
-                let reason = self.reason_of_revoked(connection).unwrap_or(&reason);
-                connection_log::tell_refused(address, client_id.as_ref(), username, reason);
+                self.refused_by_engine(connection, client_id.as_ref(), username.as_deref(), reason);
             }
             Effect::Denied { connection, client_id, username, action, topic } => {
                 let socket = connection.and_then(|connection| self.socket(connection));
@@ -252,6 +252,9 @@ impl Worker {
         }
         let Ok(verified) = self.shared.passwords.verify(hash, password) else {
             counters.authentication_shed();
+            let reason = "the broker is busy with other clients' passwords";
+            let username = request.username.as_deref().map(|name| self.shown(name));
+            self.note_refused(connection, None, username, reason.into());
             let reason_code = ReasonCode::ServerBusy;
             return self.answer(connection, AuthOutcome::Refused { reason_code });
         };
@@ -274,7 +277,7 @@ impl Worker {
         reason: RefusalReason,
     ) {
         self.handle.counters.authentication_refused();
-        self.tell_refused(connection, request, reason.as_str());
+        self.tell_refused(connection, request, (reason.as_str(), reason.to_string().into()));
         self.answer(
             connection,
             AuthOutcome::Refused {
@@ -284,20 +287,19 @@ impl Worker {
     }
 
     /// A refused User Name for the log. A valid token is refused too while its service is down.
-    fn shown<'a>(&self, username: &'a str) -> &'a str {
+    pub(super) fn shown<'a>(&self, username: &'a str) -> &'a str {
         let may_be_token = self.shared.logins.takes_any_name_as_token()
             && self.engine.borrow().policy().client(username).is_none();
         if may_be_token { "(token)" } else { without_token(username) }
     }
 
-    fn tell_refused(&self, connection: ConnectionId, request: &AuthRequest, reason: &str) {
-        let address = self.socket(connection).and_then(|socket| socket.address());
+    fn tell_refused(&self, connection: ConnectionId, request: &AuthRequest, why: Why<'_>) {
         let username = request
             .username
             .as_deref()
             .map(|name| self.shown(name))
             .or(request.certificate_name.as_deref());
-        connection_log::tell_refused(address, Some(&request.client_id), username, reason);
+        self.tell_of_refusal(connection, Some(&request.client_id), username, why);
     }
 
     /// The client is who it says: it comes in if its user may have a connection more.
@@ -315,7 +317,7 @@ impl Worker {
                 if name_of(Some(username)).is_some()
                     && !self.may_enter(&socket, username, client_id) =>
             {
-                self.tell_refused(connection, request, "ConnectionsOfUser");
+                self.tell_refused(connection, request, ("ConnectionsOfUser", QUOTA_USED.into()));
                 AuthOutcome::Refused { reason_code: ReasonCode::QuotaExceeded }
             }
             _ => outcome,

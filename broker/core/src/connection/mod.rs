@@ -9,6 +9,7 @@ mod pending_ack;
 mod rate_limit;
 mod topic_alias;
 
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use slab::Slab;
@@ -26,6 +27,7 @@ pub(crate) use topic_alias::TopicAliases;
 use crate::codec::ReasonCode;
 use crate::router::Message;
 use crate::session::SessionSlot;
+use crate::tap::Taps;
 use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion};
 
 /// Index of a connection in its engine.
@@ -103,6 +105,16 @@ impl Stage {
     }
 }
 
+/// The PUBLISH packets of a connection. Packed, since every idle connection has them.
+#[derive(Debug, Clone, Copy, Default)]
+#[repr(Rust, packed(4))]
+pub(crate) struct MessageCounts {
+    pub(crate) received: u64,
+    pub(crate) sent: u64,
+    /// Those that were not sent, as they are larger than the client accepts.
+    pub(crate) too_large: u32,
+}
+
 /// A Network Connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -120,6 +132,7 @@ pub(crate) struct Connection {
     /// A packet that has not arrived whole, or what arrived while paused.
     pub(crate) input: Vec<u8>,
     pub(crate) last_received: Millis,
+    pub(crate) counts: MessageCounts,
     /// One and a half times the Keep Alive; 0 for none.
     pub(crate) keep_alive_millis: u32,
     /// The client's Maximum Packet Size.
@@ -172,6 +185,7 @@ impl Connection {
             is_paused: false,
             input: Vec::new(),
             last_received: now,
+            counts: MessageCounts::default(),
             keep_alive_millis: 0,
             packet_bytes_max: u32::MAX,
             wants_problem_information: true,
@@ -213,6 +227,7 @@ pub(crate) struct Outlet<'a> {
     pub(crate) packet_bytes_max: u32,
     /// The aliases of topics sent to it, if it takes any.
     pub(crate) aliases: Option<&'a mut OutboundAliases>,
+    pub(crate) counts: &'a mut MessageCounts,
     /// The buffer to append to.
     pub(crate) out: &'a mut Vec<u8>,
 }
@@ -221,9 +236,13 @@ pub(crate) struct Outlet<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     slots: Slab<Connection>,
+    /// The clients' addresses and ports, by slot.
+    addresses: Vec<Option<(IpAddr, u16)>>,
     generation: u32,
     pub(crate) touched: Vec<ConnectionId>,
     pub(crate) pool: BufferPool,
+    /// `None` while nobody looks. They are here because every step of the engine can reach this.
+    pub(crate) taps: Option<Box<Taps>>,
 }
 
 /// The slot that an identifier names.
@@ -236,8 +255,22 @@ impl Connections {
         self.generation = self.generation.wrapping_add(1);
         let entry = self.slots.vacant_entry();
         let id = ConnectionId(u64::from(self.generation) << 32 | entry.key() as u64);
+        match self.addresses.get_mut(entry.key()) {
+            Some(earlier) => *earlier = None,
+            None => self.addresses.resize(entry.key() + 1, None),
+        }
         entry.insert(Connection::new(id, now, origin));
         id
+    }
+
+    pub(crate) fn set_address(&mut self, id: ConnectionId, address: Option<SocketAddr>) {
+        if self.get(id).is_some() {
+            self.addresses[slot_of(id) as usize] = address.map(|it| (it.ip(), it.port()));
+        }
+    }
+
+    pub(crate) fn address(&self, id: ConnectionId) -> Option<SocketAddr> {
+        self.get(id).and_then(|_| self.addresses[slot_of(id) as usize]).map(SocketAddr::from)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -285,6 +318,7 @@ impl Connections {
             listener: connection.listener,
             packet_bytes_max: connection.packet_bytes_max,
             aliases: connection.outbound_aliases.as_deref_mut(),
+            counts: &mut connection.counts,
             out: connection.output.tail(&mut self.pool),
         })
     }

@@ -76,7 +76,7 @@ pub struct Drops {
     /// Sessions that begin to lose messages, as they have no room: each is told once until its queue has
     /// been empty.
     pub dropping: Vec<ClientId>,
-    /// The dropped deliveries one by one, if a feed wants their events.
+    /// The dropped deliveries one by one, if a feed or a trace wants them.
     pub undelivered: Vec<Undelivered>,
 }
 

@@ -102,7 +102,7 @@ impl<'a> Applying<'a> {
             limits,
             context,
             applied: SessionBatchResult {
-                lists_undelivered: store.feeds().want(super::UNDELIVERED_TOPIC),
+                lists_undelivered: store.lists_undelivered(),
                 ..SessionBatchResult::default()
             },
         }
@@ -208,6 +208,8 @@ impl<'a> Applying<'a> {
             Operation::Forget { username, topics } => self.forget(username, &topics),
             Operation::Withdraw { session, seqs } => self.withdraw(session, &seqs),
             Operation::Delay(form) => self.delay(form),
+            Operation::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
+            Operation::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),
             Operation::Expire { sessions_max } => self.expire(sessions_max),
             Operation::NodeGone { node, start } => {
                 self.process_gone(|holder| holder.node == node && holder.start <= start);

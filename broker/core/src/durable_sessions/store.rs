@@ -1,7 +1,7 @@
 //! All durable sessions as of the last applied log entry. Pure; read by workers while the cluster
 //! thread writes.
 
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::control::{Control, SessionTotals};
@@ -11,7 +11,7 @@ use super::sessions::Shard;
 use super::{SHARDS, SessionHolder, SessionKey, shard_of};
 use crate::cluster_state::Feature;
 use crate::feeds::FeedStore;
-use crate::session::SubscriptionState;
+use crate::session::{Since, SubscriptionState};
 use crate::stored::{InMemory, MessageStore};
 use crate::topic::is_shared;
 use crate::types::{Millis, NodeId, PacketId, QoS};
@@ -48,7 +48,9 @@ pub struct SessionStore {
     feeds: FeedStore,
     messages: Arc<dyn MessageStore>,
     is_disk_low: AtomicBool,
+    is_traced: AtomicBool,
     feature_level: AtomicU16,
+    started_at: AtomicU32,
 }
 
 /// Whether messages of QoS 1 and 2 for this Subscription go by way of its shard's tree.
@@ -86,7 +88,9 @@ impl SessionStore {
             feeds: FeedStore::default(),
             messages,
             is_disk_low: AtomicBool::default(),
+            is_traced: AtomicBool::default(),
             feature_level: AtomicU16::default(),
+            started_at: AtomicU32::default(),
         }
     }
 
@@ -111,6 +115,25 @@ impl SessionStore {
     /// What [`Self::is_disk_low`] says from now on. Nothing that is replicated depends on it.
     pub fn set_disk_low(&self, is_low: bool) {
         self.is_disk_low.store(is_low, Ordering::Relaxed);
+    }
+
+    /// Notes the start of this process. A message from a snapshot counts as waiting since then.
+    pub fn set_started_at(&self, now: Millis) {
+        self.started_at.store(Since::at(now).0, Ordering::Relaxed);
+    }
+
+    pub(super) fn started_at(&self) -> Since {
+        Since(self.started_at.load(Ordering::Relaxed))
+    }
+
+    /// Whether a trace on this node wants the dropped deliveries. Nothing that is replicated depends on it.
+    pub(crate) fn set_traced(&self, is_traced: bool) {
+        self.is_traced.store(is_traced, Ordering::Relaxed);
+    }
+
+    /// Whether a feed or a trace wants each dropped delivery.
+    pub(super) fn lists_undelivered(&self) -> bool {
+        self.is_traced.load(Ordering::Relaxed) || self.feeds.want(super::UNDELIVERED_TOPIC)
     }
 
     /// Whether all brokers know it, as of the last applied entry.

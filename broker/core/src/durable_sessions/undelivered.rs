@@ -43,7 +43,7 @@ impl Drops {
 }
 
 impl SessionBatchResult {
-    /// Lists messages that a session does not get, if a feed wants to know.
+    /// Lists messages that a session does not get, if a feed or a trace wants to know.
     pub(super) fn note_undelivered<'a>(
         &mut self,
         at: Millis,

@@ -14,6 +14,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, Subscribe};
 use crate::connection::{Asked, Connection, ConnectionSlot, TopicAnswer, slot_of};
 use crate::engine::parts::Deliveries;
+use crate::engine::trace::Lost;
 use crate::session::{Delivery, Session, SessionSlot};
 use crate::types::{ConnectionId, Millis};
 
@@ -158,6 +159,8 @@ impl Deliveries<'_> {
         let is_first = self.sessions.get(slot).is_some_and(|session| session.queue.is_empty());
         if !is_first || self.source_lets_receive(now, connection, publish.topic) != Some(false) {
             self.enqueue(now, slot, publish, delivery);
+        } else {
+            self.outputs().tap(|tap| tap.lost(slot, publish, Lost::Denied));
         }
     }
 

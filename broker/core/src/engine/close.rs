@@ -7,6 +7,7 @@ use super::{Effect, Engine, Profile};
 use crate::codec::packet::{Disconnect, Packet};
 use crate::connection::{Stage, Will, slot_of};
 use crate::engine::parts::Registry;
+use crate::engine::trace::Source;
 use crate::session::{Delivery, Session, SessionSlot};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis};
@@ -26,6 +27,8 @@ impl Engine {
     pub fn connection_closed(&mut self, now: Millis, connection: ConnectionId) {
         let Some(state) = self.connections.get(connection) else { return };
         if !state.is_closing() {
+            self.note_lost(now, connection);
+            self.outputs().tap(move |tap| tap.broken(connection));
             self.emit_disconnected(now, connection, || "tcp_closed".to_owned());
             self.leave(now, connection, WillFate::Published);
         }
@@ -61,6 +64,8 @@ impl Engine {
             let packet = Packet::Disconnect(Disconnect::new(fault.reason_code()));
             self.send_end(slot_of(id), packet, &fault);
         }
+        self.note_closed(now, id, fault);
+        self.outputs().tap(move |tap| tap.closed(id, fault));
         self.emit_disconnected(now, id, || disconnect_reason(fault));
         self.hang_up(now, id, will);
     }
@@ -196,9 +201,11 @@ impl Engine {
         let Some(mut publish) = will.message.publish() else { return };
         let other = self.config.rewritten_topic(publish.topic);
         publish.topic = other.as_deref().unwrap_or(publish.topic);
+        let source = Source("a will", client_id.as_str(), username);
         // A will has a delay of its own.
         if self.config.is_delayed(publish.topic) || !Self::may_publish(authorizer, publish.topic) {
             self.counters.dropped.count(super::DropReason::PublishDenied);
+            self.outputs().tap(|tap| tap.withheld(source, &publish, "its user may not publish it"));
             return;
         }
         publish.properties.message_expiry_seconds = will.message_expiry_seconds;
@@ -207,6 +214,7 @@ impl Engine {
             self.proposals().retain_due(now, &publish, author);
         }
         self.proposals().offer_due(now, &publish, client_id.as_str(), username);
+        self.outputs().tap(|tap| tap.entered(now, source, &publish));
         self.route(now, &publish, publisher, Scope::All);
     }
 }

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use broker_admin_api::ClientEventKind;
 use broker_policy::{Policy, realm};
 
 use super::close::WillFate;
@@ -43,7 +44,7 @@ impl Engine {
         let certificate_name = connection.certificate_name.clone();
         let certificate_valid_from = connection.certificate_valid_from;
         let refusal = connection.refusal;
-        match self.pending_connect(id, connect, refusal) {
+        match self.pending_connect(now, id, connect, refusal) {
             Ok(pending) if self.deliveries().begin_exchange(id, connect, &pending) => {
                 self.connections.set_stage(id, Stage::Authenticating(Box::new(pending)));
             }
@@ -66,13 +67,16 @@ impl Engine {
             Err(fault) => {
                 let username = connect.user_name.map(Arc::from).or(certificate_name);
                 self.emit_connack(now, id, Attempt::Packet(connect), fault.reason_code());
-                self.refuse_user(now, id, username, fault);
+                let client_id = Some(connect.client_id).filter(|id| !id.is_empty());
+                self.deliveries().tell_refused(id, client_id.map(ClientId::new), username, &fault);
+                self.turn_away(now, id, fault);
             }
         }
     }
 
     fn pending_connect(
         &mut self,
+        now: Millis,
         id: ConnectionId,
         connect: &Connect<'_>,
         refusal: Option<ReasonCode>,
@@ -102,6 +106,7 @@ impl Engine {
         if prefix.is_some_and(|prefix| !client_id.as_str().starts_with(prefix)) {
             return Err(Fault::IdPrefix);
         }
+        self.check_bans(now, id, &client_id, None)?;
         Ok(PendingConnect {
             client_id,
             is_client_id_assigned,
@@ -142,14 +147,20 @@ impl Engine {
         }
         if self.config.options(state.listener).username_as_client_id {
             let Some(name) = realm::name_of(identity.username.as_deref()) else {
+                let reason = "the listener takes the user name as client identifier, and got none";
+                self.note(now, connection, ClientEventKind::Refused, reason);
                 return self.turn_away(now, connection, ReasonCode::NotAuthorized);
             };
             pending.client_id = ClientId::new(name);
         }
-        pending.identity = Some(identity);
         let (client_id, clean_start) = (pending.client_id.clone(), pending.clean_start);
+        if let Err(fault) = self.check_bans(now, connection, &client_id, Some(&identity)) {
+            return self.refuse_user(now, connection, identity.username, fault);
+        }
+        let Some(state) = self.connections.get_mut(connection) else { return };
         let stage = std::mem::replace(&mut state.stage, Stage::AwaitConnect);
-        if let Stage::Authenticating(pending) = stage {
+        if let Stage::Authenticating(mut pending) = stage {
+            pending.identity = Some(identity);
             state.stage = Stage::Claiming(pending);
         }
         self.effects.push(Effect::Claim { connection, client_id, clean_start });
@@ -178,7 +189,11 @@ impl Engine {
                 self.emit_connack(now, id, Attempt::Unreadable, error.reason_code());
                 self.refuse_connect(now, id, *error);
             }
-            _ => self.close(now, id, None, WillFate::Dropped),
+            _ => {
+                let reason = format!("what came is no valid CONNECT: {error}");
+                self.note(now, id, ClientEventKind::Refused, reason);
+                self.close(now, id, None, WillFate::Dropped);
+            }
         }
     }
 
@@ -201,7 +216,7 @@ impl Engine {
         fault: impl Into<Fault>,
     ) {
         let fault = fault.into();
-        self.deliveries().tell_refused(id, username, &fault);
+        self.deliveries().tell_refused(id, None, username, &fault);
         self.turn_away(now, id, fault);
     }
 
@@ -210,6 +225,7 @@ impl Engine {
         self.counters.connects_refused += 1;
         let fault = fault.into();
         self.counters.limits.count(fault.reason_code());
+        self.outputs().tap(move |tap| tap.turned_away(id, fault));
         self.emit_connack(now, id, Attempt::InStage, fault.reason_code());
         let is_told = match self.config.mqtt.profile {
             Profile::Dunlin => true,

@@ -5,11 +5,13 @@
 //! end with the process. Who may publish is asked twice, when the message comes and, by the policy
 //! of that time, when it goes.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_admin_api::PersonRequest;
-use broker_policy::Action;
+use broker_admin_api::TraceVerdict;
+use broker_policy::{Action, Authorizer};
 
 use super::outgoing::seconds_left;
 use super::publish::{Publisher, Scope, expiry};
@@ -17,9 +19,11 @@ use super::{DropReason, Engine, EngineConfig, ProposalId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::durable_sessions::DelayLimits;
+use crate::engine::trace::Source;
 use crate::person::{has_topic, is_user};
 use crate::router::{Author, Message};
 use crate::session::SessionSlot;
+use crate::survey::{DELAYED_STEP, DelayedKey, HeldMessage};
 use crate::types::{ClientId, Millis, QoS};
 
 /// How these topics begin.
@@ -53,7 +57,7 @@ impl DelayedLimits {
 /// The messages that are held, by their time and in their order.
 #[derive(Debug, Default)]
 pub(super) struct Delayed {
-    messages: BTreeMap<(Millis, u64), Held>,
+    messages: BTreeMap<DelayedKey, Held>,
     count: u64,
 }
 
@@ -101,7 +105,11 @@ impl Engine {
         publish: &Publish<'_>,
     ) -> (ReasonCode, Option<ProposalId>) {
         let reason_code = match self.hold(now, slot, publish) {
-            Ok(proposal) => return (ReasonCode::Success, proposal),
+            Ok(proposal) => {
+                let why = "it is held until its delay has passed";
+                self.outputs().tap(|tap| tap.taken(slot, publish, TraceVerdict::Queued, why));
+                return (ReasonCode::Success, proposal);
+            }
             Err(reason_code) => reason_code,
         };
         if reason_code == ReasonCode::NotAuthorized {
@@ -120,18 +128,10 @@ impl Engine {
         slot: SessionSlot,
         publish: &Publish<'_>,
     ) -> Result<Option<ProposalId>, ReasonCode> {
-        let limits = self.config.delayed;
-        let (seconds, topic) = parse(publish.topic).ok_or(ReasonCode::TopicNameInvalid)?;
-        if seconds > limits.seconds_max {
-            return Err(ReasonCode::TopicNameInvalid);
-        }
-        let other = self.config.rewritten_topic(topic);
-        let topic = other.as_deref().unwrap_or(topic);
+        let delay = self.config.delay_of(publish.topic).ok_or(ReasonCode::TopicNameInvalid)?;
+        let (seconds, topic) = (delay.0, &*delay.1);
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
-        // No source can be asked when the message is due, so only a rule allows it.
-        if !Self::may_publish(&session.authorizer, topic)
-            || session.authorizer.is_asked(broker_policy::Action::Publish, topic)
-        {
+        if !Self::may_delay(&session.authorizer, topic) {
             return Err(ReasonCode::NotAuthorized);
         }
         let message = Message::new(&Publish { topic, ..*publish }, expiry(now, publish))
@@ -140,8 +140,8 @@ impl Engine {
             let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
             return Ok(self.proposals().propose_delay(now, slot, &message, packet_id, seconds));
         }
-        let bytes = self.counters.delayed_bytes + message.bytes() as u64;
-        if self.delayed.messages.len() >= limits.messages_max || bytes > limits.bytes_max as u64 {
+        let bytes = message.bytes() as u64;
+        if !self.has_delayed_room(bytes) {
             return Err(ReasonCode::QuotaExceeded);
         }
         let held = Held {
@@ -152,8 +152,48 @@ impl Engine {
         self.delayed.count += 1;
         self.delayed.messages.insert((now.plus_seconds(seconds), self.delayed.count), held);
         self.counters.delayed_messages += 1;
-        self.counters.delayed_bytes = bytes;
+        self.counters.delayed_bytes += bytes;
         Ok(None)
+    }
+
+    /// No source can be asked when the message is due, so only a rule allows it.
+    pub(super) fn may_delay(client: &Authorizer, topic: &str) -> bool {
+        Self::may_publish(client, topic) && !client.is_asked(Action::Publish, topic)
+    }
+
+    /// Whether this engine may hold one more message, of so many bytes.
+    pub(super) fn has_delayed_room(&self, bytes: u64) -> bool {
+        let limits = self.config.delayed;
+        self.delayed.messages.len() < limits.messages_max
+            && self.counters.delayed_bytes + bytes <= limits.bytes_max as u64
+    }
+
+    /// Shows some delayed messages from `first` on, and returns the key of the next one.
+    pub fn show_delayed(
+        &self,
+        first: DelayedKey,
+        visit: &mut impl FnMut(HeldMessage<'_>),
+    ) -> Option<DelayedKey> {
+        let mut rest = self.delayed.messages.range(first..);
+        for (key, Held { message, client_id, username }) in rest.by_ref().take(DELAYED_STEP) {
+            let (client_id, username) = (client_id.as_str(), username.as_deref());
+            visit(HeldMessage { key: *key, message, client_id, username });
+        }
+        rest.next().map(|(key, _)| *key)
+    }
+
+    /// One delayed message.
+    #[must_use]
+    pub fn delayed_message(&self, key: DelayedKey) -> Option<&Message> {
+        self.delayed.messages.get(&key).map(|held| &held.message)
+    }
+
+    /// Takes a delayed message out, so that it is never published.
+    pub fn delete_delayed(&mut self, key: DelayedKey) -> Option<Message> {
+        let held = self.delayed.messages.remove(&key)?;
+        self.counters.delayed_messages -= 1;
+        self.counters.delayed_bytes -= held.message.bytes() as u64;
+        Some(held.message)
     }
 
     /// Drops the messages that [`Delayed::of`] finds.
@@ -183,12 +223,15 @@ impl Engine {
         let Some(mut publish) = message.publish() else { return };
         let username = username.as_deref();
         let author = Author { client_id: client_id.as_str(), username };
+        let source = Source("a delayed message", client_id.as_str(), username);
         if !author.may_publish(&self.policy, publish.topic) {
             self.counters.dropped.count(DropReason::PublishDenied);
+            self.outputs().tap(|tap| tap.withheld(source, &publish, "its user has lost the right"));
             return;
         }
         if message.expires_at() <= now {
             self.counters.dropped.count(DropReason::Expired);
+            self.outputs().tap(|tap| tap.withheld(source, &publish, "it has expired"));
             return;
         }
         publish.properties.message_expiry_seconds = seconds_left(now, message.expires_at());
@@ -200,11 +243,18 @@ impl Engine {
             Some(slot) => Publisher::Session(slot),
             None => Publisher::gone(client_id),
         };
+        self.outputs().tap(|tap| tap.entered(now, source, &publish));
         self.route(now, &publish, publisher, Scope::All);
     }
 }
 
 impl EngineConfig {
+    /// The delay in seconds, and the real topic after rewrites; `None` if either is invalid.
+    pub(super) fn delay_of<'a>(&self, topic: &'a str) -> Option<(u32, Cow<'a, str>)> {
+        let (seconds, topic) = parse(topic).filter(|it| it.0 <= self.delayed.seconds_max)?;
+        Some((seconds, self.rewritten_topic(topic).map_or(Cow::Borrowed(topic), Cow::Owned)))
+    }
+
     /// Whether a message to this topic is to be held.
     pub(super) fn is_delayed(&self, topic: &str) -> bool {
         self.delayed.messages_max > 0 && topic.starts_with(PREFIX)

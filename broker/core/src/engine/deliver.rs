@@ -12,8 +12,9 @@ use crate::codec::{PublishHeader, ReasonCode, ReceiverProperties};
 use crate::connection::{ConnectionSlot, Outlet};
 use crate::durable_sessions::Loss;
 use crate::engine::parts::{Deliveries, Outputs};
+use crate::engine::trace::Lost;
 use crate::router::Target;
-use crate::session::{Delivery, QueueLimits, Resend, SessionSlot, Sessions};
+use crate::session::{Delivery, QueueLimits, Resend, SessionSlot, Sessions, Since};
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
 pub(super) fn queue_limits(config: &EngineConfig) -> QueueLimits {
@@ -66,6 +67,9 @@ impl Engine {
         }
         let Some(session) = self.sessions.get_mut(slot) else { return false };
         let Some(delivery) = session.queue.pop() else { return false };
+        if is_dead {
+            session.drops.expired += 1;
+        }
         self.counters.queued_messages -= 1;
         self.counters.queued_bytes -= delivery.message.bytes() as u64;
         if (is_dead || is_denied) && delivery.qos != QoS::AtMostOnce {
@@ -79,7 +83,10 @@ impl Engine {
             self.redispatch(now, vec![delivery]);
         } else if is_denied {
             self.counters.dropped.receive_denied += 1;
-        } else if !is_refused {
+            self.outputs().tap(|tap| tap.lost_kept(slot, &delivery.message, Lost::Denied));
+        } else if is_refused {
+            self.outputs().tap(|tap| tap.lost_kept(slot, &delivery.message, Lost::Denied));
+        } else {
             self.deliveries().start_delivery(now, slot, connection, delivery);
         }
         true
@@ -109,12 +116,11 @@ impl Deliveries<'_> {
         let connection = session.connection.and_then(|slot| self.connections.at(slot));
         let Some(connection) = connection.filter(|connection| connection.is_open()) else {
             if qos != QoS::AtMostOnce {
-                self.enqueue(
-                    now,
-                    target.session,
-                    outgoing.publish,
-                    outgoing.delivery(qos, retain, ids),
-                );
+                let delivery = outgoing.delivery(qos, retain, ids);
+                self.enqueue(now, target.session, outgoing.publish, delivery);
+            } else {
+                let publish = outgoing.publish;
+                self.outputs().tap(move |tap| tap.lost(target.session, publish, Lost::Offline));
             }
             return;
         };
@@ -138,12 +144,8 @@ impl Deliveries<'_> {
         }
         let window = connection.send_window;
         if is_behind || !session.queue.is_empty() || !session.in_flight.has_room(window) {
-            self.enqueue(
-                now,
-                target.session,
-                outgoing.publish,
-                outgoing.delivery(qos, retain, ids),
-            );
+            let delivery = outgoing.delivery(qos, retain, ids);
+            self.enqueue(now, target.session, outgoing.publish, delivery);
             return;
         }
         // Another member of the group may get it should this session end.
@@ -159,7 +161,7 @@ impl Deliveries<'_> {
             return;
         }
         let Some(session) = self.sessions.get_mut(target.session) else { return };
-        let packet_id = session.in_flight.push(qos, delivery);
+        let packet_id = session.in_flight.push(qos, delivery, Since::at(now));
         self.count_in_flight(target.session);
         let header = PublishHeader { packet_id: Some(packet_id), ..header };
         if self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge {
@@ -187,7 +189,7 @@ impl Deliveries<'_> {
 
     /// Whether a message that is sent now may be kept until it is acknowledged: within the limits
     /// of its session and of the engine.
-    fn may_keep(&self, slot: SessionSlot, bytes: usize) -> bool {
+    pub(super) fn may_keep(&self, slot: SessionSlot, bytes: usize) -> bool {
         self.has_room_in_total(bytes)
             && self.sessions.get(slot).is_some_and(|session| {
                 session.in_flight.keeps(bytes, self.config.in_flight_bytes())
@@ -198,6 +200,12 @@ impl Deliveries<'_> {
     const fn has_room_in_total(&self, bytes: usize) -> bool {
         let held = self.counters.queued_bytes + self.counters.in_flight_bytes;
         held + bytes as u64 <= self.config.queued_bytes_share
+    }
+
+    /// Whether all queues together may hold one more message, of so many bytes.
+    pub(super) const fn may_queue_in_total(&self, bytes: usize) -> bool {
+        self.has_room_in_total(bytes)
+            && self.counters.queued_messages < self.config.queued_messages_share
     }
 
     /// Brings the engine's total up to date with what a session keeps in flight.
@@ -216,14 +224,14 @@ impl Deliveries<'_> {
         delivery: Option<Delivery>,
     ) {
         let Some(delivery) = delivery else { return };
-        let has_room = self.has_room_in_total(delivery.message.bytes())
-            && self.counters.queued_messages < self.config.queued_messages_share;
+        let has_room = self.may_queue_in_total(delivery.message.bytes());
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let limits = queue_limits(self.config);
         let bytes = delivery.message.bytes() as u64;
-        if has_room && session.queue.push(delivery, limits) {
+        if has_room && session.queue.push(Delivery { since: Since::at(now), ..delivery }, limits) {
             self.counters.queued_messages += 1;
             self.counters.queued_bytes += bytes;
+            self.outputs().tap(move |tap| tap.queued(slot, publish));
         } else {
             self.drop_message(slot, DropReason::QueueFull);
             self.emit_undelivered(now, slot, publish, Loss::QueueFull);
@@ -233,9 +241,12 @@ impl Deliveries<'_> {
     /// Counts a message that a session does not get, and has it told if it is the first.
     fn drop_message(&mut self, slot: SessionSlot, reason: DropReason) {
         self.counters.dropped.count(reason);
-        if let Some(session) = self.sessions.get_mut(slot)
-            && session.queue.begins_to_drop()
-        {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        match reason {
+            DropReason::SlowConsumer => session.drops.slow_consumer += 1,
+            _ => session.drops.queue_full += 1,
+        }
+        if session.queue.begins_to_drop() {
             self.effects.push(Effect::Dropping { client_id: session.client_id.clone() });
         }
     }
@@ -297,7 +308,8 @@ impl Deliveries<'_> {
         }
         let is_kept = session.is_persistent() || delivery.share.is_some();
         let kept = (is_kept || self.config.may_fill_by_bytes(window)).then(|| delivery.clone());
-        let packet_id = session.in_flight.push(delivery.qos, kept);
+        let packet_id =
+            session.in_flight.push(delivery.qos, kept, delivery.since.or(Since::at(now)));
         if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), false)
             == Sent::TooLarge
         {
@@ -325,7 +337,7 @@ impl Outputs<'_> {
         header: PublishHeader,
         ids: &[SubscriptionId],
     ) -> Sent {
-        let Some(Outlet { version, listener, packet_bytes_max, aliases, out }) =
+        let Some(Outlet { version, listener, packet_bytes_max, aliases, counts, out }) =
             self.connections.outlet(slot)
         else {
             return Sent::TooLarge;
@@ -336,6 +348,7 @@ impl Outputs<'_> {
             Some(mount_bytes) => mount_bytes,
             None => {
                 self.counters.dropped.count(DropReason::ReceiveDenied);
+                self.tap(move |tap| tap.unsent(slot, publish, Lost::Unmounted));
                 return Sent::TooLarge;
             }
         };
@@ -355,11 +368,15 @@ impl Outputs<'_> {
             append_own(frame, header, &own, bytes_max, out);
         }
         if out.len() == start {
+            counts.too_large = counts.too_large.saturating_add(1);
             self.counters.dropped.count(DropReason::TooLarge);
+            self.tap(move |tap| tap.unsent(slot, publish, Lost::TooLarge));
             return Sent::TooLarge;
         }
+        counts.sent += 1;
         self.counters.publishes_sent[usize::from(header.qos.as_u8())] += 1;
         self.counters.payload_bytes_sent += publish.payload.len() as u64;
+        self.tap(move |tap| tap.delivered(slot, outgoing, header));
         Sent::Yes
     }
 
@@ -381,7 +398,8 @@ impl Outputs<'_> {
     ) -> Sent {
         let Some(publish) = delivery.message.publish() else { return Sent::TooLarge };
         let (qos, retain) = (delivery.qos, delivery.retain);
-        let outgoing = Outgoing::new(&publish, delivery.message.expires_at());
+        let mut outgoing = Outgoing::new(&publish, delivery.message.expires_at());
+        outgoing.share.clone_from(&delivery.share);
         let header = PublishHeader { dup, qos, retain, packet_id };
         self.frames.clear();
         self.send_publish(now, connection, &outgoing, header, delivery.ids())

@@ -20,13 +20,17 @@
 //! | `timeout`, `policy`, `commit` | react to timers, policy changes and commits |
 //! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
 //! | `events` | tells rules of connections, Subscriptions and dropped messages |
+//! | `timeline`, `bans` | remember why connections began and ended; refuse banned clients |
 //! | `inspect` | lists, describes and disconnects clients for an administrator |
+//! | `trace` | tells taps of packets, messages and drops |
+//! | `survey`, `trial` | list Subscriptions, and explain a message without sending it |
 //! | `topics`, `listener` | apply topic rewrites, automatic Subscriptions and listener options |
 
 mod ack;
 mod asked;
 mod assigned_id;
 mod attach;
+mod bans;
 mod close;
 mod commit;
 mod config;
@@ -63,11 +67,15 @@ mod refused;
 mod retained;
 mod shared;
 mod subscribe;
+mod survey;
 mod sys;
 mod take_over;
+mod timeline;
 mod timeout;
 mod timers;
 mod topics;
+mod trace;
+mod trial;
 
 #[cfg(test)]
 mod tests;
@@ -86,11 +94,13 @@ use effect::ProposalIds;
 pub use effect::*;
 pub use events::LOOP_GUARD_PROPERTY;
 pub use forwarding::FORWARD_BATCH_BYTES_MAX;
-pub use inspect::{ClientPortion, ConnectionNames};
+pub use inspect::ConnectionNames;
 pub use moves::MoveStep;
 pub use rate::ListenerRates;
 pub use sys::SysValue;
+pub use timeline::Applicant;
 pub use topics::AutoSubscription;
+pub use trial::{Admission, Obstacle};
 
 pub use crate::connection::{AuthProof, ConnectionOrigin, TopicAnswer};
 use crate::connection::{Connections, RateLimit};
@@ -131,6 +141,10 @@ pub struct Engine {
     pressure: pressure::PressureState,
     /// Sessions that still need a check against the latest policy.
     unchecked: policy::Unchecked,
+    bans: crate::bans::Bans,
+    /// The connections below this slot still need a check against the latest bans.
+    slots_to_sweep: usize,
+    timeline: crate::timeline::Timeline,
     /// The connection that waits for the answer to its command, and whether it is kicked afterwards.
     spared: Option<(ConnectionId, bool)>,
     /// The Server Reference that clients get during a drain.
@@ -165,6 +179,9 @@ impl Engine {
             listener_limits: rate::listener_limits(&config.listener_rates),
             pressure: pressure::PressureState::default(),
             unchecked: policy::Unchecked::new(),
+            bans: crate::bans::Bans::of(&policy),
+            slots_to_sweep: 0,
+            timeline: crate::timeline::Timeline::new(config.seed, config.worker),
             spared: None,
             drain_reference: None,
             move_cursor: 0,

@@ -80,6 +80,9 @@ impl Outputs<'_> {
         }
         let is_sent = out.len() > start;
         self.counters.other_packets_sent += u64::from(is_sent);
+        if is_sent {
+            self.tap(move |tap| tap.sent(slot, packet));
+        }
         is_sent
     }
 
@@ -101,6 +104,7 @@ impl Outputs<'_> {
             out.extend_from_slice(&[packet as u8, 2, high, low]);
         }
         self.counters.other_packets_sent += 1;
+        self.tap(move |tap| tap.sent_ack(slot, packet, packet_id, reason_code));
     }
 }
 

@@ -16,6 +16,7 @@ use crate::session::Sessions;
 pub(super) struct Outputs<'a> {
     pub(super) config: &'a EngineConfig,
     pub(super) connections: &'a mut Connections,
+    pub(super) sessions: &'a Sessions,
     pub(super) counters: &'a mut Counters,
     pub(super) frames: &'a mut Frames,
 }
@@ -36,6 +37,7 @@ impl Deliveries<'_> {
         Outputs {
             config: self.config,
             connections: self.connections,
+            sessions: self.sessions,
             counters: self.counters,
             frames: self.frames,
         }
@@ -103,6 +105,7 @@ impl Proposals<'_> {
         Outputs {
             config: self.config,
             connections: self.connections,
+            sessions: self.sessions,
             counters: self.counters,
             frames: self.frames,
         }
@@ -183,6 +186,7 @@ impl Engine {
         Outputs {
             config: &self.config,
             connections: &mut self.connections,
+            sessions: &self.sessions,
             counters: &mut self.counters,
             frames: &mut self.frames,
         }

@@ -109,6 +109,7 @@ impl Engine {
                 Ok(Decoded::Incomplete { .. }) => return at,
                 Ok(Decoded::Packet { packet, consumed }) => {
                     at += consumed;
+                    self.outputs().tap(|tap| tap.received(id, &packet));
                     self.charge_quota(now, id, &packet, consumed);
                     self.press(id, &packet, consumed);
                     if let Err(fault) = self.handle(now, id, &packet) {
@@ -183,6 +184,7 @@ impl Engine {
         }
         let is_normal = disconnect.reason_code == ReasonCode::Success;
         let will = if is_normal { WillFate::Dropped } else { WillFate::Published };
+        self.note_goodbye(now, id, disconnect.reason_code);
         self.emit_disconnected(now, id, || "normal".to_owned());
         self.hang_up(now, id, will);
         Ok(())

@@ -11,9 +11,10 @@ use super::publish::expiry;
 use super::{Effect, Engine};
 use crate::codec::packet::Publish;
 use crate::engine::parts::{Deliveries, Outputs, Proposals};
+use crate::engine::trace::Lost;
 use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch, payload_digest};
 use crate::router::{Author, Message};
-use crate::session::{Delivery, OnDemand, RetainedCursor, SessionSlot};
+use crate::session::{Delivery, OnDemand, RetainedCursor, SessionSlot, Since};
 use crate::types::{Millis, ProposalId, QoS};
 
 /// Topics that a call for one session looks at before it leaves the rest for a later pass.
@@ -238,6 +239,7 @@ impl Proposals<'_> {
             subscription_ids: cursor.id.map(|id| [id].into()),
             share: None,
             number: 0,
+            since: Since::UNKNOWN,
         };
         self.deliveries().start_delivery(now, slot, connection, delivery);
         true
@@ -268,6 +270,7 @@ impl Deliveries<'_> {
         let session = self.sessions.get(slot)?;
         if !session.authorizer.allows(Action::Receive, message.topic()) {
             self.counters.dropped.receive_denied += 1;
+            self.outputs().tap(|tap| tap.lost_kept(slot, message, Lost::Denied));
             return None;
         }
         if let Some(new) = &session.new_subscriptions

@@ -48,7 +48,7 @@ pub(crate) struct Route {
     /// Those of them that want messages of QoS 1 and 2 too.
     pub(crate) remote_above_qos0: u64,
     /// Sessions left out as they may not receive from the topic.
-    pub(crate) denied: u64,
+    pub(crate) denied: Vec<SessionSlot>,
     /// Groups of which one member each gets the message.
     pub(crate) groups: Vec<SharedRoute>,
     /// Durable sessions that want messages of QoS 1 and 2, as of this version of the state.
@@ -62,9 +62,10 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// What it costs to keep: targets, those of its groups included.
+    /// What it costs to keep: sessions, those of its groups included.
     pub(super) fn size(&self) -> usize {
-        self.targets.len() + self.groups.iter().map(SharedRoute::size).sum::<usize>()
+        let sessions = self.targets.len() + self.denied.len();
+        sessions + self.groups.iter().map(SharedRoute::size).sum::<usize>()
     }
 
     /// Where messages of a QoS are to be forwarded.
@@ -79,7 +80,7 @@ impl Route {
     /// emptied; it is scratch space.
     pub(super) fn fill(&mut self, matched: &mut Vec<Subscriber>, sessions: &Sessions) {
         self.targets.clear();
-        self.denied = 0;
+        self.denied.clear();
         if !matched.is_sorted_by_key(|subscriber| subscriber.session) {
             matched.sort_by_key(|subscriber| subscriber.session);
         }
@@ -92,7 +93,7 @@ impl Route {
                     true => self.targets.extend(allowed_target(slot, session, &self.topic)),
                 }
             } else {
-                self.denied += 1;
+                self.denied.push(slot);
             }
         }
         matched.clear();

@@ -90,6 +90,23 @@ impl DurablePart {
         self.proposer().filter(|durable| durable.keeps_sessions)
     }
 
+    /// The durable sessions, if the state keeps them.
+    pub(super) fn sessions(&self) -> Option<&SessionStore> {
+        self.get().map(|durable| &*durable.store)
+    }
+
+    /// Has the state list the deliveries that it drops, or no longer.
+    pub(super) fn set_traced(&self, is_traced: bool) {
+        if let Some(durable) = self.get() {
+            durable.store.set_traced(is_traced);
+        }
+    }
+
+    /// The store, if it keeps the clients' sessions.
+    pub(super) fn session_store(&self) -> Option<&SessionStore> {
+        self.get().map(|durable| &*durable.store)
+    }
+
     /// The part, even if it serves only feeds.
     fn proposer(&self) -> Option<&Durable> {
         self.0.as_deref()

@@ -15,8 +15,9 @@ use crate::connection::ConnectionSlot;
 use crate::durable_sessions::{MessageForm, Operation, Outbound, SessionRef, packet_id_of, seq_of};
 use crate::engine::durable::DurablePart;
 use crate::engine::parts::{Deliveries, Proposals};
+use crate::engine::trace::Lost;
 use crate::retained::RetainedMessage;
-use crate::session::{Delivery, RetainedCursor, SessionSlot, Sessions};
+use crate::session::{Delivery, RetainedCursor, SessionSlot, Sessions, Since};
 use crate::stored::MessageLost;
 use crate::types::{ClientId, ConnectionId, Millis, PacketId, QoS};
 
@@ -156,6 +157,7 @@ impl Proposals<'_> {
         };
         let dup = session.durable.as_ref().is_some_and(|view| seq <= view.sent_to);
         if message.expires_at() <= now && !dup {
+            session.drops.expired += 1;
             self.counters.dropped.count(DropReason::Expired);
             self.deliveries().emit_expired_stored(now, slot, &message);
             self.finish_seq(slot, seq);
@@ -167,6 +169,7 @@ impl Proposals<'_> {
         };
         if !session.may_take_queued(message.topic()) {
             self.counters.dropped.receive_denied += 1;
+            self.outputs().tap(|tap| tap.lost_kept(slot, &message, Lost::Denied));
             self.finish_seq(slot, seq);
             return None;
         }
@@ -175,6 +178,7 @@ impl Proposals<'_> {
         match answer {
             Some(true) => session.in_flight.push_at(packet_id, qos),
             Some(false) => {
+                self.outputs().tap(|tap| tap.lost_kept(slot, &message, Lost::Denied));
                 self.finish_seq(slot, seq);
                 return None;
             }
@@ -184,7 +188,8 @@ impl Proposals<'_> {
                 return Some(Stop::Unanswered);
             }
         }
-        let delivery = Delivery { message, qos, retain, subscription_ids, share: None, number: 0 };
+        let (share, number, since) = (None, 0, Since::UNKNOWN);
+        let delivery = Delivery { message, qos, retain, subscription_ids, share, number, since };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
             if let Some(session) = self.sessions.get_mut(slot) {

@@ -10,6 +10,7 @@ use crate::durable_sessions::{Loss, Undelivered};
 use crate::engine::Engine;
 use crate::engine::parts::Deliveries;
 use crate::engine::publish::CONTROL_PREFIX;
+use crate::engine::trace::Lost;
 use crate::feed::Stamp;
 use crate::router::Message;
 use crate::session::SessionSlot;
@@ -42,7 +43,7 @@ impl Engine {
         {
             let reason = match reason_code {
                 ReasonCode::NoMatchingSubscribers => "no_subscribers".to_owned(),
-                _ => snake_case(reason_code),
+                _ => snake_case(&format!("{reason_code:?}")),
             };
             self.durable.emit(Event::MessageDropped, stamp, fields(publish, &reason));
             self.offer_events_of(slot);
@@ -60,6 +61,7 @@ impl Deliveries<'_> {
         publish: &Publish<'_>,
         loss: Loss,
     ) {
+        self.outputs().tap(|tap| tap.lost(slot, publish, Lost::Undelivered(loss)));
         if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot) {
             self.emit_loss(stamp, publish, loss);
         }
@@ -73,6 +75,7 @@ impl Deliveries<'_> {
         slot: SessionSlot,
         message: &Message,
     ) {
+        self.outputs().tap(|tap| tap.lost_kept(slot, message, Lost::EXPIRED));
         if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot)
             && let Some(publish) = message.publish()
         {
@@ -88,6 +91,7 @@ impl Deliveries<'_> {
         slot: SessionSlot,
         message: &StoredMessage,
     ) {
+        self.outputs().tap(|tap| tap.expired_stored(slot, message));
         if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot) {
             self.emit_stored_loss(stamp, message, Loss::Expired);
         }
@@ -96,7 +100,8 @@ impl Deliveries<'_> {
     /// A session in memory expires with its queue. Messages of groups go to other members.
     #[cold]
     pub(in crate::engine) fn emit_expired_queue(&mut self, now: Millis, slot: SessionSlot) {
-        let is_wanted = self.durable.wants(Event::DeliveryDropped);
+        let is_wanted =
+            self.durable.wants(Event::DeliveryDropped) || self.connections.taps.is_some();
         let Some(session) = self.sessions.get(slot).filter(|_| is_wanted) else { return };
         let own = session.queue.iter().filter(|delivery| delivery.share.is_none());
         let messages: Vec<_> = own.map(|delivery| delivery.message.clone()).collect();
@@ -105,6 +110,10 @@ impl Deliveries<'_> {
 
     /// The replicated state has dropped these deliveries.
     pub(in crate::engine) fn emit_state_drops(&mut self, drops: &[Undelivered]) {
+        self.outputs().tap(|tap| tap.lost_in_state(drops));
+        if !self.durable.wants(Event::DeliveryDropped) {
+            return;
+        }
         for Undelivered { at, client_id, username, message, loss } in drops {
             let stamp = Stamp::of(*at, client_id.as_str(), username.as_deref());
             self.emit_stored_loss(stamp, message, *loss);

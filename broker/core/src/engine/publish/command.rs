@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use broker_admin_api::TraceVerdict;
 use broker_policy::Action;
 
 use super::super::close::WillFate;
@@ -22,11 +23,11 @@ impl Engine {
     pub(super) fn take_command(
         &mut self,
         slot: ConnectionSlot,
-        session: SessionSlot,
+        sender: SessionSlot,
         publish: &Publish<'_>,
     ) -> bool {
         let (Some(connection), Some(session)) =
-            (self.connections.at(slot), self.sessions.get(session))
+            (self.connections.at(slot), self.sessions.get(sender))
         else {
             return false;
         };
@@ -41,6 +42,8 @@ impl Engine {
                 topic: publish.topic.into(),
                 payload: publish.payload.into(),
             })));
+            self.outputs()
+                .tap(|tap| tap.taken(sender, publish, TraceVerdict::Allowed, "a command"));
         }
         is_command
     }

@@ -9,13 +9,15 @@ mod route;
 pub(super) use admit::expiry;
 pub(super) use route::{Publisher, Scope};
 
+use broker_admin_api::TraceVerdict;
+
 use admit::Verdict;
 
 use super::reason::Fault;
 use super::{Engine, Profile, ProposalId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::connection::{ConnectionSlot, Connections, slot_of};
+use crate::connection::{Connection, ConnectionSlot, Connections, slot_of};
 use crate::types::{ConnectionId, Millis, QoS};
 
 /// Topics of commands to the broker. No message of a client is routed there.
@@ -62,9 +64,12 @@ impl Engine {
         publish: &Publish<'_>,
     ) -> Result<(), Fault> {
         let slot = slot_of(id);
-        let Some(session) = self.connections.at(slot).and_then(|state| state.session) else {
+        let Some(Connection { session: Some(session), counts, .. }) = self.connections.at_mut(slot)
+        else {
             return Err(ReasonCode::ProtocolError.into());
         };
+        let session = *session;
+        counts.received += 1;
         // Mosquitto sends a message on after PUBREL, so a client that receives its own expects PUBREC first.
         let is_pubrec_first =
             publish.qos == QoS::ExactlyOnce && self.config.mqtt.profile == Profile::Mosquitto;
@@ -79,11 +84,14 @@ impl Engine {
                 Outcome { reason_code, proposal: None, is_awaited: true }
             }
             Verdict::Repeated(packet_id) => {
+                let why = "it came before, and is not published again";
+                self.outputs().tap(move |tap| tap.taken(session, publish, TraceVerdict::None, why));
                 self.outputs().repeat_pubrec(slot, packet_id);
                 return Ok(());
             }
         };
         if outcome.reason_code != ReasonCode::Success {
+            self.outputs().tap(move |tap| tap.declined(session, publish, outcome.reason_code));
             self.emit_dropped(now, session, publish, outcome.reason_code);
         }
         let own_copy = before.map(|before| (before, self.connections.output_bytes(slot)));

@@ -11,6 +11,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::durable_sessions::{LiveAudience, LiveMessage, Loss};
 use crate::engine::parts::Deliveries;
+use crate::engine::trace::{Lost, Source};
 use crate::forward::read_batch;
 use crate::router::{OwnMessages, Route, Subscriber, Target, hash_topic, merge};
 use crate::session::{SessionSlot, Sessions};
@@ -94,6 +95,8 @@ impl Engine {
         mut route: Box<Route>,
     ) -> Outcome {
         self.durable.refresh_durable(&mut route, publish.qos);
+        let taken = &*route;
+        self.outputs().tap(move |tap| tap.accepted(now, session, publish, taken));
         let publisher = Publisher::Session(session);
         let is_awaited = !route.is_acknowledged_at_once;
         let unknown = self.durable.for_unknown_sessions(now, publish.qos);
@@ -162,10 +165,13 @@ impl Engine {
         match &live.audience {
             LiveAudience::Others { client_id, served } => {
                 publish.properties.message_expiry_seconds = seconds_left(now, expires_at);
+                let source = Source::of_state(client_id.as_str());
+                self.outputs().tap(|tap| tap.entered(now, source, &publish));
                 self.route(now, &publish, Publisher::gone(client_id), Scope::Live(served));
             }
             LiveAudience::Group(_) if expires_at <= now => {
                 self.counters.dropped.count(DropReason::Expired);
+                self.outputs().tap(|tap| tap.lost(None, &publish, Lost::EXPIRED));
             }
             LiveAudience::Group(key) => {
                 let mut route = self.router.take_route(publish.topic, &self.sessions);
@@ -175,6 +181,7 @@ impl Engine {
                     self.counters.shared_redispatched += 1;
                 } else {
                     self.counters.dropped.count(DropReason::NoSharedMember);
+                    self.outputs().tap(|tap| tap.lost(None, &publish, Lost::NoMember(key)));
                 }
                 self.durable.propose_left(&message, &outgoing.for_state);
                 self.router.put_route(route);
@@ -195,7 +202,7 @@ impl Engine {
         let publish = outgoing.publish;
         let number = self.handovers.number_of(publish.qos);
         outgoing.number = number;
-        if !route.targets.is_empty() || route.denied > 0 {
+        if !route.targets.is_empty() || !route.denied.is_empty() {
             self.deliveries().deliver_to_all(now, outgoing, publisher.session(), route);
         }
         let remote = route.remote_for(publish.qos);
@@ -221,7 +228,13 @@ impl Deliveries<'_> {
         publisher: Option<SessionSlot>,
         route: &Route,
     ) {
-        self.counters.dropped.receive_denied += route.denied;
+        if !route.denied.is_empty() {
+            self.counters.dropped.receive_denied += route.denied.len() as u64;
+            let publish = outgoing.publish;
+            self.outputs().tap(move |tap| {
+                route.denied.iter().for_each(|slot| tap.lost(*slot, publish, Lost::Denied));
+            });
+        }
         if outgoing.expires_at <= now && !route.targets.is_empty() {
             self.counters.dropped.expired += route.targets.len() as u64;
             for target in &route.targets {

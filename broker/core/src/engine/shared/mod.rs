@@ -18,6 +18,7 @@ use super::random::scale;
 use super::{Destination, DropReason, Engine, SharedSubscriptionStrategy as Strategy};
 use crate::durable_sessions::{DurableGroup, Pick};
 use crate::engine::parts::{Deliveries, Registry, Sharing};
+use crate::engine::trace::Lost;
 use crate::forward::{HOPS_MAX, Shared};
 use crate::router::{GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, hash_topic};
 use crate::types::{Millis, QoS};
@@ -82,17 +83,22 @@ impl Engine {
         shared: Shared<'_>,
         route: &Route,
     ) {
+        let (publish, no_member) = (outgoing.publish, Lost::NoMember(shared.filter));
         if outgoing.expires_at <= now {
             self.counters.dropped.count(DropReason::Expired);
-            return;
+            return self.outputs().tap(|tap| tap.lost(None, publish, Lost::EXPIRED));
         }
         self.frames.clear();
         let Some(group) = route.groups.iter().find(|group| *group.key == *shared.filter) else {
             self.counters.dropped.count(DropReason::NoSharedMember);
-            return;
+            return self.outputs().tap(|tap| tap.lost(None, publish, no_member));
         };
         let draw = Draw::new(group, route, outgoing.publish.qos, route.hash);
-        match self.choose_here(draw, shared.position, shared.hops) {
+        let choice = self.choose_here(draw, shared.position, shared.hops);
+        if choice.is_none() {
+            self.outputs().tap(|tap| tap.lost(None, publish, no_member));
+        }
+        match choice {
             Some(choice) => self.sharing().hand_to(now, outgoing, group, choice, shared.hops + 1),
             None if group.denied > 0 => self.counters.dropped.receive_denied += 1,
             None => self.counters.dropped.count(DropReason::NoSharedMember),
@@ -168,7 +174,11 @@ impl Sharing<'_> {
             }
             match choice {
                 Some(choice) => self.hand_to(now, outgoing, group, choice, 0),
-                None => self.counters.dropped.receive_denied += u64::from(group.denied > 0),
+                None => {
+                    self.counters.dropped.receive_denied += u64::from(group.denied > 0);
+                    let (publish, lost) = (outgoing.publish, Lost::NoMember(&group.key));
+                    self.deliveries().outputs().tap(|tap| tap.lost(None, publish, lost));
+                }
             }
         }
         if qos != QoS::AtMostOnce {

@@ -1,6 +1,7 @@
 //! Tests of the engine: bytes and answers in, packets and effects out, time as told.
 
 mod asked;
+mod bans;
 mod bus;
 mod conformance;
 mod connect;
@@ -50,8 +51,11 @@ mod shared_two_engines;
 mod state;
 mod subscribe;
 mod sys;
+mod timeline;
 mod topics;
+mod trace;
 mod transcript;
 mod two_engines;
 mod v31;
+mod way;
 mod will;

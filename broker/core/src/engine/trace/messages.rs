@@ -1,0 +1,274 @@
+//! The way of a message, for the traces of its topic and of the clients that it concerns.
+
+use broker_admin_api::TraceDirection::{self, In, Out};
+use broker_admin_api::TraceVerdict::{Allowed, Dropped, Queued, Refused};
+use broker_admin_api::{TraceEvent, TracePacket, TraceVerdict};
+use broker_policy::Action;
+
+use super::packets::words;
+use super::{Probe, Ruling, Who};
+use crate::codec::packet::Publish;
+use crate::codec::{PacketType, PublishHeader, ReasonCode};
+use crate::connection::ConnectionSlot;
+use crate::durable_sessions::{Loss, Undelivered};
+use crate::engine::delayed;
+use crate::engine::outgoing::Outgoing;
+use crate::router::{Message, Route};
+use crate::session::SessionSlot;
+use crate::stored::StoredMessage;
+use crate::tap::shortened;
+use crate::types::{Millis, PacketId, QoS};
+
+/// Why a receiver does not get a message.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::engine) enum Lost<'a> {
+    /// As events for rules name it.
+    Undelivered(Loss),
+    /// It lacks the right.
+    Denied,
+    /// The message has QoS 0, and the client is not connected.
+    Offline,
+    /// The packet is larger than the client takes.
+    TooLarge,
+    /// The topic lies outside its listener's mount point.
+    Unmounted,
+    /// This group has no member that may have it.
+    NoMember(&'a str),
+}
+
+impl Lost<'_> {
+    pub(in crate::engine) const EXPIRED: Self = Self::Undelivered(Loss::Expired);
+}
+
+/// A message that enters without a PUBLISH: its kind, its client and that client's user.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::engine) struct Source<'a>(
+    pub(in crate::engine) &'static str,
+    pub(in crate::engine) &'a str,
+    pub(in crate::engine) Option<&'a str>,
+);
+
+impl<'a> Source<'a> {
+    /// The replicated state publishes for a client, or for a rule or a bridge.
+    pub(in crate::engine) fn of_state(client_id: &'a str) -> Self {
+        match client_id.starts_with('\0') {
+            true => Self("a message of a rule, a bridge or the admin API", "", None),
+            false => Self("a will or a delayed message", client_id, None),
+        }
+    }
+
+    fn who(self) -> Who<'a> {
+        let client_id = Some(self.1).filter(|id| !id.is_empty());
+        Who { client_id, username: self.2, rights: None }
+    }
+}
+
+impl<'a> Probe<'a> {
+    fn client(&self, slot: SessionSlot) -> Who<'a> {
+        Who::of(self.sessions.get(slot))
+    }
+
+    fn receiver(&self, slot: ConnectionSlot) -> Who<'a> {
+        let session = self.connections.at(slot).and_then(|connection| connection.session);
+        session.map_or_else(Who::default, |slot| self.client(slot))
+    }
+
+    fn message(
+        &mut self,
+        who: Who<'_>,
+        direction: TraceDirection,
+        publish: &Publish<'_>,
+        ruling: impl Fn() -> Ruling,
+    ) {
+        let of_client = who.client_id.map_or(0, |client_id| self.taps.of_client(client_id));
+        let marks = of_client | self.taps.of_topic(publish.topic);
+        if marks == 0 {
+            return;
+        }
+        self.taps.record(marks, Some(publish), || TraceEvent {
+            topic: Some(shortened(publish.topic)),
+            qos: Some(publish.qos.as_u8()),
+            retain: publish.retain,
+            packet_id: publish.packet_id.map(PacketId::get),
+            bytes: Some(publish.payload.len() as u64),
+            ..who.event(direction, TracePacket::Publish, ruling())
+        });
+    }
+
+    /// A client's message is admitted.
+    pub(in crate::engine) fn accepted(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        publish: &Publish<'_>,
+        route: &Route,
+    ) {
+        let who = self.client(slot);
+        self.taps.count(now, who.client_id, publish);
+        self.message(who, In, publish, || who.ruling(Allowed, Action::Publish, publish.topic));
+        if publish.qos != QoS::AtMostOnce && route.durable.shards != 0 {
+            let why = "it goes to the queues of durable sessions";
+            self.outward(Who::default(), publish, || Ruling::new(Queued, why));
+        }
+    }
+
+    /// A client's message is taken, and no subscriber gets it now.
+    pub(in crate::engine) fn taken(
+        &mut self,
+        slot: SessionSlot,
+        publish: &Publish<'_>,
+        verdict: TraceVerdict,
+        why: &str,
+    ) {
+        self.message(self.client(slot), In, publish, || Ruling::new(verdict, why));
+    }
+
+    /// A client's message reaches nobody. Its acknowledgement has this code.
+    pub(in crate::engine) fn declined(
+        &mut self,
+        slot: SessionSlot,
+        publish: &Publish<'_>,
+        reason_code: ReasonCode,
+    ) {
+        let (who, config) = (self.client(slot), self.config);
+        self.message(who, In, publish, || match reason_code {
+            ReasonCode::NotAuthorized => {
+                let real =
+                    delayed::parse(publish.topic).filter(|_| config.is_delayed(publish.topic));
+                who.ruling(Refused, Action::Publish, real.map_or(publish.topic, |(_, topic)| topic))
+            }
+            ReasonCode::NoMatchingSubscribers => {
+                Ruling::new(Dropped, "no subscriber, rule or bridge takes this topic")
+            }
+            _ => Ruling::new(Refused, words(reason_code.into(), PacketType::PubAck, config)),
+        });
+    }
+
+    /// A message enters without a PUBLISH.
+    pub(in crate::engine) fn entered(
+        &mut self,
+        now: Millis,
+        source: Source<'_>,
+        publish: &Publish<'_>,
+    ) {
+        self.taps.count(now, source.who().client_id, publish);
+        self.message(source.who(), In, publish, || Ruling::new(Allowed, source.0));
+    }
+
+    /// Such a message is not published.
+    pub(in crate::engine) fn withheld(
+        &mut self,
+        source: Source<'_>,
+        publish: &Publish<'_>,
+        why: &str,
+    ) {
+        self.message(source.who(), In, publish, || Ruling::new(Dropped, why).after(source.0));
+    }
+
+    /// A PUBLISH is on its way to a client.
+    pub(in crate::engine) fn delivered(
+        &mut self,
+        slot: ConnectionSlot,
+        outgoing: &Outgoing<'_>,
+        header: PublishHeader,
+    ) {
+        let (who, PublishHeader { dup, qos, retain, packet_id }) = (self.receiver(slot), header);
+        let publish = Publish { qos, retain, packet_id, ..*outgoing.publish };
+        self.message(who, Out, &publish, || {
+            let mut ruling = who.ruling(Allowed, Action::Receive, publish.topic);
+            if let Some(group) = &outgoing.share {
+                ruling = ruling.after(&format!("as a member of {group}"));
+            }
+            if dup { ruling.after("sent again") } else { ruling }
+        });
+    }
+
+    /// A message waits in a session of this engine.
+    pub(in crate::engine) fn queued(&mut self, slot: SessionSlot, publish: &Publish<'_>) {
+        let why = match self.sessions.get(slot).and_then(|session| session.connection) {
+            Some(_) => "it waits until the client can take it",
+            None => "it waits until the client connects",
+        };
+        self.outward(self.client(slot), publish, || Ruling::new(Queued, why));
+    }
+
+    /// As [`Self::message`]. The publisher's Packet Identifier means nothing to a receiver.
+    fn outward(&mut self, who: Who<'_>, publish: &Publish<'_>, ruling: impl Fn() -> Ruling) {
+        self.message(who, Out, &Publish { packet_id: None, ..*publish }, ruling);
+    }
+
+    /// A session does not get a message; with `None`, a group.
+    pub(in crate::engine) fn lost(
+        &mut self,
+        slot: impl Into<Option<SessionSlot>>,
+        publish: &Publish<'_>,
+        lost: Lost<'_>,
+    ) {
+        let who = slot.into().map_or_else(Who::default, |slot| self.client(slot));
+        self.lost_for(who, publish, lost);
+    }
+
+    /// As [`Self::lost`], for the client of a connection.
+    pub(in crate::engine) fn unsent(
+        &mut self,
+        slot: ConnectionSlot,
+        publish: &Publish<'_>,
+        lost: Lost<'_>,
+    ) {
+        self.lost_for(self.receiver(slot), publish, lost);
+    }
+
+    /// As [`Self::lost`], for a message that a session has kept.
+    pub(in crate::engine) fn lost_kept(
+        &mut self,
+        slot: SessionSlot,
+        message: &Message,
+        lost: Lost<'_>,
+    ) {
+        if let Some(publish) = &message.publish() {
+            self.lost(slot, publish, lost);
+        }
+    }
+
+    /// A message of a durable session has expired.
+    pub(in crate::engine) fn expired_stored(&mut self, slot: SessionSlot, message: &StoredMessage) {
+        self.lost_stored(self.client(slot), message, Loss::Expired);
+    }
+
+    /// The replicated state has dropped these deliveries.
+    pub(in crate::engine) fn lost_in_state(&mut self, drops: &[Undelivered]) {
+        for Undelivered { client_id, username, message, loss, .. } in drops {
+            let who = Source("", client_id.as_str(), username.as_deref()).who();
+            self.lost_stored(who, message, *loss);
+        }
+    }
+
+    /// The message may lie in a file, so it is read only if a trace could want it.
+    fn lost_stored(&mut self, who: Who<'_>, message: &StoredMessage, loss: Loss) {
+        let is_traced = who.client_id.is_some_and(|id| self.taps.of_client(id) != 0);
+        if (is_traced || self.taps.has_topic_traces())
+            && let Ok(message) = message.load()
+            && let Some(publish) = message.publish()
+        {
+            self.lost_for(who, &publish, Lost::Undelivered(loss));
+        }
+    }
+
+    fn lost_for(&mut self, who: Who<'_>, publish: &Publish<'_>, lost: Lost<'_>) {
+        self.outward(who, publish, || {
+            let why: &str = match lost {
+                Lost::Denied => return who.ruling(Refused, Action::Receive, publish.topic),
+                Lost::NoMember(group) => &format!("{group} has no member that can have it"),
+                Lost::Undelivered(Loss::QueueFull) => "the session's queue is full",
+                Lost::Undelivered(Loss::SlowConsumer) => {
+                    "the client reads too slowly, and QoS 0 is not queued"
+                }
+                Lost::Undelivered(Loss::Expired) => "the message or its session has expired",
+                Lost::Offline => "the client is not connected, and QoS 0 is not queued",
+                Lost::TooLarge => "it is larger than the client's Maximum Packet Size",
+                Lost::Unmounted => "the topic lies outside the listener's mount point",
+            };
+            Ruling::new(Dropped, why)
+        });
+    }
+}

@@ -1,0 +1,158 @@
+//! Tells the [taps](crate::tap) what happens, and why. While there are none, each place that calls
+//! [`Outputs::tap`] costs one comparison.
+
+mod messages;
+mod packets;
+
+use broker_admin_api::{TraceDirection, TraceEvent, TracePacket, TraceVerdict};
+use broker_policy::realm::name_of;
+use broker_policy::{Action, Authorizer, Because};
+
+pub(super) use messages::{Lost, Source};
+
+use super::parts::Outputs;
+use super::{Engine, EngineConfig};
+use crate::connection::Connections;
+use crate::session::{Session, Sessions};
+use crate::tap::{Harvest, Subject, TapSpec, Taps, shortened};
+use crate::types::{ConnectionId, Millis};
+
+impl Engine {
+    /// Takes what the taps have caught, and goes on with these taps.
+    pub fn exchange_taps(&mut self, now: Millis, specs: &[TapSpec]) -> Harvest {
+        self.stamp_taps(|| now);
+        let is_trace =
+            |spec: &TapSpec| matches!(spec.subject, Subject::Client(_) | Subject::Topic(_));
+        self.durable.set_traced(specs.iter().any(is_trace));
+        Taps::exchange(&mut self.connections.taps, specs)
+    }
+
+    /// The driver calls this at the end of each pass. It gives the pass's events their time.
+    #[inline]
+    pub fn stamp_taps(&mut self, now: impl FnOnce() -> Millis) {
+        if let Some(taps) = &mut self.connections.taps {
+            taps.stamp(now());
+        }
+    }
+
+    /// Tells traces why the driver is about to refuse a login. Only the driver knows whether the User
+    /// Name may be shown, because it could be a token.
+    pub fn trace_refusal(&mut self, id: ConnectionId, username: Option<&str>, reason: &str) {
+        if let Some(taps) = &mut self.connections.taps {
+            taps.refusal = Some((id, name_of(username).map(shortened), reason.to_owned()));
+        }
+    }
+}
+
+/// The taps, and what they may look at.
+pub(super) struct Probe<'a> {
+    taps: &'a mut Taps,
+    config: &'a EngineConfig,
+    connections: &'a Connections,
+    sessions: &'a Sessions,
+}
+
+impl Outputs<'_> {
+    /// Runs `look` if there are taps.
+    #[inline(always)]
+    pub(super) fn tap(&mut self, look: impl FnOnce(&mut Probe<'_>)) {
+        if self.connections.taps.is_some() {
+            probe(self.config, self.connections, self.sessions, look);
+        }
+    }
+}
+
+#[cold]
+#[inline(never)]
+fn probe(
+    config: &EngineConfig,
+    connections: &mut Connections,
+    sessions: &Sessions,
+    look: impl FnOnce(&mut Probe<'_>),
+) {
+    let Some(mut taps) = connections.taps.take() else { return };
+    look(&mut Probe { taps: &mut taps, config, connections, sessions });
+    connections.taps = Some(taps);
+}
+
+/// The client that an event is about, as far as it is known.
+#[derive(Clone, Copy, Default)]
+struct Who<'a> {
+    client_id: Option<&'a str>,
+    username: Option<&'a str>,
+    rights: Option<&'a Authorizer>,
+}
+
+impl<'a> Who<'a> {
+    fn of(session: Option<&'a Session>) -> Self {
+        session.map_or_else(Self::default, |session| Self {
+            client_id: Some(session.client_id.as_str()),
+            username: session.identity.username.as_deref(),
+            rights: Some(&session.authorizer),
+        })
+    }
+
+    fn event(self, direction: TraceDirection, packet: TracePacket, ruling: Ruling) -> TraceEvent {
+        TraceEvent {
+            at_ms: 0,
+            broker: String::new(),
+            client_id: self.client_id.map(shortened),
+            username: name_of(self.username).map(shortened),
+            direction,
+            packet,
+            topic: None,
+            qos: None,
+            retain: false,
+            packet_id: None,
+            bytes: None,
+            verdict: ruling.verdict,
+            why: shortened(&ruling.why),
+            role: ruling.role,
+            origin: None,
+            payload: None,
+        }
+    }
+
+    /// The rule behind a decision that the engine has made.
+    fn ruling(self, verdict: TraceVerdict, action: Action, topic: &str) -> Ruling {
+        let is_allowed = verdict == TraceVerdict::Allowed;
+        let verb = if is_allowed { "allowed" } else { "denied" };
+        let Some(rights) = self.rights else { return Ruling::new(verdict, verb) };
+        let explanation = rights.explain(action, topic);
+        let role = match &explanation.because {
+            Because::SourceDecides if verdict != TraceVerdict::None => {
+                return Ruling::new(verdict, format!("{verb} by the user's source of identity"));
+            }
+            // Such as a command to a broker that takes none.
+            _ if explanation.is_allowed && !is_allowed => {
+                return Ruling::new(
+                    verdict,
+                    "denied: the broker takes no such message on this topic",
+                );
+            }
+            Because::Acl { role, .. } | Because::WildcardSubscription { role } => {
+                Some(role.clone())
+            }
+            _ => None,
+        };
+        Ruling { verdict, why: explanation.to_string(), role }
+    }
+}
+
+/// What became of a packet, and why.
+struct Ruling {
+    verdict: TraceVerdict,
+    why: String,
+    role: Option<String>,
+}
+
+impl Ruling {
+    fn new(verdict: TraceVerdict, why: impl Into<String>) -> Self {
+        Self { verdict, why: why.into(), role: None }
+    }
+
+    /// Puts a fact before the reason.
+    fn after(self, fact: &str) -> Self {
+        Self { why: format!("{fact}; {}", self.why), ..self }
+    }
+}

@@ -1,0 +1,242 @@
+//! The packets of a traced client, but for its messages. Nothing here reads a password or
+//! Authentication Data.
+
+use broker_admin_api::TraceDirection::{self, In, Out};
+use broker_admin_api::{TraceEvent, TracePacket, TraceVerdict};
+use broker_policy::Action;
+
+use super::{Probe, Ruling, Who};
+use crate::codec::packet::{Connect, Packet};
+use crate::codec::{PacketType, ReasonCode};
+use crate::connection::{ConnectionSlot, slot_of};
+use crate::engine::EngineConfig;
+use crate::engine::connect::asked_expiry_seconds;
+use crate::engine::output::AckPacket;
+use crate::engine::reason::Fault;
+use crate::tap::{Marks, shortened};
+use crate::types::{ConnectionId, PacketId, ProtocolVersion, QoS};
+
+/// The reason codes of a SUBACK or UNSUBACK that are named.
+const CODES_MAX: usize = 16;
+
+impl<'a> Probe<'a> {
+    /// The client of a connection and its traces; `None` if it has none.
+    fn traced(&self, slot: ConnectionSlot) -> Option<(Who<'a>, Marks)> {
+        let connection = self.connections.at(slot)?;
+        let who = Who::of(connection.session.and_then(|slot| self.sessions.get(slot)));
+        let marks = match who.client_id {
+            Some(client_id) => self.taps.of_client(client_id),
+            None => self.taps.of_connecting(connection.id),
+        };
+        (marks != 0).then_some((who, marks))
+    }
+
+    /// A packet has come. A PUBLISH is noted when it is decided.
+    pub(in crate::engine) fn received(&mut self, id: ConnectionId, packet: &Packet<'_>) {
+        let slot = slot_of(id);
+        if let Packet::Connect(connect) = packet {
+            self.taps.note_connect(id, connect.client_id);
+        }
+        match packet {
+            Packet::Publish(_) => {}
+            Packet::Subscribe(subscribe) => {
+                let filters =
+                    subscribe.filters.iter().map(|one| (one.filter, Some(one.options.qos)));
+                self.filters(slot, Action::Subscribe, subscribe.packet_id, filters);
+            }
+            Packet::Unsubscribe(unsubscribe) => {
+                let filters = unsubscribe.filters.iter().map(|filter| (filter, None));
+                self.filters(slot, Action::Unsubscribe, unsubscribe.packet_id, filters);
+            }
+            _ => self.packet(slot, In, packet),
+        }
+    }
+
+    /// A packet is on its way to the client. [`Self::turned_away`] has noted a refusing CONNACK.
+    pub(in crate::engine) fn sent(&mut self, slot: ConnectionSlot, packet: &Packet<'_>) {
+        if !matches!(packet, Packet::ConnAck(connack) if connack.reason_code.is_error()) {
+            self.packet(slot, Out, packet);
+        }
+    }
+
+    /// As [`Self::sent`].
+    pub(in crate::engine) fn sent_ack(
+        &mut self,
+        slot: ConnectionSlot,
+        packet: AckPacket,
+        packet_id: PacketId,
+        reason_code: ReasonCode,
+    ) {
+        let ack = crate::codec::packet::PublishAck::new(packet_id, reason_code);
+        let packet = match packet {
+            AckPacket::Ack => Packet::PubAck(ack),
+            AckPacket::Rec => Packet::PubRec(ack),
+            AckPacket::Rel => Packet::PubRel(ack),
+            AckPacket::Comp => Packet::PubComp(ack),
+        };
+        self.packet(slot, Out, &packet);
+    }
+
+    /// A CONNECT is refused.
+    pub(in crate::engine) fn turned_away(&mut self, id: ConnectionId, fault: Fault) {
+        let told = self.taps.refusal.take().filter(|(refused, ..)| *refused == id);
+        let Some((mut who, marks)) = self.traced(slot_of(id)) else { return };
+        let why = match &told {
+            Some((_, username, reason)) => {
+                who.username = username.as_deref();
+                format!("{}: {reason}", name(fault.reason_code()))
+            }
+            None => words(fault, PacketType::ConnAck, self.config),
+        };
+        let ruling = || Ruling::new(TraceVerdict::Refused, why.as_str());
+        self.taps.record(marks, None, || who.event(Out, TracePacket::ConnAck, ruling()));
+    }
+
+    /// The broker ends a connection.
+    pub(in crate::engine) fn closed(&mut self, id: ConnectionId, fault: Option<Fault>) {
+        let config = self.config;
+        self.ended(id, Out, || match fault {
+            Some(fault) => words(fault, PacketType::Disconnect, config),
+            None => "the broker closes the connection".to_owned(),
+        });
+    }
+
+    /// A connection has ended from the other side.
+    pub(in crate::engine) fn broken(&mut self, id: ConnectionId) {
+        self.ended(id, In, || "the connection has ended without DISCONNECT".to_owned());
+    }
+
+    fn ended(&mut self, id: ConnectionId, direction: TraceDirection, why: impl Fn() -> String) {
+        let Some((who, marks)) = self.traced(slot_of(id)) else { return };
+        let ruling = || Ruling::new(TraceVerdict::None, why());
+        self.taps.record(marks, None, || who.event(direction, TracePacket::Close, ruling()));
+    }
+
+    fn packet(&mut self, slot: ConnectionSlot, direction: TraceDirection, packet: &Packet<'_>) {
+        let Some((who, marks)) = self.traced(slot) else { return };
+        // The broker's texts explain only its own codes.
+        let config = (direction == Out).then_some(self.config);
+        self.taps.record(marks, None, || {
+            let (kind, packet_id, ruling) = describe(packet, config);
+            let packet_id = packet_id.map(PacketId::get);
+            TraceEvent { packet_id, ..who.event(direction, kind, ruling) }
+        });
+    }
+
+    /// One event for each filter, with the rule that decides about it.
+    fn filters<'f>(
+        &mut self,
+        slot: ConnectionSlot,
+        action: Action,
+        packet_id: PacketId,
+        filters: impl Iterator<Item = (&'f str, Option<QoS>)>,
+    ) {
+        let Some((who, marks)) = self.traced(slot) else { return };
+        let Some(connection) = self.connections.at(slot) else { return };
+        let (config, listener) = (self.config, self.config.options(connection.listener));
+        let packet = match action {
+            Action::Subscribe => TracePacket::Subscribe,
+            _ => TracePacket::Unsubscribe,
+        };
+        for (filter, qos) in filters {
+            self.taps.record(marks, None, || {
+                let own = config.own_filter(listener, filter);
+                let filter = own.as_deref().unwrap_or(filter);
+                let verdict = match who.rights {
+                    Some(rights) if rights.is_asked(action, filter) => TraceVerdict::None,
+                    Some(rights) if rights.allows(action, filter) => TraceVerdict::Allowed,
+                    _ => TraceVerdict::Refused,
+                };
+                TraceEvent {
+                    topic: Some(shortened(filter)),
+                    qos: qos.map(QoS::as_u8),
+                    packet_id: Some(packet_id.get()),
+                    ..who.event(In, packet, who.ruling(verdict, action, filter))
+                }
+            });
+        }
+    }
+}
+
+/// A packet's type, its identifier and its other fields.
+fn describe(
+    packet: &Packet<'_>,
+    config: Option<&EngineConfig>,
+) -> (TracePacket, Option<PacketId>, Ruling) {
+    let plain = |why: &str| Ruling::new(TraceVerdict::None, why);
+    let coded = |codes: &mut dyn Iterator<Item = ReasonCode>| {
+        let codes: Vec<ReasonCode> = codes.take(CODES_MAX).collect();
+        let is_refused = codes.iter().any(|code| code.is_error());
+        let text = |code: ReasonCode| match (config, packet) {
+            (_, Packet::SubAck(_)) if !code.is_error() => format!("granted QoS {}", code.as_u8()),
+            (Some(config), _) => words(code.into(), packet.packet_type(), config),
+            (None, _) => name(code),
+        };
+        let why = codes.into_iter().map(text).collect::<Vec<_>>().join(", ");
+        Ruling::new(if is_refused { TraceVerdict::Refused } else { TraceVerdict::None }, why)
+    };
+    let one = |code: ReasonCode| match code {
+        ReasonCode::Success => plain(""),
+        _ => coded(&mut [code].into_iter()),
+    };
+    match packet {
+        Packet::Connect(connect) => (TracePacket::Connect, None, plain(&terms(connect))),
+        Packet::ConnAck(connack) => {
+            let why = if connack.session_present { "the session goes on" } else { "a new session" };
+            (TracePacket::ConnAck, None, Ruling::new(TraceVerdict::Allowed, why))
+        }
+        Packet::Publish(publish) => (TracePacket::Publish, publish.packet_id, plain("")),
+        Packet::PubAck(ack) => (TracePacket::PubAck, Some(ack.packet_id), one(ack.reason_code)),
+        Packet::PubRec(ack) => (TracePacket::PubRec, Some(ack.packet_id), one(ack.reason_code)),
+        Packet::PubRel(ack) => (TracePacket::PubRel, Some(ack.packet_id), one(ack.reason_code)),
+        Packet::PubComp(ack) => (TracePacket::PubComp, Some(ack.packet_id), one(ack.reason_code)),
+        Packet::Subscribe(request) => (TracePacket::Subscribe, Some(request.packet_id), plain("")),
+        Packet::SubAck(ack) => {
+            (TracePacket::SubAck, Some(ack.packet_id), coded(&mut ack.reason_codes.iter()))
+        }
+        Packet::Unsubscribe(request) => {
+            (TracePacket::Unsubscribe, Some(request.packet_id), plain(""))
+        }
+        Packet::UnsubAck(ack) => {
+            (TracePacket::UnsubAck, Some(ack.packet_id), coded(&mut ack.reason_codes.iter()))
+        }
+        Packet::PingReq => (TracePacket::PingReq, None, plain("")),
+        Packet::PingResp => (TracePacket::PingResp, None, plain("")),
+        // The end of the connection follows, with the reason in words.
+        Packet::Disconnect(end) => (TracePacket::Disconnect, None, plain(&name(end.reason_code))),
+        Packet::Auth(auth) => (TracePacket::Auth, None, plain(&name(auth.reason_code))),
+    }
+}
+
+fn terms(connect: &Connect<'_>) -> String {
+    let version = match connect.version {
+        ProtocolVersion::V31 => "3.1",
+        ProtocolVersion::V311 => "3.1.1",
+        ProtocolVersion::V5 => "5.0",
+    };
+    let expiry = match asked_expiry_seconds(connect) {
+        u32::MAX => "never".to_owned(),
+        seconds => format!("{seconds} s"),
+    };
+    let terms = [
+        Some(format!("MQTT {version}")),
+        connect.clean_start.then(|| "clean start".to_owned()),
+        Some(format!("keep alive {} s, session expiry {expiry}", connect.keep_alive_seconds)),
+        connect.user_name.is_none().then(|| "no user name".to_owned()),
+        connect.password.is_none().then(|| "no password".to_owned()),
+        connect.will.as_ref().map(|will| format!("will to {}", shortened(will.topic))),
+    ];
+    terms.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+fn name(reason_code: ReasonCode) -> String {
+    format!("{reason_code:?} ({:#04x})", reason_code.as_u8())
+}
+
+/// The code, and what it means in this packet.
+pub(super) fn words(fault: Fault, packet: PacketType, config: &EngineConfig) -> String {
+    match fault.text(packet, config) {
+        Some(text) => format!("{}: {text}", name(fault.reason_code())),
+        None => name(fault.reason_code()),
+    }
+}

@@ -1,0 +1,130 @@
+//! The messages of each topic since the driver last asked. Pure.
+
+use std::collections::HashMap;
+
+use super::{TEXT_BYTES_MAX, is_secret};
+use crate::codec::packet::Publish;
+use crate::types::{Millis, QoS};
+
+/// Topics and their bytes in one tally. A further topic counts for its first level.
+const TOPICS_MAX: usize = 8192;
+const BYTES_MAX: usize = 2 << 20;
+/// First levels of such topics. A further one counts only in the total.
+const FIRST_LEVELS_MAX: usize = 256;
+const PAYLOAD_BYTES_MAX: usize = 1024;
+/// After each so many looks, the mean gap between two looks doubles. So the work of one tally grows
+/// with the logarithm of the messages.
+const LOOKS_PER_STEP: u64 = 10_000;
+
+/// Messages, and the bytes of their payloads.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Count {
+    /// How many.
+    pub messages: u64,
+    /// Their payloads' bytes.
+    pub bytes: u64,
+}
+
+impl std::ops::AddAssign for Count {
+    fn add_assign(&mut self, other: Self) {
+        self.messages += other.messages;
+        self.bytes += other.bytes;
+    }
+}
+
+/// The last message of a topic.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LastSeen {
+    /// When it came, in Unix milliseconds.
+    pub at_ms: u64,
+    /// Its QoS.
+    pub qos: QoS,
+    /// Its RETAIN flag.
+    pub retain: bool,
+    /// The size of its payload.
+    pub bytes: u64,
+    /// The payload's beginning, if payloads were wanted.
+    pub payload: Option<Vec<u8>>,
+}
+
+/// What one engine has counted.
+#[derive(Debug, Default)]
+pub struct Tally {
+    /// All messages. This number is exact.
+    pub messages: u64,
+    /// By topic.
+    pub topics: HashMap<Box<str>, (Count, LastSeen)>,
+    /// The topics without room, by their first level.
+    pub others: HashMap<Box<str>, Count>,
+    /// The messages of those topics.
+    pub unlisted: u64,
+    has_payloads: bool,
+    bytes: usize,
+    looks: u64,
+    /// The values of `messages` at the last look, and for the next one.
+    looked_at: u64,
+    look_at: u64,
+}
+
+impl Tally {
+    pub(super) fn new(has_payloads: bool) -> Self {
+        Self { has_payloads, ..Self::default() }
+    }
+
+    /// Whether some messages were skipped. The next one that was looked at stands for them.
+    #[must_use]
+    pub const fn is_sampled(&self) -> bool {
+        self.looks < self.messages
+    }
+
+    pub(super) fn count(&mut self, now: Millis, publish: &Publish<'_>) {
+        self.messages += 1;
+        if self.messages < self.look_at {
+            return;
+        }
+        let messages = self.messages - std::mem::replace(&mut self.looked_at, self.messages);
+        self.looks += 1;
+        // Gaps of one length would always meet the same few of many devices that take turns.
+        let spread = (2_u64 << (self.looks / LOOKS_PER_STEP).min(24)) - 1;
+        let mixed = (self.looks ^ now.0).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        let chance = (mixed ^ mixed >> 32).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
+        self.look_at = self.messages + 1 + chance % spread;
+        self.look(now, publish, Count { messages, bytes: messages * publish.payload.len() as u64 });
+    }
+
+    fn look(&mut self, now: Millis, publish: &Publish<'_>, count: Count) {
+        let Publish { topic, payload, qos, retain, .. } = *publish;
+        if topic.len() > TEXT_BYTES_MAX {
+            return self.leave_out(topic, count);
+        }
+        let has_room = self.topics.len() < TOPICS_MAX && self.bytes < BYTES_MAX;
+        let (total, last) = match self.topics.get_mut(topic) {
+            Some(known) => known,
+            None if has_room => {
+                self.bytes += topic.len();
+                let payload = (self.has_payloads && !is_secret(topic)).then(Vec::new);
+                let new = (Count::default(), LastSeen { payload, ..LastSeen::default() });
+                self.topics.entry(topic.into()).or_insert(new)
+            }
+            None => return self.leave_out(topic, count),
+        };
+        *total += count;
+        (last.at_ms, last.qos, last.retain) = (now.0, qos, retain);
+        last.bytes = payload.len() as u64;
+        if let Some(kept) = &mut last.payload {
+            let before = kept.capacity();
+            payload[..payload.len().min(PAYLOAD_BYTES_MAX)].clone_into(kept);
+            self.bytes += kept.capacity() - before;
+        }
+    }
+
+    fn leave_out(&mut self, topic: &str, count: Count) {
+        self.unlisted += count.messages;
+        let level = topic.split('/').next().unwrap_or_default();
+        if let Some(known) = self.others.get_mut(level) {
+            *known += count;
+        } else if self.others.len() < FIRST_LEVELS_MAX && level.len() <= TEXT_BYTES_MAX {
+            self.others.insert(level.into(), count);
+        }
+    }
+}

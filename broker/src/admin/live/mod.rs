@@ -1,0 +1,208 @@
+//! Live views: traces, watched filters and the tree of topics.
+//!
+//! A poll goes to every broker. There the [`desk`] renews the view's lease, names the taps to the
+//! workers and takes what they have caught. `views` and `tree` are pure.
+
+mod desk;
+mod tree;
+mod views;
+
+#[cfg(test)]
+mod tree_test;
+
+use std::collections::BTreeMap;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Operator, Viewer};
+use broker_admin_api::{
+    Gathered, Reason, TopicTree, TraceEvent, TracePage, TraceRequest, TreeRequest, WatchPage,
+    WatchRequest, WatchedMessage, path,
+};
+use broker_core::tap::{Seen, Subject};
+use broker_core::topic::{is_shared, validate_filter};
+use broker_policy::{Policy, RecordKey};
+use broker_records::Actor;
+use serde::{Deserialize, Serialize};
+
+pub(super) use desk::Desk;
+use desk::{Part, Read};
+use tree::TreeQuery;
+use views::Wish;
+
+use super::AdminContext;
+use super::caller::Caller;
+use super::peers::{Parts, Question, Served, everywhere};
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, post};
+
+const ID_BYTES_MAX: usize = 64;
+const OPEN_MAX: usize = 100;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(Viewer, path::TRACES_POLL, trace, "The packets of a client or a topic, live."),
+        post(Operator, path::MESSAGES_WATCH, watch, "The messages of a filter, live."),
+        post(Viewer, path::TOPICS_TREE, topics, "The topics that are published to, live."),
+    ]
+}
+
+pub(super) fn questions() -> Vec<Served> {
+    vec![Served::of::<Poll>()]
+}
+
+/// The next number in each broker's ring, by the broker's name.
+type Cursor = BTreeMap<String, u64>;
+
+#[derive(Serialize, Deserialize)]
+struct Poll {
+    wish: Wish,
+    cursor: Cursor,
+    tree: Option<TreeQuery>,
+}
+
+impl Question for Poll {
+    const NAME: &'static str = "live-view";
+    type Part = Part;
+
+    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<Part, Refusal> {
+        let from = self.cursor.get(context.links.name()).copied();
+        let read = self.tree.map_or(Read::From(from), Read::Tree);
+        context.live.ask(&context.workers, actor, self.wish, read).await
+    }
+}
+
+/// Checks and audits a view here, and then polls it everywhere.
+async fn poll(context: &AdminContext, caller: &Caller, poll: Poll) -> Result<Parts<Part>, Refusal> {
+    let Wish { id, has_payloads, .. } = &poll.wish;
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(is_plain) {
+        return Err(invalid(format!("id: give 1 to {ID_BYTES_MAX} letters, digits, - or _")));
+    }
+    if *has_payloads && caller.role < Operator {
+        let message = "payloads need the role operator: ask without them";
+        return Err(Refusal::new(Reason::Forbidden, message));
+    }
+    let actor = caller.actor();
+    context.live.ask(&context.workers, &actor, poll.wish.clone(), Read::Nothing).await?;
+    everywhere(context, &actor, poll).await
+}
+
+fn invalid(message: impl Into<String>) -> Refusal {
+    Refusal::new(Reason::InvalidField, message)
+}
+
+fn checked_filter(filter: String) -> Result<String, Refusal> {
+    validate_filter(&filter).map_err(|problem| invalid(problem.to_string()))?;
+    match is_shared(&filter) {
+        true => Err(invalid("no topic begins with $share: give the filter behind the share name")),
+        false => Ok(filter),
+    }
+}
+
+/// When the view ends, in Unix seconds, and whether it has ended.
+fn end_of(parts: &BTreeMap<String, Part>) -> (u64, bool) {
+    let ends_at = parts.values().map(|part| part.ends_at_ms / 1000).min();
+    (ends_at.unwrap_or_default(), parts.values().any(|part| part.has_ended))
+}
+
+/// The entries of all brokers, the oldest first, with the rest of their page.
+async fn read_on(
+    context: &AdminContext,
+    caller: &Caller,
+    wish: Wish,
+    cursor: Option<String>,
+) -> Result<Gathered<(Vec<(String, Seen)>, TracePage)>, Refusal> {
+    let cursor = cursor.map(|text| serde_json::from_str::<Cursor>(&text)).transpose();
+    let cursor = cursor.map_err(|_| invalid("cursor: send that of the last answer, or none"))?;
+    let mut cursor = cursor.unwrap_or_default();
+    let parts = poll(context, caller, Poll { wish, cursor: cursor.clone(), tree: None }).await?;
+    // A silent broker keeps its place, and is read on when it answers again.
+    cursor.retain(|broker, _| parts.silent.iter().any(|silent| silent.broker == *broker));
+    Ok(parts.joined(|given| {
+        let ((ends_at, ended), mut entries, mut dropped) = (end_of(&given), Vec::new(), 0);
+        for (broker, Part { page, .. }) in given {
+            entries.extend(page.seen.into_iter().map(|seen| (broker.clone(), seen)));
+            dropped += page.dropped;
+            cursor.insert(broker, page.next);
+        }
+        entries.sort_by_key(|(_, seen)| seen.at_ms());
+        let cursor = serde_json::to_string(&cursor).unwrap_or_default();
+        (entries, TracePage { events: Vec::new(), cursor, dropped, ends_at, ended })
+    }))
+}
+
+async fn trace(
+    State(context): State<AdminContext>,
+    Extension(caller): Extension<Caller>,
+    body: Body<TraceRequest>,
+) -> Answer<Gathered<TracePage>> {
+    let Json(TraceRequest { id, client_id, topic, payloads, cursor }) = body?;
+    let subject = match (client_id, topic) {
+        (Some(id), None) if (1..=usize::from(u16::MAX)).contains(&id.len()) => Subject::Client(id),
+        (Some(_), None) => return Err(invalid("client_id: give 1 to 65,535 bytes")),
+        (None, Some(filter)) => Subject::Topic(checked_filter(filter)?),
+        _ => return Err(invalid("give either client_id or topic")),
+    };
+    let wish = Wish { id, subject, has_payloads: payloads };
+    let Gathered { answer: (entries, page), silent } =
+        read_on(&context, &caller, wish, cursor).await?;
+    let policy = context.records.current();
+    let event = |(broker, seen)| match seen {
+        Seen::Event(event) => {
+            let origin = event.role.as_deref().and_then(|role| origin_of(&policy, role));
+            Some(TraceEvent { broker, origin, ..event })
+        }
+        Seen::Message(_) => None,
+    };
+    let events = entries.into_iter().filter_map(event).collect();
+    Ok(Json(Gathered { answer: TracePage { events, ..page }, silent }))
+}
+
+/// The role's object or file, or else its owner.
+fn origin_of(policy: &Policy, role: &str) -> Option<String> {
+    let of = policy.records().ownership(&RecordKey::role(role))?;
+    Some(if of.origin.is_empty() { of.owner.to_string() } else { of.origin })
+}
+
+async fn watch(
+    State(context): State<AdminContext>,
+    Extension(caller): Extension<Caller>,
+    body: Body<WatchRequest>,
+) -> Answer<Gathered<WatchPage>> {
+    let Json(WatchRequest { id, filter, cursor }) = body?;
+    let wish = Wish { id, subject: Subject::Messages(checked_filter(filter)?), has_payloads: true };
+    let Gathered { answer: (entries, page), silent } =
+        read_on(&context, &caller, wish, cursor).await?;
+    let message = |(broker, seen)| match seen {
+        Seen::Message(message) => Some(WatchedMessage { broker, ..message }),
+        Seen::Event(_) => None,
+    };
+    let messages = entries.into_iter().filter_map(message).collect();
+    let TracePage { cursor, dropped, ends_at, ended, .. } = page;
+    Ok(Json(Gathered { answer: WatchPage { messages, cursor, dropped, ends_at, ended }, silent }))
+}
+
+async fn topics(
+    State(context): State<AdminContext>,
+    Extension(caller): Extension<Caller>,
+    body: Body<TreeRequest>,
+) -> Answer<Gathered<TopicTree>> {
+    let Json(TreeRequest { id, open, search, payloads }) = body?;
+    if open.len() > OPEN_MAX {
+        return Err(invalid(format!("open: give at most {OPEN_MAX} topics")));
+    }
+    let search = search.filter(|text| !text.is_empty());
+    let query = TreeQuery { open: open.into_iter().collect(), search };
+    let wish = Wish { id, subject: Subject::AllTopics, has_payloads: payloads };
+    let question = Poll { wish, cursor: Cursor::new(), tree: Some(query.clone()) };
+    let parts = poll(&context, &caller, question).await?;
+    let joined = move || {
+        parts.joined(|given| {
+            let (ends_at, ended) = end_of(&given);
+            let trees = given.into_values().filter_map(|part| part.tree).filter(|_| !ended);
+            TopicTree { ends_at, ended, ..tree::join(trees, &query) }
+        })
+    };
+    Ok(Json(tokio::task::spawn_blocking(joined).await?))
+}

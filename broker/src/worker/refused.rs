@@ -1,0 +1,62 @@
+//! Tells the log, the audit trail and the timeline of a client that is not let in.
+
+use std::borrow::Cow;
+
+use broker_core::engine::Applicant;
+use broker_core::types::{ClientId, ConnectionId};
+use broker_policy::realm::name_of;
+
+use super::connection_log;
+use super::state::Worker;
+
+/// The reason as the log and the audit trail name it, and in words for the timeline.
+pub(super) type Why<'a> = (&'a str, Cow<'static, str>);
+
+pub(super) const QUOTA_USED: &str = "the user has as many connections as its quota allows";
+
+impl Worker {
+    /// Tells of a refusal that the engine has decided.
+    pub(super) fn refused_by_engine(
+        &self,
+        connection: ConnectionId,
+        client_id: Option<&ClientId>,
+        username: Option<&str>,
+        reason: Cow<'static, str>,
+    ) {
+        let username = name_of(username).map(|name| self.shown(name));
+        let why = match self.has_revoked_certificate(connection) {
+            true => ("CertificateRevoked", "the client's certificate is revoked".into()),
+            false => (&*reason, reason.clone()),
+        };
+        self.tell_of_refusal(connection, client_id, username, why);
+    }
+
+    /// Tells all three. The user name must be [no token](Self::shown).
+    pub(super) fn tell_of_refusal(
+        &self,
+        connection: ConnectionId,
+        client_id: Option<&ClientId>,
+        username: Option<&str>,
+        (label, words): Why<'_>,
+    ) {
+        let address = self.engine.borrow().address_of(connection);
+        connection_log::tell_refused(address, client_id, username, label);
+        self.note_refused(connection, client_id, username, words);
+    }
+
+    /// Tells only the timeline and traces. Without a Client Identifier, that of the connection counts.
+    pub(super) fn note_refused(
+        &self,
+        connection: ConnectionId,
+        client_id: Option<&ClientId>,
+        username: Option<&str>,
+        reason: Cow<'static, str>,
+    ) {
+        let mut engine = self.engine.borrow_mut();
+        engine.trace_refusal(connection, username, &reason);
+        let client_id = client_id.or_else(|| engine.client_id_of(connection)).cloned();
+        let client_id = client_id.as_ref().map(ClientId::as_str);
+        let who = Applicant { address: engine.address_of(connection), client_id, username };
+        engine.note_refused(self.now(), who, reason);
+    }
+}
