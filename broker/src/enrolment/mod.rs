@@ -8,7 +8,6 @@ mod desk;
 mod files;
 mod http;
 mod pkcs7;
-mod rate;
 mod refusal;
 mod registrar;
 mod report;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use broker_config::EnrolmentLimits;
 
-use super::rate::RateLimit;
 use super::refusal::Refusal;
 use super::tokens::Tokens;
 use crate::network::network_of;
+use crate::rate_limit::RateLimit;
 
 /// A moment on both clocks.
 #[derive(Debug, Clone, Copy)]

@@ -5,10 +5,10 @@ use std::hash::Hash;
 use std::time::Duration;
 
 /// Most keys that one limit remembers.
-pub(super) const KEYS_MAX: usize = 100_000;
+const KEYS_MAX: usize = 100_000;
 
 /// Allows each key a number of events at once, and that number in each period on average.
-pub(super) struct RateLimit<K> {
+pub(crate) struct RateLimit<K> {
     /// The share of the period that one event uses.
     cost: Duration,
     period: Duration,
@@ -17,23 +17,30 @@ pub(super) struct RateLimit<K> {
 }
 
 impl<K: Hash + Eq> RateLimit<K> {
-    pub(super) fn new(events: u32, period: Duration) -> Self {
+    pub(crate) fn new(events: u32, period: Duration) -> Self {
         Self { cost: period / events.max(1), period, restored_at: HashMap::new() }
     }
 
     /// How long the key must wait for its next event; `None`: not at all.
-    pub(super) fn wait(&self, key: &K, now: Duration) -> Option<Duration> {
+    pub(crate) fn wait(&self, key: &K, now: Duration) -> Option<Duration> {
         let used = self.restored_at.get(key)?.saturating_sub(now);
         Some((used + self.cost).saturating_sub(self.period)).filter(|wait| !wait.is_zero())
     }
 
     /// Counts an event.
-    pub(super) fn count(&mut self, key: K, now: Duration) {
+    pub(crate) fn count(&mut self, key: K, now: Duration) {
         if self.restored_at.len() >= KEYS_MAX {
             self.forget_half();
         }
         let at = self.restored_at.entry(key).or_default();
         *at = now.max(*at) + self.cost;
+    }
+
+    /// Takes back an event that was counted.
+    pub(crate) fn take_back(&mut self, key: &K) {
+        if let Some(at) = self.restored_at.get_mut(key) {
+            *at = at.saturating_sub(self.cost);
+        }
     }
 
     /// Forgets the keys that have used least. So a flood of new keys neither locks anybody out nor
@@ -45,7 +52,7 @@ impl<K: Hash + Eq> RateLimit<K> {
         self.restored_at.retain(|_, at| *at > *median);
     }
 
-    pub(super) fn keys(&self) -> usize {
+    pub(crate) fn keys(&self) -> usize {
         self.restored_at.len()
     }
 }
