@@ -35,3 +35,4 @@ mod service;
 mod sql;
 
 pub use driver::{Driver, SetupError};
+pub use jwt::{CodeAttempt, CodeFlow};

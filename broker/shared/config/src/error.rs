@@ -59,7 +59,7 @@ pub enum ConfigError {
     /// A source of identity, a rule, a sink or a bridge.
     #[error(transparent)]
     Entry(#[from] EntryError),
-    /// Revocation lists by URL, or OCSP.
+    /// Revocation lists by URL, OCSP, or the console's OpenID Connect provider.
     #[error(transparent)]
     RevocationChecks(#[from] Mistake),
     /// Keys of a listener that do not fit together.

@@ -9,6 +9,8 @@
 
 mod authentication;
 mod config;
+mod console;
+mod console_oidc;
 mod control;
 mod discovery;
 mod enrolment;
@@ -43,6 +45,8 @@ mod validate_listener;
 #[cfg(test)]
 mod alone_test;
 #[cfg(test)]
+mod console_test;
+#[cfg(test)]
 mod validate_discovery_test;
 #[cfg(test)]
 mod validate_listener_test;
@@ -57,6 +61,8 @@ pub use authentication::{
 pub use config::{
     Cluster, ClusterTlsPaths, Config, Durability, PartitionPolicy, PeerTlsPaths, Peers,
 };
+pub use console::Console;
+pub use console_oidc::{ConsoleOidc, OidcRoles};
 pub use control::{Control, ControlError};
 pub use discovery::{Discovery, EtcdPeers, KubernetesPeers, Server};
 pub use enrolment::{

@@ -42,6 +42,13 @@ pub(super) fn judge(config: &JwtSource, claims: &Entry, now: u64) -> Result<Answ
     Ok(Answer::Accepted(Identity { groups, quotas, expires_at, ..Identity::named(name) }))
 }
 
+/// Whether the claim with the name or that with the groups is absent.
+pub(super) fn lacks_name_or_groups(config: &JwtSource, claims: &Entry) -> bool {
+    let name = config.username_claim.as_deref().unwrap_or("sub");
+    let groups = config.groups_claim.as_deref().unwrap_or("groups");
+    find(claims, name).and(find(claims, groups)).is_none()
+}
+
 /// The user of a token that only a service checks. A name is stored and logged, so a token without
 /// one goes by its digest.
 pub(super) fn name_or_digest(config: &JwtSource, claims: &Entry, token: &str) -> String {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_config::{JwtSource, Source};
+use broker_config::JwtSource;
 use jsonwebtoken::Header;
 use serde_json::Value;
 use tokio::sync::{Mutex, RwLock};
@@ -11,9 +11,9 @@ use super::key_set::KeySet;
 use broker_remote::failure::{Failure, Result};
 use broker_remote::{files, web};
 
-const REFRESH_SECONDS_DEFAULT: u32 = 300;
+pub(super) const REFRESH_SECONDS_DEFAULT: u32 = 300;
 /// Least time between two loads. Forged tokens can't make the broker flood the issuer.
-const PAUSE_SECONDS: u64 = 2;
+pub(super) const PAUSE_SECONDS: u64 = 2;
 
 pub(super) struct Keys {
     config: JwtSource,
@@ -31,7 +31,7 @@ pub(super) struct Keys {
 type LastLoad = Option<(u64, Result<()>)>;
 
 impl Keys {
-    pub(super) fn new(config: &JwtSource, source: &Source) -> Self {
+    pub(super) fn new(config: &JwtSource, grace: Duration, timeout: Duration) -> Self {
         let is_local = config.secret.is_some() || config.keys_file.is_some();
         let refresh = config.keys_refresh_seconds.unwrap_or(REFRESH_SECONDS_DEFAULT);
         Self {
@@ -41,8 +41,8 @@ impl Keys {
             } else {
                 u64::from(refresh).max(PAUSE_SECONDS)
             },
-            grace_seconds: source.grace.as_secs(),
-            timeout: source.timeout * 3 / 4,
+            grace_seconds: grace.as_secs(),
+            timeout: timeout * 3 / 4,
             held: RwLock::default(),
             last_load: Mutex::default(),
         }
@@ -108,13 +108,13 @@ async fn load(config: &JwtSource) -> Result<KeySet> {
     }
     let url = match &config.jwks_url {
         Some(url) => url.clone(),
-        None => discover(config).await?,
+        None => discover(config).await?["jwks_uri"].as_str().unwrap_or_default().to_owned(),
     };
     KeySet::parse(&web::get(&url, &config.tls).await?)
 }
 
-/// The URL of the issuer's keys. Spec: OpenID Connect Discovery 1.0 section 4.
-async fn discover(config: &JwtSource) -> Result<String> {
+/// The issuer's document, which names its keys. Spec: OpenID Connect Discovery 1.0 section 4.
+pub(super) async fn discover(config: &JwtSource) -> Result<Value> {
     let issuer = config.issuer.as_deref().unwrap_or_default();
     let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
     let body = web::get(&url, &config.tls).await?;
@@ -126,7 +126,7 @@ async fn discover(config: &JwtSource) -> Result<String> {
         (_, Some(keys)) if issuer.starts_with("https:") && !keys.starts_with("https:") => {
             "names keys without https; set jwks_url".to_owned()
         }
-        (Some(_), Some(keys)) => return Ok(keys.to_owned()),
+        (Some(_), Some(_)) => return Ok(document),
         _ => "is not a discovery document; check issuer, or set jwks_url".to_owned(),
     };
     Err(Failure::Source(format!("{url} {fault}")))

@@ -1,6 +1,7 @@
 //! The source `jwt`: the client brings a signed token.
 
 mod claims;
+mod code_flow;
 mod key_set;
 mod keys;
 mod provider;
@@ -17,6 +18,8 @@ use crate::service::{Service, Subject};
 use crate::sql::Sql;
 use broker_remote::failure::Result;
 use keys::Keys;
+
+pub use code_flow::{CodeAttempt, CodeFlow};
 
 const INVALID: Answer = Answer::Refused(Refusal::TokenInvalid);
 const SERVICE_TOKEN_BYTES_MAX: usize = 16 * 1024;
@@ -37,7 +40,8 @@ impl Jwt {
             (None, None) => None,
         };
         let service = config.service.as_ref().map(|http| Service::new(http, source.requests_max));
-        let (keys, service) = (Keys::new(config, source), service.transpose()?);
+        let (keys, service) =
+            (Keys::new(config, source.grace, source.timeout), service.transpose()?);
         Ok(Self { config: config.clone(), keys, database, service })
     }
 
