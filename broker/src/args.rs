@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use broker_admin_api::AdminRole;
 use clap::{Args as ClapArgs, Parser, Subcommand};
 
 /// What the program was called with.
@@ -46,7 +47,8 @@ subscriptions there are.
 Variables: DUNLIN_DATA_DIR, DUNLIN_WORKERS, DUNLIN_LOG_FORMAT and DUNLIN_LOG_LEVEL override the file; \
 RUST_LOG overrides what is logged, by module: a library's events only where it is named, as in \
 RUST_LOG=info,openraft=debug. DUNLIN_METRICS_ADDRESS=127.0.0.1:9090 has a broker that \
-stands alone serve /metrics, /healthz and /readyz there, a mosquitto.conf or not.";
+stands alone serve /metrics, /healthz and /readyz there, a mosquitto.conf or not. \
+DUNLIN_CONSOLE_LISTEN=127.0.0.1:8080 does the same for the console.";
 
 /// What to do.
 #[derive(Debug, Subcommand)]
@@ -60,6 +62,10 @@ pub enum Command {
     /// Print a user's line for a password file, for clients that prove their password by
     /// SCRAM-SHA-256; the password is the first line of standard input.
     ScramPassword(ScramArgs),
+    /// Print a link that logs in to the console of a running stand-alone broker, once.
+    ConsoleLink(LinkArgs),
+    /// Print the OpenAPI document of the admin API.
+    Openapi,
 }
 
 /// How Mosquitto is started.
@@ -151,4 +157,21 @@ pub struct ScramArgs {
     /// The user's name.
     #[arg(value_name = "USER")]
     pub username: String,
+}
+
+/// `mqtt-broker console-link`.
+#[derive(Debug, ClapArgs)]
+pub struct LinkArgs {
+    /// The broker's broker.toml.
+    #[arg(long, value_name = "FILE", env = "DUNLIN_CONFIG")]
+    pub config: Option<PathBuf>,
+    /// The broker's mosquitto.conf, in place of --config.
+    #[arg(long = "mosquitto-conf", short = 'c', value_name = "FILE")]
+    pub conf: Option<PathBuf>,
+    /// The broker's admin.sock, in place of a configuration.
+    #[arg(long, value_name = "FILE", conflicts_with = "conf")]
+    pub socket: Option<PathBuf>,
+    /// The role of whoever opens the link: viewer, operator or administrator (the default).
+    #[arg(long, value_name = "ROLE")]
+    pub role: Option<AdminRole>,
 }

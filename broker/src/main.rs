@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
-use broker::args::{Args, CheckArgs, Command, ImportArgs, RunArgs, ScramArgs};
+use broker::args::{Args, CheckArgs, Command, ImportArgs, LinkArgs, RunArgs, ScramArgs};
 use broker::{run, shutdown};
 use broker_process::telemetry::{self, Chain};
 use clap::Parser as _;
@@ -43,6 +43,8 @@ fn main() -> ExitCode {
         Some(Command::Check(args)) => check(&args),
         Some(Command::ImportMosquitto(args)) => import(&args),
         Some(Command::ScramPassword(args)) => scram_password(&args),
+        Some(Command::ConsoleLink(args)) => console_link(&args),
+        Some(Command::Openapi) => print(&format!("{:#}", broker::admin::openapi())),
         None if args.mosquitto.is_given() => {
             run(&RunArgs { mosquitto: args.mosquitto, ..RunArgs::default() })
         }
@@ -108,6 +110,10 @@ fn scram_password(args: &ScramArgs) -> anyhow::Result<()> {
     let mut password = zeroize::Zeroizing::new(String::new());
     std::io::stdin().read_line(&mut password)?;
     print(&run::scram_line(&args.username, password.trim_end_matches(['\n', '\r']))?)
+}
+
+fn console_link(args: &LinkArgs) -> anyhow::Result<()> {
+    print(&run::console_link(args)?)
 }
 
 fn print(line: &str) -> anyhow::Result<()> {

@@ -10,6 +10,7 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::x509::AttributeTypeAndValue;
 
 use super::binding::Binding;
+use super::login::{Basis, Source};
 use super::token::Token;
 use broker_tls::{common_name, subject_name};
 
@@ -21,17 +22,18 @@ pub(super) const TOKEN_PREFIX: &str = "token:";
 pub(super) struct Caller {
     pub(super) name: String,
     pub(super) role: AdminRole,
-    pub(super) address: IpAddr,
+    pub(super) address: Option<IpAddr>,
+    pub(super) basis: Basis,
 }
 
 impl Caller {
     pub(super) fn actor(&self) -> Actor {
-        Actor { address: Some(self.address), ..Actor::new(Via::AdminApi, &*self.name) }
+        Actor { address: self.address, ..Actor::new(Via::AdminApi, &*self.name) }
     }
 
     /// Whether it has the operator's own certificate.
     pub(super) fn is_operator(&self) -> bool {
-        self.name == OPERATOR_COMMON_NAME
+        self.name == OPERATOR_COMMON_NAME && self.basis.session.is_none()
     }
 }
 
@@ -39,12 +41,26 @@ impl Caller {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Denial {
     #[error(
-        "show a client certificate of the cluster's admin intermediate (Secret <cluster>-admin), or \
-         send `Authorization: Bearer TOKEN`"
+        "log in to the console, show a client certificate of the cluster's admin intermediate \
+         (Secret <cluster>-admin), or send `Authorization: Bearer TOKEN`"
     )]
     NoProof,
     #[error("the token is wrong or revoked, or this broker has not caught up with its cluster")]
     WrongToken,
+    #[error(
+        "the link is wrong, used or expired, or the broker that made it is down: get a new one"
+    )]
+    WrongLink,
+    #[error("the name or the password is wrong")]
+    WrongPassword,
+    #[error("too many logins have failed: wait a minute, or use a link or a token")]
+    TooManyFailures,
+    #[error("the session has ended: log in again")]
+    SessionEnded,
+    #[error("a page of another origin has sent this request: use the console's own page")]
+    ForeignPage,
+    #[error("a login, and a change with a cookie, need the header `X-Dunlin-Console: 1`")]
+    NoConsoleHeader,
     #[error("the {0} has expired: get a new one")]
     Expired(&'static str),
     #[error("the certificate is for another cluster")]
@@ -54,7 +70,7 @@ pub(super) enum Denial {
          dunlin:administrator"
     )]
     UnknownRole,
-    #[error("a binding locks this certificate out: ask an administrator")]
+    #[error("a binding locks this name out: ask an administrator")]
     LockedOut,
     #[error("this needs the role {needed}, and you have the role {held}")]
     TooLow { held: AdminRole, needed: AdminRole },
@@ -63,10 +79,19 @@ pub(super) enum Denial {
 impl Denial {
     pub(super) const fn reason(self) -> Reason {
         match self {
-            Self::NoProof | Self::WrongToken | Self::Expired(_) | Self::OtherCluster => {
-                Reason::Unauthenticated
-            }
-            Self::UnknownRole | Self::LockedOut | Self::TooLow { .. } => Reason::Forbidden,
+            Self::NoProof
+            | Self::WrongToken
+            | Self::WrongLink
+            | Self::WrongPassword
+            | Self::SessionEnded
+            | Self::Expired(_)
+            | Self::OtherCluster => Reason::Unauthenticated,
+            Self::UnknownRole
+            | Self::LockedOut
+            | Self::ForeignPage
+            | Self::NoConsoleHeader
+            | Self::TooLow { .. } => Reason::Forbidden,
+            Self::TooManyFailures => Reason::Overloaded,
         }
     }
 }
@@ -77,25 +102,36 @@ pub(super) struct Claim {
     /// Empty unless a certificate or a record has it: any other text could be a secret.
     pub(super) name: String,
     pub(super) role: Result<AdminRole, Denial>,
+    pub(super) basis: Basis,
 }
 
 impl Claim {
+    pub(super) fn nameless(denial: Denial) -> Self {
+        Self { name: String::new(), role: Err(denial), basis: Basis::default() }
+    }
+
     /// The claim of the header `Authorization`. `now` is in Unix seconds.
     pub(super) fn of_header(header: Option<&str>, policy: &Policy, now: i64) -> Self {
-        let nameless = |denial| Self { name: String::new(), role: Err(denial) };
-        let text = match header.and_then(|header| header.split_once(' ')) {
-            Some((scheme, text)) if scheme.eq_ignore_ascii_case("bearer") => text.trim(),
-            _ => return nameless(Denial::NoProof),
-        };
+        match header.and_then(|header| header.split_once(' ')) {
+            Some((scheme, text)) if scheme.eq_ignore_ascii_case("bearer") => {
+                Self::of_token(text.trim(), policy, now)
+            }
+            _ => Self::nameless(Denial::NoProof),
+        }
+    }
+
+    /// The claim of a token's text. `now` is in Unix seconds.
+    pub(super) fn of_token(text: &str, policy: &Policy, now: i64) -> Self {
         let Some(token) = Token::name_in(text).and_then(|name| policy.get::<Token>(name)) else {
-            return nameless(Denial::WrongToken);
+            return Self::nameless(Denial::WrongToken);
         };
         let role = match token.matches(text) {
             false => Err(Denial::WrongToken),
             true if now >= token.summary.expires_at => Err(Denial::Expired("token")),
             true => Ok(token.summary.role),
         };
-        Self { name: format!("{TOKEN_PREFIX}{}", token.summary.name), role }
+        let basis = Basis::new(Source::Token(token.stamp()), token.summary.expires_at);
+        Self { name: format!("{TOKEN_PREFIX}{}", token.summary.name), role, basis }
     }
 
     /// The proven role, if it includes `needed`.
@@ -139,19 +175,23 @@ impl Certificate {
 
     /// Its claim at `now`, in Unix seconds. A connection outlives neither it nor a new binding.
     pub(super) fn claim(&self, policy: &Policy, now: i64) -> Claim {
-        let role = self.role.and_then(|own| {
-            if now > self.not_after {
-                return Err(Denial::Expired("certificate"));
-            }
-            if policy.records().get(&RecordKey::of::<Binding>(&self.name)).is_none() {
-                return Ok(own);
-            }
-            // A binding to a role that only newer brokers know locks out, too.
-            let limit = policy.get::<Binding>(&self.name).and_then(|binding| binding.role);
-            limit.map(|limit| own.min(limit)).ok_or(Denial::LockedOut)
+        let role = self.role.and_then(|own| match now > self.not_after {
+            true => Err(Denial::Expired("certificate")),
+            false => bound(&self.name, own, policy),
         });
-        Claim { name: self.name.clone(), role }
+        let basis = Basis::new(Source::Connection, self.not_after.saturating_add(1));
+        Claim { name: self.name.clone(), role, basis }
     }
+}
+
+/// What a binding of this name leaves of a role.
+pub(super) fn bound(name: &str, own: AdminRole, policy: &Policy) -> Result<AdminRole, Denial> {
+    if policy.records().get(&RecordKey::of::<Binding>(name)).is_none() {
+        return Ok(own);
+    }
+    // A binding to a role that only newer brokers know locks out, too.
+    let limit = policy.get::<Binding>(name).and_then(|binding| binding.role);
+    limit.map(|limit| own.min(limit)).ok_or(Denial::LockedOut)
 }
 
 #[cfg(test)]

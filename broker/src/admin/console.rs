@@ -9,7 +9,7 @@ use super::AdminContext;
 use super::refusal::Refusal;
 
 /// Records of one kind. A further one is refused.
-const RECORDS_MAX: usize = 1_000;
+pub(super) const RECORDS_MAX: usize = 1_000;
 
 /// Stores a record. `may_replace` judges an older one of its name.
 pub(super) async fn put<K: Kind>(
@@ -45,7 +45,8 @@ pub(super) async fn remove<K: Kind>(
     commit(context, actor, plan).await
 }
 
-async fn commit(
+/// Commits the edit of a plan that may refuse.
+pub(super) async fn commit(
     context: &AdminContext,
     actor: &Actor,
     plan: impl Fn(&Policy) -> Result<Edit, Refusal>,
@@ -59,6 +60,6 @@ async fn commit(
     Ok(RoleChanged { enforced: context.records.enforced(edited.serial).await.is_empty() })
 }
 
-fn invalid(message: String) -> Refusal {
+pub(super) fn invalid(message: String) -> Refusal {
     Refusal::new(Reason::InvalidField, message)
 }

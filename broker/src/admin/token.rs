@@ -4,16 +4,17 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{
-    NameRequest, Reason, RoleChanged, TokenCreated, TokenRequest, TokenSummary,
+    NameRequest, Reason, RoleChanged, TokenCreated, TokenRequest, TokenSummary, path,
 };
 use broker_records::{Actor, Kind};
-use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
 
+use super::login::fingerprint;
 use super::refusal::Refusal;
-use super::routes::{Answer, Body};
+use super::route::{Answer, Body, Route, get, post};
 use super::{AdminContext, console};
 
 /// Begins every token, so that a scanner for leaked secrets can find one.
@@ -57,7 +58,7 @@ impl Token {
     /// The record and the text of a new token.
     pub(super) fn new(summary: TokenSummary, secret: [u8; 32]) -> (Self, String) {
         let text = format!("{PREFIX}{}_{}", summary.name, URL_SAFE_NO_PAD.encode(secret));
-        (Self { summary, hash: hash(&text) }, text)
+        (Self { summary, hash: fingerprint(&text) }, text)
     }
 
     /// The name of the record that a text claims.
@@ -67,19 +68,28 @@ impl Token {
 
     /// The time of the comparison tells only about the hash, from which no text follows.
     pub(super) fn matches(&self, text: &str) -> bool {
-        self.hash == hash(text)
+        self.hash == fingerprint(text)
+    }
+
+    /// Tells it from another token of the same name.
+    pub(super) fn stamp(&self) -> String {
+        fingerprint(&self.hash)
     }
 }
 
-fn hash(text: &str) -> String {
-    URL_SAFE_NO_PAD.encode(digest(&SHA256, text.as_bytes()))
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Administrator, path::TOKENS, list, "The tokens, without their secrets."),
+        post(Administrator, path::TOKENS, create, "Creates a token."),
+        post(Administrator, path::TOKENS_REVOKE, revoke, "Revokes a token."),
+    ]
 }
 
-pub(super) async fn list(State(context): State<AdminContext>) -> Json<Vec<TokenSummary>> {
+async fn list(State(context): State<AdminContext>) -> Json<Vec<TokenSummary>> {
     Json(context.records.current().all::<Token>().map(|token| token.summary).collect())
 }
 
-pub(super) async fn create(
+async fn create(
     State(context): State<AdminContext>,
     Extension(actor): Extension<Actor>,
     body: Body<TokenRequest>,
@@ -105,7 +115,7 @@ pub(super) async fn create(
     Ok(Json(TokenCreated { token, summary: record.summary }))
 }
 
-pub(super) async fn revoke(
+async fn revoke(
     State(context): State<AdminContext>,
     Extension(actor): Extension<Actor>,
     body: Body<NameRequest>,

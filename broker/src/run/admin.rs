@@ -1,4 +1,4 @@
-//! Starts the admin API of a member of a cluster, or the metrics of a broker that stands alone.
+//! Starts the admin API on its ports and its socket, and the metrics of a broker that stands alone.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,15 +7,18 @@ use broker_config::Config;
 
 use super::{Broker, Facts, StartError, Watch};
 use crate::admin::{self, AdminParts};
+use crate::console::ConsolePort;
 use broker_cluster::threads::{Gate, ListenerCounters};
 
-/// Where the main thread answers HTTP.
+/// Where the broker answers HTTP.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Addresses {
     /// The admin API, in a cluster.
     pub(super) api: Option<SocketAddr>,
     /// Numbers and health alone, of a broker that stands alone.
     pub(super) metrics: Option<SocketAddr>,
+    /// The console's own port.
+    pub(super) console: Option<SocketAddr>,
 }
 
 /// Starts what the configuration names.
@@ -23,23 +26,36 @@ pub(super) async fn start(
     broker: &mut Broker,
     config: &Config,
     parts: AdminParts,
+    console: Option<ConsolePort>,
 ) -> Result<Addresses, StartError> {
-    let tasks = &mut broker.tasks;
-    let bound = |what, address| move |source| StartError::Bind { what, address, source };
-    match (&config.cluster, config.metrics) {
-        (Some(cluster), _) => {
-            let listen = cluster.admin_listen;
-            let api =
-                admin::start(tasks, listen, parts).await.map_err(bound("admin.listen", listen))?;
-            Ok(Addresses { api: Some(api), metrics: None })
-        }
-        (None, Some(listen)) => {
-            let started = admin::start_metrics(tasks, listen, parts).await;
-            let metrics = started.map_err(bound("metrics.address", listen))?;
-            Ok(Addresses { api: None, metrics: Some(metrics) })
-        }
-        (None, None) => Ok(Addresses::default()),
+    let (tasks, context) = (&mut broker.tasks, admin::context(parts));
+    if context.history.is_on() {
+        tasks.spawn(Arc::clone(&context.history).run());
     }
+    let console = console.map(|port| port.start(tasks, config, context.clone())).transpose()?;
+    console.into_iter().for_each(|address| context.console_listens_at(address));
+    let mut addresses = Addresses { console, ..Addresses::default() };
+    let bound = |what, address| move |source| StartError::Bind { what, address, source };
+    if let Some(cluster) = &config.cluster {
+        let started = admin::start(tasks, cluster.admin_listen, context).await;
+        addresses.api = Some(started.map_err(bound("admin.listen", cluster.admin_listen))?);
+        return Ok(addresses);
+    }
+    let socket = admin::socket_path(&config.data_dir);
+    if console.is_some() {
+        let socket = std::path::absolute(&socket).unwrap_or_else(|_| socket.clone());
+        let command = format!("mqtt-broker console-link --socket {}", socket.display());
+        tracing::info!(
+            command,
+            "for a link that logs in to the console, run this as the broker's user"
+        );
+    }
+    tasks.spawn(admin::serve_socket(socket, console.is_some(), context.clone()));
+    if let Some(listen) = config.metrics {
+        let started = admin::start_metrics(tasks, listen, context).await;
+        addresses.metrics = Some(started.map_err(bound("metrics.address", listen))?);
+    }
+    Ok(addresses)
 }
 
 /// What the admin API reads and changes.
@@ -64,6 +80,7 @@ pub(super) fn parts(
         workers: broker.workers.handles(),
         logins: broker.workers.logins(),
         integrations: broker.integrations.clone(),
+        files: broker.policy.clone().map(|files| Arc::new(files) as _),
         listeners,
         admission: Arc::clone(&watch.admission),
         memory: Arc::clone(&watch.counters),

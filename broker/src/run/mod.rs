@@ -4,13 +4,14 @@
 //! the listeners; here the superuser's rights end, where another user is named; cluster thread (log,
 //! consensus, links, hub), workers, admin API. The listeners accept once the hub opens the gate: when
 //! this node is a member that has caught up and every worker enforces the policy. A broker that stands
-//! alone has no admin API: it founds its cluster of one and puts the policy of its files into force
+//! alone has no admin port: it founds its cluster of one and puts the policy of its files into force
 //! before it lets the listeners look at the gate.
 
 mod admin;
 mod alone;
 mod cluster_thread;
 mod config;
+mod console_link;
 mod control;
 mod daemon;
 mod earlier_data;
@@ -44,6 +45,7 @@ use tokio::task::JoinSet;
 use crate::args::RunArgs;
 use crate::enrolment::Endpoint;
 use crate::forwarding::Integrations;
+use crate::http_api::HttpApi;
 use crate::listener::{self, BoundListener};
 use crate::shutdown::{Request, Signals};
 use broker_cluster::node_identity::Identity;
@@ -68,6 +70,7 @@ use workers::Workers;
 
 pub use alone::AloneError;
 pub use config::{LoadError, LoadedConfig, load, load_mosquitto};
+pub use console_link::{LinkError, console_link};
 pub use error::{RunError, StartError};
 pub use mosquitto::{Imported, import_mosquitto};
 pub use rights::RightsError;
@@ -110,7 +113,7 @@ pub fn run(args: &RunArgs, version: &'static str) -> Result<(), RunError> {
 pub fn test(args: &RunArgs) -> Result<Vec<String>, StartError> {
     let loaded = load_for(args).map_err(|source| StartError::Config { source })?;
     let files = PolicyFiles::of(&loaded.config);
-    let skipped = files.map_or(Ok(Vec::new()), |files| files.test(&loaded.config));
+    let skipped = files.map_or(Ok(Vec::new()), PolicyFiles::test);
     let skipped = skipped.map_err(|faults| StartError::Alone { source: faults.into() })?;
     Ok(loaded.warnings.into_iter().chain(skipped.iter().map(ToString::to_string)).collect())
 }
@@ -171,6 +174,7 @@ struct Broker {
     keeps: bool,
     /// Lets new clients in, or makes them wait.
     admission: Arc<Admission>,
+    http_api: Arc<HttpApi>,
     /// Acceptors, the admin API and the watch over TLS files.
     tasks: JoinSet<()>,
 }
@@ -265,6 +269,7 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     shared.engine.node = facts.identity.node_id;
     let sys_tree = sys::place(&config, &mut shared);
     let commands = control::place(&config, &mut shared);
+    let http_api = HttpApi::new(&shared, &cluster.meta, sys_tree.clone(), version);
     let workers = Workers::start(shared, handles, inboxes)?;
     let mut tasks = JoinSet::new();
     let integrations = pipelines::start(&mut tasks, &config, &cluster.meta, clock, &gate);
@@ -273,10 +278,10 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let keeps = config.durability != Durability::Memory;
     let admission = Arc::clone(&watch.admission);
     let mut broker =
-        Broker { tls, cluster, workers, integrations, policy, keeps, admission, tasks };
+        Broker { tls, cluster, workers, integrations, policy, keeps, admission, http_api, tasks };
     let parts = admin::parts(&broker, &config, facts, counters, gate.clone(), &watch);
     watch.counters.set_damaged_set_aside(count_set_aside(&config.data_dir));
-    let admin = admin::start(&mut broker, &config, parts).await?;
+    let admin = admin::start(&mut broker, &config, parts, prepared.console).await?;
     if let (Some(files), Some(records)) = (&broker.policy, records) {
         let database = prepared.database.as_ref();
         if let Err(source) = alone::start(&broker.cluster.meta, files, &records, database).await {
@@ -298,15 +303,20 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let listeners =
         listeners.into_iter().flat_map(|(first, more)| std::iter::once(first).chain(more));
     let listening = accept_clients(&mut broker, listeners, &gate, config.cluster.is_none());
+    tell_started(&broker, admin, started);
+    Ok((broker, listening))
+}
+
+fn tell_started(broker: &Broker, admin: admin::Addresses, started: Instant) {
     tracing::info!(
         admin = admin.api.map(tracing::field::display),
+        console = admin.console.map(tracing::field::display),
         metrics = admin.metrics.map(tracing::field::display),
         peers = broker.cluster.peer_address.map(tracing::field::display),
         workers = broker.workers.count(),
         milliseconds = started.elapsed().as_millis() as u64,
         "started"
     );
-    Ok((broker, listening))
 }
 
 /// What is told of this broker.
@@ -341,6 +351,8 @@ fn accept_clients(
         if is_awaited {
             listener.tell_opened(opening.clone());
         }
+        listener.http_api =
+            listener.listener.protocol.is_http().then(|| Arc::clone(&broker.http_api));
         let admission = Arc::clone(&broker.admission);
         let run = listener::run(listener, broker.workers.handles(), admission, gate.clone());
         broker.tasks.spawn(run);

@@ -95,27 +95,56 @@ fn documented() -> Vec<(AdminRole, &'static str, &'static str)> {
     rows.flatten().filter(|(_, _, path)| path.starts_with("/v1/")).collect()
 }
 
+/// The operations of an OpenAPI document: role, method and path.
+fn operations(document: &Value) -> Vec<(Option<AdminRole>, String, String)> {
+    let mut all = Vec::new();
+    for (path, methods) in document["paths"].as_object().unwrap() {
+        let path = path.split_once('{').map_or(path.clone(), |(start, _)| format!("{start}N"));
+        for (method, operation) in methods.as_object().unwrap() {
+            let role = serde_json::from_value(operation["x-role"].clone()).unwrap();
+            all.push((role, method.to_uppercase(), path.clone()));
+        }
+    }
+    all
+}
+
 #[test]
-fn every_route_needs_the_role_that_the_manual_names() {
-    let routes = documented();
+fn the_openapi_document_has_every_path_and_the_roles_that_the_manual_names() {
+    let operations = operations(&broker::admin::openapi());
     let texts = include_str!("../../shared/admin-api/src/path.rs").split('"');
     for path in texts.filter(|text| text.starts_with("/v1/")) {
-        let is_listed = routes.iter().any(|route| route.2.trim_end_matches("/N") == path);
-        assert!(is_listed, "docs/reference/admin-api.md lacks {path}");
+        let is_listed = operations.iter().any(|route| route.2.trim_end_matches("/N") == path);
+        assert!(is_listed, "the table of routes lacks {path}");
     }
+    for (role, method, path) in documented() {
+        let row = (Some(role), method.to_owned(), path.to_owned());
+        assert!(operations.contains(&row), "docs/reference/admin-api.md is wrong about {row:?}");
+    }
+}
+
+#[test]
+fn every_operation_of_the_openapi_document_exists_and_needs_its_role() {
     let broker = &with_roles(Broker::cluster(1))[0];
+    let document: Value = serde_json::from_str(&broker.call("GET", path::OPENAPI, "").1).unwrap();
+    assert_eq!(document, broker::admin::openapi());
     let tokens = AdminRole::ALL.map(|role| (role, token(broker, role.as_str(), role)));
-    for (needed, method, path) in routes {
-        assert_eq!(Caller::stranger(broker).call(method, path, "").0, 401, "{method} {path}");
+    let exists = |code, answer: &str| match code {
+        404 => !answer.contains("no such path"),
+        _ => ![405, 500].contains(&code),
+    };
+    let (code, answer) = Caller::stranger(broker).call("GET", "/v1/nothing", "");
+    assert!(!exists(code, &answer), "{answer}");
+    for (needed, method, path) in operations(&document) {
+        // Without a body, a request that is let in changes nothing.
+        let (code, answer) = Caller::stranger(broker).call(&method, &path, "");
+        let is_right = (code == 401) == needed.is_some();
+        assert!(is_right && exists(code, &answer), "{method} {path}: {answer}");
+        let Some(needed) = needed else { continue };
         for (role, token) in &tokens {
             for mut caller in [Caller::bearer(broker, token), Caller::ada(broker, *role)] {
-                // Without a body, a request that is let in changes nothing.
-                let (code, answer) = caller.call(method, path, "");
-                let is_right = (code == 403) == (*role < needed);
-                assert!(
-                    is_right && ![401, 404, 405, 500].contains(&code),
-                    "{role} {path}: {answer}"
-                );
+                let (code, answer) = caller.call(&method, &path, "");
+                let is_right = (code == 403) == (*role < needed) && ![401, 404].contains(&code);
+                assert!(is_right && exists(code, &answer), "{role} {path}: {answer}");
             }
         }
     }
@@ -171,7 +200,7 @@ fn a_binding_limits_a_connection_that_is_open_already() {
     post(broker, path::BINDINGS, &json!({"name": "k8s:ada", "role": "viewer"}), 200, "");
     ada.gets(path::BINDINGS, 403, "you have the role viewer");
     post(broker, path::BINDINGS, &json!({"name": "k8s:ada", "role": null}), 200, "");
-    ada.gets(path::STATUS, 403, "locks this certificate out");
+    ada.gets(path::STATUS, 403, "locks this name out");
     post(broker, path::BINDINGS_REMOVE, &json!({"name": "k8s:ada"}), 200, "");
     ada.gets(path::WHOAMI, 200, "administrator");
 }

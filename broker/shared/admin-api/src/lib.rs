@@ -14,19 +14,34 @@
 mod access;
 mod audit;
 mod backup;
+mod certificates;
 mod client_list;
 mod clients;
 mod cluster;
 mod drain;
 mod error;
+mod gathered;
+mod history;
+mod listed_client;
+mod login;
+mod message_way;
 mod moves;
 mod node_id;
+mod overview;
+mod payload;
 mod person;
 mod policy;
 mod revocation_checks;
+mod rights;
 mod roles;
 mod rule_status;
+mod rule_trial;
 mod status;
+mod stored_messages;
+mod subscriptions;
+mod timeline;
+mod topic_tree;
+mod trace;
 mod usage;
 mod view;
 
@@ -35,10 +50,15 @@ pub mod path;
 pub use access::{AccessAction, AccessDecision, AccessRequest, LoginDiagnosis, OutsideIdentity};
 pub use audit::{AuditLine, AuditPage, AuditQuery};
 pub use backup::{BackupHeader, Restored};
-pub use client_list::{ClientList, ClientPage, ClientQuery};
+pub use certificates::{
+    CertificateList, CertificateQuery, CertificateRole, CertificateRow, CertificateSummary,
+    RevocationPage, RevocationQuery, RevocationRow,
+};
+pub use client_list::{ClientList, ClientOrder, ClientPage, ClientQuery};
 pub use clients::{
-    ClientDetail, ClientRequest, ClientSummary, ConnectionDetail, DisconnectRequest, Disconnected,
-    QueuedMessage, SubscriptionDetail,
+    ClientCounters, ClientDetail, ClientDrops, ClientRequest, ClientSummary, ConnectionDetail,
+    DisconnectRequest, Disconnected, FoundClient, QueuedMessage, SessionDeleted,
+    SubscriptionDetail,
 };
 pub use cluster::{
     AddLearnerRequest, BootstrapRequest, DemoteRequest, MembershipChanged, PromoteRequest,
@@ -46,14 +66,36 @@ pub use cluster::{
 };
 pub use drain::{DrainRequest, DrainStatus};
 pub use error::{ErrorBody, LeaderHint, Reason};
+pub use gathered::{Gathered, SilentBroker};
+pub use history::{HistoryRequest, HistorySeries, MetricsHistory};
+pub use listed_client::ListedClient;
+pub use login::{
+    AccountRequest, AccountSummary, CONSOLE_HEADER, LinkRequest, LoggedOut, LoginLink,
+    LoginMethods, LoginRequest, OidcCallback, PasswordRequest,
+};
+pub use message_way::{
+    MessageWay, WayCounts, WayIntegration, WayIntegrationOutcome, WayOutcome, WayReceiver,
+    WayRequest, WayRetained, WayRight,
+};
 pub use moves::{MoveRequest, MoveStatus};
 pub use node_id::{NodeId, NodeIdError};
+pub use overview::{
+    BrokerLoad, DiagnosisReport, Health, OperatorFinding, Overview, OverviewTotals, Problem,
+    ProblemSeverity, ProblemSubject, ReceivedDiagnosis, TrafficRates,
+};
+pub use payload::Payload;
 pub use person::{
     Forgotten, MessagePlace, Person, PersonCursor, PersonMessage, PersonMessages, PersonRecord,
     PersonRequest, PersonStep,
 };
 pub use policy::PolicyChangeApplied;
 pub use revocation_checks::RevocationCheck;
+pub use rights::{
+    AclAction, AclSpec, EffectiveRequest, EffectiveRights, EffectiveRole, GroupEdit, GroupSpec,
+    PasswordEdit, RankedName, RecordOwner, RecordSource, RightsChanged, RightsKind, RightsList,
+    RightsName, RightsQuery, RightsRecord, RightsRow, RoleEdit, RoleSpec, UserCredential, UserEdit,
+    UserSpec,
+};
 pub use roles::{
     AdminRole, COMMON_NAME_BYTES_MAX, CertificateBinding, NameRequest, OPERATOR_COMMON_NAME,
     RoleChanged, TokenCreated, TokenRequest, TokenSummary, WhoAmI, cluster_organisation,
@@ -61,11 +103,33 @@ pub use roles::{
 };
 pub use rule_status::{
     DeadLetter, DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationCounts,
-    IntegrationError, IntegrationKind, IntegrationState, IntegrationStatus, QueueStatus,
+    IntegrationError, IntegrationKind, IntegrationList, IntegrationState, IntegrationStatus,
+    QueueStatus,
+};
+pub use rule_trial::{
+    DefinedAction, IntegrationDefinition, IntegrationName, RuleSample, RuleTestRequest,
+    RuleTestResult, SampleResult, SqlMistake,
 };
 pub use status::{
     BrokerState, BrokerStatus, CertificateStatus, Connects, EnrolmentCas, Member, PeerLink,
     PolicyCounts, PolicyStatus, RaftStatus, ReloadError, Role, ServedCertificate,
+};
+pub use stored_messages::{
+    DelayedId, DelayedQuery, DelayedRequest, DelayedSummary, EntryDeleted, Listing, MessageContent,
+    MessageProperty, MessageSummary, PublishAnswer, PublishRequest, RetainedQuery, RetainedRequest,
+};
+pub use subscriptions::{
+    SharedGroup, SharedGroupMember, SharedGroupQuery, SubscriberSummary, SubscriptionKey,
+    SubscriptionQuery, SubscriptionSummary,
+};
+pub use timeline::{
+    BanChanged, BanKind, BanList, BanRequest, BanSummary, ClientEvent, ClientEventKind,
+    ClientEventPage, ClientEventQuery, FlappingClient, FlappingList, Successor, UnbanRequest,
+};
+pub use topic_tree::{LastMessage, TopicNode, TopicTree, TreeCut, TreeRequest};
+pub use trace::{
+    TraceDirection, TraceEvent, TracePacket, TracePage, TraceRequest, TraceVerdict, WatchPage,
+    WatchRequest, WatchedMessage, WatchedProperties,
 };
 pub use usage::{Fill, Usage};
 pub use view::{ClusterView, MemberView, ShardView, ShardsView};

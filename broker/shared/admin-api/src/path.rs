@@ -54,6 +54,14 @@ pub const CLIENTS_LIST: &str = "/v1/clients/list";
 pub const CLIENTS_DESCRIBE: &str = "/v1/clients/describe";
 /// `POST` [`crate::DisconnectRequest`]: [`crate::Disconnected`]. On the client's broker.
 pub const CLIENTS_DISCONNECT: &str = "/v1/clients/disconnect";
+/// `POST` [`crate::ClientRequest`]: a gathered [`crate::SessionDeleted`]. On any broker.
+pub const CLIENTS_DELETE: &str = "/v1/clients/delete";
+/// `POST` [`crate::ClientQuery`]: a gathered [`crate::ClientList`]. On any broker.
+pub const ALL_CLIENTS_LIST: &str = "/v1/all/clients/list";
+/// `POST` [`crate::ClientRequest`]: a gathered [`crate::FoundClient`]. On any broker.
+pub const ALL_CLIENTS_DESCRIBE: &str = "/v1/all/clients/describe";
+/// `POST` [`crate::DisconnectRequest`]: a gathered [`crate::Disconnected`]. On any broker.
+pub const ALL_CLIENTS_DISCONNECT: &str = "/v1/all/clients/disconnect";
 /// `POST` [`crate::MoveRequest`]: [`crate::MoveStatus`]. On the broker that has too many clients.
 pub const CLIENTS_MOVE: &str = "/v1/clients/move";
 /// `GET`: [`crate::WhoAmI`].
@@ -86,3 +94,90 @@ pub const DEAD_LETTERS_LIST: &str = "/v1/dead-letters/list";
 pub const DEAD_LETTERS_REPLAY: &str = "/v1/dead-letters/replay";
 /// `POST` [`crate::DeadLetterRequest`]: [`crate::DeadLettersTaken`]. On any broker.
 pub const DEAD_LETTERS_DISCARD: &str = "/v1/dead-letters/discard";
+/// `GET`: the OpenAPI document of all routes.
+pub const OPENAPI: &str = "/v1/openapi.json";
+/// `GET`: [`crate::IntegrationList`], gathered from all brokers.
+pub const ALL_INTEGRATIONS: &str = "/v1/all/integrations";
+/// `GET`: [`crate::LoginMethods`]. It needs no proof.
+pub const LOGIN_METHODS: &str = "/v1/login/methods";
+/// `POST` [`crate::LoginRequest`]: [`crate::WhoAmI`] and a cookie. It needs no other proof.
+pub const LOGIN: &str = "/v1/login";
+/// `POST`: [`crate::LoggedOut`].
+pub const LOGOUT: &str = "/v1/logout";
+/// `POST` [`crate::LinkRequest`]: [`crate::LoginLink`].
+pub const LOGIN_LINKS: &str = "/v1/login/links";
+/// `GET`: sends the browser to the OpenID Connect provider.
+pub const OIDC_START: &str = "/v1/oidc/start";
+/// `GET` with the query [`crate::OidcCallback`]: sends the browser to the console's page.
+pub const OIDC_CALLBACK: &str = "/v1/oidc/callback";
+/// `GET`: a list of [`crate::AccountSummary`]. `POST` [`crate::AccountRequest`]: [`crate::RoleChanged`].
+pub const ACCOUNTS: &str = "/v1/accounts";
+/// `POST` [`crate::NameRequest`]: [`crate::RoleChanged`].
+pub const ACCOUNTS_REMOVE: &str = "/v1/accounts/remove";
+/// `POST` [`crate::PasswordRequest`]: [`crate::RoleChanged`] and a new cookie.
+pub const PASSWORD: &str = "/v1/password";
+/// `POST` [`crate::TraceRequest`]: [`crate::TracePage`], gathered from all brokers.
+pub const TRACES_POLL: &str = "/v1/traces/poll";
+/// `POST` [`crate::WatchRequest`]: [`crate::WatchPage`], gathered from all brokers.
+pub const MESSAGES_WATCH: &str = "/v1/messages/watch";
+/// `POST` [`crate::TreeRequest`]: [`crate::TopicTree`], gathered from all brokers.
+pub const TOPICS_TREE: &str = "/v1/topics/tree";
+/// `POST` [`crate::ClientEventQuery`]: [`crate::ClientEventPage`], gathered from all brokers.
+pub const CLIENTS_EVENTS: &str = "/v1/clients/events";
+/// `GET`: [`crate::FlappingList`], gathered from all brokers.
+pub const CLIENTS_FLAPPING: &str = "/v1/clients/flapping";
+/// `GET`: [`crate::BanList`]. `POST` [`crate::BanRequest`]: [`crate::BanChanged`].
+pub const BANS: &str = "/v1/bans";
+/// `POST` [`crate::UnbanRequest`]: [`crate::BanChanged`].
+pub const BANS_REMOVE: &str = "/v1/bans/remove";
+/// `POST` [`crate::CertificateQuery`]: [`crate::CertificateList`], gathered from all brokers.
+pub const CERTIFICATES_LIST: &str = "/v1/certificates/list";
+/// `POST` [`crate::RevocationQuery`]: [`crate::RevocationPage`]. On any broker.
+pub const REVOCATIONS_SEARCH: &str = "/v1/revocations/search";
+/// `GET`: [`crate::Overview`], gathered from all brokers.
+pub const OVERVIEW: &str = "/v1/overview";
+/// `POST` [`crate::HistoryRequest`]: [`crate::MetricsHistory`], gathered from all brokers.
+pub const METRICS_HISTORY: &str = "/v1/metrics/history";
+/// `POST` [`crate::DiagnosisReport`]: [`crate::ReceivedDiagnosis`]. On any broker.
+pub const DIAGNOSIS: &str = "/v1/diagnosis";
+/// `POST` [`crate::RightsQuery`]: [`crate::RightsList`].
+pub const RIGHTS_LIST: &str = "/v1/rights/list";
+/// `POST` [`crate::RightsName`]: [`crate::RightsRecord`].
+pub const RIGHTS_READ: &str = "/v1/rights/read";
+/// `POST` [`crate::UserEdit`]: [`crate::RightsChanged`].
+pub const RIGHTS_USERS: &str = "/v1/rights/users";
+/// `POST` [`crate::GroupEdit`]: [`crate::RightsChanged`].
+pub const RIGHTS_GROUPS: &str = "/v1/rights/groups";
+/// `POST` [`crate::RoleEdit`]: [`crate::RightsChanged`].
+pub const RIGHTS_ROLES: &str = "/v1/rights/roles";
+/// `POST` [`crate::RightsName`]: [`crate::RightsChanged`].
+pub const RIGHTS_REMOVE: &str = "/v1/rights/remove";
+/// `POST` [`crate::EffectiveRequest`]: [`crate::EffectiveRights`].
+pub const RIGHTS_EFFECTIVE: &str = "/v1/rights/effective";
+/// `POST` [`crate::IntegrationName`]: [`crate::IntegrationDefinition`].
+pub const INTEGRATIONS_READ: &str = "/v1/integrations/read";
+/// `POST` [`crate::RuleTestRequest`]: [`crate::RuleTestResult`].
+pub const RULES_TEST: &str = "/v1/rules/test";
+/// `POST` [`crate::RetainedQuery`]: a [`crate::Listing`] of [`crate::MessageSummary`].
+pub const RETAINED_LIST: &str = "/v1/retained/list";
+/// `POST` [`crate::RetainedRequest`]: [`crate::MessageContent`], or `null`.
+pub const RETAINED_READ: &str = "/v1/retained/read";
+/// `POST` [`crate::RetainedRequest`]: [`crate::EntryDeleted`].
+pub const RETAINED_DELETE: &str = "/v1/retained/delete";
+/// `POST` [`crate::DelayedQuery`]: a gathered [`crate::Listing`] of [`crate::DelayedSummary`].
+pub const DELAYED_LIST: &str = "/v1/delayed/list";
+/// `POST` [`crate::DelayedRequest`]: [`crate::MessageContent`], or `null`.
+pub const DELAYED_READ: &str = "/v1/delayed/read";
+/// `POST` [`crate::DelayedRequest`]: [`crate::EntryDeleted`].
+pub const DELAYED_DELETE: &str = "/v1/delayed/delete";
+/// `POST` [`crate::SubscriptionQuery`]: a gathered [`crate::Listing`] of
+/// [`crate::SubscriptionSummary`].
+pub const SUBSCRIPTIONS_LIST: &str = "/v1/subscriptions/list";
+/// `POST` [`crate::SubscriptionKey`]: [`crate::EntryDeleted`].
+pub const SUBSCRIPTIONS_DELETE: &str = "/v1/subscriptions/delete";
+/// `POST` [`crate::SharedGroupQuery`]: a gathered [`crate::Listing`] of [`crate::SharedGroup`].
+pub const GROUPS_LIST: &str = "/v1/groups/list";
+/// `POST` [`crate::PublishRequest`]: [`crate::PublishAnswer`].
+pub const MESSAGES_PUBLISH: &str = "/v1/messages/publish";
+/// `POST` [`crate::WayRequest`]: a gathered [`crate::MessageWay`].
+pub const MESSAGES_EXPLAIN: &str = "/v1/messages/explain";

@@ -1,0 +1,104 @@
+//! `mqtt-broker console-link`: asks a running stand-alone broker for a one-time link. IO.
+
+use std::path::{Path, PathBuf};
+
+use broker_admin_api::{ErrorBody, LinkRequest, LoginLink, path};
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::Request;
+use hyper::header::{CONTENT_TYPE, HOST};
+use hyper_util::rt::TokioIo;
+use tokio::net::UnixStream;
+use tokio::time::{Duration, timeout};
+
+use super::{LoadError, load, load_mosquitto};
+use crate::admin::socket_path;
+use crate::args::{LinkArgs, MosquittoArgs};
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+const ANSWER_BYTES_MAX: usize = 64 * 1024;
+
+type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why there is no link.
+#[derive(Debug, thiserror::Error)]
+pub enum LinkError {
+    /// The configuration can't be read.
+    #[error(transparent)]
+    Load(#[from] LoadError),
+    /// A member of a cluster has no `admin.sock`.
+    #[error(
+        "this broker is in a cluster: use `kubectl mqtt console` or `mqtt-operator ctl console`"
+    )]
+    InCluster,
+    /// The broker has a new data folder at each start.
+    #[error(
+        "without persistence the broker's socket is in a temporary folder: run `console-link \
+         --socket FILE`, as its log says at the start"
+    )]
+    Transient,
+    /// The broker does not answer.
+    #[error(
+        "ask {}: the broker must run and have a console, and you must be its user or root",
+        socket.display()
+    )]
+    Socket {
+        /// Its socket.
+        socket: PathBuf,
+        /// What went wrong.
+        source: Cause,
+    },
+    /// The broker serves no console.
+    #[error("this broker has no console: set console.listen, or DUNLIN_CONSOLE_LISTEN")]
+    NoConsole,
+}
+
+/// The whole URL of a new link.
+///
+/// # Errors
+/// [`LinkError`].
+pub fn console_link(args: &LinkArgs) -> Result<String, LinkError> {
+    let socket = socket_of(args)?;
+    match ask(&socket, &LinkRequest { role: args.role }) {
+        Ok(link) => link.url.ok_or(LinkError::NoConsole),
+        Err(source) => Err(LinkError::Socket { socket, source }),
+    }
+}
+
+fn socket_of(args: &LinkArgs) -> Result<PathBuf, LinkError> {
+    let loaded = match (&args.socket, &args.conf, &args.config) {
+        (Some(socket), _, _) => return Ok(socket.clone()),
+        (_, Some(_), _) => {
+            load_mosquitto(&MosquittoArgs { conf: args.conf.clone(), ..MosquittoArgs::default() })?
+        }
+        (_, _, Some(file)) => load(file)?,
+        _ => return Err(LoadError::NoFile.into()),
+    };
+    if loaded.config.cluster.is_some() {
+        return Err(LinkError::InCluster);
+    }
+    if loaded.transient.is_some() {
+        return Err(LinkError::Transient);
+    }
+    Ok(socket_path(&loaded.config.data_dir))
+}
+
+fn ask(socket: &Path, request: &LinkRequest) -> Result<LoginLink, Cause> {
+    let request = Request::post(path::LOGIN_LINKS)
+        .header(HOST, "localhost")
+        .header(CONTENT_TYPE, "application/json")
+        .body(Full::new(Bytes::from(serde_json::to_vec(request)?)))?;
+    let exchange = async {
+        let stream = TokioIo::new(UnixStream::connect(socket).await?);
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
+        tokio::spawn(connection);
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?.to_bytes();
+        match head.status.is_success() {
+            true => Ok::<_, Cause>(serde_json::from_slice(&body)?),
+            false => Err(serde_json::from_slice::<ErrorBody>(&body)?.message.into()),
+        }
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async { timeout(ANSWER_TIMEOUT, exchange).await })?
+}
