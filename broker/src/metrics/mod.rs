@@ -21,6 +21,8 @@ use std::sync::Mutex;
 use crate::parts::AdminParts;
 use page::{Kind, Page, Written};
 
+pub(crate) use workers::DROPS;
+
 /// The broker's numbers.
 pub struct Metrics {
     parts: AdminParts,

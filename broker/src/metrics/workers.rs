@@ -4,6 +4,23 @@ use super::Metrics;
 use super::page::{Kind, Page, Written};
 use broker_cluster::threads::WorkerReading;
 
+type Count = fn(&WorkerReading) -> u64;
+
+/// The reasons why messages are dropped. The history's file has this order, so add new ones at the end.
+pub(crate) const DROPS: [(&str, Count); 11] = [
+    ("publish_denied", |r| r.engine.dropped.publish_denied),
+    ("receive_denied", |r| r.engine.dropped.receive_denied),
+    ("queue_full", |r| r.engine.dropped.queue_full),
+    ("slow_consumer", |r| r.engine.dropped.slow_consumer),
+    ("expired", |r| r.engine.dropped.expired),
+    ("too_large", |r| r.engine.dropped.too_large),
+    ("forward_malformed", |r| r.engine.dropped.forward_malformed),
+    ("no_shared_member", |r| r.engine.dropped.no_shared_member),
+    ("delayed_refused", |r| r.engine.dropped.delayed_refused),
+    ("disk_full", |r| r.engine.dropped.disk_full),
+    ("retained_withheld", |r| r.engine.dropped.retained_withheld),
+];
+
 impl Metrics {
     pub(super) fn readings(&self) -> Vec<WorkerReading> {
         self.parts.workers.iter().map(|worker| worker.counters.read()).collect()
@@ -62,19 +79,7 @@ impl Metrics {
             "messages_dropped_total",
             "Messages not accepted or delivered.",
             "reason",
-            &[
-                ("publish_denied", sum(|r| r.engine.dropped.publish_denied)),
-                ("receive_denied", sum(|r| r.engine.dropped.receive_denied)),
-                ("queue_full", sum(|r| r.engine.dropped.queue_full)),
-                ("slow_consumer", sum(|r| r.engine.dropped.slow_consumer)),
-                ("expired", sum(|r| r.engine.dropped.expired)),
-                ("too_large", sum(|r| r.engine.dropped.too_large)),
-                ("forward_malformed", sum(|r| r.engine.dropped.forward_malformed)),
-                ("no_shared_member", sum(|r| r.engine.dropped.no_shared_member)),
-                ("delayed_refused", sum(|r| r.engine.dropped.delayed_refused)),
-                ("disk_full", sum(|r| r.engine.dropped.disk_full)),
-                ("retained_withheld", sum(|r| r.engine.dropped.retained_withheld)),
-            ],
+            &DROPS.map(|(reason, get)| (reason, sum(get))),
         )?;
         page.single(
             Kind::Counter,

@@ -1,0 +1,158 @@
+//! The whole cluster at a glance, and the operator's diagnosis.
+
+mod integrations;
+mod problems;
+mod resources;
+
+use std::sync::Mutex;
+use std::time::Instant;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Administrator, Viewer};
+use broker_admin_api::{
+    BrokerLoad, BrokerStatus, DiagnosisReport, Gathered, IntegrationKind, OperatorFinding,
+    Overview, ReceivedDiagnosis, path,
+};
+use broker_config::Config;
+use broker_pipeline::BridgeRecord;
+use broker_process::sync::lock;
+use broker_records::Actor;
+use serde::{Deserialize, Serialize};
+
+use super::peers::{Question, Served, everywhere};
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, get, post};
+use super::{AdminContext, status};
+use crate::history::{Row, since_1970};
+use problems::Facts;
+
+/// Longest text of a finding. A longer one is cut.
+const TEXT_BYTES_MAX: usize = 2_000;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Viewer, path::OVERVIEW, overview, "Whether the cluster is well, and what to do first."),
+        post(Administrator, path::DIAGNOSIS, diagnose, "Takes the operator's findings."),
+    ]
+}
+
+pub(super) fn questions() -> Vec<Served> {
+    vec![Served::of::<Reports>()]
+}
+
+/// The operator's latest findings, with the time of their arrival.
+#[derive(Default)]
+pub(super) struct Diagnosis(Mutex<Option<(Instant, Vec<OperatorFinding>)>>);
+
+/// One broker's part of the overview.
+#[derive(Clone, Serialize, Deserialize)]
+struct Report {
+    status: BrokerStatus,
+    hears_leader: bool,
+    numbers: Row,
+    has_rates: bool,
+    /// Whether its clients have just lost messages for lack of room.
+    is_losing: bool,
+    diagnosis: Option<ReceivedDiagnosis>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Reports;
+
+impl Question for Reports {
+    const NAME: &'static str = "overview";
+    type Part = Report;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Report, Refusal> {
+        let (numbers, has_rates) = context.history.now();
+        let diagnosis = lock(&context.diagnosis.0).clone();
+        let (mut status, policy) = (status::read(context), context.records.current());
+        for bridge in status.integrations.iter_mut().filter(|of| of.kind == IntegrationKind::Bridge)
+        {
+            // Nobody expects a suspended bridge to be connected.
+            let is_suspended =
+                || policy.get(&bridge.name).is_some_and(|BridgeRecord(of)| of.remote.suspended);
+            if bridge.connected == Some(false) && is_suspended() {
+                bridge.connected = None;
+            }
+        }
+        Ok(Report {
+            status,
+            hears_leader: context.meta.status().hears_leader,
+            numbers,
+            has_rates,
+            is_losing: context.history.is_losing(),
+            diagnosis: diagnosis.map(|(at, findings)| ReceivedDiagnosis {
+                age_seconds: at.elapsed().as_secs(),
+                findings,
+            }),
+        })
+    }
+}
+
+async fn overview(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+) -> Answer<Gathered<Overview>> {
+    let parts = everywhere(&context, &actor, Reports).await?;
+    let (reports, silent) = (Vec::from_iter(parts.given.into_values()), parts.silent);
+    let (Config { cluster, console, .. }, broker) = (&*context.config, context.links.name());
+    let facts = Facts {
+        reports: &reports,
+        silent: &silent,
+        is_alone: cluster.is_none(),
+        now: i64::try_from(since_1970().as_secs()).unwrap_or(i64::MAX),
+    };
+    let (health, problems) = facts.judge();
+    let feature_level = (*context.meta.feature_level().borrow()).into();
+    let answer = Overview {
+        cluster: cluster.as_ref().map_or(broker, |cluster| &cluster.name).to_owned(),
+        broker: broker.to_owned(),
+        standalone: facts.is_alone,
+        read_only: console.read_only,
+        feature_level,
+        has_quorum: facts.has_quorum(),
+        health,
+        problems,
+        brokers: reports.iter().map(load).collect(),
+        totals: Row::sum(reports.iter().map(|of| &of.numbers)).unwrap_or_default().totals(),
+        diagnosis: facts.diagnosis().cloned(),
+    };
+    Ok(Json(Gathered { answer, silent }))
+}
+
+fn load(Report { status, numbers, has_rates, .. }: &Report) -> BrokerLoad {
+    BrokerLoad {
+        name: status.name.clone(),
+        role: status.raft.role,
+        state: status.state,
+        version: status.version.clone(),
+        ready: status.ready,
+        ready_message: status.ready_message.clone(),
+        connections: status.connections,
+        sessions: status.sessions,
+        usage: status.usage.unwrap_or_default(),
+        uptime_seconds: status.uptime_seconds,
+        rates: has_rates.then(|| numbers.rates()),
+    }
+}
+
+/// A report changes nothing that lasts, and comes every few minutes, so it is not audited.
+async fn diagnose(
+    State(context): State<AdminContext>,
+    body: Body<DiagnosisReport>,
+) -> Answer<ReceivedDiagnosis> {
+    let Json(DiagnosisReport { mut findings }) = body?;
+    findings.truncate(DiagnosisReport::FINDINGS_MAX);
+    for OperatorFinding { object, message, next_step } in &mut findings {
+        for text in [object, message].into_iter().chain(next_step) {
+            text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+        }
+    }
+    *lock(&context.diagnosis.0) = Some((Instant::now(), findings.clone()));
+    Ok(Json(ReceivedDiagnosis { age_seconds: 0, findings }))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,216 @@
+//! From the brokers' reports to what is wrong, causes first. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_admin_api::ProblemSeverity::{Critical, Warning};
+use broker_admin_api::{
+    BrokerState, BrokerStatus, DiagnosisReport, Health, IntegrationStatus, Problem,
+    ProblemSeverity, ProblemSubject, ReceivedDiagnosis, SilentBroker,
+};
+
+use super::{Report, integrations};
+
+/// Further problems show when the first ones are solved.
+const PROBLEMS_MAX: usize = 100;
+
+/// What one broker has learnt of the cluster.
+pub(super) struct Facts<'a> {
+    pub(super) reports: &'a [Report],
+    pub(super) silent: &'a [SilentBroker],
+    pub(super) is_alone: bool,
+    /// Unix seconds.
+    pub(super) now: i64,
+}
+
+/// A problem with its title, its detail and the next step.
+pub(super) fn problem(
+    severity: ProblemSeverity,
+    subject: ProblemSubject,
+    name: Option<&str>,
+    [title, detail, next_step]: [&str; 3],
+) -> Problem {
+    let [title, detail, next_step] = [title, detail, next_step].map(str::to_owned);
+    Problem { severity, subject, name: name.map(str::to_owned), title, detail, next_step }
+}
+
+/// A broker's own words as a sentence. They may begin with a name, so their case stays.
+pub(super) fn cause(words: &str) -> String {
+    format!("Cause: {}.", words.trim_end_matches('.'))
+}
+
+impl Facts<'_> {
+    /// Each group of problems can cause those behind it. What does no harm yet comes last.
+    pub(super) fn judge(&self) -> (Health, Vec<Problem>) {
+        let all = IntegrationStatus::merge(self.statuses().flat_map(|of| &of.integrations));
+        let groups = [
+            Vec::from_iter(self.quorum()),
+            self.silent.iter().map(|silent| self.silence(silent)).collect(),
+            self.expired_certificates(),
+            self.limits(Critical),
+            self.unready(),
+            self.links(),
+            self.sources(),
+            self.certificate_files(),
+            integrations::failures(&all),
+            Vec::from_iter(self.losses()),
+            self.findings(),
+            self.limits(Warning),
+            self.expiring_certificates(),
+            integrations::dead_letters(&all),
+        ];
+        let problems: Vec<_> = groups.into_iter().flatten().take(PROBLEMS_MAX).collect();
+        let health = match problems.is_empty() {
+            _ if !self.has_quorum() || !self.may_serve() => Health::Down,
+            true => Health::Well,
+            false => Health::Degraded,
+        };
+        (health, problems)
+    }
+
+    pub(super) fn has_quorum(&self) -> bool {
+        self.reports.iter().any(|report| report.hears_leader)
+    }
+
+    /// The operator's latest report to any broker.
+    pub(super) fn diagnosis(&self) -> Option<&ReceivedDiagnosis> {
+        let all = self.reports.iter().filter_map(|report| report.diagnosis.as_ref());
+        all.min_by_key(|diagnosis| diagnosis.age_seconds)
+    }
+
+    pub(super) fn statuses(&self) -> impl Iterator<Item = &BrokerStatus> {
+        self.reports.iter().map(|report| &report.status)
+    }
+
+    /// A silent broker with a link runs, and may be of an older version.
+    fn is_linked(&self, name: &str) -> bool {
+        self.statuses().flat_map(|of| &of.peers).any(|peer| peer.name == name && peer.outbound)
+    }
+
+    fn may_serve(&self) -> bool {
+        self.statuses().any(|status| status.ready)
+            || self.silent.iter().any(|silent| self.is_linked(&silent.broker))
+    }
+
+    fn quorum(&self) -> Option<Problem> {
+        // A broker that stands alone only says that it is not ready.
+        if self.has_quorum() || self.is_alone {
+            return None;
+        }
+        let newest = self.statuses().max_by_key(|status| status.raft.membership_log_index);
+        let members = newest.iter().flat_map(|status| &status.raft.members);
+        let voters: Vec<_> = members.filter(|member| member.voter).collect();
+        if voters.is_empty() {
+            let texts = [
+                "The cluster is not founded yet",
+                "No broker that answers is a member of a cluster, so none takes clients.",
+                "Wait for the operator. If nothing happens, run `kubectl mqtt why`.",
+            ];
+            return Some(problem(Critical, ProblemSubject::Cluster, None, texts));
+        }
+        let answers = |id| self.statuses().any(|status| status.node_id == id);
+        let present = voters.iter().filter(|voter| answers(voter.node_id)).count();
+        let (all, needed) = (voters.len(), voters.len() / 2 + 1);
+        let detail = format!(
+            "{present} of {all} voters answer here, and a quorum needs {needed}. Without a leader, \
+             durable sessions, retained messages and rights can't change."
+        );
+        let next_step = match present < needed {
+            true => "Bring the missing brokers back, or repair the network between them.",
+            false => "Wait a few seconds for the election. Then read the brokers' logs.",
+        };
+        let texts = ["The cluster has no quorum", &detail, next_step];
+        Some(problem(Critical, ProblemSubject::Cluster, None, texts))
+    }
+
+    fn silence(&self, SilentBroker { broker, reason }: &SilentBroker) -> Problem {
+        let (title, next_step) = match self.is_linked(broker) {
+            true => (
+                format!("Broker {broker} runs, but does not report"),
+                "Finish the upgrade if it has an older version. Otherwise check its CPU and log.",
+            ),
+            false => (
+                format!("Broker {broker} does not answer"),
+                "Check that it runs, and read its log. Then check the network between the brokers.",
+            ),
+        };
+        let mut links = self.statuses().flat_map(|of| &of.peers).filter(|to| to.name == *broker);
+        let why = cause(links.find_map(|link| link.last_error.as_ref()).unwrap_or(reason));
+        let detail = format!("{why} The numbers here lack its part.");
+        let severity = if self.has_quorum() { Warning } else { Critical };
+        problem(severity, ProblemSubject::Broker, Some(broker), [&title, &detail, next_step])
+    }
+
+    fn unready(&self) -> Vec<Problem> {
+        // The missing quorum explains them all.
+        let unready =
+            self.statuses().filter(|of| !of.ready && (self.has_quorum() || self.is_alone));
+        let one = |BrokerStatus { name, state, ready_message, .. }: &BrokerStatus| {
+            let next_step = match state {
+                _ if self.is_alone => "Wait for the end of its start, and read its log.",
+                BrokerState::Draining => "Wait for its restart or removal, which a drain precedes.",
+                BrokerState::Uninitialised => "Wait until the operator adds it to the cluster.",
+                _ => "Wait until it has caught up. If it does not, read its log.",
+            };
+            let severity = if self.may_serve() { Warning } else { Critical };
+            let texts =
+                [&format!("Broker {name} takes no clients"), &cause(ready_message), next_step];
+            problem(severity, ProblemSubject::Broker, Some(name), texts)
+        };
+        unready.map(one).collect()
+    }
+
+    /// The links between brokers that both answer.
+    fn links(&self) -> Vec<Problem> {
+        let mut broken = BTreeMap::<_, BTreeSet<_>>::new();
+        for status in self.statuses() {
+            let answers = |id| self.statuses().any(|other| Some(other.node_id) == id);
+            for peer in status.peers.iter().filter(|peer| answers(peer.node_id)) {
+                if !peer.outbound || status.unstable_links.contains(&peer.name) {
+                    broken.entry(&*peer.name).or_default().insert(&*status.name);
+                }
+            }
+        }
+        let one = |(name, from): (&str, BTreeSet<&str>)| {
+            let title = format!("Links to broker {name} are down or keep closing");
+            let from = Vec::from_iter(from).join(", ");
+            let detail = format!("Messages from {from} to its clients can be late or lost.");
+            let next_step = "Check the network between these brokers, and their CPU.";
+            problem(Warning, ProblemSubject::Broker, Some(name), [&title, &detail, next_step])
+        };
+        broken.into_iter().map(one).collect()
+    }
+
+    fn sources(&self) -> Vec<Problem> {
+        let failing: BTreeMap<_, _> = self.statuses().flat_map(|of| &of.failing_sources).collect();
+        let one = |(name, why): (&String, &String)| {
+            let title = format!("The source of identity {name} fails");
+            let detail =
+                format!("{} Its users are refused unless an answer is cached.", cause(why));
+            let next_step = "Check that the source runs, and its address and credentials.";
+            problem(Critical, ProblemSubject::Source, Some(name), [&title, &detail, next_step])
+        };
+        failing.into_iter().map(one).collect()
+    }
+
+    fn losses(&self) -> Option<Problem> {
+        let texts = [
+            "Clients lose messages",
+            "In the last minute, queues were full or subscribers read too slowly.",
+            "Sort the clients by drops or by queue. Make them faster, or raise their limits.",
+        ];
+        let is_losing = self.reports.iter().any(|report| report.is_losing);
+        is_losing.then(|| problem(Warning, ProblemSubject::Clients, None, texts))
+    }
+
+    fn findings(&self) -> Vec<Problem> {
+        let fresh = self.diagnosis().filter(|of| of.age_seconds <= DiagnosisReport::FRESH_SECONDS);
+        let findings = fresh.iter().flat_map(|diagnosis| &diagnosis.findings);
+        let problems = findings.map(|finding| {
+            let title = format!("The operator reports a problem with {}", finding.object);
+            let next_step = finding.next_step.as_deref().unwrap_or("Run `kubectl mqtt why`.");
+            let texts = [&title, &finding.message, next_step];
+            problem(Warning, ProblemSubject::Operator, Some(&finding.object), texts)
+        });
+        problems.collect()
+    }
+}

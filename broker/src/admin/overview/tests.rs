@@ -1,0 +1,156 @@
+use broker_admin_api::{
+    Fill, Health, IntegrationKind, IntegrationState, IntegrationStatus, NodeId, OperatorFinding,
+    PeerLink, ProblemSeverity, QueueStatus, ReceivedDiagnosis, ServedCertificate, SilentBroker,
+    Usage,
+};
+use serde_json::json;
+
+use super::Report;
+use super::problems::Facts;
+
+const NOW: i64 = 1_800_000_000;
+
+/// The reports of a well cluster.
+fn cluster(size: u64) -> Vec<Report> {
+    let name = |id| format!("b{id}");
+    let member = |id| json!({"node_id": NodeId(id), "name": name(id), "voter": true});
+    let link = |id| PeerLink {
+        node_id: Some(NodeId(id)),
+        name: name(id),
+        outbound: true,
+        inbound: true,
+        last_error: None,
+    };
+    let report = |id| {
+        let status = json!({
+            "name": name(id), "node_id": NodeId(id), "cluster_id": "c", "version": "1",
+            "feature_level": 6, "state": "Serving", "ready": true, "ready_message": "",
+            "raft": {"role": "Follower", "term": 1, "membership_settled": true, "caught_up": true,
+                "members": Vec::from_iter((1..=size).map(member))},
+            "policy": {"enforced_revision": "", "applied_revision": "",
+                "counts": {"clients": 0, "groups": 0, "roles": 0, "rules": 0}},
+            "connections": 0, "sessions": 0, "config_digest": "", "certificates": {},
+            "peers": Vec::from_iter((1..=size).filter(|other| *other != id).map(link)),
+            "started_at": 0, "uptime_seconds": 0,
+        });
+        json!({"status": status, "hears_leader": true, "numbers": [], "has_rates": false,
+            "is_losing": false})
+    };
+    (1..=size).map(|id| serde_json::from_value(report(id)).unwrap()).collect()
+}
+
+/// The last broker goes, with its links or without.
+fn silence(reports: &mut Vec<Report>, is_down: bool) -> SilentBroker {
+    let broker = reports.pop().unwrap().status.name;
+    let links = reports.iter_mut().flat_map(|report| &mut report.status.peers);
+    links.filter(|link| link.name == broker).for_each(|link| link.outbound = !is_down);
+    SilentBroker { broker, reason: "it is silent".to_owned() }
+}
+
+fn judge(reports: &[Report], silent: &[SilentBroker]) -> (Health, Vec<String>) {
+    let is_alone = reports.len() + silent.len() == 1;
+    let (health, problems) = Facts { reports, silent, is_alone, now: NOW }.judge();
+    assert!(problems.iter().all(|problem| problem.next_step.ends_with('.')));
+    (health, problems.into_iter().map(|problem| problem.title).collect())
+}
+
+fn disconnected(kind: IntegrationKind, name: &str) -> IntegrationStatus {
+    let (name, state, connected) = (name.to_owned(), IntegrationState::Running, Some(false));
+    IntegrationStatus { kind, name, state, connected, ..IntegrationStatus::default() }
+}
+
+#[test]
+fn a_well_cluster_and_a_well_stand_alone_broker_have_no_problem() {
+    for size in [1, 3] {
+        let mut reports = cluster(size);
+        let disk = Fill { used: 950 << 30, max: 1_000 << 30 };
+        reports[0].status.usage = Some(Usage { disk, ..Usage::default() });
+        assert_eq!(judge(&reports, &[]), (Health::Well, Vec::new()));
+    }
+}
+
+#[test]
+fn causes_come_before_their_effects_and_what_does_no_harm_yet_comes_last() {
+    let mut reports = cluster(3);
+    let silent = [silence(&mut reports, true), silence(&mut reports, true)];
+    let Report { status, hears_leader, is_losing, .. } = &mut reports[0];
+    (*hears_leader, *is_losing, status.ready) = (false, true, false);
+    status.integrations = vec![
+        disconnected(IntegrationKind::Rule, "store"),
+        disconnected(IntegrationKind::Sink, "db"),
+    ];
+    let (memory, disk) = (Fill { used: 91, max: 100 }, Fill { used: 100, max: 100 });
+    status.usage = Some(Usage { memory, disk, ..Usage::default() });
+    status.failing_sources.insert("ldap".to_owned(), "refused".to_owned());
+    let titles = [
+        "The cluster has no quorum",
+        "Broker b3 does not answer",
+        "Broker b2 does not answer",
+        "The limit of disk space is reached",
+        "The source of identity ldap fails",
+        "Sink db is not connected",
+        "Rule store waits for a target",
+        "Clients lose messages",
+        "The limit of memory is near",
+    ];
+    assert_eq!(judge(&reports, &silent), (Health::Down, titles.map(String::from).into()));
+}
+
+#[test]
+fn a_silent_broker_is_one_problem_and_an_older_one_is_not_called_down() {
+    for (is_down, title) in [(true, "does not answer"), (false, "runs, but does not report")] {
+        let mut reports = cluster(3);
+        let silent = [silence(&mut reports, is_down)];
+        assert_eq!(
+            judge(&reports, &silent),
+            (Health::Degraded, vec![format!("Broker b3 {title}")])
+        );
+    }
+    let mut reports = cluster(3);
+    reports[0].status.peers[0].outbound = false;
+    assert_eq!(judge(&reports, &[]).1, ["Links to broker b2 are down or keep closing"]);
+}
+
+#[test]
+fn a_stand_alone_broker_hears_nothing_of_quorums_and_early_of_its_certificate() {
+    let ending = |size, not_after| {
+        let mut reports = cluster(size);
+        let served = ServedCertificate { fingerprint: String::new(), not_after };
+        reports[0].status.certificates.server = Some(served);
+        judge(&reports, &[]).1
+    };
+    assert_eq!(ending(1, NOW + 86_400), ["The server certificate of b1 expires within a week"]);
+    assert_eq!(ending(3, NOW + 86_400), [""; 0]);
+    assert_eq!(ending(3, NOW), ["The server certificate of b1 has expired"]);
+    let mut reports = cluster(1);
+    (reports[0].hears_leader, reports[0].status.ready) = (false, false);
+    assert_eq!(judge(&reports, &[]), (Health::Down, vec!["Broker b1 takes no clients".to_owned()]));
+}
+
+#[test]
+fn a_failing_rule_is_critical_once_its_queue_drops_messages() {
+    let severity = |messages, dropped| {
+        let mut reports = cluster(1);
+        let queue =
+            Some(QueueStatus { messages, messages_max: 100, dropped, ..Default::default() });
+        let rule = IntegrationStatus { queue, ..disconnected(IntegrationKind::Rule, "store") };
+        reports[0].status.integrations = vec![rule];
+        Facts { reports: &reports, silent: &[], is_alone: true, now: NOW }.judge().1[0].severity
+    };
+    assert_eq!(severity(10, 5), ProblemSeverity::Warning);
+    assert_eq!(severity(100, 5), ProblemSeverity::Critical);
+}
+
+#[test]
+fn only_the_operators_latest_report_counts_and_only_while_it_is_fresh() {
+    let titles = |ages: [u64; 2]| {
+        let mut reports = cluster(2);
+        for (report, age_seconds) in reports.iter_mut().zip(ages) {
+            let finding = OperatorFinding { object: age_seconds.to_string(), ..Default::default() };
+            report.diagnosis = Some(ReceivedDiagnosis { age_seconds, findings: vec![finding] });
+        }
+        judge(&reports, &[]).1
+    };
+    assert_eq!(titles([60, 5]), ["The operator reports a problem with 5"]);
+    assert_eq!(titles([901, 5_000]), [""; 0]);
+}
