@@ -48,4 +48,6 @@ pub struct AdminParts {
     pub logins: Arc<Logins>,
     /// Rules, sinks and bridges.
     pub integrations: Integrations,
+    /// The policy files of a broker that stands alone.
+    pub(crate) files: Option<Arc<dyn crate::admin::RightsFiles>>,
 }

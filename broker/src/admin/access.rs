@@ -1,28 +1,37 @@
-//! Explains the policy's decision about a user and a topic.
+//! Explains the policy's decision about a user and a topic, and lists a client's rights.
 
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use broker_admin_api::{AccessAction, AccessDecision, AccessRequest, OutsideIdentity, Reason};
+use broker_admin_api::AdminRole::Viewer;
+use broker_admin_api::{
+    AccessAction, AccessDecision, AccessRequest, EffectiveRequest, EffectiveRights,
+    OutsideIdentity, Reason, path,
+};
 use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
 use broker_logins::{Identity, Question, User};
 use broker_policy::outside::OutsideUser;
-use broker_policy::{Action, Explanation};
+use broker_policy::{Action, Because, Explanation, Policy, RecordKey};
 
 use super::AdminContext;
 use super::refusal::Refusal;
-use super::routes::{Answer, Body};
+use super::rights::with_view;
+use super::route::{Answer, Body, Route, post};
 use crate::login::Logins;
 
-pub(super) async fn explain(
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(Viewer, path::POLICY_EXPLAIN, explain, "The rule that allows or denies an action."),
+        post(Viewer, path::RIGHTS_EFFECTIVE, effective, "All ACLs of a client, in their order."),
+    ]
+}
+
+async fn explain(
     State(context): State<AdminContext>,
     body: Body<AccessRequest>,
 ) -> Answer<AccessDecision<Explanation>> {
     let Json(AccessRequest { username, client_id, action, topic, assume }) = body?;
-    if username.as_ref().is_some_and(|name| name.contains('\0')) {
-        return Err(Refusal::new(Reason::InvalidField, "the username must not hold NUL"));
-    }
     let as_name = || TopicName::parse(&topic, LEVELS_MAX).err();
     let as_filter = || TopicFilter::parse(&topic, LEVELS_MAX).err();
     let (action, problem) = match action {
@@ -34,13 +43,57 @@ pub(super) async fn explain(
     if let Some(problem) = problem {
         return Err(Refusal::new(Reason::InvalidField, format!("the topic is invalid: {problem}")));
     }
-    let policy = context.meta.policy().borrow().policy.clone();
+    let policy = context.records.current();
+    let Login { username, refusal, identity } =
+        login(&context, &policy, username, &client_id, assume).await?;
+    let explanation = policy.authorizer(username.as_deref(), &client_id).explain(action, &topic);
+    let source = match &explanation.because {
+        Because::Acl { role, .. } | Because::WildcardSubscription { role } => {
+            let key = RecordKey::role(role);
+            with_view(&context, move |view| Ok(view.source(&key))).await?
+        }
+        _ => None,
+    };
+    let (revision, sentence) = (policy.revision().to_string(), explanation.to_string());
+    Ok(Json(AccessDecision { revision, refusal, explanation, identity, sentence, source }))
+}
+
+async fn effective(
+    State(context): State<AdminContext>,
+    body: Body<EffectiveRequest>,
+) -> Answer<EffectiveRights> {
+    let Json(EffectiveRequest { username, client_id }) = body?;
+    let Login { username, refusal, identity } =
+        login(&context, &context.records.current(), username, &client_id, None).await?;
+    let rights = with_view(&context, move |view| Ok(view.effective(username.as_deref()))).await?;
+    Ok(Json(EffectiveRights { refusal, identity, ..rights }))
+}
+
+/// What a client's login would lead to, credentials aside.
+pub(super) struct Login {
+    /// The name that the policy knows it by.
+    pub(super) username: Option<String>,
+    pub(super) refusal: Option<String>,
+    identity: Option<OutsideIdentity>,
+}
+
+pub(super) async fn login(
+    context: &AdminContext,
+    policy: &Policy,
+    username: Option<String>,
+    client_id: &str,
+    assume: Option<OutsideIdentity>,
+) -> Result<Login, Refusal> {
+    // The lists show the users of a listener's own files by their stored names, which hold NUL.
+    if username.as_ref().is_some_and(|name| name.contains('\0') && policy.client(name).is_none()) {
+        return Err(Refusal::new(Reason::InvalidField, "the username must not hold NUL"));
+    }
     let outside = match (username.as_deref(), assume) {
         (name, Some(assume)) => Ok(assumed(&context.logins, name.unwrap_or_default(), assume)?),
         (Some(name), None) if !name.is_empty() && policy.client(name).is_none() => {
             let question = Question {
                 username: name.to_owned(),
-                client_id: client_id.clone(),
+                client_id: client_id.to_owned(),
                 ..Question::default()
             };
             context.logins.look_up(&question).await
@@ -52,15 +105,14 @@ pub(super) async fn explain(
         Err(Some((reason, source))) => (Some(reason), Some((source.to_owned(), Vec::new()))),
         _ => {
             let user = username.and_then(OutsideUser::of);
-            (policy.admits(username, &client_id).err(), user.map(|user| (user.source, user.groups)))
+            (policy.admits(username, client_id).err(), user.map(|user| (user.source, user.groups)))
         }
     };
-    Ok(Json(AccessDecision {
-        revision: policy.revision().to_string(),
+    Ok(Login {
+        username: username.map(str::to_owned),
         refusal: refusal.map(|reason| reason.to_string()),
-        explanation: policy.authorizer(username, &client_id).explain(action, &topic),
         identity: identity.map(|(source, groups)| OutsideIdentity { source, groups }),
-    }))
+    })
 }
 
 /// The stored name that the user would have if the source accepted it.

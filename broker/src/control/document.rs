@@ -24,7 +24,7 @@ const NO_RANDOM: &str = "the system gives no random numbers";
 /// A document as its file has it. The enforced records differ: see `adapt_document`.
 pub(crate) struct Document {
     pub(crate) policy: Policy,
-    path: PathBuf,
+    pub(crate) path: PathBuf,
     form: DocumentForm,
     stamp: Option<Stamp>,
     /// Whether the file has entries that `policy` lacks, because they are unusable.

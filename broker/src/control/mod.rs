@@ -132,7 +132,7 @@ pub(crate) fn unconfirmed(error: RecordsError) -> Failure {
     })
 }
 
-fn random<const BYTES: usize>() -> Option<[u8; BYTES]> {
+pub(crate) fn random<const BYTES: usize>() -> Option<[u8; BYTES]> {
     let mut bytes = [0; BYTES];
     SystemRandom::new().fill(&mut bytes).ok().map(|()| bytes)
 }

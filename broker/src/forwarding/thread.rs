@@ -26,7 +26,7 @@ const END_TIMEOUT: Duration = Duration::from_millis(4_500);
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), PAUSE_MAX);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The evaluation of SQL recurses. Only touched pages cost memory.
-const STACK_BYTES: usize = 8 << 20;
+pub(crate) const STACK_BYTES: usize = 8 << 20;
 
 /// The work of a thread.
 pub(super) trait Work: Send + 'static {

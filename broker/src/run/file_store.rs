@@ -1,4 +1,5 @@
-//! The policy files of a running stand-alone broker. HUP and `$CONTROL` take turns at them. IO.
+//! The policy files of a running stand-alone broker. HUP, `$CONTROL` and the admin API take turns at
+//! them. IO.
 //!
 //! The file is the truth: a command's change is written first and enforced afterwards.
 
@@ -6,18 +7,21 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use broker_admin_api::Reason;
 use broker_control::{Batch, Context, Failure, Outcome, Sender};
 use broker_core::router::Message;
-use broker_policy::{Edit, RecordSet, realm};
+use broker_policy::{Edit, Policy, RecordKey, RecordSet, realm};
 use broker_records::{Actor, Owner};
+use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 
 use super::AloneError;
 use super::policy_files::PolicyFiles;
+use crate::admin::{FileTerms, Refusal, RightsFiles};
 use crate::control::{Document, Store, unconfirmed};
 use crate::forwarding::Integrations;
 use broker_cluster::meta::MetaGroup;
-use broker_cluster::records::Records;
+use broker_cluster::records::{Edited, Records, RecordsError};
 use broker_process::telemetry::Chain;
 
 /// A clone shares the files.
@@ -32,11 +36,16 @@ struct InForce {
     files: PolicyFiles,
     /// The documents that commands have used. The enforced records agree with each one.
     documents: BTreeMap<PathBuf, Document>,
+    /// The document as the admin API has read it for a list. It need not be in force.
+    viewed: Option<Document>,
+    /// Whether the records of the start are in force. They would undo an earlier edit.
+    is_started: bool,
 }
 
 impl FileStore {
     pub(super) fn new(files: PolicyFiles, meta: &MetaGroup, integrations: Integrations) -> Self {
-        let state = Arc::new(Mutex::new(InForce { files, documents: BTreeMap::new() }));
+        let state = InForce { files, documents: BTreeMap::new(), viewed: None, is_started: false };
+        let state = Arc::new(Mutex::new(state));
         Self { records: Records::new(meta.clone()), integrations, state }
     }
 
@@ -46,7 +55,9 @@ impl FileStore {
         records: &RecordSet,
         queues: BTreeMap<String, Vec<Message>>,
     ) -> Result<(), AloneError> {
-        let files = &self.state.lock().await.files;
+        let mut state = self.state.lock().await;
+        state.is_started = true;
+        let files = &state.files;
         let inherited = self.integrations.inherit(&files.integrations.bridges, queues).await;
         inherited.map_err(|source| AloneError::Queues { source })?;
         self.enforce(files, &files.actor(), records).await
@@ -57,6 +68,7 @@ impl FileStore {
     pub(super) async fn reload(&self, other: Option<PolicyFiles>) -> bool {
         let mut state = self.state.lock().await;
         state.documents.clear();
+        state.viewed = None;
         let files = other.unwrap_or_else(|| state.files.clone());
         let is_in_force = self.read_again(&files).await;
         if is_in_force {
@@ -90,11 +102,32 @@ impl FileStore {
         actor: &Actor,
         wanted: &RecordSet,
     ) -> Result<(), AloneError> {
-        let replaced = self.records.replace(actor, wanted).await;
+        let mut replaced = self.records.replace(actor, wanted).await;
+        if let Err(RecordsError::Owned(_)) = replaced {
+            replaced = self.displace(actor, wanted).await;
+        }
         let reason = |error| AloneError::Refused { reason: Chain(&error).to_string() };
         let serial = replaced.map_err(reason)?.serial;
         self.integrations.follow_file(files.integrations.clone()).await;
         self.enforced(serial).await
+    }
+
+    /// Lets the files take the names of records that the console has made. Refusing the files would hold
+    /// back all their other changes, and a broker that does not start has no console to resolve it.
+    async fn displace(
+        &self,
+        actor: &Actor,
+        wanted: &RecordSet,
+    ) -> Result<Edited<()>, RecordsError> {
+        let plan = |policy: &Policy| {
+            let mut removals = wanted.keys_changed_since(policy.declared());
+            removals.retain(|key| policy.records().check(Owner::File, key).is_err());
+            (Edit { removals: removals.clone(), ..Edit::new(Owner::Console) }, removals)
+        };
+        for key in self.records.edit(actor, plan).await?.value {
+            tracing::warn!(record = key.as_str(), "a file's record replaces the console's");
+        }
+        self.records.replace(actor, wanted).await
     }
 
     async fn enforced(&self, serial: u64) -> Result<(), AloneError> {
@@ -113,6 +146,48 @@ impl FileStore {
             true => Ok(document),
             false => Err(unusable("a policy file is refused; see the broker's log".to_owned())),
         }
+    }
+
+    /// Writes a document's new records, and enforces them. The removal of `replaced` comes first.
+    async fn store(
+        &self,
+        files: &PolicyFiles,
+        document: &mut Document,
+        after: Policy,
+        replaced: &[RecordKey],
+        actor: &Actor,
+    ) -> Result<(), Failure> {
+        let (before, path) = (document.policy.clone(), &document.path.clone());
+        let mut changed = after.records().keys_changed_since(before.records());
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let is_joined = files.has_files_beside(path);
+        let read = || {
+            let read = files.read_with(&mut Vec::new());
+            read.map_err(|faults| Failure::Store(format!("A policy file is refused: {faults}")))
+        };
+        // A change that could not be enforced is not written.
+        is_joined.then(read).transpose()?;
+        document
+            .write(after)
+            .map_err(|error| Failure::Store(format!("Can't write {}: {error}", path.display())))?;
+        let removal = Edit { removals: replaced.to_vec(), ..Edit::new(Owner::File) };
+        let between = before.edited(&removal).map_err(|e| Failure::Store(e.to_string()))?;
+        changed.extend_from_slice(replaced);
+        let steps =
+            [(&removal.removals, [&before, &between]), (&changed, [&between, &document.policy])];
+        let steps = steps.into_iter().take(if is_joined { 1 } else { 2 });
+        for (keys, versions) in steps.filter(|(keys, _)| !keys.is_empty()) {
+            let plan = |enforced: &_| (files.edit(path, keys, versions, enforced), ());
+            let edited = self.records.edit(actor, plan).await.map_err(unconfirmed)?;
+            self.enforced(edited.serial).await.map_err(|e| Failure::Store(e.to_string()))?;
+        }
+        if is_joined {
+            let enforced = self.enforce(files, actor, &read()?).await;
+            enforced.map_err(|error| Failure::Store(error.to_string()))?;
+        }
+        Ok(())
     }
 }
 
@@ -137,38 +212,56 @@ impl Store for FileStore {
         }
         let (before, reserved) = (document.policy.clone(), &state.files.reserved_prefixes());
         let (after, outcome) = batch.run(&before, Context { sender, owner: Owner::File, reserved });
-        if !after.records().keys_changed_since(before.records()).is_empty() {
-            let (files, is_joined) = (&state.files, state.files.has_files_beside(&path));
-            let read = || {
-                let read = files.read_with(&mut Vec::new());
-                read.map_err(|faults| Failure::Store(format!("A policy file is refused: {faults}")))
-            };
-            // A change that could not be enforced is not written.
-            is_joined.then(read).transpose()?;
-            document.write(after).map_err(|error| {
-                Failure::Store(format!("Can't write {}: {error}", path.display()))
-            })?;
-            let removal = Edit { removals: outcome.replaced.clone(), ..Edit::new(Owner::File) };
-            let between = before.edited(&removal).map_err(|e| Failure::Store(e.to_string()))?;
-            let mut changed = document.policy.records().keys_changed_since(before.records());
-            changed.extend(removal.removals.iter().cloned());
-            let steps = [
-                (&removal.removals, [&before, &between]),
-                (&changed, [&between, &document.policy]),
-            ];
-            let steps = steps.into_iter().take(if is_joined { 1 } else { 2 });
-            for (keys, versions) in steps.filter(|(keys, _)| !keys.is_empty()) {
-                let plan = |enforced: &_| (files.edit(&path, keys, versions, enforced), ());
-                let edited = self.records.edit(actor, plan).await.map_err(unconfirmed)?;
-                self.enforced(edited.serial).await.map_err(|e| Failure::Store(e.to_string()))?;
-            }
-            if is_joined {
-                let enforced = self.enforce(files, actor, &read()?).await;
-                enforced.map_err(|error| Failure::Store(error.to_string()))?;
-            }
-        }
+        self.store(&state.files, &mut document, after, &outcome.replaced, actor).await?;
         // After a failure above, the next command starts from the file again.
         state.documents.insert(path, document);
         Ok(Some(outcome))
+    }
+}
+
+impl RightsFiles for FileStore {
+    /// It puts nothing into force, also not an edit by hand that it reads.
+    fn terms(&self) -> FileTerms {
+        let mut state = self.state.blocking_lock();
+        let InForce { files, documents, viewed, .. } = &mut *state;
+        let (reserved, cannot_create) = (files.reserved_prefixes(), files.cannot_create());
+        let mut terms = FileTerms { document: None, reserved, cannot_create };
+        let Some(path) = files.console_document() else { return terms };
+        let used = documents.get(path).filter(|document| document.is_current());
+        viewed.take_if(|document| used.is_some() || !document.is_current());
+        if used.is_none() && viewed.is_none() {
+            match Document::read(path) {
+                Ok(document) => *viewed = Some(document),
+                Err(why) => {
+                    terms.cannot_create = Some(format!("correct {}: {why}", path.display()))
+                }
+            }
+        }
+        let document = used.or(viewed.as_ref());
+        terms.document = document.map(|of| (path.display().to_string(), of.policy.clone()));
+        terms
+    }
+
+    fn edit(
+        &self,
+        actor: &Actor,
+        plan: &dyn Fn(&Policy) -> Result<Edit, Refusal>,
+    ) -> Result<(), Refusal> {
+        let failed = |failure: Failure| Refusal::new(Reason::Unavailable, failure.to_string());
+        Handle::current().block_on(async {
+            let mut state = self.state.lock().await;
+            let path = state.files.console_document().filter(|_| state.is_started).cloned();
+            let path = path.ok_or_else(|| failed("the files are being read: try again".into()))?;
+            let mut document = self.take(&mut state, &path).await.map_err(failed)?;
+            let after = plan(&document.policy).and_then(|edit| {
+                document.policy.edited(&edit).map_err(|error| RecordsError::from(error).into())
+            });
+            if let Ok(after) = &after {
+                let stored = self.store(&state.files, &mut document, after.clone(), &[], actor);
+                stored.await.map_err(failed)?;
+            }
+            state.documents.insert(path, document);
+            after.map(drop)
+        })
     }
 }

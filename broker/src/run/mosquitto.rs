@@ -29,6 +29,13 @@ impl TransientFolder {
         }
     }
 
+    /// Whether [`Self::place`] has made up this path.
+    pub(super) fn is_at(path: &Path) -> bool {
+        let name = path.strip_prefix(std::env::temp_dir()).ok().and_then(Path::to_str);
+        let random = name.and_then(|name| name.strip_prefix("dunlin-")).unwrap_or_default();
+        random.len() == 16 && u64::from_str_radix(random, 16).is_ok()
+    }
+
     /// Makes it, for this user alone.
     pub(super) fn create(path: PathBuf) -> Result<Self, LoadError> {
         match std::fs::DirBuilder::new().mode(0o700).create(&path) {

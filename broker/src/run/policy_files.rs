@@ -12,6 +12,7 @@ use broker_policy::realm::{RealmSettings, enter};
 use broker_policy::{Edit, Policy, Record, RecordKey, RecordKind, RecordSet, Settings};
 use broker_records::{Actor, Owner, Via};
 
+use super::mosquitto::TransientFolder;
 use crate::control::{check_writable, create_document};
 use crate::forwarding::records_of;
 use broker_process::text_file::read_text;
@@ -23,6 +24,12 @@ pub(super) struct PolicyFiles {
     parts: Vec<Part>,
     /// The configuration's rules, sinks and bridges. Their records have the same owner.
     pub(super) integrations: Integrations,
+    /// Whether `$CONTROL` edits the documents.
+    is_dynamic: bool,
+    /// Whether some listener has no policy of its own.
+    is_base_used: bool,
+    /// Whether the data folder ends with the process.
+    is_transient: bool,
 }
 
 /// The files that decide over the clients of some listeners.
@@ -65,7 +72,13 @@ impl PolicyFiles {
             own.map(|own| (Arc::clone(&own.realm), own.paths.clone())).collect();
         let own = realms.into_iter().map(|(realm, paths)| part(Some(realm), paths));
         let parts = std::iter::once(part(None, base)).chain(own).collect();
-        Some(Self { parts, integrations: config.integrations.clone() })
+        Some(Self {
+            parts,
+            integrations: config.integrations.clone(),
+            is_dynamic: config.control.as_ref().is_some_and(|control| control.dynamic_security),
+            is_base_used: config.listeners.iter().any(|listener| listener.policy.is_none()),
+            is_transient: TransientFolder::is_at(&config.data_dir),
+        })
     }
 
     /// Reads the files; what of them is left out is logged.
@@ -77,9 +90,9 @@ impl PolicyFiles {
     }
 
     /// Reads the files as a start would, but creates no document.
-    pub(super) fn test(mut self, config: &Config) -> Result<Vec<Warning>, Faults> {
+    pub(super) fn test(mut self) -> Result<Vec<Warning>, Faults> {
         let mut warnings = Vec::new();
-        for path in self.edited_documents(config).iter().filter(|path| is_missing(path)) {
+        for path in self.edited_documents().iter().filter(|path| is_missing(path)) {
             let message = format!("{} is missing: the start creates it", path.display());
             warnings.push(Warning { at: None, message });
             for part in &mut self.parts {
@@ -140,15 +153,32 @@ impl PolicyFiles {
 
 /// The documents that `$CONTROL` edits.
 impl PolicyFiles {
-    fn edited_documents(&self, config: &Config) -> BTreeSet<PathBuf> {
-        let is_on = config.control.as_ref().is_some_and(|control| control.dynamic_security);
-        self.parts.iter().filter(|_| is_on).filter_map(|part| part.paths.document.clone()).collect()
+    fn edited_documents(&self) -> BTreeSet<PathBuf> {
+        let parts = self.parts.iter().filter(|_| self.is_dynamic);
+        parts.filter_map(|part| part.paths.document.clone()).collect()
+    }
+
+    /// The one that the admin API edits too. Those of single listeners stay with `$CONTROL`.
+    pub(super) fn console_document(&self) -> Option<&PathBuf> {
+        self.document_of(None).filter(|_| self.is_dynamic)
+    }
+
+    /// Why a record that the admin API creates would have no effect, or be lost.
+    pub(super) fn cannot_create(&self) -> Option<String> {
+        let why = if !self.is_base_used {
+            "each listener has users of its own: add them to its files"
+        } else if self.is_transient && self.console_document().is_none() {
+            "this broker would forget it at its next start: turn on persistence or dynamic security"
+        } else {
+            return None;
+        };
+        Some(why.to_owned())
     }
 
     /// Creates the missing ones, and warns of those that can't be written.
     pub(super) fn prepare_documents(&self, config: &Config) -> Result<(), Faults> {
         let password_file = config.control.as_ref().and_then(|c| c.password_init_file.as_deref());
-        for document in self.edited_documents(config) {
+        for document in self.edited_documents() {
             let path = document.to_string_lossy().into_owned();
             if is_missing(&document) {
                 create_document(&document, password_file).map_err(|reason| {

@@ -1,9 +1,10 @@
 //! The question whether a user may do something with a topic.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// An action that rules allow or deny.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessAction {
     /// Publishing to a Topic Name.
@@ -17,7 +18,7 @@ pub enum AccessAction {
 }
 
 /// Asks the policy in force. It changes nothing.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AccessRequest {
     /// The user; `None` for an anonymous client.
@@ -35,7 +36,7 @@ pub struct AccessRequest {
 }
 
 /// A user's source of identity and groups.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OutsideIdentity {
     /// The source's name.
     pub source: String,
@@ -45,7 +46,8 @@ pub struct OutsideIdentity {
 }
 
 /// The answer to an [`AccessRequest`]. `E` is `broker_policy::Explanation`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "AccessDecision")]
 pub struct AccessDecision<E> {
     /// The policy revision that was asked.
     pub revision: String,
@@ -56,6 +58,12 @@ pub struct AccessDecision<E> {
     /// The source that knows or refuses the user; `None` for own and unknown users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<OutsideIdentity>,
+    /// The decision of the rules in words; empty from an older broker.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub sentence: String,
+    /// Where the deciding role comes from; `None` if no stored role decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<crate::RecordSource>,
 }
 
 impl AccessRequest {

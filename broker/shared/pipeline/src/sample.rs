@@ -85,24 +85,39 @@ impl Rule {
     /// # Errors
     /// The sample can't be a message or an event.
     pub fn try_sample(&self, sample: &Message, context: &Context) -> Result<Trial, SampleError> {
-        if sample.topic.is_empty() || sample.topic.contains(['+', '#']) {
-            return Err(SampleError::Topic);
-        }
-        let no_rows = |reason| Trial { rows: Vec::new(), reason: Some(reason) };
-        let event = Event::from_topic(sample.topic);
-        let topic = event.map_or(sample.topic, |event| event.topic());
-        if !self.query.reads(topic) {
-            return Ok(no_rows(format!("FROM does not match the topic {topic}")));
-        }
-        let fields = event.map(|event| event_fields(event, sample)).transpose()?;
-        let payload = fields.as_deref().unwrap_or(sample.payload);
-        Ok(match self.trial(&Message { topic, payload, ..*sample }, context) {
-            Err(error) => no_rows(format!("{DEAD_LETTER}: {error}")),
-            Ok(rows) if rows.is_empty() => no_rows("WHERE or FOREACH selects nothing".to_owned()),
+        Ok(match self.sample_rows(sample, context)? {
+            Err(reason) => Trial { rows: Vec::new(), reason: Some(reason) },
             Ok(rows) => {
                 let rows = rows.into_iter().map(|row| tried(&self.actions, row)).collect();
                 Trial { rows, reason: None }
             }
+        })
+    }
+
+    /// The rows of [`Self::try_sample`] as text, or why there are none. It parses no row again, so the
+    /// meter bounds its memory.
+    ///
+    /// # Errors
+    /// The sample can't be a message or an event.
+    pub fn sample_rows(
+        &self,
+        sample: &Message,
+        context: &Context,
+    ) -> Result<Result<Vec<TrialRow>, String>, SampleError> {
+        if sample.topic.is_empty() || sample.topic.contains(['+', '#']) {
+            return Err(SampleError::Topic);
+        }
+        let event = Event::from_topic(sample.topic);
+        let topic = event.map_or(sample.topic, |event| event.topic());
+        if !self.query.reads(topic) {
+            return Ok(Err(format!("FROM does not match the topic {topic}")));
+        }
+        let fields = event.map(|event| event_fields(event, sample)).transpose()?;
+        let payload = fields.as_deref().unwrap_or(sample.payload);
+        Ok(match self.trial(&Message { topic, payload, ..*sample }, context) {
+            Err(error) => Err(format!("{DEAD_LETTER}: {error}")),
+            Ok(rows) if rows.is_empty() => Err("WHERE or FOREACH selects nothing".to_owned()),
+            Ok(rows) => Ok(rows),
         })
     }
 }

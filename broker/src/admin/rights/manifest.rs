@@ -1,0 +1,196 @@
+//! A record as the manifests that would give the same rights. Pure.
+
+use broker_control::OPERATOR_PREFIX;
+use broker_policy::{AclType, Client, Digest, Group, Record, RecordKey, Role, realm};
+
+use super::read::holders;
+use super::view::View;
+
+/// The most subjects or rules of an `MqttAcl`, and the most manifests here.
+const ITEMS_MAX: usize = 64;
+const TOPICS_IN_RULE_MAX: usize = 32;
+const NAME_CHARACTERS_MAX: usize = 63;
+
+impl View {
+    pub(super) fn manifest(&self, record: &Record) -> String {
+        let lines = match record {
+            Record::Client(client) => self.user(client),
+            Record::Group(group) => self.group(group),
+            Record::Role(role) => {
+                let key = RecordKey::role(&role.name);
+                let (users, groups) = holders(&self.policy, &key);
+                let users =
+                    users.map(|name| format!("{{user: {}}}", quoted(&self.user_name(name))));
+                let subjects = groups.map(|name| self.group_subject(name)).chain(users);
+                let subjects: Vec<_> = subjects.take(ITEMS_MAX + 1).collect();
+                self.acl(&self.object_name(&key, &role.name), role, &subjects, 0)
+            }
+            Record::Settings(_) | Record::Other(_) => Vec::new(),
+        };
+        lines.join("\n") + "\n"
+    }
+
+    /// The name of the object that a record comes from, or else one that is made of `name`.
+    fn object_name(&self, key: &RecordKey, name: &str) -> String {
+        let held = self.policy.records().ownership(key).filter(|_| self.cluster.is_some());
+        let origin = held.map(|held| held.origin).unwrap_or_default();
+        label(origin.rsplit_once('/').map_or(name, |(_, object)| object))
+    }
+
+    fn user_name(&self, username: &str) -> String {
+        let name = realm::name_of(Some(username)).unwrap_or_default();
+        self.object_name(&RecordKey::client(username), name)
+    }
+
+    fn group_subject(&self, name: &str) -> String {
+        match self.policy.settings().anonymous_group.as_deref() == Some(name) {
+            true => "{anonymous: true}".to_owned(),
+            false => format!("{{group: {}}}", quoted(name)),
+        }
+    }
+
+    fn head(&self, kind: &str, name: &str) -> Vec<String> {
+        let cluster = match &self.cluster {
+            Some(name) => format!("{{name: {}}}", quoted(name)),
+            None => "{name: fleet} # Name your MqttCluster.".to_owned(),
+        };
+        vec![
+            "apiVersion: mqtt.dunlin.io/v1alpha1".to_owned(),
+            format!("kind: {kind}"),
+            format!("metadata: {{name: {}}}", quoted(name)),
+            "spec:".to_owned(),
+            format!("  clusterRef: {cluster}"),
+        ]
+    }
+
+    fn user(&self, client: &Client) -> Vec<String> {
+        let mut lines = self.head("MqttUser", &self.user_name(&client.username));
+        let name = realm::name_of(Some(&client.username)).unwrap_or_default();
+        lines.push(format!("  username: {}", quoted(name)));
+        lines.push(match (client.certificate && client.password.is_none(), &client.scram) {
+            (true, _) => "  authentication: {x509: {}}".to_owned(),
+            (false, scram) => format!(
+                "  authentication: {{password: {{{}}}}} # A new one, unless you add secretRef.",
+                if scram.is_some() { "scram: true" } else { "" }
+            ),
+        });
+        let groups = client.groups.iter().map(|group| group.name.clone());
+        let groups = groups.filter(|name| !name.starts_with(OPERATOR_PREFIX)).collect();
+        let client_ids: Vec<_> = client.client_ids.iter().map(ToString::to_string).collect();
+        for (key, names) in [("clientIDs", client_ids), ("groups", groups)] {
+            lines.extend((!names.is_empty()).then(|| format!("  {key}: {}", list(&names))));
+        }
+        let quotas = [
+            client.quotas.connections.map(|most| format!("connections: {most}")),
+            client.quotas.publishes_per_second.map(|most| format!("publishesPerSecond: {most}")),
+            client.quotas.bytes_per_second.map(|most| format!("bytesPerSecond: \"{most}\"")),
+        ];
+        let quotas = Vec::from_iter(quotas.into_iter().flatten()).join(", ");
+        lines.extend((!quotas.is_empty()).then(|| format!("  quotas: {{{quotas}}}")));
+        lines.extend(client.disabled.then(|| "  suspended: true".to_owned()));
+        let roles: Vec<_> = client.roles.iter().map(|role| &role.name).collect();
+        let advice = || format!("# Its rights are in the manifests of its roles: {}", list(&roles));
+        lines.extend((!roles.is_empty()).then(advice));
+        lines
+    }
+
+    /// An `MqttAcl` for each role, with priorities that keep their order.
+    fn group(&self, group: &Group) -> Vec<String> {
+        let mut lines = vec!["# A group is no object: MqttUsers and MqttAcls name it.".to_owned()];
+        let roles = group.roles.iter().filter_map(|role| self.record(&RecordKey::role(&role.name)));
+        let subjects = [self.group_subject(&group.name)];
+        for (place, role) in roles.take(ITEMS_MAX).enumerate() {
+            let Record::Role(role) = role else { continue };
+            let name = label(&format!("{}-{}", group.name, role.name));
+            lines.push("---".to_owned());
+            lines.extend(self.acl(
+                &name,
+                role,
+                &subjects,
+                group.roles.len().min(ITEMS_MAX) - 1 - place,
+            ));
+        }
+        lines.extend(cut(group.roles.len(), "roles"));
+        lines
+    }
+
+    fn acl(&self, name: &str, role: &Role, subjects: &[String], priority: usize) -> Vec<String> {
+        let mut lines = self.head("MqttAcl", name);
+        lines.extend((priority > 0).then(|| format!("  priority: {priority}")));
+        let (shown, advice) = (&subjects[..subjects.len().min(ITEMS_MAX)], " # Name at least one.");
+        let advice = if shown.is_empty() { advice } else { "" };
+        lines.push(format!("  subjects: [{}]{advice}", shown.join(", ")));
+        lines.extend(cut(subjects.len(), "subjects"));
+        lines.push("  rules:".to_owned());
+        let rules = rules(role);
+        lines.extend(rules.iter().take(ITEMS_MAX).cloned());
+        lines.extend(cut(rules.len(), "rules"));
+        let advice =
+            "# The role also denies subscriptions with wildcards. An MqttAcl can't say that.";
+        lines.extend((!role.allow_wildcard_subscriptions).then(|| advice.to_owned()));
+        lines
+    }
+}
+
+/// In a role the first matching ACL decides, and in an `MqttAcl` a `Deny`. So each run of ACLs with one
+/// effect gets a higher priority than the runs behind it.
+fn rules(role: &Role) -> Vec<String> {
+    let action = |acl_type| match acl_type {
+        AclType::PublishClientSend => "Publish",
+        AclType::PublishClientReceive => "Receive",
+        AclType::SubscribeLiteral | AclType::SubscribePattern => "Subscribe",
+        AclType::UnsubscribeLiteral | AclType::UnsubscribePattern => "Unsubscribe",
+    };
+    let mut lines = Vec::new();
+    for acls in role.acls.chunk_by(|one, next| action(one.acl_type) == action(next.acl_type)) {
+        let runs =
+            acls.chunk_by(|one, next| (one.acl_type, one.allow) == (next.acl_type, next.allow));
+        let count = runs.clone().count();
+        for (run, priority) in runs.zip((0..count).rev()) {
+            let (first, rank) = (&run[0], format!(", priority: {priority}"));
+            lines.extend(run.chunks(TOPICS_IN_RULE_MAX).map(|acls| {
+                format!(
+                    "    - {{effect: {}, actions: [{}], topics: {}{}{}}}",
+                    if first.allow { "Allow" } else { "Deny" },
+                    action(first.acl_type),
+                    list(&Vec::from_iter(acls.iter().map(|acl| &acl.topic))),
+                    if first.acl_type.is_literal() { ", match: Literal" } else { "" },
+                    if priority > 0 { rank.as_str() } else { "" },
+                )
+            }));
+        }
+    }
+    lines
+}
+
+fn cut(count: usize, what: &str) -> Option<String> {
+    (count > ITEMS_MAX)
+        .then(|| format!("# Incomplete: only the first {ITEMS_MAX} {what} are here."))
+}
+
+/// A name that Kubernetes takes. One that had to change ends in a digest, so that names stay apart.
+fn label(name: &str) -> String {
+    let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
+    let all: String = name.chars().map(plain).collect();
+    let all = all.trim_matches('-');
+    if all == name && (1..=NAME_CHARACTERS_MAX).contains(&all.len()) {
+        return all.to_owned();
+    }
+    let digest = Digest::of(name.as_bytes()).to_string();
+    format!("{all:.56}-{digest:.6}").trim_start_matches('-').to_owned()
+}
+
+fn list(texts: &[impl AsRef<str>]) -> String {
+    format!("[{}]", Vec::from_iter(texts.iter().map(|text| quoted(text.as_ref()))).join(", "))
+}
+
+/// A scalar on one line, whatever the text. Spec: YAML 1.2 section 7.3.1.
+fn quoted(text: &str) -> String {
+    let escaped = text.chars().map(|c| match c {
+        '"' | '\\' => format!("\\{c}"),
+        ' '..='~' => c.to_string(),
+        _ if c.is_alphanumeric() => c.to_string(),
+        _ => format!("\\U{:08x}", u32::from(c)),
+    });
+    format!("\"{}\"", escaped.collect::<String>())
+}

@@ -1,0 +1,148 @@
+//! Tries a query on the caller's own messages.
+//!
+//! The query sees only those messages: the SQL has no function for files, the network or the
+//! environment. The meter of rules bounds the memory and the steps of each message.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use axum::Json;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_admin_api::AdminRole::Viewer;
+use broker_admin_api::{
+    Reason, RuleSample, RuleTestRequest, RuleTestResult, SampleResult, SqlMistake, path,
+};
+use broker_pipeline::Rule;
+use broker_sql::{Context, Message, Properties, Query, SyntaxError};
+use tokio::sync::{Semaphore, oneshot};
+
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, post};
+use crate::forwarding::STACK_BYTES;
+use crate::history::since_1970;
+
+const MESSAGES_MAX: usize = 100;
+/// No further message is tried after this time.
+const TIME_MAX: Duration = Duration::from_secs(5);
+/// Of all rows of one answer.
+const ROWS_BYTES_MAX: usize = 1 << 20;
+/// The publisher's address, as in `kubectl mqtt rule test`.
+const PEER: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 50_000);
+
+/// One trial runs at a time, so trials take one core and one message's memory. Others wait.
+static TURN: Semaphore = Semaphore::const_new(1);
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![post(Viewer, path::RULES_TEST, test, "Tries a query on the given messages.")]
+}
+
+/// Parses a query, and runs `act` on a thread with a rule's stack.
+pub(super) async fn with_rule<T: Send + 'static>(
+    sql: String,
+    act: impl FnOnce(Result<Rule, SyntaxError>) -> T + Send + 'static,
+) -> Result<T, Refusal> {
+    let (turn, (sender, result)) = (TURN.acquire().await, oneshot::channel());
+    let work = move || {
+        let rule = Query::parse(&sql).map(|query| Rule { query, actions: Vec::new() });
+        // The caller may have hung up. The turn lasts until here all the same.
+        let _ = sender.send(act(rule));
+        drop(turn);
+    };
+    let thread = std::thread::Builder::new().name("rule-test".to_owned()).stack_size(STACK_BYTES);
+    let failed = |why: String| Refusal::new(Reason::Internal, format!("the trial failed: {why}"));
+    thread.spawn(work).map_err(|error| failed(error.to_string()))?;
+    result.await.map_err(|error| failed(error.to_string()))
+}
+
+/// The filters of FROM, and its events.
+pub(super) fn from(Rule { query, .. }: &Rule) -> [Vec<String>; 2] {
+    [query.filters().to_vec(), query.events().iter().map(|of| of.topic().to_owned()).collect()]
+}
+
+async fn test(body: Body<RuleTestRequest>) -> Answer<RuleTestResult> {
+    let Json(RuleTestRequest { sql, messages }) = body?;
+    if messages.len() > MESSAGES_MAX {
+        let message = format!("send at most {MESSAGES_MAX} messages at a time");
+        return Err(Refusal::new(Reason::InvalidField, message));
+    }
+    let trial = move |rule| match rule {
+        Ok(rule) => {
+            let (results, [filters, events]) = (try_all(&rule, &messages, TIME_MAX), from(&rule));
+            RuleTestResult { error: None, filters, events, results }
+        }
+        Err(SyntaxError { line, column, message }) => {
+            let error = Some(SqlMistake { line: line as u64, column: column as u64, message });
+            RuleTestResult { error, ..RuleTestResult::default() }
+        }
+    };
+    with_rule(sql, trial).await.map(Json)
+}
+
+fn try_all(rule: &Rule, samples: &[RuleSample], time_max: Duration) -> Vec<SampleResult> {
+    let (started, mut left) = (Instant::now(), ROWS_BYTES_MAX);
+    let one = |(id, sample)| {
+        let tried = match id == 1 || started.elapsed() < time_max {
+            true => try_one(rule, id, sample),
+            false => Err("not tried: the messages before it took too long; send fewer".to_owned()),
+        };
+        let mut rows = match tried {
+            Ok(rows) => rows,
+            Err(reason) => return SampleResult { rows: Vec::new(), reason: Some(reason) },
+        };
+        let all = rows.len();
+        let fits = |row: &&String| left.checked_sub(row.len()).map(|rest| left = rest).is_some();
+        let shown = rows.iter().take_while(fits).count();
+        rows.truncate(shown);
+        let cut =
+            || format!("{shown} of {all} rows are shown, because an answer has at most 1 MiB");
+        SampleResult { rows, reason: (shown < all).then(cut) }
+    };
+    (1..).zip(samples).map(one).collect()
+}
+
+/// The rows, or why there are none.
+fn try_one(rule: &Rule, id: i64, sample: &RuleSample) -> Result<Vec<String>, String> {
+    if sample.qos > 2 {
+        return Err("qos must be 0, 1 or 2".to_owned());
+    }
+    let payload = STANDARD.decode(&sample.payload_base64);
+    let payload = payload.map_err(|error| format!("payload_base64 is not Base64: {error}"))?;
+    let user: Vec<_> = sample.user_properties.iter().map(|(n, v)| (&**n, &**v)).collect();
+    let now = since_1970().as_nanos();
+    let now_ns = i64::try_from(now).unwrap_or(i64::MAX);
+    let message = Message {
+        id,
+        topic: &sample.topic,
+        payload: &payload,
+        qos: sample.qos,
+        retain: sample.retain,
+        client_id: &sample.client_id,
+        username: sample.username.as_deref(),
+        peer: Some(SocketAddr::from(PEER)),
+        received_ms: now_ns / 1_000_000,
+        node: "test",
+        node_id: 0,
+        properties: Properties { user: &user, ..Properties::default() },
+    };
+    let rows = rule.sample_rows(&message, &Context { rule: "test", now_ns, seed: now });
+    Ok(rows.map_err(|error| error.to_string())??.into_iter().map(|row| row.row).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trial_is_bounded_in_time_and_in_the_size_of_its_answer() {
+        let query = Query::parse("SELECT payload FROM \"#\"").unwrap();
+        let rule = Rule { query, actions: Vec::new() };
+        let payload_base64 = STANDARD.encode("x".repeat(600_000));
+        let sample = RuleSample { topic: "t".to_owned(), payload_base64, ..RuleSample::default() };
+        for (time_max, words) in [(Duration::MAX, "0 of 1 rows"), (Duration::ZERO, "not tried")] {
+            let results = try_all(&rule, &[sample.clone(), sample.clone()], time_max);
+            assert_eq!((results[0].rows.len(), results[1].rows.len()), (1, 0));
+            assert!(results[1].reason.as_ref().unwrap().starts_with(words));
+        }
+    }
+}
