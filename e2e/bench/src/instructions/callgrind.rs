@@ -2,11 +2,14 @@
 
 use std::fs::{self};
 use std::net::SocketAddr;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 use test_kit::Process;
+use test_kit::http::Http;
 
 /// The broker checks a right for each message.
 const CONFIGURATION: &str = r#"
@@ -24,6 +27,9 @@ acknowledge_plaintext = true
 limits = { connections_per_second = 1000000 }
 "#;
 
+/// It opens the socket of the admin API.
+const CONSOLE: &str = "[console]\nlisten = \"127.0.0.1:0\"\n";
+
 /// A running broker whose instructions are counted.
 pub(super) struct Counted {
     pub(super) address: SocketAddr,
@@ -32,11 +38,12 @@ pub(super) struct Counted {
 }
 
 impl Counted {
-    pub(super) fn start(program: &Path) -> Result<Self> {
+    pub(super) fn start(program: &Path, has_console: bool) -> Result<Self> {
         let program = program.canonicalize().with_context(|| program.display().to_string())?;
         let (folder, address) = (tempfile::tempdir()?, test_kit::free_address());
         let path = |name| folder.path().join(name);
-        fs::write(path("broker.toml"), CONFIGURATION.replace("PORT", &address.port().to_string()))?;
+        let tables = CONFIGURATION.replace("PORT", &address.port().to_string());
+        fs::write(path("broker.toml"), tables + if has_console { CONSOLE } else { "" })?;
         fs::write(path("acl"), "topic readwrite bench/#\n")?;
         let mut command = Command::new("valgrind");
         command.args(["--tool=callgrind", "--callgrind-out-file=count", "--fair-sched=yes"]);
@@ -45,6 +52,16 @@ impl Counted {
         let mut process = process.context("install it: apt install valgrind")?.ending_in_order();
         process.until_listening(address)?;
         Ok(Self { address, process, folder })
+    }
+
+    /// Polls a live view of a broker that has the console.
+    pub(super) fn poll(&self, path: &str, request: &Value) -> Result<Value> {
+        let socket = self.folder.path().join("data/admin.sock");
+        let stream =
+            test_kit::eventually("admin.sock is open", || UnixStream::connect(&socket).ok());
+        let (status, body) = Http::over(stream).call("POST", path, &request.to_string())?;
+        ensure!(status == 200, "{path}: status {status}: {body}");
+        Ok(serde_json::from_str(&body)?)
     }
 
     /// Instructions since the last call.

@@ -2,6 +2,7 @@
 //! on a shared machine, where times don't.
 
 mod callgrind;
+mod views;
 mod work;
 
 use std::path::{Path, PathBuf};
@@ -36,6 +37,9 @@ pub struct InstructionsArgs {
     /// Rounds of each row. A round is 50 messages, or five connections.
     #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rounds: u32,
+    /// Counts a message of QoS 0 under the console's traces and its tree of topics instead, polls included.
+    #[arg(long, conflicts_with = "beside")]
+    views: bool,
 }
 
 /// Prints the table.
@@ -49,6 +53,13 @@ pub fn main(args: &InstructionsArgs) -> Result<()> {
         Some(name) => print_head(title, &["", "now", &format!("{name:.8}"), "change"]),
         None => print_head(title, &["", "now"]),
     }
+    if args.views {
+        for view in views::ALL {
+            let count = view.count(&args.binaries, args.rounds).context(view.name)?;
+            println!("{}", row(view.name, count, None));
+        }
+        return Ok(());
+    }
     for (name, work) in ROWS {
         let count = |binaries: &PathBuf| count(binaries, work, args.rounds).context(name);
         let (now, before) = (count(&args.binaries)?, args.beside.as_ref().map(count).transpose()?);
@@ -59,7 +70,7 @@ pub fn main(args: &InstructionsArgs) -> Result<()> {
 
 /// Instructions for one piece of the work, in a new broker.
 fn count(binaries: &Path, work: Work, rounds: u32) -> Result<f64> {
-    let broker = Counted::start(&binaries.join("mqtt-broker"))?;
+    let broker = Counted::start(&binaries.join("mqtt-broker"), false)?;
     let mut clients = work.connect(broker.address)?;
     // The first rounds fill caches and grow buffers.
     clients.run(rounds.div_ceil(10))?;

@@ -13,7 +13,7 @@ use mqtt_client::{
 
 const MESSAGES_PER_ROUND: u32 = 50;
 const CONNECTIONS_PER_ROUND: u32 = 5;
-const TOPIC: &str = "bench/a";
+pub(super) const TOPIC: &str = "bench/a";
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 type Connection = BlockingConnection<TcpStream>;
