@@ -5,6 +5,7 @@
 
 mod bridge;
 mod dead_letters;
+mod explain;
 mod health;
 mod inherited;
 mod lazy;
@@ -34,6 +35,7 @@ use thread::Thread;
 
 pub(crate) use dead_letters::{DeadLetterError, Disposal};
 pub(crate) use plan::{records_in, records_of};
+pub(crate) use thread::STACK_BYTES;
 
 /// The tables of a file whose records are committed. The sender is dropped once they are applied.
 type FileChange = (broker_config::Integrations, oneshot::Sender<()>);

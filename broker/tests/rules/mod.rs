@@ -5,7 +5,7 @@ mod blame;
 mod databases;
 mod deaths;
 mod faults;
-mod single;
+pub(crate) mod single;
 
 use test_servers::{DATABASE, PASSWORD, Server, USER};
 

@@ -32,8 +32,8 @@ mod upkeep;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::cluster_state::{Command, RetainedStore, SharedSecret};
-use broker_core::durable_sessions::SessionStore;
+use broker_core::cluster_state::{Command, RetainedLimits, RetainedStore, SharedSecret};
+use broker_core::durable_sessions::{SessionLimits, SessionStore};
 use broker_core::engine::Reach;
 use broker_core::types::{Millis, NodeId};
 use bytes::Bytes;
@@ -145,6 +145,18 @@ impl<E: Environment> MetaGroup<E> {
     #[must_use]
     pub const fn process_start(&self) -> u64 {
         self.session_proposer.start()
+    }
+
+    /// The limits of durable sessions that this node's proposals carry.
+    #[must_use]
+    pub const fn session_limits(&self) -> SessionLimits {
+        self.session_proposer.limits
+    }
+
+    /// The limits of retained messages that this node's log entries carry.
+    #[must_use]
+    pub fn retained_limits(&self) -> RetainedLimits {
+        self.level.retained_limits
     }
 
     /// What became of this node's proposals.

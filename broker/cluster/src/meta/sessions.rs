@@ -22,7 +22,7 @@ use broker_process::sync::lock;
 pub(super) struct SessionProposer<E: Environment> {
     node: NodeId,
     start: u64,
-    limits: SessionLimits,
+    pub(super) limits: SessionLimits,
     queue: ProposalQueue<E>,
     batches: Arc<Mutex<Batches>>,
 }

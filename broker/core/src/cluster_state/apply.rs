@@ -165,6 +165,7 @@ impl ClusterState {
                     self.records.apply(log_index, *command, &self.sessions, &mut effects)
                 }
                 Command::Retain(change) => retain(&mut retained, change, limits),
+                Command::DeleteRetained(topic) => retained.delete(&topic),
                 Command::ExpireRetained { now, messages_max } => {
                     Outcome::Expired { messages: retained.expire(now, messages_max) }
                 }

@@ -32,6 +32,8 @@ const KIND_SET_SECRET: u8 = 5;
 const KIND_RAISE_FEATURE_LEVEL: u8 = 6;
 /// Since feature level 4.
 const KIND_RECORDS: u8 = 7;
+/// Since feature level 6.
+const KIND_DELETE_RETAINED: u8 = 8;
 
 /// A change of the replicated state. Every one may be applied twice: the second time changes
 /// nothing.
@@ -43,6 +45,9 @@ pub enum Command {
     Records(Box<RecordsCommand>),
     /// Set or take away the retained message of a topic.
     Retain(RetainedChange),
+    /// Take away the retained message of a topic, as its expiry would: not even a new subscriber is
+    /// told. With [`Feature::SingleRemovals`](super::Feature::SingleRemovals).
+    DeleteRetained(Box<str>),
     /// Drop retained messages that expired at this time or before, those first that expired
     /// first.
     ExpireRetained {
@@ -196,6 +201,7 @@ impl Command {
                 let body = postcard::to_stdvec(change).map_err(|e| failed(e.to_string()))?;
                 (KIND_RETAIN, body)
             }
+            Self::DeleteRetained(topic) => (KIND_DELETE_RETAINED, topic.as_bytes().to_vec()),
             Self::ExpireRetained { now, messages_max } => {
                 let mut body = now.0.to_le_bytes().to_vec();
                 body.put_u32_le(*messages_max);
@@ -230,6 +236,9 @@ impl Command {
             KIND_RETAIN => postcard::from_bytes(body)
                 .map(Self::Retain)
                 .map_err(|_| CommandError::Damaged { what: "retained change" }),
+            KIND_DELETE_RETAINED => str::from_utf8(body)
+                .map(|topic| Self::DeleteRetained(topic.into()))
+                .map_err(|_| CommandError::Damaged { what: "topic" }),
             KIND_EXPIRE_RETAINED => match (body.try_get_u64_le(), body.try_get_u32_le()) {
                 (Ok(now), Ok(messages_max)) => {
                     Ok(Self::ExpireRetained { now: Millis(now), messages_max })

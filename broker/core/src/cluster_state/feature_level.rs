@@ -40,6 +40,11 @@ pub enum Feature {
     Feeds,
     /// A retained message may name its publisher, behind its packet.
     RetainedAuthors,
+    /// An administrator can delete one delayed message, one Subscription of an absent client, and
+    /// one retained message unnoticed.
+    SingleRemovals,
+    /// Brokers enforce bans. Older ones would store and ignore them.
+    Bans,
 }
 
 impl Feature {
@@ -51,7 +56,7 @@ impl Feature {
             Self::Claims | Self::BridgeStateWills | Self::DatedCertificates => 3,
             Self::OwnedRecords | Self::OutsideIdentities => 4,
             Self::Feeds => 5,
-            Self::RetainedAuthors => 6,
+            Self::Bans | Self::SingleRemovals | Self::RetainedAuthors => 6,
         }
     }
 

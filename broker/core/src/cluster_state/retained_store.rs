@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use super::command::RetainedLimits;
+use super::command::{Outcome, RetainedLimits};
 use super::retained_journal::Journal;
 use crate::retained::{
     RetainedChange, RetainedMessage, RetainedNote, RetainedSearch, RetainedSource,
@@ -129,6 +129,22 @@ impl RetainedStore {
         content.item(topic).map(|item| Arc::clone(&item.message))
     }
 
+    /// The next few messages behind a topic, expired or not; none after the last one. Messages that
+    /// can't match the filter may be left out.
+    #[must_use]
+    pub fn portion(&self, filter: Option<&str>, after: Option<&str>) -> Vec<Arc<RetainedMessage>> {
+        let (content, prefix) = (self.read(), filter.map_or("", literal_prefix));
+        let items = content.items(prefix, after).take(CHUNK_MESSAGES_MAX);
+        items.map(|item| Arc::clone(&item.message)).collect()
+    }
+
+    /// Whether the limits would let this message be retained.
+    #[must_use]
+    pub fn has_room(&self, message: &RetainedMessage, limits: RetainedLimits) -> bool {
+        let item = Item { topic: message.topic().into(), message: Arc::new(message.clone()) };
+        self.read().check_room(&item, limits).is_ok()
+    }
+
     /// When the next message expires; `None` when none of them does.
     #[must_use]
     pub fn next_expiry(&self) -> Option<Millis> {
@@ -193,19 +209,16 @@ impl RetainedWriter<'_> {
             return Ok(());
         };
         let item = Item { topic: Arc::from(change.topic), message: Arc::new(message) };
-        let replaced = content.item(&item.topic).map(Item::bytes);
-        let totals = content.totals;
-        let messages = totals.messages + u64::from(replaced.is_none());
-        let bytes = totals.bytes - replaced.unwrap_or(0) + item.bytes();
-        if messages > totals.messages && messages > limits.messages_max {
-            return Err(RetainedRefusal::Messages { max: limits.messages_max });
-        }
-        if bytes > totals.bytes && bytes > limits.bytes_max {
-            return Err(RetainedRefusal::Bytes { max: limits.bytes_max });
-        }
+        content.check_room(&item, limits)?;
         content.journal.note(&item.topic, Some(&item.message));
         content.set(item);
         Ok(())
+    }
+
+    /// Takes away one message, and leaves no note for new subscribers.
+    pub(super) fn delete(&mut self, topic: &str) -> Outcome {
+        self.content().remove(topic);
+        Outcome::Retained
     }
 
     /// Whether the message is what its topic retains.
@@ -234,6 +247,34 @@ impl RetainedWriter<'_> {
 }
 
 impl Content {
+    fn check_room(&self, item: &Item, limits: RetainedLimits) -> Result<(), RetainedRefusal> {
+        let (replaced, totals) = (self.item(&item.topic).map(Item::bytes), self.totals);
+        let messages = totals.messages + u64::from(replaced.is_none());
+        let bytes = totals.bytes - replaced.unwrap_or(0) + item.bytes();
+        if messages > totals.messages && messages > limits.messages_max {
+            return Err(RetainedRefusal::Messages { max: limits.messages_max });
+        }
+        if bytes > totals.bytes && bytes > limits.bytes_max {
+            return Err(RetainedRefusal::Bytes { max: limits.bytes_max });
+        }
+        Ok(())
+    }
+
+    /// The items behind `after` whose topics start with `prefix`.
+    fn items<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: Option<&'a str>,
+    ) -> impl Iterator<Item = &'a Item> {
+        let first = after.unwrap_or("").max(prefix);
+        let start = chunk_of(&self.chunks, first).map_or("", |(key, _)| &**key);
+        let chunks = self.chunks.range::<str, _>((Bound::Included(start), Bound::Unbounded));
+        let is_before =
+            move |item: &Item| *item.topic < *first || after.is_some_and(|it| *item.topic <= *it);
+        let rest = chunks.flat_map(move |(_, chunk)| &chunk[chunk.partition_point(is_before)..]);
+        rest.take_while(move |item| item.topic.starts_with(prefix))
+    }
+
     fn account(&mut self, item: &Item) {
         self.totals.messages += 1;
         self.totals.bytes += item.bytes();
@@ -316,27 +357,21 @@ impl RetainedSource for RetainedStore {
         let content = self.read();
         let prefix = literal_prefix(filter);
         let is_literal = prefix.len() == filter.len();
-        let first = after.unwrap_or("").max(prefix);
-        let start = chunk_of(&content.chunks, first).map_or("", |(key, _)| &**key);
-        let chunks = content.chunks.range::<str, _>((Bound::Included(start), Bound::Unbounded));
-        let is_before = |topic: &str| topic < first || after.is_some_and(|after| topic <= after);
         let mut last = after;
-        for (_, chunk) in chunks {
-            for item in &chunk[chunk.partition_point(|item| is_before(&item.topic))..] {
-                let topic = &*item.topic;
-                if !topic.starts_with(prefix) || (is_literal && topic != filter) {
-                    return RetainedSearch::Done;
-                }
-                let Some(left) = budget.checked_sub(1) else {
-                    return RetainedSearch::Stopped { after: last.map(Box::from) };
-                };
-                *budget = left;
-                let is_live = item.message.expires_at() > now;
-                if is_live && topic::matches(filter, topic) && visit(&item.message).is_break() {
-                    return RetainedSearch::Stopped { after: last.map(Box::from) };
-                }
-                last = Some(topic);
+        for item in content.items(prefix, after) {
+            let topic = &*item.topic;
+            if is_literal && topic != filter {
+                return RetainedSearch::Done;
             }
+            let Some(left) = budget.checked_sub(1) else {
+                return RetainedSearch::Stopped { after: last.map(Box::from) };
+            };
+            *budget = left;
+            let is_live = item.message.expires_at() > now;
+            if is_live && topic::matches(filter, topic) && visit(&item.message).is_break() {
+                return RetainedSearch::Stopped { after: last.map(Box::from) };
+            }
+            last = Some(topic);
         }
         RetainedSearch::Done
     }

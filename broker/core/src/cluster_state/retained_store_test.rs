@@ -47,6 +47,18 @@ fn found(state: &ClusterState, filter: &str, after: Option<&str>) -> Vec<String>
 }
 
 #[test]
+fn a_deleted_message_is_gone_and_new_subscribers_hear_only_of_a_cleared_one() {
+    let (mut state, limits) = (ClusterState::default(), RetainedLimits::default());
+    apply(&mut state, limits, &[retain("cleared", b"x"), retain("deleted", b"x")]);
+    let store = Arc::clone(state.retained());
+    let before = store.watch();
+    apply(&mut state, limits, &[clear("cleared"), Command::DeleteRetained("deleted".into())]);
+    assert_eq!(store.totals(), RetainedTotals::default());
+    let notes = store.changes(before, store.latest_change()).unwrap();
+    assert_eq!(notes.iter().map(|note| &*note.topic).collect::<Vec<_>>(), ["cleared"]);
+}
+
+#[test]
 fn matching_messages_come_in_the_order_of_their_topics() {
     let mut state = ClusterState::default();
     let topics = ["a", "a/b", "a/b/c", "a!", "b", "a/c", "$SYS/x", "ab"];

@@ -8,10 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::Applying;
 use super::batch::OperationOutcome;
-use super::operation::DelayForm;
+use super::operation::{DelayForm, DelayLimits};
 use super::publish::Due;
+use super::store::SessionStore;
 use crate::person::{has_topic, is_user};
 use crate::router::Message;
+use crate::survey::DelayedKey;
 use crate::types::{ClientId, Millis};
 
 /// A message that is kept.
@@ -32,7 +34,7 @@ impl Held {
 /// All of them, by their time and in their order.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Delayed {
-    messages: BTreeMap<(Millis, u64), Arc<Held>>,
+    messages: BTreeMap<DelayedKey, Arc<Held>>,
     bytes: u64,
     last: u64,
 }
@@ -46,6 +48,21 @@ impl Delayed {
     /// Messages, and their bytes.
     pub(super) fn totals(&self) -> (u64, u64) {
         (self.messages.len() as u64, self.bytes)
+    }
+
+    fn has_room(&self, bytes: u64, limits: DelayLimits) -> bool {
+        (self.messages.len() as u64) < limits.messages_max
+            && self.bytes.saturating_add(bytes) <= limits.bytes_max
+    }
+
+    /// So many messages at most, from `first` on.
+    pub(super) fn starting_at(
+        &self,
+        first: DelayedKey,
+        count: usize,
+    ) -> Vec<(DelayedKey, Arc<Held>)> {
+        let rest = self.messages.range(first..).take(count);
+        rest.map(|(key, held)| (*key, Arc::clone(held))).collect()
     }
 
     fn insert(&mut self, at: Millis, number: u64, held: Arc<Held>) {
@@ -88,7 +105,27 @@ impl Delayed {
     }
 }
 
+impl SessionStore {
+    /// One delayed message.
+    #[must_use]
+    pub fn delayed_message(&self, key: DelayedKey) -> Option<Arc<Message>> {
+        self.control().delayed.messages.get(&key).map(|held| Arc::clone(&held.message))
+    }
+
+    /// Whether one more message, of so many bytes, could be kept.
+    pub(crate) fn may_delay(&self, bytes: u64, limits: DelayLimits) -> bool {
+        self.control().delayed.has_room(bytes, limits)
+    }
+}
+
 impl Applying<'_> {
+    pub(super) fn delete_delayed(&mut self, key: DelayedKey) -> OperationOutcome {
+        let delayed = &mut self.control.delayed;
+        let Some(held) = delayed.messages.remove(&key) else { return OperationOutcome::Stale };
+        delayed.bytes -= held.message.bytes() as u64;
+        OperationOutcome::Done
+    }
+
     /// Keeps a message until its time has come.
     pub(super) fn delay(&mut self, form: DelayForm<'_>) -> OperationOutcome {
         let DelayForm { publisher, client_id, username, seconds, limits, message } = form;
@@ -99,9 +136,7 @@ impl Applying<'_> {
         if message.publish().is_none() {
             return OperationOutcome::Malformed;
         }
-        let (count, bytes) = self.control.delayed.totals();
-        let is_full = bytes.saturating_add(message.bytes() as u64) > limits.bytes_max;
-        if count >= limits.messages_max || is_full {
+        if !self.control.delayed.has_room(message.bytes() as u64, limits) {
             return OperationOutcome::Full;
         }
         let client_id = ClientId::new(client_id);

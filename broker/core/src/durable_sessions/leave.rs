@@ -152,18 +152,45 @@ impl Applying<'_> {
         if !self.is_current(session) {
             return OperationOutcome::Stale;
         }
-        let number = shard_of(session.client_id);
+        self.end_subscriptions(session.client_id, filters, leaving);
+        OperationOutcome::Done
+    }
+
+    /// Ends a Subscription of a client that is away.
+    pub(super) fn revoke(&mut self, client_id: &str, filter: &str) -> OperationOutcome {
+        let sent_to = match self.store.shard(client_id).get(client_id) {
+            Some(it) if it.holder.is_none() && it.subscriptions.position(filter).is_some() => {
+                self.control.comes_back(it);
+                it.sent_to
+            }
+            _ => return OperationOutcome::Stale,
+        };
+        // Its group may have members outside the state.
+        self.end_subscriptions(client_id, &[filter], Some((sent_to, &[filter])));
+        if let Some(record) = self.store.shard(client_id).get(client_id) {
+            self.control.goes_away(record);
+        }
+        OperationOutcome::Done
+    }
+
+    fn end_subscriptions(
+        &mut self,
+        client_id: &str,
+        filters: &[&str],
+        leaving: Option<(u64, &[&str])>,
+    ) {
+        let number = shard_of(client_id);
         let mut has_changed = false;
         for filter in filters {
             let mut shard = self.store.shard_at(number);
-            let Some(record) = shard.get_mut(session.client_id) else { continue };
+            let Some(record) = shard.get_mut(client_id) else { continue };
             let place = record.subscriptions.position(filter);
             let Some(place) = place else { continue };
             let subscription = record.subscriptions.swap_remove(place);
             let key = record.client_id.clone();
             let mut index = self.store.write_index();
             if is_indexed(&subscription) {
-                shard.let_go(session.client_id, filter);
+                shard.let_go(client_id, filter);
                 has_changed |= index.remove(filter, number);
             } else if is_membership(&subscription) {
                 index.leave(filter, &key);
@@ -180,7 +207,6 @@ impl Applying<'_> {
         if has_changed {
             self.store.index_changed();
         }
-        OperationOutcome::Done
     }
 
     /// The session's client has come or gone: it counts as a member of its groups accordingly.
@@ -229,7 +255,7 @@ impl Applying<'_> {
         self.finish_all(client_id, &given);
     }
 
-    /// The session's client, which is connected, has left a group: what it was not sent of it goes
+    /// The session has left a group: what it was not sent of it goes
     /// to others. What nobody takes stays.
     fn hand_on_unsent(&mut self, key: &SessionKey, filter: &str, sent_to: u64, live: &[&str]) {
         let left = match self.store.shard(key.as_str()).get(key.as_str()) {

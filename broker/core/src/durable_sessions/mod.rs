@@ -31,6 +31,7 @@ mod record;
 mod sessions;
 mod snapshot;
 pub(crate) mod store;
+mod survey;
 mod totals;
 mod undelivered;
 
@@ -51,6 +52,7 @@ pub use batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 pub use control::{AwayTotals, SessionTotals};
 pub use form::{MessageForm, WillForm};
 pub use index::{DurableGroup, DurableRoute};
+pub(crate) use inspect::StoredQueue;
 pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
     StampedForm,

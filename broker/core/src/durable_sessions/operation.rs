@@ -8,7 +8,7 @@ use crate::cluster_state::Feature;
 use crate::feed::Stamp;
 use crate::feeds::FeedOperation;
 use crate::session::SubscriptionState;
-use crate::types::{Claim, NodeId, PacketId, QoS, SubscriptionId};
+use crate::types::{Claim, Millis, NodeId, PacketId, QoS, SubscriptionId};
 
 /// A session's time on one connection. What a connection proposes after another one has taken the
 /// session over changes nothing.
@@ -304,6 +304,22 @@ pub enum Operation<'a> {
     Feed(#[serde(borrow)] FeedOperation<'a>),
     /// As `PublishShared` or `PublishAnywhere`, and for the matching feeds. With [`Feature::Feeds`].
     PublishStamped(#[serde(borrow)] StampedForm<'a>),
+    /// A Subscription of a client that is away ends. The outcome is `Stale` if there is no such one.
+    /// With [`Feature::SingleRemovals`].
+    DeleteSubscription {
+        /// Whose.
+        client_id: &'a str,
+        /// The whole Topic Filter.
+        filter: &'a str,
+    },
+    /// A delayed message is dropped. The outcome is `Stale` if there is no such one. With
+    /// [`Feature::SingleRemovals`].
+    DeleteDelayed {
+        /// When it is due.
+        due_at: Millis,
+        /// Its number.
+        number: u64,
+    },
 }
 
 /// A message of QoS 1 or 2 for sessions and feeds. One commit gives it to both.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::batch::SessionLimits;
 use super::{Loss, SessionBatchResult, SessionHolder};
 use crate::router::Message;
-use crate::session::{SubscriptionState, Subscriptions};
+use crate::session::{Since, SubscriptionState, Subscriptions};
 use crate::stored::StoredMessage;
 use crate::types::{Claim, ClientId, Millis, PacketId, QoS, SubscriptionId};
 
@@ -27,6 +27,8 @@ pub(super) struct Entry {
     pub(super) progress: Progress,
     pub(super) qos: QoS,
     pub(super) retain: bool,
+    /// When it was put into the queue; of this node alone.
+    pub(super) since: Since,
     /// Until the client has it.
     pub(super) message: Option<StoredMessage>,
     origin: Option<Box<Origin>>,
@@ -42,8 +44,7 @@ struct Origin {
 impl Entry {
     /// A message with how it is to be delivered, that nobody has sent yet.
     pub(super) const fn new(message: StoredMessage, qos: QoS, retain: bool) -> Self {
-        let progress = Progress::Waiting;
-        Self { progress, qos, retain, message: Some(message), origin: None }
+        Self::restored(Some(message), Progress::Waiting, qos, retain)
     }
 
     /// An entry as a snapshot has it: one of which the client has had something, or one that waits.
@@ -53,7 +54,7 @@ impl Entry {
         qos: QoS,
         retain: bool,
     ) -> Self {
-        Self { progress, qos, retain, message, origin: None }
+        Self { progress, qos, retain, since: Since::UNKNOWN, message, origin: None }
     }
 
     /// With the Subscription Identifiers that it matched, and the Shared Subscription that it was
@@ -142,6 +143,10 @@ pub(super) struct SessionRecord {
     pub(super) told_at: u64,
     /// Whether messages were lost since the queue was empty; of this node alone.
     pub(super) is_dropping: bool,
+    /// Messages that found the queue full; of this node alone.
+    pub(super) dropped_full: u32,
+    /// Expired messages that made room; of this node alone.
+    pub(super) dropped_expired: u32,
 }
 
 /// Numbers that a session's queue may span: as many as there are Packet Identifiers.
@@ -168,6 +173,8 @@ impl SessionRecord {
             inbound: BTreeSet::new(),
             told_at: 0,
             is_dropping: false,
+            dropped_full: 0,
+            dropped_expired: 0,
         }
     }
 
@@ -207,18 +214,24 @@ impl SessionRecord {
             return (0, 0);
         }
         let before = (self.messages, self.bytes);
-        let places = (self.first_seq..).zip(&self.queue);
-        let has_expired = |entry: &Entry| {
-            entry.message.as_ref().is_some_and(|message| message.expires_at() <= now)
-        };
-        let gone = places.filter(|(seq, entry)| *seq > self.sent_to && has_expired(entry));
-        let gone: Vec<u64> = gone.map(|(seq, _)| seq).collect();
+        let gone: Vec<u64> = self.expired(now).collect();
         for seq in gone {
             let message = self.finish(seq).and_then(|entry| entry.message);
+            self.dropped_expired = self.dropped_expired.saturating_add(1);
             applied.note_undelivered(now, self, &message, Loss::Expired);
         }
         self.trim();
         (before.0 - self.messages, before.1 - self.bytes)
+    }
+
+    /// The messages that have expired, and that no earlier connection was sent.
+    pub(super) fn expired(&self, now: Millis) -> impl Iterator<Item = u64> {
+        let has_expired = move |entry: &Entry| {
+            entry.message.as_ref().is_some_and(|message| message.expires_at() <= now)
+        };
+        let places = (self.first_seq..).zip(&self.queue);
+        let gone = places.filter(move |(seq, entry)| *seq > self.sent_to && has_expired(entry));
+        gone.map(|(seq, _)| seq)
     }
 
     fn place(&self, seq: u64) -> Option<usize> {

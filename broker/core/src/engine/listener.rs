@@ -150,10 +150,22 @@ impl<'a> Listeners<'a> {
         publish: &Publish<'_>,
         named: &'p str,
     ) -> Result<Cow<'p, str>, ReasonCode> {
-        let options = self.options_of(slot);
+        self.config.topic_on(self.options_of(slot), publish, named)
+    }
+}
+
+impl EngineConfig {
+    /// As [`Listeners::topic_on_listener`], for a listener with these options.
+    #[inline]
+    pub(super) fn topic_on<'p>(
+        &self,
+        options: &ListenerMqtt,
+        publish: &Publish<'_>,
+        named: &'p str,
+    ) -> Result<Cow<'p, str>, ReasonCode> {
         options.check_message(publish.qos, publish.retain)?;
-        let levels_max = self.config.mqtt.topic_levels_max as usize;
-        match delayed::parse(named).filter(|_| self.config.is_delayed(named)) {
+        let levels_max = self.mqtt.topic_levels_max as usize;
+        match delayed::parse(named).filter(|_| self.is_delayed(named)) {
             Some((_, topic)) if options.mount_point.is_some() => {
                 let delay = &named[..named.len() - topic.len()];
                 let topic = options.mounted(topic, levels_max)?;

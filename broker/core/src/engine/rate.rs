@@ -1,7 +1,7 @@
 //! How fast clients may publish: each client by its user's quotas and its listener's, and all of a
 //! listener together. What is beyond waits in the client; nothing is dropped.
 
-use broker_policy::Quotas;
+use broker_policy::{Policy, Quotas};
 
 use super::{Engine, EngineConfig};
 use crate::codec::packet::Packet;
@@ -51,19 +51,28 @@ impl Engine {
         else {
             return;
         };
-        let quotas =
-            session.identity.username.as_deref().and_then(|name| self.policy.quotas_of(name));
-        let rates = self.config.listener_rates.get(usize::from(connection.listener));
-        connection.rate_limit = match (quotas, rates) {
-            (None, None) => None,
-            (Some(quotas), None) => RateLimit::new(&quotas),
-            (None, Some(rates)) => RateLimit::new(&rates.client),
-            (Some(quotas), Some(rates)) => RateLimit::new(&least(&quotas, &rates.client)),
-        };
+        let username = session.identity.username.as_deref();
+        connection.rate_limit = self.config.rate_limit(&self.policy, username, connection.listener);
     }
 }
 
 impl EngineConfig {
+    /// The quotas of a user's connection to a listener.
+    pub(super) fn rate_limit(
+        &self,
+        policy: &Policy,
+        username: Option<&str>,
+        listener: u8,
+    ) -> Option<Box<RateLimit>> {
+        let quotas = username.and_then(|name| policy.quotas_of(name));
+        match (quotas, self.listener_rates.get(usize::from(listener))) {
+            (None, None) => None,
+            (Some(quotas), None) => RateLimit::new(&quotas),
+            (None, Some(rates)) => RateLimit::new(&rates.client),
+            (Some(quotas), Some(rates)) => RateLimit::new(&least(&quotas, &rates.client)),
+        }
+    }
+
     /// Largest packet that is taken from a client, in bytes: the broker's own limit, or what its
     /// quota of bytes lets through in bearable time.
     pub(super) fn packet_bytes_max(&self, connection: &Connection) -> u32 {

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use broker_admin_api::BanKind;
 use broker_policy::outside::LoginEnd;
 
 use super::{Engine, EngineConfig, Profile};
@@ -30,6 +31,10 @@ pub(super) enum Fault {
     Moved,
     /// The login of an outside user ends.
     Login(LoginEnd),
+    /// The client's certificate is revoked.
+    Revoked,
+    /// The client is banned until this Unix second. It `is_in` if it has had its CONNACK.
+    Banned { kind: BanKind, until: u32, is_in: bool },
 }
 
 pub(super) const ALIAS_UNSET: &str =
@@ -67,6 +72,9 @@ impl Fault {
             Self::IdPrefix => ReasonCode::NotAuthorized,
             // Clients know from drains that they should connect again after this code.
             Self::Moved => ReasonCode::ServerShuttingDown,
+            // DISCONNECT has no code for a ban.
+            Self::Banned { is_in: false, .. } => ReasonCode::Banned,
+            Self::Banned { .. } | Self::Revoked => ReasonCode::AdministrativeAction,
             Self::Login(LoginEnd::Expired) => ReasonCode::MaximumConnectTime,
             Self::Administrator | Self::Login(_) => ReasonCode::AdministrativeAction,
         }
@@ -82,11 +90,23 @@ impl Fault {
             Self::State(text) => Some((*text).into()),
             Self::Code(reason_code) => text(packet, *reason_code, config),
             Self::IdPrefix => Some(LACKS_ID_PREFIX.into()),
+            Self::Revoked => Some("the client's certificate is revoked".into()),
+            Self::Banned { kind, until, .. } => Some(banned(*kind, *until).into()),
             Self::Login(end) => Some(end.text().into()),
             Self::Moved => Some("the brokers even out their load: connect again".into()),
             Self::Administrator => Some("an administrator disconnected this client".into()),
         }
     }
+}
+
+pub(super) fn banned(kind: BanKind, until: u32) -> String {
+    let what = match kind {
+        BanKind::ClientId => "client identifier",
+        BanKind::Username => "user",
+        BanKind::Address => "address",
+    };
+    let until = jiff::Timestamp::from_second(until.into()).unwrap_or_default();
+    format!("the {what} is banned until {until}")
 }
 
 /// What the code means in this packet, where there is more to say than its name does.

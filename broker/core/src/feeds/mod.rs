@@ -9,6 +9,7 @@ mod operation;
 pub(crate) mod queue;
 mod read;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::task::Waker;
@@ -17,8 +18,10 @@ pub use operation::FeedOperation;
 pub(crate) use queue::{Feed, Head};
 pub use read::{FeedCursor, Standing};
 
+use crate::durable_sessions::MessageForm;
 use crate::durable_sessions::store::lock;
-use crate::feed::{FeedLag, FeedSpec};
+use crate::feed::{EVENTS_PREFIX, FeedLag, FeedSpec, Stamp};
+use crate::router::Message;
 use crate::topic::FilterTrie;
 use crate::types::{Millis, NodeId};
 
@@ -86,6 +89,19 @@ impl FeedStore {
         let mut is_wanted = false;
         self.for_each_match(topic, |_| is_wanted = true);
         is_wanted
+    }
+
+    /// The feeds that want a client's message, and whether each has room for it. Nothing is queued.
+    #[must_use]
+    pub fn try_offer(&self, stamp: &Stamp, message: &Message) -> BTreeMap<String, bool> {
+        let (topic, mut positions) = (message.topic(), Vec::new());
+        if !topic.starts_with(EVENTS_PREFIX) {
+            self.for_each_match(topic, |position| positions.push(*position));
+        }
+        let sealed = envelope::seal(stamp, MessageForm::of(message));
+        let (bytes, state) = (sealed.map_or(0, |sealed| sealed.bytes() as u64), self.state());
+        let feeds = positions.into_iter().filter_map(|position| state.feeds.get(position));
+        feeds.map(|feed| (feed.head.spec.name.clone(), feed.takes(bytes))).collect()
     }
 
     /// How many feeds whose names start with `prefix` have a filter that matches the topic.

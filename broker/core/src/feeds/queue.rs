@@ -95,15 +95,26 @@ impl Feed {
         true
     }
 
+    fn is_full(&self, bytes: u64) -> bool {
+        let FeedSpec { messages_max, bytes_max, .. } = self.head.spec;
+        !self.items.is_empty()
+            && (self.items.len() as u64 >= messages_max || self.bytes + bytes > bytes_max)
+    }
+
+    /// Whether it keeps a message of so many bytes, if need be in place of older ones. One oversized
+    /// message must not empty the whole queue.
+    pub(crate) fn takes(&self, bytes: u64) -> bool {
+        let FeedSpec { bytes_max, when_full, .. } = self.head.spec;
+        !self.is_full(bytes) || when_full == WhenFull::DropOldest && bytes <= bytes_max
+    }
+
     fn make_room(&mut self, bytes: u64) -> bool {
-        let FeedSpec { messages_max, bytes_max, when_full, .. } = self.head.spec;
-        while (self.items.len() as u64 >= messages_max || self.bytes + bytes > bytes_max)
+        if !self.takes(bytes) {
+            return false;
+        }
+        while self.is_full(bytes)
             && let Some(&oldest) = self.items.keys().next()
         {
-            // One oversized message must not empty the whole queue.
-            if when_full == WhenFull::DropNewest || bytes > bytes_max {
-                return false;
-            }
             self.remove(oldest);
             self.head.dropped += 1;
         }

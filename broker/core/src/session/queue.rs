@@ -58,16 +58,19 @@ impl Queue {
         self.bytes
     }
 
-    /// Adds a message, unless the queue is full: then says so with `false`. An empty one takes a
-    /// message of any size.
+    /// Whether a message of so many bytes fits. An empty queue takes a message of any size.
+    pub(crate) fn takes(&self, bytes: usize, limits: QueueLimits) -> bool {
+        let is_too_much = self.bytes + bytes > limits.bytes_max && !self.deliveries.is_empty();
+        self.deliveries.len() < limits.messages_max && !is_too_much
+    }
+
+    /// Adds a message, unless the queue is full: then says so with `false`.
     #[must_use]
     pub(crate) fn push(&mut self, delivery: Delivery, limits: QueueLimits) -> bool {
-        let bytes = self.bytes + delivery.message.bytes();
-        let is_too_much = bytes > limits.bytes_max && !self.deliveries.is_empty();
-        if self.deliveries.len() >= limits.messages_max || is_too_much {
+        if !self.takes(delivery.message.bytes(), limits) {
             return false;
         }
-        self.bytes = bytes;
+        self.bytes += delivery.message.bytes();
         self.deliveries.push_back(delivery);
         true
     }

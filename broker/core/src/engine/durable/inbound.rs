@@ -158,7 +158,7 @@ impl Proposals<'_> {
 
     /// Whether durable sessions may keep one more message. For one that is retained the bytes are
     /// looked at here, as the state would retain it before it knows that nobody can keep it.
-    fn has_durable_room(&self, retained: Option<&Message>) -> bool {
+    pub(in crate::engine) fn has_durable_room(&self, retained: Option<&Message>) -> bool {
         let Some(durable) = self.durable.get() else { return false };
         let (config, store) = (&self.config, &durable.store);
         store.queued_messages() < config.sessions.queued_messages_total_max

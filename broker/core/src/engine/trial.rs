@@ -1,0 +1,203 @@
+//! Admission without a connection: of a message that is only explained, and of an administrator's.
+
+use broker_policy::realm::name_of;
+use broker_policy::{Action, Authorizer, Explanation};
+
+use super::listener::ListenerRules as _;
+use super::publish::{CONTROL_PREFIX, expiry};
+use super::{Engine, reason};
+use crate::codec::packet::Publish;
+use crate::codec::{EncodeError, PublishFrame, ReasonCode};
+use crate::feed::EVENTS_PREFIX;
+use crate::router::{Author, Message};
+use crate::topic::{SYS_PREFIX, TopicError, TopicName};
+use crate::types::{Millis, ProtocolVersion, QoS};
+
+/// Why a message goes to no subscriber.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// The client is banned; the text says what is, and until when.
+    #[error("the client can't connect: {0}")]
+    Banned(String),
+    /// The topic breaks a rule or a limit.
+    #[error("the topic is invalid: {0}")]
+    Topic(#[from] TopicError),
+    /// The parts make no packet.
+    #[error("the message is invalid: {0}")]
+    Packet(#[from] EncodeError),
+    /// The packet is too large.
+    #[error("the packet has {bytes} bytes, and at most {max} are taken: send less")]
+    PacketTooLarge {
+        /// Its size in MQTT 5.0.
+        bytes: usize,
+        /// The limit.
+        max: u32,
+    },
+    /// The payload is too large.
+    #[error("the payload is larger than the listener's payload_bytes_max: send less")]
+    PayloadTooLarge,
+    /// The listener takes no such QoS.
+    #[error("the QoS is above the listener's qos_max, so the connection would end")]
+    QoS,
+    /// The listener retains nothing.
+    #[error("the listener takes no retained messages, so the connection would end")]
+    Retain,
+    /// The topic is invalid behind the mount point.
+    #[error("the topic is too long or too deep behind the listener's mount point")]
+    MountPoint,
+    /// The `$delayed` topic is malformed.
+    #[error("write $delayed/SECONDS/TOPIC, with at most {seconds_max} seconds")]
+    Delay {
+        /// The longest delay.
+        seconds_max: u32,
+    },
+    /// No further message can be delayed.
+    #[error("the delayed messages are at their limit")]
+    DelayedFull,
+    /// The client lacks the right.
+    #[error("publishing is {0}")]
+    Denied(Explanation),
+    /// The client has the right, but it is for a command.
+    #[error("a topic below $CONTROL is for commands to the broker, and reaches no subscriber")]
+    Command,
+    /// An administrator may not publish there.
+    #[error("$CONTROL, $SYS, $events, $share and $delayed are reserved: choose another topic")]
+    Reserved,
+}
+
+/// What admission makes of a client's message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Admission {
+    /// The topic after the mount point, rewrites and `$delayed`, as far as the message came.
+    pub topic: String,
+    /// The right to publish there.
+    pub right: Explanation,
+    /// How long it is held.
+    pub delay_seconds: Option<u32>,
+    /// Why it goes no further. If the client's source of identity decides, it goes on.
+    pub obstacle: Option<Obstacle>,
+    /// Whether durable sessions would not get it, whatever room each of them has.
+    pub is_state_full: bool,
+}
+
+impl Engine {
+    /// What would happen to this PUBLISH of a client on a listener. It changes nothing.
+    pub fn try_admission(
+        &mut self,
+        now: Millis,
+        author: Author<'_>,
+        listener: u8,
+        publish: &Publish<'_>,
+    ) -> Admission {
+        let client = self.policy.authorizer(author.username, author.client_id);
+        let (mut topic, mut delay_seconds) = (publish.topic.to_owned(), None);
+        let limit = self.config.rate_limit(&self.policy, author.username, listener);
+        let by_quota = limit.map_or(u32::MAX, |limit| limit.packet_bytes_max());
+        let ban = self.bans.find(now, author.client_id, name_of(author.username), None);
+        let ban = ban.map(|(kind, until)| Obstacle::Banned(reason::banned(kind, until)));
+        let admitted = ban.map_or(Ok(()), Err).and_then(|()| {
+            self.check_packet(publish, by_quota)?;
+            self.try_listener(listener, publish, &mut topic)?;
+            if self.config.is_delayed(&topic) {
+                let seconds_max = self.config.delayed.seconds_max;
+                let delay = self.config.delay_of(&topic).ok_or(Obstacle::Delay { seconds_max })?;
+                (delay_seconds, topic) = (Some(delay.0), delay.1.into_owned());
+                return self.try_delay(&client, &Publish { topic: &topic, ..*publish });
+            }
+            match Self::may_publish(&client, &topic) || client.is_asked(Action::Publish, &topic) {
+                true => Ok(()),
+                false => Err(denial(&client, &topic)),
+            }
+        });
+        let is_disk_low = self.durable.session_store().is_some_and(|store| store.is_disk_low());
+        Admission {
+            right: client.explain(Action::Publish, &topic),
+            topic,
+            delay_seconds,
+            obstacle: admitted.err(),
+            is_state_full: is_disk_low || !self.proposals().has_durable_room(None),
+        }
+    }
+
+    /// The message that an administrator publishes, with the expiry that the configuration allows.
+    ///
+    /// # Errors
+    /// Its topic is reserved, or no client could send it.
+    pub fn admit_for_administrator(
+        &mut self,
+        now: Millis,
+        publish: &Publish<'_>,
+    ) -> Result<Message, Obstacle> {
+        let (mut publish, topic) = (*publish, publish.topic);
+        let is_below = |prefix: &str| topic.starts_with(prefix.trim_end_matches('/'));
+        let reserved = [CONTROL_PREFIX, SYS_PREFIX, EVENTS_PREFIX, "$share", "$delayed"];
+        if reserved.into_iter().any(is_below) {
+            return Err(Obstacle::Reserved);
+        }
+        self.check_packet(&publish, u32::MAX)?;
+        let listeners = &self.config.listeners;
+        if !listeners.is_empty() && !listeners.iter().any(|it| it.takes_payload(publish.payload)) {
+            return Err(Obstacle::PayloadTooLarge);
+        }
+        let (seconds, max) = (
+            &mut publish.properties.message_expiry_seconds,
+            self.config.mqtt.message_expiry_max_seconds,
+        );
+        if max != 0 {
+            *seconds = Some(seconds.map_or(max, |seconds| seconds.min(max)));
+        }
+        let expires_at = match publish.retain {
+            true => self.outputs().retained_expiry(now, &publish),
+            false => expiry(now, &publish),
+        };
+        Ok(Message::new(&publish, expires_at)?)
+    }
+
+    /// The limits that the decoder applies.
+    fn check_packet(&self, publish: &Publish<'_>, by_quota: u32) -> Result<(), Obstacle> {
+        TopicName::parse(publish.topic, self.config.mqtt.topic_levels_max as usize)?;
+        let mut frame = PublishFrame::new();
+        frame.encode(publish, ProtocolVersion::V5)?;
+        let (bytes, max) = (frame.packet_bytes(), self.config.mqtt.packet_bytes_max.min(by_quota));
+        if bytes > max as usize { Err(Obstacle::PacketTooLarge { bytes, max }) } else { Ok(()) }
+    }
+
+    /// Applies the listener's rules and the rewrites.
+    fn try_listener(
+        &self,
+        listener: u8,
+        publish: &Publish<'_>,
+        topic: &mut String,
+    ) -> Result<(), Obstacle> {
+        let options = self.config.options(listener);
+        let mounted = self.config.topic_on(options, publish, publish.topic);
+        let mounted = mounted.map_err(|reason_code| match reason_code {
+            ReasonCode::QoSNotSupported => Obstacle::QoS,
+            ReasonCode::RetainNotSupported => Obstacle::Retain,
+            _ => Obstacle::MountPoint,
+        })?;
+        *topic = self.config.rewritten_topic(&mounted).unwrap_or_else(|| mounted.into_owned());
+        options.takes_payload(publish.payload).then_some(()).ok_or(Obstacle::PayloadTooLarge)
+    }
+
+    fn try_delay(&self, client: &Authorizer, publish: &Publish<'_>) -> Result<(), Obstacle> {
+        if !Self::may_delay(client, publish.topic) {
+            return Err(denial(client, publish.topic));
+        }
+        let bytes = Message::new(publish, Millis::NEVER)?.bytes() as u64;
+        let store = self.durable.session_store().filter(|_| publish.qos != QoS::AtMostOnce);
+        let has_room = match store {
+            Some(store) => !store.is_disk_low() && store.may_delay(bytes, self.config.delayed.kept),
+            None => self.has_delayed_room(bytes),
+        };
+        has_room.then_some(()).ok_or(Obstacle::DelayedFull)
+    }
+}
+
+fn denial(client: &Authorizer, topic: &str) -> Obstacle {
+    let right = client.explain(Action::Publish, topic);
+    match right.is_allowed && topic.starts_with(CONTROL_PREFIX) {
+        true => Obstacle::Command,
+        false => Obstacle::Denied(right),
+    }
+}

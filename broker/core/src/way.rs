@@ -1,0 +1,160 @@
+//! What would become of a message at each session that has subscribed to it. Pure.
+
+use std::cmp::Reverse;
+use std::fmt;
+
+use broker_admin_api::WayOutcome;
+use broker_policy::{Action, Authorizer, Explanation};
+
+use crate::codec::packet::SubscriptionOptions;
+use crate::durable_sessions::SessionLimits;
+use crate::router::Message;
+use crate::survey::{Holder, covers_topic, work_of};
+use crate::topic::is_shared;
+use crate::types::QoS;
+
+/// What the decision about one receiver counts towards the work of a step.
+const DECISION_WORK: usize = 8;
+
+/// An admitted message that is not sent.
+#[derive(Debug)]
+pub struct Probe {
+    /// The message, under its final topic.
+    pub message: Message,
+    /// Its publisher's Client Identifier.
+    pub publisher: String,
+    /// What durable sessions may keep.
+    pub limits: SessionLimits,
+    /// Whether the replicated state would turn it down as a whole.
+    pub is_state_full: bool,
+}
+
+/// A session, or a member of a group, whose filter matches.
+#[derive(Debug)]
+pub struct Reception<'a> {
+    /// The session.
+    pub holder: Holder<'a>,
+    /// The whole filter that decides.
+    pub filter: &'a str,
+    /// The QoS of the delivery.
+    pub qos: QoS,
+    /// What becomes of the message; for a member, if it is chosen.
+    pub fate: Fate,
+}
+
+/// What becomes of a message at one session.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Fate {
+    /// It is sent at once.
+    Sent,
+    /// It waits for the client to return.
+    Away,
+    /// It waits for the client to read or acknowledge earlier ones.
+    Behind,
+    /// It waits for the answer of the client's source of identity.
+    SourceIsAsked,
+    /// The client lacks this right.
+    Denied(Action, Explanation),
+    /// The client's source of identity has refused the topic.
+    SourceDenies,
+    /// The client's listener shows it only topics below a mount point.
+    OutsideMountPoint,
+    /// It is the client's own.
+    NoLocal,
+    /// It has QoS 0, and the client is away.
+    AwayAtQoS0,
+    /// It has QoS 0, and the client reads too slowly.
+    SlowConsumer,
+    /// The session's queue is full.
+    QueueFull,
+    /// The sessions in memory are at their common limit.
+    MemoryFull,
+    /// The replicated state takes no more.
+    StateFull,
+    /// It is larger than the client's Maximum Packet Size.
+    TooLarge,
+}
+
+impl Fate {
+    /// Its kind.
+    #[must_use]
+    pub const fn outcome(&self) -> WayOutcome {
+        match self {
+            Self::Sent => WayOutcome::Delivered,
+            Self::Away | Self::Behind | Self::SourceIsAsked => WayOutcome::Queued,
+            Self::Denied(..) | Self::SourceDenies | Self::OutsideMountPoint => WayOutcome::Denied,
+            Self::NoLocal
+            | Self::AwayAtQoS0
+            | Self::SlowConsumer
+            | Self::QueueFull
+            | Self::MemoryFull
+            | Self::StateFull
+            | Self::TooLarge => WayOutcome::Dropped,
+        }
+    }
+
+    /// `None` if the client has the right.
+    pub(crate) fn unless_allowed(client: &Authorizer, action: Action, text: &str) -> Option<Self> {
+        (!client.allows(action, text)).then(|| Self::Denied(action, client.explain(action, text)))
+    }
+}
+
+impl fmt::Display for Fate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Denied(Action::Receive, why) => return write!(f, "receiving is {why}"),
+            Self::Denied(_, why) => return write!(f, "the subscription is now {why}"),
+            Self::Sent => "the client is connected and has room",
+            Self::Away => "the session keeps it until the client returns",
+            Self::Behind => "the client has yet to read or acknowledge earlier messages",
+            Self::SourceIsAsked => "the user's source of identity is asked first, and may deny it",
+            Self::SourceDenies => "the user's source of identity denies this topic",
+            Self::OutsideMountPoint => "the topic is outside the mount point of its listener",
+            Self::NoLocal => "it is the client's own message, and the subscription has No Local",
+            Self::AwayAtQoS0 => "the client is away, and a delivery of QoS 0 is not queued",
+            Self::SlowConsumer => "the client reads too slowly, and QoS 0 is not queued",
+            Self::QueueFull => "the session's queue is full",
+            Self::MemoryFull => "the queues in this broker's memory are at their common limit",
+            Self::StateFull => {
+                "the replicated state has no room: its queues, the retained messages or the disk \
+                 are at their limit"
+            }
+            Self::TooLarge => "it is larger than the client's Maximum Packet Size",
+        })
+    }
+}
+
+impl Probe {
+    /// Shows one reception for each matching group of a session, and one for all its other matching
+    /// Subscriptions. `decide` gets the filter and its Maximum QoS. Returns the work done.
+    pub(crate) fn show<'a>(
+        &self,
+        topic: &str,
+        holder: Holder<'_>,
+        subscriptions: impl Iterator<Item = (&'a str, SubscriptionOptions)>,
+        mut decide: impl FnMut(&str, QoS) -> (QoS, Fate),
+        visit: &mut impl FnMut(Reception<'_>),
+    ) -> usize {
+        let (mut work, mut own) = (0, None);
+        let mut decided = |filter: &str, qos: QoS, is_heard: bool| {
+            let (qos, fate) = decide(filter, qos);
+            let is_kept_back = !is_heard && fate.outcome() != WayOutcome::Denied;
+            let fate = if is_kept_back { Fate::NoLocal } else { fate };
+            visit(Reception { holder, filter, qos, fate });
+            DECISION_WORK
+        };
+        for (filter, options) in subscriptions {
+            work += work_of(filter);
+            if !covers_topic(filter, topic) {
+                continue;
+            }
+            if is_shared(filter) {
+                work += decided(filter, options.qos, true);
+            } else {
+                let is_heard = !options.no_local || holder.client_id != self.publisher;
+                own = own.max(Some((is_heard, options.qos, Reverse(filter))));
+            }
+        }
+        work + own.map_or(0, |(is_heard, qos, Reverse(filter))| decided(filter, qos, is_heard))
+    }
+}

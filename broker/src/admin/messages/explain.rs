@@ -1,0 +1,165 @@
+//! Explains the way of a message that is not sent.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::{
+    Gathered, MessageWay, WayCounts, WayIntegrationOutcome, WayRequest, WayRetained, WayRight,
+};
+use broker_cluster::threads::Clock;
+use broker_core::engine::Admission;
+use broker_core::feed::Stamp;
+use broker_core::router::{Author, Message};
+use broker_core::types::Millis;
+use broker_records::Actor;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use super::content::{check_topic, packet, payload, qos};
+use super::page::limit;
+use super::receivers::Receivers;
+use super::{AdminContext, Refusal, invalid, on_any_worker, on_worker};
+use crate::admin::access::{Login, login};
+use crate::admin::peers::{Question, everywhere};
+use crate::admin::route::{Answer, Body};
+
+/// Stands for a payload that is not given. An empty one would remove the retained message.
+const SOME_PAYLOAD: [u8; 1] = [0];
+
+/// The name of the listener that a client is connected to.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ListenerOf(String);
+
+impl Question for ListenerOf {
+    const NAME: &'static str = "messages-listener";
+    type Part = Option<String>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+        for worker in context.workers.iter() {
+            let client_id = self.0.clone();
+            let name = on_worker(worker, move |engine, _, names| {
+                names.listener_name(engine.listener_of(&client_id)?)
+            });
+            if let Some(name) = name.await? {
+                return Ok(Some(name));
+            }
+        }
+        Ok(None)
+    }
+}
+
+pub(super) async fn explain(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<WayRequest>,
+) -> Answer<Gathered<MessageWay>> {
+    let Json(request) = body?;
+    check_topic("topic", Some(&request.topic))?;
+    let (qos, limit) = (qos(request.qos)?, limit(request.limit)?);
+    let bytes = request.payload_base64.as_deref().map_or(Ok(SOME_PAYLOAD.into()), payload)?;
+    let (request, bytes) = (Arc::new(request), Arc::<[u8]>::from(bytes));
+    let (policy, username) = (context.records.current(), request.username.clone());
+    let Login { username, refusal, .. } =
+        login(&context, &policy, username, &request.client_id, None).await?;
+    let (number, listener) = listener(&context, &actor, &request).await?;
+    let (asked, user, sent) = (Arc::clone(&request), username.clone(), Arc::clone(&bytes));
+    let admission = on_any_worker(&context, move |engine, now, _| {
+        let author = Author { client_id: &asked.client_id, username: user.as_deref() };
+        let publish = packet(&asked.topic, qos, asked.retain, &sent);
+        engine.try_admission(now, author, number, &publish)
+    });
+    let admission = admission.await?;
+    let mut way = MessageWay { listener, ..admitted(&request, &admission, refusal) };
+    if way.drop_reason.is_some() {
+        return Ok(Json(Gathered { answer: way, silent: Vec::new() }));
+    }
+    let message =
+        Message::new(&packet(&admission.topic, qos, request.retain, &bytes), Millis::NEVER);
+    let message = message.map_err(|error| invalid(error.to_string()))?;
+    way.retained = request.retain.then(|| retained(&context, &message, &bytes));
+    let receivers = Receivers {
+        topic: admission.topic,
+        qos: request.qos,
+        payload_bytes: bytes.len(),
+        publisher: request.client_id.clone(),
+        // One commit retains a message and queues it.
+        is_state_full: admission.is_state_full || way.retained == Some(WayRetained::Refused),
+        search: request.search.clone(),
+        limit,
+    };
+    let Gathered { answer: (found, counts), silent } = receivers.find(&context, &actor).await?;
+    (way.receivers, way.more, way.counts) = (found.items, found.more, counts);
+    let stamp = Stamp::of(Clock::start().now(), &request.client_id, username.as_deref());
+    let stamp = Stamp { node: context.links.node_id(), ..stamp };
+    let (integrations, runs_sql) = (context.integrations, request.payload_base64.is_some());
+    way.integrations =
+        spawn_blocking(move || integrations.explain(&stamp, &message, runs_sql)).await?;
+    way.drop_reason = lost(&way).filter(|_| silent.is_empty()).map(str::to_owned);
+    Ok(Json(Gathered { answer: way, silent }))
+}
+
+/// The number and the name of the publisher's listener.
+async fn listener(
+    context: &AdminContext,
+    actor: &Actor,
+    request: &WayRequest,
+) -> Result<(u8, Option<String>), Refusal> {
+    let names = on_any_worker(context, |_, _, names| {
+        (0..=u8::MAX).map_while(|number| names.listener_name(number)).collect::<Vec<_>>()
+    });
+    let names = names.await?;
+    let number_of =
+        |name: &String| (0..=u8::MAX).zip(&names).find(|it| it.1 == name).map(|it| it.0);
+    let number = match &request.listener {
+        Some(name) => number_of(name).ok_or_else(|| {
+            invalid(format!("there is no listener {name:?}: the listeners are {names:?}"))
+        })?,
+        None => {
+            let parts = everywhere(context, actor, ListenerOf(request.client_id.clone())).await?;
+            parts.given.values().flatten().find_map(number_of).unwrap_or(0)
+        }
+    };
+    Ok((number, names.get(usize::from(number)).cloned()))
+}
+
+/// The way up to the end of admission. `refusal` says why the client can't connect.
+fn admitted(request: &WayRequest, admission: &Admission, refusal: Option<String>) -> MessageWay {
+    let Admission { topic, right, delay_seconds, obstacle, .. } = admission;
+    let refusal = refusal.map(|reason| format!("the client can't connect: {reason}"));
+    MessageWay {
+        rewritten_topic: (*topic != request.topic).then(|| topic.clone()),
+        right: WayRight {
+            allowed: right.is_allowed && refusal.is_none(),
+            why: refusal.clone().unwrap_or_else(|| right.to_string()),
+        },
+        drop_reason: refusal.or_else(|| obstacle.as_ref().map(ToString::to_string)),
+        delay_seconds: *delay_seconds,
+        ..MessageWay::default()
+    }
+}
+
+fn retained(context: &AdminContext, message: &Message, payload: &[u8]) -> WayRetained {
+    let meta = &context.meta;
+    if payload.is_empty() {
+        WayRetained::Removed
+    } else if meta.sessions().is_disk_low()
+        || !meta.retained().has_room(message, meta.retained_limits())
+    {
+        WayRetained::Refused
+    } else {
+        WayRetained::Stored
+    }
+}
+
+/// Why an admitted message has no effect at all.
+fn lost(way: &MessageWay) -> Option<&'static str> {
+    use WayIntegrationOutcome::{Dropped, NotMatched};
+    let is_used = way.counts.delivered + way.counts.queued > 0
+        || way.integrations.iter().any(|one| !matches!(one.outcome, Dropped | NotMatched))
+        || matches!(way.retained, Some(WayRetained::Stored | WayRetained::Removed));
+    (!is_used).then(|| match way.counts == WayCounts::default() && way.integrations.is_empty() {
+        true => "no subscription, rule or bridge matches the topic",
+        false => "filters match the topic, but none of their receivers takes the message",
+    })
+}
