@@ -145,9 +145,6 @@ enum Left {
 fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
     let mut context = Context::from_waker(socket.waker());
     left.sockets -= 1;
-    if socket.phase() != Phase::Gone {
-        worker.engine.borrow_mut().note_address(socket.connection, || socket.address());
-    }
     while socket.phase() != Phase::Gone && !socket.is_paused() {
         let progress = {
             let mut scratch = worker.scratch.borrow_mut();
@@ -177,6 +174,7 @@ pub(super) fn receive(worker: &Worker, socket: &Socket, bytes: &[u8]) {
     if worker.handle.lease.is_over(now) {
         return worker.engine.borrow_mut().send_away(now, socket.connection);
     }
+    socket.bytes_in.update(|sum| sum + bytes.len() as u64);
     match worker.engine.borrow_mut().receive(now, socket.connection, bytes) {
         Intake::Open => {}
         Intake::Paused => socket.pause(),

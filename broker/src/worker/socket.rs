@@ -48,6 +48,10 @@ pub(super) struct Socket {
     pub(super) login: Cell<Option<JoinHandle<()>>>,
     /// Leads to that task, if the source decides about topics.
     pub(super) questions: RefCell<Option<Questions>>,
+    /// Bytes of MQTT packets from the client.
+    pub(super) bytes_in: Cell<u64>,
+    /// Bytes of MQTT packets to the client.
+    pub(super) bytes_out: Cell<u64>,
     /// Has the socket read.
     waker: Waker,
     _slot: ConnectionSlot,
@@ -108,6 +112,8 @@ impl Socket {
             certificate: Cell::new(None),
             login: Cell::new(None),
             questions: RefCell::new(None),
+            bytes_in: Cell::new(0),
+            bytes_out: Cell::new(0),
             waker,
             _slot: slot,
         }

@@ -1,50 +1,64 @@
 //! Durable sessions as the admin API shows them. A shard is locked only for moments. Pure.
 
-use broker_admin_api::{ClientDetail, ClientSummary};
+use std::borrow::Cow;
+use std::collections::VecDeque;
 
-use super::SHARDS;
+use broker_admin_api::{ClientDetail, ClientDrops, ClientPage, ClientSummary, ListedClient};
+use broker_policy::{Policy, realm};
+
 use super::record::SessionRecord;
 use super::store::SessionStore;
-use crate::session::inspect::{PORTION, filters, queued, unix_seconds};
+use crate::session::Since;
+use crate::session::inspect::{filters, queued, unix_seconds};
+
+/// The queue of a durable session, which its engine doesn't know.
+#[derive(Debug, Default)]
+pub(crate) struct StoredQueue {
+    pub(crate) messages: u64,
+    pub(crate) bytes: u64,
+    pub(crate) waiting_since: Option<i64>,
+    pub(crate) drops: ClientDrops,
+}
 
 impl SessionStore {
-    /// Visits the sessions without a connection. No lock is held during a visit.
-    pub fn for_each_offline(&self, mut visit: impl FnMut(ClientSummary)) {
-        for number in 0..SHARDS {
-            let mut after: Option<String> = None;
-            loop {
-                let shard = self.shard_at(number);
-                let portion = shard.iter_after(after.as_deref()).take(PORTION);
-                let portion: Vec<_> = portion.map(|record| summary(record)).collect();
-                drop(shard);
-                let Some(last) = portion.last() else { break };
-                after = Some(last.client_id.clone());
-                portion.into_iter().filter(|client| !client.connected).for_each(&mut visit);
-            }
+    /// Offers the page those sessions of these shards that have no connection.
+    pub fn list_offline(&self, shards: impl Iterator<Item = usize>, page: &mut ClientPage<'_>) {
+        // The shards take turns. A lock that is taken again at once lets no waiting thread in.
+        let mut steps: VecDeque<_> = shards.map(|number| (number, 0)).collect();
+        while let Some((number, from)) = steps.pop_front() {
+            let shard = self.shard_at(number);
+            let offline = |slot| shard.at(slot).filter(|record| record.holder.is_none());
+            let slots = from..shard.slot_count();
+            let next = page.offer_some(slots, |slot| Some(self.listed(offline(slot)?)));
+            steps.extend(next.map(|from| (number, from)));
         }
     }
 
-    /// Fills in the queue of a durable session, which its engine doesn't know.
-    pub fn count_queue(&self, client: &mut ClientSummary) {
-        if client.durable
-            && let Some(record) = self.shard(&client.client_id).get(&client.client_id)
-        {
-            (client.queued_messages, client.queued_bytes) = (record.messages, record.bytes);
-        }
+    /// The queue of a session; an empty one if there is no such session.
+    pub(crate) fn queue_of(&self, client_id: &str) -> StoredQueue {
+        let shard = self.shard(client_id);
+        shard.get(client_id).map_or_else(StoredQueue::default, |record| StoredQueue {
+            messages: record.messages,
+            bytes: record.bytes,
+            waiting_since: self.listed(record).waiting_since(),
+            drops: drops(record),
+        })
     }
 
     /// One session. It reads queued messages from their files, and leaves out unreadable ones.
     #[must_use]
-    pub fn client(&self, client_id: &str) -> Option<ClientDetail> {
+    pub fn client(&self, client_id: &str, policy: &Policy) -> Option<ClientDetail> {
         let shard = self.shard(client_id);
         let record = shard.get(client_id)?;
         let mut oldest = Vec::new();
         record.read(record.first_seq, ClientDetail::QUEUE_MAX, &mut oldest);
         let mut detail = ClientDetail {
-            summary: summary(record),
+            summary: self.listed(record).summary(),
             session_expiry_seconds: record.expiry_seconds,
             will_topic: record.will.as_ref().map(|will| will.message.topic().to_owned()),
             filters: filters(record.subscriptions.iter().map(|one| (&*one.filter, one.options))),
+            drops: drops(record),
+            groups: policy.groups_of(record.username.as_deref()),
             ..ClientDetail::default()
         };
         drop(shard);
@@ -54,20 +68,116 @@ impl SessionStore {
         }));
         Some(detail)
     }
+
+    fn listed<'a>(&self, record: &'a SessionRecord) -> Listed<'a> {
+        Listed { record, started_at: self.started_at() }
+    }
 }
 
-fn summary(record: &SessionRecord) -> ClientSummary {
-    let user = broker_policy::realm::split(record.username.as_deref());
-    ClientSummary {
-        client_id: record.client_id.as_str().to_owned(),
-        username: user.name.map(str::to_owned),
-        source: user.source.map(str::to_owned),
-        connected: record.holder.is_some(),
-        durable: true,
-        subscriptions: record.subscriptions.len() as u64,
-        queued_messages: record.messages,
-        queued_bytes: record.bytes,
-        expires_at: unix_seconds(record.expires_at),
-        ..ClientSummary::default()
+fn drops(record: &SessionRecord) -> ClientDrops {
+    let (queue_full, expired) = (record.dropped_full.into(), record.dropped_expired.into());
+    ClientDrops { queue_full, expired, ..ClientDrops::NONE }
+}
+
+struct Listed<'a> {
+    record: &'a SessionRecord,
+    started_at: Since,
+}
+
+impl ListedClient for Listed<'_> {
+    fn client_id(&self) -> &str {
+        self.record.client_id.as_str()
+    }
+
+    fn username(&self) -> Option<&str> {
+        realm::name_of(self.record.username.as_deref())
+    }
+
+    fn address(&self) -> Option<Cow<'_, str>> {
+        None
+    }
+
+    fn connected(&self) -> bool {
+        self.record.holder.is_some()
+    }
+
+    fn queued_messages(&self) -> u64 {
+        self.record.messages
+    }
+
+    fn dropped_messages(&self) -> u64 {
+        drops(self.record).total()
+    }
+
+    fn waiting_since(&self) -> Option<i64> {
+        Some(self.record.queue.front()?.since.or(self.started_at).unix_seconds())
+    }
+
+    fn summary(self) -> ClientSummary {
+        let user = realm::split(self.record.username.as_deref());
+        ClientSummary {
+            client_id: self.client_id().to_owned(),
+            username: user.name.map(str::to_owned),
+            source: user.source.map(str::to_owned),
+            connected: self.connected(),
+            durable: true,
+            subscriptions: self.record.subscriptions.len() as u64,
+            queued_messages: self.record.messages,
+            queued_bytes: self.record.bytes,
+            dropped_messages: self.dropped_messages(),
+            waiting_since: self.waiting_since(),
+            expires_at: unix_seconds(self.record.expires_at),
+            ..ClientSummary::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_admin_api::ClientQuery;
+    use broker_policy::outside::OutsideUser;
+    use broker_policy::{Client, Group, GroupMembership, Record};
+
+    use super::super::testing::*;
+    use super::super::{AttachForm, Operation, SHARDS};
+    use super::*;
+    use crate::types::{Millis, QoS};
+
+    #[test]
+    fn a_message_waits_since_its_arrival_and_after_a_snapshot_since_the_brokers_start() {
+        let mut machine = Machine::new();
+        let [away, _] = ["away", "here"].map(|id| session(id, machine.attach(id)));
+        machine.subscribe(away, "#", QoS::AtLeastOnce);
+        machine.one(detach(away, 0));
+        let arrival = machine.now.0 as i64 / 1_000;
+        for _ in 0..2 {
+            machine.publish("t", "x", QoS::AtLeastOnce);
+            machine.now = machine.now.plus_seconds(2);
+        }
+        let listed = |machine: &Machine| -> Vec<_> {
+            let mut page = ClientPage::owning(ClientQuery::default());
+            machine.store.list_offline(0..SHARDS, &mut page);
+            page.finish().clients.into_iter().map(|one| one.waiting_since).collect()
+        };
+        assert_eq!(listed(&machine), [Some(arrival)]);
+        machine.restore();
+        machine.store.set_started_at(Millis(77_000));
+        assert_eq!(listed(&machine), [Some(77)]);
+    }
+
+    #[test]
+    fn a_session_shows_the_groups_that_its_record_or_its_source_gives() {
+        let groups = vec![GroupMembership::new("pumps")];
+        let client = Client { username: "ann".into(), groups, ..Client::default() };
+        let group = Group { name: "pumps".into(), ..Group::default() };
+        let policy = Policy::from_records([Record::Group(group), Record::Client(client)]).unwrap();
+        let groups = vec!["staff".to_owned()];
+        let bob = OutsideUser { source: "ldap".into(), groups, ..OutsideUser::default() };
+        let mut machine = Machine::new();
+        for (username, expected) in [("ann", "pumps"), (&*bob.stored_name("bob"), "staff")] {
+            let form = AttachForm { username: Some(username), ..attach_form("a") };
+            machine.one(Operation::Attach(form));
+            assert_eq!(machine.store.client("a", &policy).unwrap().groups, [expected]);
+        }
     }
 }

@@ -10,7 +10,7 @@ use super::batch::SessionLimits;
 use super::record::{Entry, SessionRecord};
 use super::{Loss, Ready, SessionBatchResult, SessionKey};
 use crate::codec::packet::SubscriptionOptions;
-use crate::session::{ByUser, SessionSlot, UserHash};
+use crate::session::{ByUser, SessionSlot, Since, UserHash};
 use crate::stored::StoredMessage;
 use crate::topic::FilterTrie;
 use crate::types::{Millis, QoS, SubscriptionId};
@@ -93,6 +93,16 @@ impl Shard {
 
     pub(super) fn get(&self, client_id: &str) -> Option<&Arc<SessionRecord>> {
         self.sessions.get(*self.by_id.get(client_id)?)
+    }
+
+    /// The session in a slot. It keeps its slot for as long as it lasts.
+    pub(super) fn at(&self, slot: usize) -> Option<&Arc<SessionRecord>> {
+        self.sessions.get(slot)
+    }
+
+    /// Every slot in use is below this number.
+    pub(super) fn slot_count(&self) -> usize {
+        self.sessions.capacity()
     }
 
     /// To change anything but the user, the tree and the timers. A snapshot that is being written
@@ -241,7 +251,7 @@ impl Shard {
 
 fn keep(
     record: &mut SessionRecord,
-    entry: Entry,
+    mut entry: Entry,
     incoming: &Incoming<'_>,
     kept: &mut KeepCount,
     applied: &mut SessionBatchResult,
@@ -254,6 +264,7 @@ fn keep(
             kept.full += 1;
             // Another member of a group may have room.
             if entry.share().is_none() {
+                record.dropped_full = record.dropped_full.saturating_add(1);
                 applied.note_undelivered(incoming.now, record, [incoming.message], Loss::QueueFull);
                 if !std::mem::replace(&mut record.is_dropping, true) {
                     applied.drops.dropping.push(record.client_id.clone());
@@ -262,6 +273,7 @@ fn keep(
             return;
         }
     }
+    entry.since = Since::at(incoming.now);
     record.push(entry);
     kept.sessions += 1;
     if let Some(holder) = record.holder

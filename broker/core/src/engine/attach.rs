@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use broker_admin_api::ClientEventKind;
 use broker_policy::realm::may_resume;
 
 use super::connect::recheck;
@@ -15,7 +16,7 @@ use crate::engine::subscribe::Waiting;
 use crate::engine::{AuthProof, Effect};
 use crate::session::{
     DurableView, InFlight, InboundQoS2, OnDemand, Queue, Session, SessionSlot, SessionState,
-    Sessions, Subscription,
+    Sessions, Since, Subscription,
 };
 use crate::types::{ClientId, ConnectionId, Millis};
 
@@ -48,7 +49,7 @@ impl Engine {
     }
 
     fn end_claim(&mut self, now: Millis, connection: ConnectionId, reason_code: ReasonCode) {
-        self.deliveries().tell_refused(connection, None, &reason_code.into());
+        self.deliveries().tell_refused(connection, None, None, &reason_code.into());
         self.emit_connack(now, connection, Attempt::InStage, reason_code);
         // It waits for its claim no longer.
         self.connections.set_stage(connection, Stage::AwaitConnect);
@@ -157,6 +158,7 @@ impl Engine {
             pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
         if let Some(session) = self.sessions.get_mut(slot) {
             session.connection = Some(slot_of(id));
+            session.connected_at = Since::at(now);
             session.expiry_seconds = expiry_seconds;
             session.will = pending.will.take();
             if let Some(in_flight) = session.in_flight.written() {
@@ -205,6 +207,8 @@ impl Engine {
             is_recheck_due: state.is_some(),
             has_unchecked_filters: false,
             connection: None,
+            connected_at: Since::UNKNOWN,
+            drops: OnDemand::default(),
             expiry_seconds: 0,
             expires_at: Millis::NEVER,
             subscriptions: Default::default(),
@@ -268,6 +272,7 @@ impl Engine {
             return self.refuse_unanswered(now, id);
         }
         self.counters.connects_accepted += 1;
+        self.note(now, id, ClientEventKind::Connected, "");
         self.emit_connected(now, id, &pending, keep_alive);
         if keep_alive > 0 {
             self.arm_connection(id, now.plus(u64::from(keep_alive) * 1500));

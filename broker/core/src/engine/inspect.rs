@@ -1,14 +1,20 @@
-//! An administrator lists, describes and disconnects clients.
+//! An administrator lists, describes and disconnects clients, and deletes their sessions.
 
-use broker_admin_api::{ClientDetail, ClientSummary, ConnectionDetail, DisconnectRequest};
+use std::borrow::Cow;
+
+use broker_admin_api::{
+    ClientCounters, ClientDetail, ClientDrops, ClientPage, ClientSummary, ConnectionDetail,
+    DisconnectRequest, ListedClient,
+};
 use broker_policy::realm;
 
 use super::Engine;
 use super::close::WillFate;
 use super::reason::Fault;
 use crate::connection::{AuthProof, Connection};
+use crate::durable_sessions::StoredQueue;
 use crate::session::Session;
-use crate::session::inspect::{PORTION, filters, queued, unix_seconds};
+use crate::session::inspect::{filters, queued, unix_seconds};
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
 /// The facts about a connection that only the driver knows.
@@ -19,29 +25,22 @@ pub trait ConnectionNames {
     fn listener_name(&self, listener: u8) -> Option<String>;
 }
 
-/// One step of a listing.
-#[derive(Debug)]
-pub struct ClientPortion {
-    /// The sessions. The queue of a durable one is counted by the session store.
-    pub clients: Vec<ClientSummary>,
-    /// The start of the next step; `None` after the last one.
-    pub next: Option<usize>,
-}
-
 impl Engine {
-    /// A few hundred sessions at most; a listing starts at 0. It has every session once that exists
-    /// from its first step to its last.
-    #[must_use]
-    pub fn clients(&self, from: usize, names: &impl ConnectionNames) -> ClientPortion {
-        let end = from.saturating_add(PORTION);
-        let sessions = (from..end).filter_map(|slot| self.sessions.get(slot.try_into().ok()?));
-        ClientPortion {
-            clients: sessions.filter_map(|session| self.client_summary(session, names)).collect(),
-            next: (end < self.sessions.slot_count()).then_some(end),
-        }
+    /// One short step of a listing, which starts at 0. Gives the start of the next step. The page is
+    /// offered every session once that exists from the first step to the last.
+    pub fn list_clients(
+        &self,
+        from: usize,
+        names: &impl ConnectionNames,
+        page: &mut ClientPage<'_>,
+    ) -> Option<usize> {
+        page.offer_some(from..self.sessions.slot_count(), |slot| {
+            self.listed(self.sessions.get(slot.try_into().ok()?)?, names)
+        })
     }
 
-    /// One session, if this engine has it. The queue of a durable one is in the session store.
+    /// One session, if this engine has it. The messages of a durable one are in the session store.
+    /// The driver adds the connection's bytes and its certificate.
     #[must_use]
     pub fn client(
         &self,
@@ -50,25 +49,46 @@ impl Engine {
         names: &impl ConnectionNames,
     ) -> Option<ClientDetail> {
         let session = self.sessions.get(self.sessions.slot_of(client_id)?)?;
+        let listed = self.listed(session, names)?;
         let oldest = session.queue.iter().take(ClientDetail::QUEUE_MAX);
         let connection = self.client_connection(session);
         Some(ClientDetail {
-            summary: self.client_summary(session, names)?,
+            drops: listed.drops(),
+            summary: listed.summary(),
             session_expiry_seconds: session.expiry_seconds,
             will_topic: session.will.as_ref().map(|will| will.message.topic().to_owned()),
             connection: connection.map(|connection| describe(now, session, connection, names)),
             filters: filters(session.subscriptions.iter().map(|one| (&*one.filter, one.options))),
             queue: oldest.map(|delivery| queued(&delivery.message, delivery.qos)).collect(),
+            groups: self.policy.groups_of(session.identity.username.as_deref()),
         })
+    }
+
+    /// The connection of a client, if this engine has it.
+    #[must_use]
+    pub fn connection_of_client(&self, client_id: &str) -> Option<ConnectionId> {
+        let session = self.sessions.get(self.sessions.slot_of(client_id)?)?;
+        Some(self.client_connection(session)?.id)
     }
 
     /// Ends a client's connection with 0x98. Returns whether this engine had it.
     pub fn disconnect_client(&mut self, now: Millis, request: &DisconnectRequest) -> bool {
-        let slot = self.sessions.slot_of(&request.client_id);
-        let id = slot.and_then(|slot| Some(self.client_connection(self.sessions.get(slot)?)?.id));
-        let Some(id) = id else { return false };
+        let Some(id) = self.connection_of_client(&request.client_id) else { return false };
         let will = if request.drop_will { WillFate::Dropped } else { WillFate::Published };
         self.close(now, id, Some(Fault::Administrator), will);
+        true
+    }
+
+    /// Ends a client's connection with 0x98, and its session if that is in memory. The will is
+    /// published. Returns whether this engine had either. A durable session ends through the log.
+    pub fn delete_client(&mut self, now: Millis, client_id: &str) -> bool {
+        let request = DisconnectRequest { client_id: client_id.to_owned(), drop_will: false };
+        let was_connected = self.disconnect_client(now, &request);
+        let lives_here = |one: &Session| one.durable.is_none() && one.given_away().is_none();
+        let slot = self.sessions.slot_of(client_id);
+        let slot = slot.filter(|slot| self.sessions.get(*slot).is_some_and(lives_here));
+        let Some(slot) = slot else { return was_connected };
+        self.end_session(now, slot);
         true
     }
 
@@ -77,29 +97,102 @@ impl Engine {
     }
 
     /// `None` for the remains of a session that lives elsewhere now.
-    fn client_summary(
-        &self,
-        session: &Session,
-        names: &impl ConnectionNames,
-    ) -> Option<ClientSummary> {
-        let connection = self.client_connection(session);
-        if session.given_away().is_some() || session.durable.is_some() && connection.is_none() {
-            return None;
+    fn listed<'a, N>(&'a self, session: &'a Session, names: &'a N) -> Option<Listed<'a, N>> {
+        let has_left = session.durable.is_some() && session.connection.is_none();
+        let is_here = !has_left && session.given_away().is_none();
+        is_here.then_some(Listed { engine: self, session, names })
+    }
+}
+
+struct Listed<'a, N> {
+    engine: &'a Engine,
+    session: &'a Session,
+    names: &'a N,
+}
+
+impl<N> Listed<'_, N> {
+    fn stored(&self) -> Option<StoredQueue> {
+        self.session.durable.as_ref()?;
+        Some(self.engine.durable.sessions()?.queue_of(self.session.client_id.as_str()))
+    }
+
+    /// As [`Self::stored`], but it spares the look-up for a client that has taken all its messages.
+    fn backlog(&self) -> Option<StoredQueue> {
+        let view = self.session.durable.as_ref()?;
+        match view.has_more || self.session.in_flight.unacknowledged() > 0 {
+            true => self.stored(),
+            false => Some(StoredQueue::default()),
         }
+    }
+
+    fn drops(&self) -> ClientDrops {
+        let (here, stored) = (*self.session.drops, self.stored().unwrap_or_default().drops);
+        let connection = self.engine.client_connection(self.session);
+        ClientDrops {
+            queue_full: here.queue_full + stored.queue_full,
+            expired: here.expired + stored.expired,
+            too_large: connection.map_or(0, |connection| connection.counts.too_large.into()),
+            ..here
+        }
+    }
+}
+
+impl<N: ConnectionNames> ListedClient for Listed<'_, N> {
+    fn client_id(&self) -> &str {
+        self.session.client_id.as_str()
+    }
+
+    fn username(&self) -> Option<&str> {
+        realm::name_of(self.session.identity.username.as_deref())
+    }
+
+    fn address(&self) -> Option<Cow<'_, str>> {
+        self.names.client_address(self.engine.client_connection(self.session)?.id).map(Cow::Owned)
+    }
+
+    fn connected(&self) -> bool {
+        self.session.connection.is_some()
+    }
+
+    fn queued_messages(&self) -> u64 {
+        let Session { queue, in_flight, .. } = self.session;
+        let in_memory = (queue.len() + in_flight.unacknowledged()) as u64;
+        self.backlog().map_or(in_memory, |stored| stored.messages)
+    }
+
+    fn dropped_messages(&self) -> u64 {
+        self.drops().total()
+    }
+
+    fn waiting_since(&self) -> Option<i64> {
+        if let Some(stored) = self.backlog() {
+            return stored.waiting_since;
+        }
+        let Session { queue, in_flight, connected_at, .. } = self.session;
+        let since = in_flight.since().or_else(|| Some(queue.front()?.since))?;
+        Some(since.or(*connected_at).unix_seconds())
+    }
+
+    fn summary(self) -> ClientSummary {
+        let session = self.session;
         let user = realm::split(session.identity.username.as_deref());
-        Some(ClientSummary {
-            client_id: session.client_id.as_str().to_owned(),
+        let bytes_in_memory = (session.queue.bytes() + session.in_flight.bytes()) as u64;
+        ClientSummary {
+            client_id: self.client_id().to_owned(),
             username: user.name.map(str::to_owned),
             source: user.source.map(str::to_owned),
             broker: None,
-            connected: connection.is_some(),
-            address: connection.and_then(|connection| names.client_address(connection.id)),
+            connected: self.connected(),
+            address: self.address().map(Cow::into_owned),
             durable: session.durable.is_some(),
             subscriptions: session.subscriptions.len() as u64,
-            queued_messages: (session.queue.len() + session.in_flight.unacknowledged()) as u64,
-            queued_bytes: (session.queue.bytes() + session.in_flight.bytes()) as u64,
+            queued_messages: self.queued_messages(),
+            queued_bytes: self.backlog().map_or(bytes_in_memory, |stored| stored.bytes),
+            dropped_messages: self.dropped_messages(),
+            waiting_since: self.waiting_since(),
+            connected_at: self.connected().then(|| session.connected_at.unix_seconds()),
             expires_at: unix_seconds(session.expires_at),
-        })
+        }
     }
 }
 
@@ -131,5 +224,11 @@ fn describe(
         in_flight: session.in_flight.unacknowledged() as u64,
         in_flight_max: connection.send_window,
         unsent_bytes: connection.output.len() as u64,
+        counters: ClientCounters {
+            messages_in: connection.counts.received,
+            messages_out: connection.counts.sent,
+            ..ClientCounters::default()
+        },
+        certificate: None,
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::durable::ForState;
 use crate::codec::packet::Publish;
 use crate::router::Message;
-use crate::session::Delivery;
+use crate::session::{Delivery, Since};
 use crate::types::{Millis, QoS, SubscriptionId};
 
 /// A message that is being delivered, with what its receivers share.
@@ -54,7 +54,8 @@ impl<'a> Outgoing<'a> {
     ) -> Option<Delivery> {
         let subscription_ids = (!ids.is_empty()).then(|| ids.into());
         let (share, number) = (self.share.clone(), self.number);
-        Some(Delivery { message: self.kept()?, qos, retain, subscription_ids, share, number })
+        let (message, since) = (self.kept()?, Since::UNKNOWN);
+        Some(Delivery { message, qos, retain, subscription_ids, share, number, since })
     }
 }
 

@@ -10,7 +10,7 @@ use super::*;
 use crate::codec::packet::SubscriptionOptions;
 use crate::connection::AuthProof;
 use crate::connection::Identity;
-use crate::session::{OnDemand, Session};
+use crate::session::{OnDemand, Session, Since};
 use crate::topic::matches;
 use crate::types::{Claim, ClientId, Millis, QoS, SubscriptionId};
 
@@ -31,6 +31,8 @@ pub(super) fn sessions(count: usize) -> Sessions {
             claim: Claim::default(),
             identity: Identity { username, proof: AuthProof::None },
             connection: None,
+            connected_at: Since::UNKNOWN,
+            drops: OnDemand::default(),
             expiry_seconds: 0,
             expires_at: Millis::NEVER,
             subscriptions: Default::default(),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::Since;
 use super::state::DeliveryState;
 use crate::router::Message;
 use crate::types::{QoS, SubscriptionId};
@@ -18,6 +19,8 @@ pub(crate) struct Delivery {
     /// The message's number, or 0: what came both to where a session was and to where it is now has
     /// the same.
     pub(crate) number: u64,
+    /// When it was put into the queue.
+    pub(crate) since: Since,
 }
 
 impl Delivery {
@@ -34,6 +37,6 @@ impl Delivery {
     pub(crate) fn from_state(state: DeliveryState) -> Self {
         let DeliveryState { message, qos, retain, subscription_ids, share } = state;
         let subscription_ids = (!subscription_ids.is_empty()).then(|| subscription_ids.into());
-        Self { message, qos, retain, subscription_ids, share, number: 0 }
+        Self { message, qos, retain, subscription_ids, share, number: 0, since: Since::UNKNOWN }
     }
 }

@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 
+use super::Since;
 use super::delivery::Delivery;
 use super::on_demand::Unwritten;
 use super::state::InFlightState;
@@ -23,6 +24,8 @@ enum Awaits {
 struct Entry {
     packet_id: PacketId,
     awaits: Awaits,
+    /// When the message reached the session.
+    since: Since,
     /// Kept only where the session can outlive the connection.
     delivery: Option<Delivery>,
 }
@@ -94,7 +97,7 @@ impl InFlight {
             let delivery = entry.delivery.map(Delivery::from_state);
             bytes += delivery.as_ref().map_or(0, |delivery| delivery.message.bytes());
             let awaits = delivery.as_ref().map_or(Awaits::PubComp, |delivery| awaits(delivery.qos));
-            Entry { packet_id: entry.packet_id, awaits, delivery }
+            Entry { packet_id: entry.packet_id, awaits, since: Since::UNKNOWN, delivery }
         });
         let entries = entries.collect();
         Self { entries, next_packet_id, unacknowledged: 0, sent: 0, bytes }
@@ -139,6 +142,11 @@ impl InFlight {
         self.unacknowledged
     }
 
+    /// When the oldest of them reached the session.
+    pub(crate) fn since(&self) -> Option<Since> {
+        self.entries.front().map(|entry| entry.since)
+    }
+
     /// Bytes of the messages that are kept until they are acknowledged.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
@@ -151,11 +159,11 @@ impl InFlight {
     }
 
     /// Takes in a message that is being sent now; [`Self::has_room`] must have said so.
-    pub(crate) fn push(&mut self, qos: QoS, delivery: Option<Delivery>) -> PacketId {
+    pub(crate) fn push(&mut self, qos: QoS, delivery: Option<Delivery>, since: Since) -> PacketId {
         let packet_id = self.next_packet_id;
         self.next_packet_id = packet_id.next();
         self.bytes += delivery.as_ref().map_or(0, |delivery| delivery.message.bytes());
-        self.entries.push_back(Entry { packet_id, awaits: awaits(qos), delivery });
+        self.entries.push_back(Entry { packet_id, awaits: awaits(qos), since, delivery });
         self.sent += 1;
         self.unacknowledged += 1;
         packet_id
@@ -174,7 +182,7 @@ impl InFlight {
 
     fn push_entry(&mut self, packet_id: PacketId, awaits: Awaits) {
         self.next_packet_id = packet_id.next();
-        self.entries.push_back(Entry { packet_id, awaits, delivery: None });
+        self.entries.push_back(Entry { packet_id, awaits, since: Since::UNKNOWN, delivery: None });
         self.sent += 1;
         self.unacknowledged += 1;
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
+use super::Since;
 use super::delivery::Delivery;
 use super::in_flight::{AckError, InFlight, Resend};
 use crate::codec::packet::{Publish, PublishProperties};
@@ -21,7 +22,15 @@ fn delivery(qos: QoS) -> Delivery {
         payload: b"x",
     };
     let message = Arc::new(Message::new(&publish, Millis::NEVER).unwrap());
-    Delivery { message, qos, retain: false, subscription_ids: None, share: None, number: 0 }
+    Delivery {
+        message,
+        qos,
+        retain: false,
+        subscription_ids: None,
+        share: None,
+        number: 0,
+        since: Since::UNKNOWN,
+    }
 }
 
 fn id(value: u16) -> PacketId {
@@ -29,7 +38,7 @@ fn id(value: u16) -> PacketId {
 }
 
 fn push(window: &mut InFlight, qos: QoS) -> PacketId {
-    window.push(qos, Some(delivery(qos)))
+    window.push(qos, Some(delivery(qos)), Since::UNKNOWN)
 }
 
 fn resend_all(window: &mut InFlight) -> Vec<String> {

@@ -1,13 +1,40 @@
 //! Parts of a session as the admin API shows them. Pure.
 
-use broker_admin_api::{ClientDetail, QueuedMessage, SubscriptionDetail};
+use broker_admin_api::{ClientDetail, ClientDrops, QueuedMessage, SubscriptionDetail};
 
+use super::on_demand::Unwritten;
 use crate::codec::packet::SubscriptionOptions;
 use crate::router::Message;
 use crate::types::{Millis, QoS};
 
-/// Sessions that one step of a listing visits. Other work has its turn between two steps.
+/// Sessions that one step of a move visits. Other work has its turn between two steps.
 pub(crate) const PORTION: usize = 512;
+
+/// When something began, in Unix seconds: small enough for the padding of a queue's entry. It is
+/// neither stored nor sent, so it is unknown after a restart or a move.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Since(pub(crate) u32);
+
+impl Since {
+    pub(crate) const UNKNOWN: Self = Self(0);
+
+    pub(crate) const fn at(now: Millis) -> Self {
+        Self((now.0 / 1_000) as u32)
+    }
+
+    /// This moment if it is known, or else the other.
+    pub(crate) const fn or(self, other: Self) -> Self {
+        if self.0 == Self::UNKNOWN.0 { other } else { self }
+    }
+
+    pub(crate) fn unix_seconds(self) -> i64 {
+        self.0.into()
+    }
+}
+
+impl Unwritten for ClientDrops {
+    const UNWRITTEN: &'static Self = &Self::NONE;
+}
 
 /// Unix seconds; `None` for never.
 pub(crate) fn unix_seconds(at: Millis) -> Option<i64> {

@@ -23,6 +23,7 @@ mod in_flight_test;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use broker_admin_api::ClientDrops;
 use broker_policy::{Action, Authorizer};
 
 pub(crate) use by_user::{ByUser, UserHash};
@@ -31,6 +32,7 @@ pub(crate) use durable_view::DurableView;
 pub(crate) use handover::Handover;
 pub(crate) use in_flight::{AckError, InFlight, Resend};
 pub(crate) use inbound::InboundQoS2;
+pub(crate) use inspect::Since;
 pub(crate) use new_subscriptions::NewSubscriptions;
 pub(crate) use on_demand::OnDemand;
 pub(crate) use queue::{Queue, QueueLimits};
@@ -87,6 +89,10 @@ pub(crate) struct Session {
     /// Whether it may hold Subscriptions that other rights allowed: for a moment after a new policy.
     pub(crate) has_unchecked_filters: bool,
     pub(crate) connection: Option<ConnectionSlot>,
+    /// When its client connected last.
+    pub(crate) connected_at: Since,
+    /// What this engine has dropped since then. The connection counts what was too large.
+    pub(crate) drops: OnDemand<ClientDrops>,
     /// Session Expiry Interval in seconds; `u32::MAX` for never.
     pub(crate) expiry_seconds: u32,
     /// When it ends unless the client comes back; `NEVER` while it is connected.

@@ -1,18 +1,44 @@
 //! Lists of clients. A broker fills a page from its sessions, and a caller fills one from the
 //! brokers' pages.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::hint::black_box;
+use std::ops::Range;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ClientSummary;
+use crate::{ClientSummary, ListedClient};
 
-/// Most bytes of Client Identifiers and user names in a page.
-const TEXT_BYTES_MAX: usize = 2 << 20;
+/// Most bytes of Client Identifiers and user names in a page. JSON may need six times as many, and
+/// a page must fit into one frame between brokers.
+const TEXT_BYTES_MAX: usize = 1 << 20;
+/// Sessions that one step of a listing looks at. Other work has its turn between two steps.
+const STEP_WORK: usize = 2_048;
+/// So many bytes of text count as a further session.
+const TEXT_BYTES_PER_WORK: usize = 256;
+/// Sessions that are fetched from memory together.
+const BATCH: usize = 64;
+
+/// The order of a list. The Client Identifier decides among equals.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ClientOrder {
+    /// By Client Identifier alone.
+    #[default]
+    Id,
+    /// The longest queue first.
+    Queue,
+    /// The most dropped messages first.
+    Drops,
+    /// The oldest waiting message first.
+    Delay,
+}
 
 /// Selects and orders sessions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClientQuery {
     /// Text that the Client Identifier, the user name or the address contains.
@@ -23,12 +49,19 @@ pub struct ClientQuery {
     pub connected: Option<bool>,
     /// Whether durable sessions without a connection are listed. Every broker has all of them.
     pub offline_durable: bool,
-    /// Whether the longest queues come first. Otherwise the Client Identifier decides alone.
+    /// Turns the order `id` into `queue`. Brokers of all versions know this key.
     pub by_queue: bool,
+    /// The order. The default is not sent, since older brokers refuse the key.
+    #[serde(skip_serializing_if = "is_by_id")]
+    pub order: ClientOrder,
     /// The last entry of the previous page.
     pub after: Option<ClientSummary>,
     /// Most entries, 1 to [`Self::LIMIT_MAX`].
     pub limit: usize,
+}
+
+fn is_by_id(order: &ClientOrder) -> bool {
+    *order == ClientOrder::Id
 }
 
 impl Default for ClientQuery {
@@ -39,6 +72,7 @@ impl Default for ClientQuery {
             connected: None,
             offline_durable: true,
             by_queue: false,
+            order: ClientOrder::Id,
             after: None,
             limit: 100,
         }
@@ -51,22 +85,39 @@ impl ClientQuery {
     /// Most entries of a page.
     pub const LIMIT_MAX: usize = 5_000;
 
-    fn selects(&self, client: &ClientSummary) -> bool {
-        let texts = [Some(&client.client_id), client.username.as_ref(), client.address.as_ref()];
-        let is_found = |part: &str| texts.iter().flatten().any(|text| text.contains(part));
-        self.search.as_deref().is_none_or(is_found)
-            && (self.username.is_none() || self.username == client.username)
-            && self.connected.is_none_or(|wanted| wanted == client.connected)
-            && self.after.as_ref().is_none_or(|after| self.rank(client) > self.rank(after))
+    fn selects(&self, client: &impl ListedClient) -> bool {
+        let is_found = |part: &str| {
+            client.client_id().contains(part)
+                || client.username().is_some_and(|name| name.contains(part))
+                // An address costs a system call.
+                || may_be_in_address(part) && client.address().is_some_and(|it| it.contains(part))
+        };
+        self.connected.is_none_or(|wanted| wanted == client.connected())
+            && self.username.as_deref().is_none_or(|name| client.username() == Some(name))
+            && self.search.as_deref().is_none_or(is_found)
+    }
+
+    fn weight(&self, client: &impl ListedClient) -> Reverse<u64> {
+        Reverse(match self.order {
+            ClientOrder::Id if !self.by_queue => 0,
+            ClientOrder::Id | ClientOrder::Queue => client.queued_messages(),
+            ClientOrder::Drops => client.dropped_messages(),
+            // Unlike an age, a point in time is the same for the next page.
+            ClientOrder::Delay => client.waiting_since().map_or(0, |at| i64::MAX.abs_diff(at)),
+        })
     }
 
     fn rank(&self, client: &ClientSummary) -> Rank {
-        (Reverse(if self.by_queue { client.queued_messages } else { 0 }), client.client_id.clone())
+        (self.weight(client), client.client_id.clone())
     }
 }
 
+fn may_be_in_address(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_hexdigit() || b".:[]%".contains(&byte))
+}
+
 /// The answer to a [`ClientQuery`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClientList {
     /// The first sessions that match, in order.
     pub clients: Vec<ClientSummary>,
@@ -77,7 +128,7 @@ pub struct ClientList {
 /// Keeps the first sessions that a query selects, in bounded memory.
 #[derive(Debug)]
 pub struct ClientPage<'a> {
-    query: &'a ClientQuery,
+    query: Cow<'a, ClientQuery>,
     kept: BTreeMap<Rank, ClientSummary>,
     text_bytes: usize,
     more: u64,
@@ -89,15 +140,70 @@ impl<'a> ClientPage<'a> {
     /// An empty page.
     #[must_use]
     pub const fn new(query: &'a ClientQuery) -> Self {
+        Self::of(Cow::Borrowed(query))
+    }
+
+    /// An empty page that can go to another thread.
+    #[must_use]
+    pub const fn owning(query: ClientQuery) -> Self {
+        Self::of(Cow::Owned(query))
+    }
+
+    const fn of(query: Cow<'a, ClientQuery>) -> Self {
         Self { query, kept: BTreeMap::new(), text_bytes: 0, more: 0, end: None }
+    }
+
+    /// Considers the sessions in the first of these `slots`: one short step of a listing. Gives the
+    /// slot that the next step begins at, or `None` after the last one.
+    pub fn offer_some<C: ListedClient>(
+        &mut self,
+        slots: Range<usize>,
+        session_at: impl Fn(usize) -> Option<C>,
+    ) -> Option<usize> {
+        let mut work = 0;
+        for start in slots.clone().step_by(BATCH) {
+            if work >= STEP_WORK {
+                return Some(start);
+            }
+            let batch = || (start..slots.end.min(start + BATCH)).filter_map(&session_at);
+            let bytes: usize = batch().map(|client| self.fetch(&client)).sum();
+            work += BATCH + bytes / TEXT_BYTES_PER_WORK;
+            batch().for_each(|client| self.consider(client));
+        }
+        None
+    }
+
+    /// Touches what the query will read of a session, and gives the bytes of its text. A listing
+    /// spends its time waiting for memory, and in so short a loop the waits of many sessions overlap.
+    fn fetch(&self, client: &impl ListedClient) -> usize {
+        let (query, id) = (&*self.query, client.client_id());
+        let reads_name = query.search.is_some() || query.username.is_some();
+        let name = if reads_name { client.username().unwrap_or_default() } else { "" };
+        let since = if query.order == ClientOrder::Delay { client.waiting_since() } else { None };
+        black_box((id.bytes().next(), name.bytes().next(), since));
+        id.len() + name.len()
     }
 
     /// Considers a session. Sessions may come in any order.
     pub fn offer(&mut self, client: ClientSummary) {
-        if !self.query.selects(&client) {
+        self.consider(client);
+    }
+
+    fn consider(&mut self, client: impl ListedClient) {
+        let query = &*self.query;
+        if !query.selects(&client) {
             return;
         }
-        let rank = self.query.rank(&client);
+        let rank = (query.weight(&client), client.client_id());
+        if query.after.as_ref().is_some_and(|last| rank <= (query.weight(last), last.client_id())) {
+            return;
+        }
+        if self.end.as_ref().is_some_and(|(weight, id)| rank > (*weight, id.as_str())) {
+            self.more += 1;
+            return;
+        }
+        let client = client.summary();
+        let rank = query.rank(&client);
         // A client that moves may be seen twice.
         if self.kept.get(&rank).is_some_and(|seen| seen.connected) {
             return;
@@ -153,6 +259,8 @@ fn text_bytes(client: &ClientSummary) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     fn page<'a>(query: &ClientQuery, all: impl Iterator<Item = &'a ClientSummary>) -> ClientList {
@@ -167,11 +275,26 @@ mod tests {
         let client = |n: usize| ClientSummary {
             client_id: format!("{:03}{}", n * 7 % 300, "x".repeat([60_000, 0, 0][n % 3])),
             queued_messages: n as u64 % 5,
+            dropped_messages: n as u64 % 7,
+            waiting_since: (!n.is_multiple_of(5)).then_some(1_000 - n as i64 % 11),
             ..ClientSummary::default()
         };
         let all: Vec<_> = (0..300).map(client).collect();
-        for (by_queue, limit) in [(false, 200), (true, 200), (false, 70)] {
-            let mut query = ClientQuery { by_queue, limit, ..ClientQuery::default() };
+        let is_first: [fn(&ClientSummary) -> bool; 4] = [
+            |first| first.client_id.starts_with("000"),
+            |first| first.queued_messages == 4,
+            |first| first.dropped_messages == 6,
+            |first| first.waiting_since == Some(990),
+        ];
+        for (by_queue, order, limit, is_first) in [
+            (false, ClientOrder::Id, 200, is_first[0]),
+            (true, ClientOrder::Id, 200, is_first[1]),
+            (false, ClientOrder::Id, 70, is_first[0]),
+            (false, ClientOrder::Queue, 70, is_first[1]),
+            (false, ClientOrder::Drops, 70, is_first[2]),
+            (false, ClientOrder::Delay, 70, is_first[3]),
+        ] {
+            let mut query = ClientQuery { by_queue, order, limit, ..ClientQuery::default() };
             let mut listed = Vec::new();
             while listed.len() < all.len() {
                 let mut merged = ClientPage::new(&query);
@@ -184,7 +307,39 @@ mod tests {
                 query.after = listed.last().cloned();
             }
             assert!(listed.is_sorted_by(|a, b| query.rank(a) < query.rank(b)));
-            assert_eq!(listed[0].queued_messages, if by_queue { 4 } else { 0 });
+            assert!(is_first(&listed[0]), "{order:?}");
+        }
+    }
+
+    #[test]
+    fn a_query_in_the_default_order_has_no_key_that_older_brokers_refuse() {
+        let sent = serde_json::to_value(ClientQuery::default()).unwrap();
+        let keys: BTreeSet<_> = sent.as_object().unwrap().keys().map(String::as_str).collect();
+        let known = "search username connected offline_durable by_queue after limit";
+        assert_eq!(keys, known.split(' ').collect());
+    }
+
+    #[test]
+    fn a_step_is_shorter_among_long_identifiers() {
+        let query = ClientQuery { search: Some("y".into()), ..ClientQuery::default() };
+        for (bytes, next) in [(1, STEP_WORK), (60_000, BATCH)] {
+            let client = ClientSummary { client_id: "x".repeat(bytes), ..Default::default() };
+            let step = ClientPage::new(&query).offer_some(0..10_000, |_| Some(client.clone()));
+            assert_eq!(step, Some(next));
+        }
+    }
+
+    #[test]
+    fn a_search_finds_parts_of_identifiers_names_and_addresses() {
+        let client = ClientSummary {
+            client_id: "pump-7".into(),
+            username: Some("plant".into()),
+            address: Some("[fe80::1%2]:40000".into()),
+            ..ClientSummary::default()
+        };
+        for (part, count) in [("mp-", 1), ("lan", 1), ("[fe80::1%2]:4", 1), ("fe81", 0), ("z", 0)] {
+            let query = ClientQuery { search: Some(part.into()), ..ClientQuery::default() };
+            assert_eq!(page(&query, [&client].into_iter()).clients.len(), count, "{part}");
         }
     }
 }

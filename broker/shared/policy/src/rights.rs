@@ -71,6 +71,19 @@ impl Policy {
         roles.collect()
     }
 
+    /// The groups of a stored user name. A client without a record has the anonymous or the guest group.
+    pub fn groups_of(&self, username: Option<&str>) -> Vec<String> {
+        let strangers = self.strangers(username);
+        let Some(username) = realm::name_of(username).and(username) else {
+            return strangers.anonymous_group.into_iter().map(str::to_owned).collect();
+        };
+        match (OutsideUser::of(username), self.client(username)) {
+            (Some(said), _) => said.groups,
+            (None, Some(client)) => client.groups.iter().map(|group| group.name.clone()).collect(),
+            (None, None) => strangers.guest_group.into_iter().map(str::to_owned).collect(),
+        }
+    }
+
     /// The quotas of a stored user name; `None` for a guest.
     pub fn quotas_of(&self, username: &str) -> Option<Quotas> {
         let own = self.client(username).map(|client| client.quotas);

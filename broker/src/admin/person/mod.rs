@@ -12,7 +12,10 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use broker_admin_api::{ClientDetail, Person, PersonRecord, PersonRequest, Reason};
+use broker_admin_api::AdminRole::Administrator;
+use broker_admin_api::{
+    ClientDetail, ClientList, ClientQuery, Person, PersonRecord, PersonRequest, Reason, path,
+};
 use broker_logins::Question;
 use broker_policy::outside::OutsideUser;
 use broker_policy::{Policy, RecordKey, RefusalReason};
@@ -23,22 +26,28 @@ pub(super) use self::export::export;
 pub(super) use self::forget::forget;
 use super::AdminContext;
 use super::audit::audited_records;
-use super::clients::ask;
+use super::clients::{ask, list_of};
 use super::refusal::Refusal;
-use super::routes::{Answer, Body};
+use super::route::{Answer, Body, Route, post};
 use broker_cluster::records::facts_of;
 use broker_cluster::threads::Inspect;
 
 /// Most sessions of one user. With more, the description is refused.
 const SESSIONS_MAX: usize = 10_000;
 
-pub(super) async fn find(
-    State(context): State<AdminContext>,
-    body: Body<PersonRequest>,
-) -> Answer<Person> {
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(Administrator, path::PERSON_DESCRIBE, find, "What this broker keeps of a person."),
+        post(Administrator, path::PERSON_EXPORT, export, "A person's messages."),
+        post(Administrator, path::PERSON_FORGET, forget, "Erases a person's data."),
+    ]
+}
+
+async fn find(State(context): State<AdminContext>, body: Body<PersonRequest>) -> Answer<Person> {
     let request = checked(&context, body)?;
     let policy = context.records.fresh().await?;
     let mut sessions = sessions_in_memory(&context, &request).await?;
+    let events = super::timeline::of_user(&context, &request.username).await?;
     let (source, looked_up) = match request.local_only || policy.client(&request.username).is_some()
     {
         true => (None, None),
@@ -53,15 +62,15 @@ pub(super) async fn find(
         let durable = if request.local_only { Vec::new() } else { store.sessions_of(&request) };
         for (client_id, username) in durable {
             stored.insert(username);
-            add(&mut sessions, store.client(client_id.as_str()))?;
+            add(&mut sessions, store.client(client_id.as_str(), &policy))?;
         }
         let mut person = Person {
             cached,
+            events,
             source,
             sessions: sessions.into_values().collect(),
             ..Person::default()
         };
-        person.sessions.iter_mut().for_each(|session| store.count_queue(&mut session.summary));
         if !request.local_only {
             person.record = record(&policy, name);
             person.named_in = topics::records_naming(&policy, name);
@@ -121,15 +130,18 @@ async fn sessions_in_memory(
 ) -> Result<Sessions, Refusal> {
     let mut sessions = Sessions::new();
     for worker in context.workers.iter() {
-        let mut next = Some(0);
-        while let Some(from) = next {
-            let mut portion = ask(worker, |reply| Inspect::List(from, reply)).await?;
-            next = portion.next;
-            portion.clients.retain(|client| client.username.as_ref() == Some(&request.username));
-            for client in portion.clients {
+        let (username, limit) = (Some(request.username.clone()), ClientQuery::LIMIT_MAX);
+        let mut query = ClientQuery { username, limit, ..ClientQuery::default() };
+        loop {
+            let ClientList { clients, more } = list_of(worker, &query).await?;
+            query.after = clients.last().cloned();
+            for client in clients {
                 let detail =
                     ask(worker, |reply| Inspect::Describe(client.client_id, reply)).await?;
                 add(&mut sessions, detail)?;
+            }
+            if more == 0 {
+                break;
             }
         }
     }

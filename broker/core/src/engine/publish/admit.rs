@@ -84,12 +84,18 @@ impl Engine {
             // It comes here again with the answer.
             self.counters.publishes_received[usize::from(publish.qos.as_u8())] -= 1;
             self.counters.payload_bytes_received -= publish.payload.len() as u64;
+            if let Some(connection) = self.connections.at_mut(slot) {
+                connection.counts.received -= 1;
+            }
             return Err(unanswered());
         }
         if self.take_command(slot, session, publish) {
             return Ok(Verdict::Answer(ReasonCode::Success));
         }
         self.counters.dropped.count(DropReason::PublishDenied);
+        if let Some(session) = self.sessions.get_mut(session) {
+            session.drops.publish_denied += 1;
+        }
         self.deliveries().tell_denied(session, Action::Publish, publish.topic);
         Ok(Verdict::Answer(ReasonCode::NotAuthorized))
     }

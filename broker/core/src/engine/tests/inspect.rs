@@ -1,8 +1,7 @@
 //! An administrator lists, describes and disconnects clients.
 
-use std::collections::BTreeSet;
-
-use broker_admin_api::{ClientDetail, DisconnectRequest};
+use broker_admin_api::{ClientDetail, ClientDrops, ClientPage, ClientQuery, DisconnectRequest};
+use broker_admin_api::{ClientList, ClientOrder};
 
 use super::rig::*;
 use crate::codec::packet::*;
@@ -27,14 +26,92 @@ fn fifty_thousand_clients_are_listed_once_each_in_short_steps() {
     let all: Vec<_> = (0..50_000).map(|number| rig.client(&format!("c{number}"))).collect();
     // A gap that is longer than a step doesn't end the listing.
     all[1_000..3_000].iter().for_each(|connection| rig.lose(*connection));
-    let (mut listed, mut next) = (BTreeSet::new(), Some(0));
-    while let Some(from) = next {
-        let portion = rig.engine.clients(from, &Nameless);
-        assert!(portion.clients.len() <= 512);
-        assert!(portion.clients.into_iter().all(|client| listed.insert(client.client_id)));
-        next = portion.next;
+    let (listed, steps) = list(&rig, &ClientQuery { limit: 2, ..ClientQuery::default() });
+    assert!(steps >= 50_000 / 2_048);
+    assert_eq!((ids(&listed), listed.more), (vec!["c0", "c1"], 47_998));
+}
+
+/// The page, and the number of its steps.
+fn list(rig: &Rig, query: &ClientQuery) -> (ClientList, usize) {
+    let mut page = ClientPage::new(query);
+    let step = |from: &usize| rig.engine.list_clients(*from, &Nameless, &mut page);
+    let steps = std::iter::successors(Some(0), step).count();
+    (page.finish(), steps)
+}
+
+fn ids(list: &ClientList) -> Vec<&str> {
+    list.clients.iter().map(|client| &*client.client_id).collect()
+}
+
+#[test]
+fn the_delay_is_that_of_the_oldest_message_whether_it_is_queued_or_in_flight() {
+    let mut rig = Rig::new();
+    let (away, mute) = (rig.connect(returning("away")), rig.client("mute"));
+    let publisher = rig.client("a-publisher");
+    rig.subscribe(away, "away", QoS::AtLeastOnce);
+    rig.subscribe(mute, "mute", QoS::AtLeastOnce);
+    rig.lose(away);
+    let began = rig.now.0 as i64 / 1_000;
+    for (id, topic) in (1..).zip(["mute", "away", "mute", "away"]) {
+        rig.wait(2_000);
+        rig.send(publisher, &Packet::Publish(publish(topic, QoS::AtLeastOnce, id, "abc")));
     }
-    assert_eq!(listed.len(), 48_000);
+    let since = |rig: &Rig| -> Vec<_> {
+        let query = ClientQuery { order: ClientOrder::Delay, ..ClientQuery::default() };
+        let clients = list(rig, &query).0.clients.into_iter();
+        clients
+            .map(|one| format!("{} {:?}", one.client_id, one.waiting_since.map(|at| at - began)))
+            .collect()
+    };
+    assert_eq!(since(&rig), ["mute Some(2)", "away Some(4)", "a-publisher None"]);
+    rig.send_bytes(mute, &[0x40, 2, 0, 1]);
+    assert_eq!(since(&rig), ["away Some(4)", "mute Some(6)", "a-publisher None"]);
+}
+
+#[test]
+fn a_client_has_its_own_counts_of_messages_and_of_drops_by_reason() {
+    let mut config = crate::engine::EngineConfig::default();
+    config.sessions.queued_messages_max = 2;
+    let mut rig = Rig::with(config, open_policy());
+    let mut small = connect("small");
+    small.properties.packet_bytes_max = Some(100);
+    let (away, small) = (rig.connect(returning("away")), rig.connect(small));
+    let publisher = rig.client("publisher");
+    rig.subscribe(away, "t", QoS::AtLeastOnce);
+    rig.subscribe(small, "t", QoS::AtMostOnce);
+    rig.lose(away);
+    for (id, bytes) in (1..).zip([1, 1, 200, 1, 1]) {
+        let payload = "x".repeat(bytes);
+        rig.send(publisher, &Packet::Publish(publish("t", QoS::AtLeastOnce, id, &payload)));
+    }
+    let detail = |id| rig.engine.client(rig.now, id, &Nameless).unwrap();
+    assert_eq!(detail("away").drops, ClientDrops { queue_full: 3, ..ClientDrops::NONE });
+    assert_eq!(detail("small").drops, ClientDrops { too_large: 1, ..ClientDrops::NONE });
+    let counters = |id| detail(id).connection.unwrap().counters;
+    assert_eq!((counters("publisher").messages_in, counters("small").messages_out), (5, 4));
+    let query = ClientQuery { order: ClientOrder::Drops, ..ClientQuery::default() };
+    assert_eq!(ids(&list(&rig, &query).0), ["away", "small", "publisher"]);
+}
+
+#[test]
+fn a_deleted_session_is_gone_and_its_delayed_will_is_published_at_once() {
+    for is_connected in [true, false] {
+        let mut rig = Rig::new();
+        let watcher = rig.client("watcher");
+        rig.subscribe(watcher, "gone", QoS::AtMostOnce);
+        let client = rig.connect(Connect { will: Some(will("gone", 30)), ..returning("a") });
+        if !is_connected {
+            rig.lose(client);
+        }
+        assert!(rig.engine.delete_client(rig.now, "a"));
+        rig.settle();
+        if is_connected {
+            assert_eq!(rig.received(client), ["DISCONNECT 0x98"]);
+        }
+        assert_eq!(rig.received(watcher).len(), 1);
+        assert!(rig.engine.client(rig.now, "a", &Nameless).is_none());
+        assert!(!rig.engine.delete_client(rig.now, "a"));
+    }
 }
 
 #[test]
