@@ -2,16 +2,33 @@
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use broker_admin_api::Reason;
+use broker_admin_api::AdminRole::{Administrator, Viewer};
+use broker_admin_api::{Reason, RevocationPage, RevocationQuery, RevocationRow, path};
 use broker_policy::{Edit, Policy};
 use broker_records::{Actor, Owner};
-use broker_revocation::{ListChanges, ListQuery, REVOCATION_LEVEL, RevokeRequest, Revoked};
+use broker_revocation::{
+    ListChanges, ListQuery, REVOCATION_LEVEL, RevokeRequest, Revoked, SHARD_COUNT, Shard,
+};
 
-use super::AdminContext;
 use super::refusal::Refusal;
-use super::routes::{Answer, Body};
+use super::route::{Answer, Body, Route, post};
+use super::{AdminContext, paging};
 
-pub(super) async fn revoke(
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(Viewer, path::REVOCATIONS_SEARCH, search, "A page of the revoked certificates."),
+        post(
+            Viewer,
+            path::REVOCATIONS_LIST,
+            list,
+            "The changes of the list of revoked certificates.",
+        ),
+        post(Administrator, path::REVOCATIONS, revoke, "Revokes client certificates.")
+            .body_bytes_max(super::policy::CHANGE_BYTES_MAX),
+    ]
+}
+
+async fn revoke(
     State(context): State<AdminContext>,
     Extension(actor): Extension<Actor>,
     body: Body<RevokeRequest>,
@@ -37,12 +54,50 @@ pub(super) async fn revoke(
     Ok(Json(Revoked { added, enforced }))
 }
 
-pub(super) async fn list(
-    State(context): State<AdminContext>,
-    body: Body<ListQuery>,
-) -> Answer<ListChanges> {
+async fn list(State(context): State<AdminContext>, body: Body<ListQuery>) -> Answer<ListChanges> {
     let Json(query) = body?;
     // The operator would sign a CRL without the entries that a lagging copy lacks.
     let policy = context.records.fresh().await?;
     Ok(Json(tokio::task::spawn_blocking(move || query.answer(&policy)).await?))
+}
+
+async fn search(
+    State(context): State<AdminContext>,
+    body: Body<RevocationQuery>,
+) -> Answer<RevocationPage> {
+    let (Json(query), policy) = (body?, context.records.current());
+    tokio::task::spawn_blocking(move || page(&policy, &query)).await?.map(Json)
+}
+
+/// Reads only the shards that the page needs. Its rows go by shard, serial number and issuer.
+fn page(policy: &Policy, query: &RevocationQuery) -> Result<RevocationPage, Refusal> {
+    let (limit, wanted) = (paging::limit(query.limit)?, broker_tls::serial_digits(&query.search));
+    let after = paging::key_in::<(usize, _, _)>("after", query.after.as_deref())?;
+    let numbers = after.as_ref().map_or(0, |(number, ..)| *number)..=SHARD_COUNT;
+    let shards = numbers.filter_map(|n| Some((n, policy.get::<Shard>(&Shard::name_of(n))?)));
+    let mut rows = Vec::new();
+    for (number, shard) in shards {
+        for entry in shard.entries() {
+            let key = (number, entry.serial.clone(), entry.issuer);
+            let row = RevocationRow {
+                serial: entry.serial.to_string(),
+                issuer_id: entry.issuer.filter(|_| !entry.is_key()).map(String::from),
+                is_key: entry.is_key(),
+                is_declared: number == SHARD_COUNT,
+                reason: entry.reason.as_str().to_owned(),
+                revoked_at: entry.revoked_at,
+                expires_at: entry.expires_at,
+            };
+            let is_found = row.issuer_id.iter().chain([&row.serial]).any(|id| id.contains(&wanted));
+            if is_found && after.as_ref().is_none_or(|last| key > *last) {
+                rows.push((key, row));
+            }
+        }
+        if rows.len() > limit {
+            break;
+        }
+    }
+    let next = paging::cut(&mut rows, limit, |(key, _)| key.clone());
+    let revocations = rows.into_iter().map(|(_, row)| row).collect();
+    Ok(RevocationPage { revocations, more: next.is_some(), next })
 }

@@ -1,10 +1,11 @@
 //! One client's connection, from its socket's arrival to its end.
 
 use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use broker_core::engine::ConnectionOrigin;
+use broker_core::engine::{Applicant, ConnectionOrigin};
 use broker_core::types::ConnectionId;
 
 use super::handshake::shake_hands;
@@ -15,7 +16,7 @@ use super::tasks::contained;
 use super::transport::{Stream, Transport};
 use super::turns::{ClientTime, is_abandoned};
 use broker_cluster::threads::{AcceptedSocket, ConnectionPermit, ConnectionSlot, ListenerId};
-use broker_tls::tell_refused;
+use broker_tls::{FailedHandshake, tell_refused};
 
 /// How long a closed connection's socket is read on, so that the client gets what was written last:
 /// closing a socket with unread bytes makes the kernel throw away what it has not sent.
@@ -41,6 +42,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         let origin = ConnectionOrigin { listener, refusal, ..ConnectionOrigin::default() };
         let since = worker.shared.clock.at(accepted);
         let connection = worker.engine.borrow_mut().connection_opened(since, origin);
+        worker.engine.borrow_mut().note_address(connection, address);
         return open(worker, connection, id, Transport::new(stream, None, None), slot, place);
     }
     let (spawner, worker) = (worker, Rc::clone(worker));
@@ -59,6 +61,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
                 // What is left of the time is CONNECT's.
                 let since = worker.shared.clock.at(accepted + time.waited());
                 let connection = worker.engine.borrow_mut().connection_opened(since, origin);
+                worker.engine.borrow_mut().note_address(connection, place.proxied().or(address));
                 open(&worker, connection, id, transport, slot, place);
                 // CONNECT may have come already, but it is answered at the end of the pass.
                 if let Some(socket) = worker.socket(connection) {
@@ -68,20 +71,35 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
             Some(Err(error)) if is_abandoned(&error, &time) => {
                 worker.handle.counters.handshake_abandoned();
                 tracing::debug!(?address, listener = listener.name, %error, "handshake abandoned");
+                let reason = "the client gave up while the broker was busy with others";
+                note_failed(&worker, place.proxied().or(address), None, reason);
             }
             Some(Err(error)) => {
                 let address = place.proxied().or(address);
                 worker.handle.counters.handshake_failed();
-                tell_refused(&listener.name, address, &error);
+                if let Some(FailedHandshake { reason, name }) =
+                    tell_refused(&listener.name, address, &error)
+                {
+                    note_failed(&worker, address, name.as_deref(), &reason);
+                }
             }
             None => {
                 let address = place.proxied().or(address);
                 worker.handle.counters.handshake_failed();
                 worker.handle.counters.handshake_timed_out();
                 tracing::debug!(?address, listener = listener.name, "handshake took too long");
+                note_failed(&worker, address, None, "it took too long");
             }
         }
     });
+}
+
+/// Adds a failed handshake to the timeline.
+fn note_failed(worker: &Worker, address: Option<SocketAddr>, username: Option<&str>, why: &str) {
+    let who = Applicant { address, client_id: None, username };
+    let reason = format!("the handshake failed: {why}");
+    // No pass ends after it, so the time of the pass must not be asked for.
+    worker.engine.borrow_mut().note_refused(worker.shared.clock.now(), who, reason.into());
 }
 
 fn open(
@@ -95,7 +113,6 @@ fn open(
     let waker = worker.woken.waker(connection);
     let socket = Rc::new(Socket::new(connection, listener, transport, waker, slot, place));
     worker.add_socket(&socket);
-    worker.engine.borrow_mut().note_address(connection, || socket.address());
     let early = {
         let mut scratch = worker.scratch.borrow_mut();
         socket.take_early(&mut scratch, |bytes| receive(worker, &socket, bytes))

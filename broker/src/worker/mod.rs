@@ -7,6 +7,7 @@
 //! batch. One task reads all sockets that were woken, so the flush comes after them.
 
 mod authentication;
+mod certificates;
 mod connection;
 mod connection_log;
 mod control;
@@ -14,6 +15,7 @@ mod drain;
 mod enforce;
 mod flush;
 mod handshake;
+mod http_login;
 mod inbox;
 mod inspect;
 mod outbox;
@@ -22,6 +24,7 @@ mod outside_topics;
 mod pinned;
 mod proxy_protocol;
 mod readers;
+mod refused;
 mod revoked;
 mod scram;
 mod signal;
@@ -53,6 +56,7 @@ use broker_cluster::threads::{Clock, ControlQueue, ToHub, ToWorker, WorkerHandle
 use broker_tls::TlsStore;
 
 pub(crate) use drain::Portions;
+pub(crate) use http_login::{Credentials, HttpLogins};
 use state::Worker;
 
 /// From the request to stop until the thread ends, whatever the clients do.

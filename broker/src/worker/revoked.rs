@@ -58,12 +58,11 @@ impl Worker {
         Some(ReasonCode::NotAuthorized)
     }
 
-    /// The reason for the log and the audit trail, if a refused client's certificate is revoked. The
-    /// engine knows only the reason code.
-    pub(super) fn reason_of_revoked(&self, connection: ConnectionId) -> Option<&'static str> {
-        let (socket, listed) = (self.socket(connection)?, self.shared.tls.revoked().listed());
-        let is_revoked = listed.refuses(socket.transport().client_chain());
-        is_revoked.then_some("CertificateRevoked")
+    /// Whether a refused client's certificate is revoked. The engine knows only the reason code.
+    pub(super) fn has_revoked_certificate(&self, connection: ConnectionId) -> bool {
+        let listed = self.shared.tls.revoked().listed();
+        self.socket(connection)
+            .is_some_and(|socket| listed.refuses(socket.transport().client_chain()))
     }
 
     /// Looks at some more sockets; `false` when none has a certificate that is revoked by now.
@@ -85,7 +84,7 @@ impl Worker {
                     transport.client_chain(),
                     "a connection is closed: its certificate is revoked",
                 );
-                self.engine.borrow_mut().kick(self.now(), socket.connection);
+                self.engine.borrow_mut().end_revoked(self.now(), socket.connection);
                 self.flush.set();
             }
         }

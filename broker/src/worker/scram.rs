@@ -12,6 +12,7 @@ use broker_policy::realm::{name_of, user_in};
 use broker_policy::scram::{ClientFirst, ScramChallenge, ScramError};
 use ring::rand::SecureRandom as _;
 
+use super::refused::QUOTA_USED;
 use super::state::Worker;
 
 /// Random bytes of the broker's part of the nonce.
@@ -36,7 +37,7 @@ enum Refusal {
     Exchange(#[from] ScramError),
     #[error("the exchange names another user than connect did")]
     OtherUser,
-    #[error("the user has no SCRAM credential")]
+    #[error("no such user, or it has no SCRAM credential")]
     NoCredential,
     #[error(transparent)]
     Policy(#[from] broker_policy::RefusalReason),
@@ -56,6 +57,7 @@ impl Worker {
             .borrow()
             .get(usize::from(socket.listener.0))
             .is_some_and(|proofs| proofs.password);
+        let given = request.username.clone();
         let begun = match takes_passwords {
             true => begin(request, self.realm_of(socket.listener), self.shared.secret.get()),
             false => Err(Refusal::NotOffered),
@@ -65,7 +67,7 @@ impl Worker {
                 socket.set_exchange(Some(Box::new(exchange)));
                 self.go_on(id, ExchangeOutcome::Continue { data: message.into_bytes().into() });
             }
-            Err(refusal) => self.refuse_exchange(id, &refusal),
+            Err(refusal) => self.refuse_exchange(id, given.as_deref(), &refusal),
         }
     }
 
@@ -73,21 +75,25 @@ impl Worker {
         let Some(socket) = self.socket(id) else { return };
         let exchange = socket.set_exchange(None).ok_or(Refusal::NoExchange);
         let client_id = exchange.as_ref().ok().map(|exchange| exchange.request.client_id.clone());
+        let given = exchange.as_ref().ok().map(|exchange| Arc::clone(&exchange.username));
         match exchange.and_then(|exchange| finish(*exchange, data)) {
             Ok((username, message)) => {
                 self.handle.counters.exchange_verified();
                 if client_id.is_some_and(|id| !self.may_enter(&socket, &username, &id)) {
+                    self.note_refused(id, None, name_of(Some(&username)), QUOTA_USED.into());
                     let reason_code = ReasonCode::QuotaExceeded;
                     return self.go_on(id, ExchangeOutcome::Refused { reason_code });
                 }
                 let data = message.into_bytes().into();
                 self.go_on(id, ExchangeOutcome::Proved { username, data });
             }
-            Err(refusal) => self.refuse_exchange(id, &refusal),
+            Err(refusal) => self.refuse_exchange(id, given.as_deref(), &refusal),
         }
     }
 
-    fn refuse_exchange(&self, id: ConnectionId, refusal: &Refusal) {
+    fn refuse_exchange(&self, id: ConnectionId, username: Option<&str>, refusal: &Refusal) {
+        let username = name_of(username).map(|name| self.shown(name));
+        self.note_refused(id, None, username, refusal.to_string().into());
         self.handle.counters.authentication_refused();
         tracing::debug!(reason = %refusal, "exchange refused");
         let reason_code = match refusal {
@@ -138,10 +144,12 @@ fn begin(
 
 fn finish(exchange: Exchange, data: &[u8]) -> Result<(Arc<str>, String), Refusal> {
     let Exchange { challenge, request, username, is_known } = exchange;
-    let message = challenge.finish(data)?;
+    // Before the look at the user, so that the time tells nothing.
+    let message = challenge.finish(data);
     if !is_known {
         return Err(Refusal::NoCredential);
     }
+    let message = message?;
     request.policy.admits(Some(&username), request.client_id.as_str())?;
     Ok((username, message))
 }

@@ -74,6 +74,16 @@ impl Expiry {
         }
     }
 
+    /// The certificates, each behind its file, in an order that lasts.
+    pub(super) fn certificates(&self) -> Vec<(String, Facts)> {
+        let mut found = Vec::new();
+        for (path, all) in lock(&self.0).iter() {
+            found.extend(all.iter().map(|one| (path.display().to_string(), one.facts.clone())));
+        }
+        found.sort_by_cached_key(|(file, facts)| (file.clone(), facts.key.clone()));
+        found
+    }
+
     /// For each file, the earliest end in it as Unix time.
     pub(super) fn ends(&self) -> Vec<(String, u64)> {
         let files = lock(&self.0);

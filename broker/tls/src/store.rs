@@ -303,6 +303,12 @@ impl TlsStore {
         self.surroundings.expiry.ends()
     }
 
+    /// The certificates in use, each behind its file. Of a general trust store only the last to expire.
+    #[must_use]
+    pub fn certificates(&self) -> Vec<(String, broker_certificates::Facts)> {
+        self.surroundings.expiry.certificates()
+    }
+
     /// Warns of certificates that have passed a threshold.
     pub(super) fn look_at_dates(&self) {
         self.surroundings.expiry.look(self.surroundings.now());

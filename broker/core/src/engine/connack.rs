@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use broker_admin_api::ClientEventKind;
+
 use super::close::WillFate;
 use super::listener::ListenerRules as _;
 use super::{Engine, EngineConfig, Profile};
@@ -19,6 +21,8 @@ impl Engine {
     /// come in, so it leaves no will.
     pub(super) fn refuse_unanswered(&mut self, now: Millis, id: ConnectionId) {
         self.counters.connects_refused += 1;
+        let reason = "the client's maximum packet size is too small for CONNACK";
+        self.note(now, id, ClientEventKind::Refused, reason);
         self.hang_up(now, id, WillFate::Dropped);
     }
 }

@@ -39,7 +39,7 @@ impl Engine {
     }
 
     /// Erases what [`Self::messages_of`] finds, and ends the user's connections and sessions without
-    /// their wills. Returns the start of the next step.
+    /// their wills. Erases its timeline too. Returns the start of the next step.
     pub fn forget(&mut self, now: Millis, person: &PersonRequest, from: usize) -> Option<usize> {
         if from == 0 {
             self.forget_delayed(person);
@@ -57,6 +57,10 @@ impl Engine {
             if is_user(person, session.identity.username.as_deref()) {
                 self.end_without_will(now, slot);
             }
+        }
+        // Last, because the ends of the user's connections are events too.
+        if next.is_none() {
+            self.timeline.forget(&person.username);
         }
         next
     }

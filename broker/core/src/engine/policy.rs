@@ -36,6 +36,11 @@ impl Engine {
         self.close(now, connection, Some(Fault::Login(end)), will);
     }
 
+    /// Ends a connection whose certificate is revoked with 0x98, and drops its will.
+    pub fn end_revoked(&mut self, now: Millis, connection: ConnectionId) {
+        self.close(now, connection, Some(Fault::Revoked), WillFate::Dropped);
+    }
+
     /// A new policy holds: sessions it concerns are looked at again.
     ///
     /// A client that is deleted, suspended, or whose password or certificate no longer counts is
@@ -57,6 +62,7 @@ impl Engine {
     /// with at once. Another policy may begin meanwhile: what is left is looked at by that one.
     pub fn begin_policy(&mut self, now: Millis, policy: Arc<Policy>) {
         let earlier = std::mem::replace(&mut self.policy, policy);
+        self.follow_bans(now);
         let policy = Arc::clone(&self.policy);
         let mut renewal = policy.renewal_since(&earlier);
         if renewal.is_empty() {
@@ -97,6 +103,9 @@ impl Engine {
 
     /// Looks at some more of the sessions that a new policy concerns; `false` when all are done.
     pub fn continue_policy(&mut self, now: Millis) -> bool {
+        if self.continue_bans(now) {
+            return true;
+        }
         let policy = Arc::clone(&self.policy);
         let mut left = PORTION;
         while left > 0 {

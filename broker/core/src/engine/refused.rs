@@ -9,20 +9,24 @@ use super::reason::Fault;
 use crate::codec::PacketType;
 use crate::engine::parts::Deliveries;
 use crate::session::SessionSlot;
-use crate::types::ConnectionId;
+use crate::types::{ClientId, ConnectionId};
 
 impl Deliveries<'_> {
     /// A connection is not let in, for a reason that the driver does not know.
     pub(super) fn tell_refused(
         &mut self,
         connection: ConnectionId,
+        client_id: Option<ClientId>,
         username: Option<Arc<str>>,
         fault: &Fault,
     ) {
         let Some(state) = self.connections.get(connection) else { return };
         let pending = state.stage.pending();
-        let client_id = pending.map(|pending| pending.client_id.clone());
-        let username = username.or_else(|| pending?.identity.as_ref()?.username.clone());
+        let client_id = client_id.or_else(|| Some(pending?.client_id.clone()));
+        let username = username.or_else(|| match &pending?.identity {
+            Some(identity) => identity.username.clone(),
+            None => pending?.given_username.clone(),
+        });
         let text = fault.text(PacketType::ConnAck, self.config);
         let reason = text.unwrap_or_else(|| format!("{:?}", fault.reason_code()).into());
         self.effects.push(Effect::Refused { connection, client_id, username, reason });

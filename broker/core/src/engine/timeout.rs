@@ -1,5 +1,7 @@
 //! Time: connect timeout, Keep Alive, will delay, session expiry, and the end of the engine.
 
+use broker_admin_api::ClientEventKind;
+
 use super::Engine;
 use super::close::WillFate;
 use super::timers::TimerKey;
@@ -65,7 +67,10 @@ impl Engine {
         let Some(connection) = self.connections.get(id) else { return };
         match connection.stage {
             Stage::Closing => {}
-            Stage::AwaitConnect => self.close(now, id, None, WillFate::Dropped),
+            Stage::AwaitConnect => {
+                self.note(now, id, ClientEventKind::Refused, "no CONNECT came in time");
+                self.close(now, id, None, WillFate::Dropped);
+            }
             Stage::Authenticating(_)
             | Stage::Claiming(_)
             | Stage::Attaching(_)

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ClientDetail;
 
 /// Names a user and its topics. The three `/v1/person` routes take it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PersonRequest {
     /// The user name; never empty.
@@ -34,7 +35,7 @@ impl PersonRequest {
 }
 
 /// The place where a search for messages goes on. A caller hands it back unchanged.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PersonCursor {
     /// The next step.
     pub step: PersonStep,
@@ -43,7 +44,7 @@ pub struct PersonCursor {
 }
 
 /// The start of one short step of a search, in the order in which they are taken.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PersonStep {
     /// In this worker, at this session.
@@ -57,7 +58,7 @@ pub enum PersonStep {
 }
 
 /// One broker's knowledge of a user, without messages.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Person {
     /// The client record.
@@ -74,10 +75,13 @@ pub struct Person {
     pub topics: BTreeSet<String>,
     /// Filters with the user's name or Client Identifier that may belong to others too.
     pub uncertain_topics: BTreeSet<String>,
+    /// The user's events in this broker's timeline, the newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<crate::ClientEvent>,
 }
 
 /// A record without its secrets.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PersonRecord {
     /// The record's owner.
     pub owner: String,
@@ -88,7 +92,9 @@ pub struct PersonRecord {
 }
 
 /// The places where a broker keeps messages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum MessagePlace {
     /// The queue of one of the user's sessions.
@@ -104,7 +110,7 @@ pub enum MessagePlace {
 }
 
 /// One page of an export.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PersonMessages {
     /// It may be empty although `next` is set.
     pub messages: Vec<PersonMessage>,
@@ -113,7 +119,7 @@ pub struct PersonMessages {
 }
 
 /// A message in an export.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PersonMessage {
     /// The place where it is kept.
     pub place: MessagePlace,
@@ -135,7 +141,7 @@ pub struct PersonMessage {
 }
 
 /// The progress of an erasure.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Forgotten {
     /// The `after` of the next request; `None` when the erasure is complete.
     pub next: Option<PersonCursor>,

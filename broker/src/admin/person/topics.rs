@@ -5,6 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use broker_admin_api::BanKind;
+use broker_core::bans::Ban;
 use broker_policy::outside::group_of_user;
 use broker_policy::record::Substitution;
 use broker_policy::{Acl, ClientIdPattern, Policy, RecordKey, Role};
@@ -63,7 +65,8 @@ pub(super) fn records_naming(policy: &Policy, name: &str) -> BTreeSet<String> {
         |role: &&Role| role.name == name || role.acls.iter().any(|acl| has_level(&acl.topic, name));
     let roles = policy.roles().filter(names_it).map(|role| RecordKey::role(&role.name));
     let keys = roles.chain([RecordKey::group(name), RecordKey::group(&group_of_user(name))]);
-    let found = keys.filter_map(|key| policy.records().ownership(&key));
+    let ban = Ban::name_of(BanKind::Username, name).map(|ban| RecordKey::of::<Ban>(&ban));
+    let found = keys.chain(ban).filter_map(|key| policy.records().ownership(&key));
     found
         .map(|one| match one.origin.is_empty() {
             true => format!("{} {}", one.key.kind_name(), one.key.name()),

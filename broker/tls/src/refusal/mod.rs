@@ -5,8 +5,9 @@ mod reason;
 use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
-use broker_certificates::name::name_of;
+use broker_certificates::name::{common_name, name_of};
 use rustls::pki_types::CertificateDer;
 
 use self::reason::reason;
@@ -31,22 +32,37 @@ pub(super) fn remember(certificate: &CertificateDer<'_>) {
 #[error("nothing came")]
 pub struct NothingCame;
 
+/// A client's handshake that has failed.
+#[derive(Debug)]
+pub struct FailedHandshake {
+    /// Why, and what to do.
+    pub reason: String,
+    /// The common name in the client's certificate, if that was refused. Nothing has proved it.
+    pub name: Option<Arc<str>>,
+}
+
 /// Logs why a client's handshake with a listener failed; of many a few a second, and how many more.
-pub fn tell(listener: &str, address: Option<SocketAddr>, error: &io::Error) {
+/// Returns `None` if the client has said nothing.
+pub fn tell(
+    listener: &str,
+    address: Option<SocketAddr>,
+    error: &io::Error,
+) -> Option<FailedHandshake> {
     let refused = REFUSED.take();
     let said_nothing = error.get_ref().is_some_and(|inner| inner.is::<NothingCame>());
     if said_nothing {
-        return tracing::debug!(?address, listener, "a client left before it said anything");
-    }
-    if !LIMIT.allows_one() {
-        return;
+        tracing::debug!(?address, listener, "a client left before it said anything");
+        return None;
     }
     let certificate = refused.as_ref().filter(|_| reason::is_about_certificate(error));
-    tracing::warn!(
-        listener,
-        address = address.map(tracing::field::display),
-        certificate = certificate.map(name_of),
-        "a client's handshake failed: {}",
-        reason(error, certificate)
-    );
+    let reason = reason(error, certificate);
+    if LIMIT.allows_one() {
+        tracing::warn!(
+            listener,
+            address = address.map(tracing::field::display),
+            certificate = certificate.map(name_of),
+            "a client's handshake failed: {reason}"
+        );
+    }
+    Some(FailedHandshake { reason, name: certificate.and_then(common_name) })
 }

@@ -107,9 +107,11 @@ impl Inventory {
             (all.record, all.named_in, all.source) = (one.record, one.named_in, one.source);
             all.cached.extend(one.cached);
             all.sessions.extend(one.sessions);
+            all.events.extend(one.events);
             all.topics.extend(one.topics);
             all.uncertain_topics.extend(one.uncertain_topics);
         }
+        all.events.sort_by_key(|event| std::cmp::Reverse(event.at_ms));
         // The broker with the connection knows more of a durable session than the state does.
         all.sessions
             .sort_by_cached_key(|one| (one.summary.client_id.clone(), one.connection.is_none()));

@@ -1,13 +1,11 @@
 //! Messages on their way from this engine into feeds.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::settle::Verdict;
 use super::{DurablePart, Reach, Wait};
 use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
-use crate::connection::slot_of;
 use crate::durable_sessions::{MessageForm, Operation, SessionStore};
 use crate::engine::parts::Proposals;
 use crate::engine::publish::expiry;
@@ -28,8 +26,6 @@ const OFFER_BYTES: usize = 256;
 /// An engine's part in feeds. It holds no memory until a feed exists.
 #[derive(Debug, Default)]
 pub(super) struct Feeding {
-    /// The clients' addresses, by the slot of their connection.
-    addresses: Vec<Option<(ConnectionId, Option<SocketAddr>)>>,
     offered_bytes: usize,
     /// Connections that are not read until the log has caught up, each once.
     slowed: Vec<ConnectionId>,
@@ -45,23 +41,6 @@ impl Engine {
             durable.keeps_sessions = false;
         }
         engine
-    }
-
-    /// The driver calls this before [`Self::receive`]. It asks for the client's address once for
-    /// each connection, and only while feeds exist.
-    #[inline]
-    pub fn note_address(&mut self, id: ConnectionId, address: impl FnOnce() -> Option<SocketAddr>) {
-        if self.durable.has_feeds()
-            && let Some(durable) = self.durable.get_mut()
-        {
-            let (addresses, slot) = (&mut durable.feeding.addresses, slot_of(id) as usize);
-            if addresses.len() <= slot {
-                addresses.resize(slot + 1, None);
-            }
-            if addresses[slot].is_none_or(|(known, _)| known != id) {
-                addresses[slot] = Some((id, address()));
-            }
-        }
     }
 
     /// The log has answered for a message that nobody waits for.
@@ -126,12 +105,6 @@ impl DurablePart {
         route.is_fed
     }
 
-    /// The client's address, if it has sent something while feeds existed.
-    pub(in crate::engine) fn address_of(&self, id: ConnectionId) -> Option<SocketAddr> {
-        let (known, address) = (*self.proposer()?.feeding.addresses.get(slot_of(id) as usize)?)?;
-        address.filter(|_| known == id)
-    }
-
     /// The bytes of uncommitted messages that nobody waits for.
     pub(in crate::engine) fn offered_bytes(&self) -> usize {
         self.proposer().map_or(0, |durable| durable.feeding.offered_bytes)
@@ -153,7 +126,7 @@ impl Proposals<'_> {
         let Some(session) = self.sessions.get(slot) else { return Stamp::of(now, "", None) };
         let connection = session.connection.and_then(|slot| self.connections.at(slot));
         Stamp {
-            address: connection.and_then(|connection| self.durable.address_of(connection.id)),
+            address: connection.and_then(|connection| self.connections.address(connection.id)),
             from_bridge: connection.is_some_and(|connection| connection.is_bridge),
             ..Stamp::of(now, session.client_id.as_str(), session.identity.username.as_deref())
         }

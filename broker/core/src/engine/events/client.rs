@@ -61,7 +61,7 @@ impl Engine {
         };
         fields["reason_code"] = json!(connack_reason(reason_code, connection.version));
         let stamp = Stamp::of(now, client_id, username.or(connection.certificate_name.as_deref()));
-        let stamp = Stamp { address: self.durable.address_of(id), ..stamp };
+        let stamp = Stamp { address: self.connections.address(id), ..stamp };
         self.emit_of_connection(Event::ConnAck, id, stamp, fields);
     }
 
@@ -139,7 +139,7 @@ pub(in crate::engine) fn disconnect_reason(fault: Option<Fault>) -> String {
         Some(ReasonCode::AdministrativeAction) => "kicked",
         Some(ReasonCode::KeepAliveTimeout) => "keepalive_timeout",
         Some(ReasonCode::SessionTakenOver) => "takenover",
-        Some(reason_code) => return snake_case(reason_code),
+        Some(reason_code) => return snake_case(&format!("{reason_code:?}")),
     };
     word.to_owned()
 }
@@ -151,13 +151,14 @@ fn connack_reason(reason_code: ReasonCode, version: ProtocolVersion) -> String {
         (ReasonCode::UnsupportedProtocolVersion, false) => "unacceptable_protocol_version",
         (ReasonCode::BadUserNameOrPassword, false) => "malformed_username_or_password",
         (ReasonCode::NotAuthorized, false) => "unauthorized_client",
-        _ => return snake_case(reason_code),
+        _ => return snake_case(&format!("{reason_code:?}")),
     };
     word.to_owned()
 }
 
-pub(super) fn snake_case(reason_code: ReasonCode) -> String {
-    let name = format!("{reason_code:?}").replace("QoS", "Qos").replace("UserName", "Username");
+/// The name of a reason code in lower case, with `_` between its words.
+pub(in crate::engine) fn snake_case(name: &str) -> String {
+    let name = name.replace("QoS", "Qos").replace("UserName", "Username");
     let mut word = String::new();
     for letter in name.chars() {
         if letter.is_ascii_uppercase() && !word.is_empty() {

@@ -6,7 +6,7 @@ mod message;
 
 use serde_json::{Value, json};
 
-pub(super) use client::{Attempt, disconnect_reason};
+pub(super) use client::{Attempt, disconnect_reason, snake_case};
 pub use message::LOOP_GUARD_PROPERTY;
 
 use super::Engine;
@@ -99,7 +99,7 @@ impl Deliveries<'_> {
         }
         let session = self.sessions.get(slot)?;
         let connection = session.connection.and_then(|slot| self.connections.at(slot));
-        let address = connection.and_then(|connection| self.durable.address_of(connection.id));
+        let address = connection.and_then(|connection| self.connections.address(connection.id));
         let username = session.identity.username.as_deref();
         Some(Stamp { address, ..Stamp::of(now, session.client_id.as_str(), username) })
     }

@@ -41,7 +41,7 @@ fn queue(rig: &Rig) -> Vec<Queued> {
 fn a_message_of_any_qos_is_stamped_and_is_acknowledged_after_the_commit() {
     for mut rig in rigs() {
         let (pump, address) = (rig.client("pump"), "127.0.0.1:4711".parse().ok());
-        rig.engine.note_address(pump, || address);
+        rig.engine.note_address(pump, address);
         rig.answers.sessions = false;
         let sent = [(AtLeastOnce, false), (AtMostOnce, false), (ExactlyOnce, true)];
         for (id, (qos, retain)) in (1..).zip(sent) {

@@ -49,7 +49,7 @@ fn whoever_is_not_let_in_is_told_with_the_reason() {
     rig.engine.claimed(rig.now, id, crate::engine::ClaimOutcome::Unavailable);
     rig.settle();
     let told = told(&mut rig);
-    assert!(told[0].starts_with("?: ") && told[1].starts_with("a: "), "{told:?}");
+    assert!(told[0].starts_with("w: ") && told[1].starts_with("a: "), "{told:?}");
     assert!(told.iter().all(|line| line.len() > 10), "{told:?}");
 }
 

@@ -1,0 +1,234 @@
+//! Bans: a kind of record, and the form in which an engine looks them up. Pure.
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher as _, Hash as _, Hasher as _};
+use std::net::IpAddr;
+
+use broker_admin_api::BanKind;
+use broker_policy::records::Kind;
+use broker_policy::{Policy, Record, RecordKey};
+use foldhash::quality::FixedState;
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+
+use crate::types::Millis;
+
+/// Longest banned name. With its kind it fits the name of a record.
+const VALUE_BYTES_MAX: usize = 1_000;
+const REASON_BYTES_MAX: usize = 256;
+
+/// The record `ban/KIND:VALUE`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ban {
+    name: String,
+    /// What the value is.
+    pub kind: BanKind,
+    /// The name, address or network, in its one spelling.
+    pub value: String,
+    /// When it lapses, Unix seconds.
+    pub expires_at: u32,
+    /// A note for other operators.
+    pub reason: String,
+    /// When it was made, Unix seconds.
+    pub created_at: i64,
+}
+
+impl Ban {
+    /// A ban that is made at `now` and lapses at `until`, both in Unix seconds.
+    ///
+    /// # Errors
+    /// A sentence that says what to change.
+    pub fn new(
+        kind: BanKind,
+        value: &str,
+        until: i64,
+        reason: String,
+        now: i64,
+    ) -> Result<Self, String> {
+        let expires_at = u32::try_from(until).ok().filter(|_| until > now);
+        let expires_at =
+            expires_at.ok_or("until: give a time in Unix seconds, after now and before 2106")?;
+        if reason.len() > REASON_BYTES_MAX {
+            return Err(format!("reason: give at most {REASON_BYTES_MAX} bytes"));
+        }
+        let (name, value) = (Self::name_of(kind, value)?, spelled(kind, value)?);
+        Ok(Self { name, kind, value, expires_at, reason, created_at: now })
+    }
+
+    /// The name of the record that bans this value.
+    ///
+    /// # Errors
+    /// The value can't be banned. The sentence says what to change.
+    pub fn name_of(kind: BanKind, value: &str) -> Result<String, String> {
+        let prefix = match kind {
+            BanKind::ClientId => "client_id",
+            BanKind::Username => "username",
+            BanKind::Address => "address",
+        };
+        Ok(format!("{prefix}:{}", spelled(kind, value)?))
+    }
+
+    /// Whether it is over at this Unix second.
+    #[must_use]
+    pub fn has_lapsed(&self, now: i64) -> bool {
+        i64::from(self.expires_at) <= now
+    }
+}
+
+impl Kind for Ban {
+    const KIND: &'static str = "ban";
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        let is_named = Self::name_of(self.kind, &self.value)? == self.name;
+        if is_named { Ok(()) } else { Err("name a ban KIND:VALUE".to_owned()) }
+    }
+}
+
+fn spelled(kind: BanKind, value: &str) -> Result<String, String> {
+    if kind == BanKind::Address {
+        let network = network(value)?;
+        let is_one = network.prefix_len() == network.max_prefix_len();
+        return Ok(if is_one { network.addr().to_string() } else { network.to_string() });
+    }
+    if (1..=VALUE_BYTES_MAX).contains(&value.len()) && !value.contains(char::is_control) {
+        return Ok(value.to_owned());
+    }
+    Err(format!(
+        "value: give 1 to {VALUE_BYTES_MAX} bytes without control characters, or ban the address"
+    ))
+}
+
+fn network(text: &str) -> Result<IpNet, String> {
+    let network = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+    let network = network.map_err(|_| {
+        "value: give an address without a port, or a network such as 192.0.2.0/24".to_owned()
+    })?;
+    // Clients with IPv4 count as such on a listener for both families too.
+    let network = match (network.trunc().addr().to_canonical(), network) {
+        (address @ IpAddr::V4(_), IpNet::V6(mapped)) => {
+            IpNet::new(address, mapped.prefix_len().saturating_sub(96)).unwrap_or(network)
+        }
+        _ => network.trunc(),
+    };
+    match network.prefix_len() {
+        0 => Err("value: this network holds every client: give a smaller one".to_owned()),
+        _ => Ok(network),
+    }
+}
+
+/// The bans of a policy, each with its end in Unix seconds.
+#[derive(Debug, Default)]
+pub(crate) struct Bans {
+    /// A digest of the records.
+    mark: u64,
+    client_ids: HashMap<String, u32>,
+    usernames: HashMap<String, u32>,
+    networks: HashMap<IpNet, u32>,
+    prefix_lengths: BTreeSet<u8>,
+    /// The end of the last one.
+    over_at: Millis,
+}
+
+impl Bans {
+    pub(crate) fn of(policy: &Policy) -> Self {
+        let mut bans = Self { mark: mark_of(policy), ..Self::default() };
+        for Ban { kind, value, expires_at, .. } in policy.all() {
+            bans.over_at = bans.over_at.max(millis(expires_at));
+            match kind {
+                BanKind::ClientId => bans.client_ids.insert(value, expires_at),
+                BanKind::Username => bans.usernames.insert(value, expires_at),
+                BanKind::Address => network(&value).ok().and_then(|network| {
+                    bans.prefix_lengths.insert(network.prefix_len());
+                    bans.networks.insert(network, expires_at)
+                }),
+            };
+        }
+        bans
+    }
+
+    /// Whether the policy has these bans and no others.
+    pub(crate) fn are_those_of(&self, policy: &Policy) -> bool {
+        self.mark == mark_of(policy)
+    }
+
+    #[inline]
+    pub(crate) fn any_holds(&self, now: Millis) -> bool {
+        now < self.over_at
+    }
+
+    /// The kind and the end of the longest ban that holds for a client.
+    pub(crate) fn find(
+        &self,
+        now: Millis,
+        client_id: &str,
+        username: Option<&str>,
+        address: Option<IpAddr>,
+    ) -> Option<(BanKind, u32)> {
+        let networks = self.prefix_lengths.iter().map(|length| {
+            let network = IpNet::new(address?.to_canonical(), *length).ok()?;
+            self.networks.get(&network.trunc())
+        });
+        let names = [
+            (BanKind::ClientId, self.client_ids.get(client_id)),
+            (BanKind::Username, username.and_then(|name| self.usernames.get(name))),
+        ];
+        let all = names.into_iter().chain(networks.map(|until| (BanKind::Address, until)));
+        let found = all.filter_map(|(kind, until)| Some((kind, *until?)));
+        found.max_by_key(|(_, until)| *until).filter(|(_, until)| now < millis(*until))
+    }
+}
+
+fn millis(seconds: u32) -> Millis {
+    Millis(u64::from(seconds) * 1_000)
+}
+
+fn mark_of(policy: &Policy) -> u64 {
+    let mut hasher = FixedState::default().build_hasher();
+    for record in policy.records().of_kind(RecordKey::of::<Ban>("")) {
+        if let Record::Other(ban) = record {
+            ban.body.hash(&mut hasher);
+        }
+    }
+    hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_has_one_spelling() {
+        for (given, name) in [
+            ("192.0.2.7", "address:192.0.2.7"),
+            ("192.0.2.7/32", "address:192.0.2.7"),
+            ("192.0.2.7/24", "address:192.0.2.0/24"),
+            ("::ffff:192.0.2.7", "address:192.0.2.7"),
+            ("::ffff:192.0.2.7/120", "address:192.0.2.0/24"),
+            ("2001:DB8:0::1/64", "address:2001:db8::/64"),
+        ] {
+            assert_eq!(Ban::name_of(BanKind::Address, given).unwrap(), name);
+        }
+    }
+
+    #[test]
+    fn a_ban_that_can_not_be_meant_is_refused_with_the_field_to_change() {
+        let long = "x".repeat(1_001);
+        for (kind, value, until, reason, field) in [
+            (BanKind::Address, "192.0.2.7:1883", 200, "", "value"),
+            (BanKind::Address, "0.0.0.0/0", 200, "", "value"),
+            (BanKind::ClientId, "", 200, "", "value"),
+            (BanKind::ClientId, &long, 200, "", "value"),
+            (BanKind::Username, "a\nb", 200, "", "value"),
+            (BanKind::Username, "ann", 100, "", "until"),
+            (BanKind::Username, "ann", 1_800_000_000_000, "", "until"),
+            (BanKind::Username, "ann", 200, &long, "reason"),
+        ] {
+            let message = Ban::new(kind, value, until, reason.to_owned(), 100).unwrap_err();
+            assert!(message.starts_with(field), "{message}");
+        }
+    }
+}

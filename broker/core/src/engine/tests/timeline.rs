@@ -1,0 +1,56 @@
+//! The timeline says why each connection has ended.
+
+use broker_admin_api::PersonRequest;
+
+use super::rig::*;
+use crate::codec::ReasonCode;
+use crate::codec::packet::*;
+use crate::engine::EngineConfig;
+
+fn told(rig: &Rig) -> Vec<String> {
+    let events = rig.engine.timeline(0).entries.into_iter().map(|entry| entry.event(""));
+    let name = |name: Option<String>| name.unwrap_or_default();
+    events.map(|it| format!("{} {:?} {}", name(it.client_id), it.kind, it.reason)).collect()
+}
+
+#[test]
+fn each_end_has_its_cause_in_words() {
+    let mut rig = Rig::new();
+    let id = rig.client("polite");
+    rig.send(id, &Packet::Disconnect(Disconnect::new(ReasonCode::Success)));
+    let id = rig.client("lost");
+    rig.lose(id);
+    rig.connect(Connect { keep_alive_seconds: 2, ..connect("silent") });
+    rig.wait(3_000);
+    rig.client("twin");
+    rig.client("twin");
+    let id = rig.open();
+    rig.send_bytes(id, b"GET / HTTP/1.1\r\n");
+    let probe = rig.open();
+    rig.lose(probe);
+    let expected = [
+        "polite Connected",
+        "polite Disconnected the client sent DISCONNECT",
+        "lost Connected",
+        "lost Disconnected the connection was closed or lost",
+        "silent Connected",
+        "silent Disconnected the keep-alive ran out",
+        "twin Connected",
+        "twin TakenOver",
+        " Refused what came is no valid CONNECT",
+    ];
+    let told = told(&rig);
+    assert_eq!(told.len(), expected.len(), "{told:#?}");
+    assert!(told.iter().zip(expected).all(|(line, start)| line.starts_with(start)), "{told:#?}");
+}
+
+#[test]
+fn an_erasure_takes_the_users_events_with_the_end_that_it_causes() {
+    let mut rig = Rig::with(EngineConfig::default(), policy(&["ann", "bob"], &[]));
+    for name in ["ann", "bob"] {
+        rig.connect(Connect { user_name: Some(name), ..connect(name) });
+    }
+    let ann = PersonRequest { username: "ann".into(), ..PersonRequest::default() };
+    assert_eq!(rig.engine.forget(rig.now, &ann, 0), None);
+    assert_eq!(told(&rig), ["bob Connected "]);
+}

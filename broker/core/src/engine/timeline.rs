@@ -1,0 +1,145 @@
+//! Writes the timeline: who came, who was refused and who left, each with the cause in words.
+
+use std::borrow::Cow;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use broker_admin_api::ClientEventKind;
+use broker_policy::realm::name_of;
+
+use super::Engine;
+use super::reason::Fault;
+use crate::codec::{PacketType, ReasonCode};
+use crate::timeline::{Entry, Portion, cut, shared};
+use crate::types::{ClientId, ConnectionId, Millis};
+
+/// A client that is not let in, as far as the driver knows it.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Applicant<'a> {
+    /// Where it comes from.
+    pub address: Option<SocketAddr>,
+    /// Its Client Identifier.
+    pub client_id: Option<&'a str>,
+    /// The user that it claims to be. It must be no token.
+    pub username: Option<&'a str>,
+}
+
+impl Engine {
+    /// The driver says where a connection comes from, before its first [bytes](Self::receive).
+    pub fn note_address(&mut self, id: ConnectionId, address: Option<SocketAddr>) {
+        self.connections.set_address(id, address);
+    }
+
+    /// The address that was [noted](Self::note_address). It is known after the client has gone too.
+    #[must_use]
+    pub fn address_of(&self, id: ConnectionId) -> Option<SocketAddr> {
+        self.connections.address(id)
+    }
+
+    /// The Client Identifier of a connection that is open, or that waits for its CONNACK.
+    #[must_use]
+    pub fn client_id_of(&self, id: ConnectionId) -> Option<&ClientId> {
+        let connection = self.connections.get(id)?;
+        match connection.stage.pending() {
+            Some(pending) => Some(&pending.client_id),
+            None => Some(&self.sessions.get(connection.session?)?.client_id),
+        }
+    }
+
+    /// Adds a refusal to the timeline. The driver does this for its own, and for each
+    /// [`Effect::Refused`](super::Effect::Refused): it knows which names may be secrets.
+    pub fn note_refused(&mut self, now: Millis, who: Applicant<'_>, reason: Cow<'static, str>) {
+        let kept =
+            |name: Option<&str>| name.filter(|name| !name.is_empty()).map(cut).map(Arc::from);
+        let reason = if reason.contains(' ') { reason } else { in_words(&reason).into() };
+        let entry = Entry::new(now, ClientEventKind::Refused, who.address, reason);
+        let (client_id, username) = (kept(who.client_id), kept(who.username));
+        self.timeline.record(Entry { client_id, username, ..entry });
+    }
+
+    /// The step of a reading of the timeline that starts at `from`. A reading starts at 0.
+    #[must_use]
+    pub fn timeline(&self, from: u64) -> Portion {
+        self.timeline.portion(from)
+    }
+
+    /// Adds an event of a connection, with the names that it has proved.
+    pub(super) fn note(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        kind: ClientEventKind,
+        reason: impl Into<Cow<'static, str>>,
+    ) {
+        let Some(connection) = self.connections.get(id) else { return };
+        let mut entry = Entry::new(now, kind, self.connections.address(id), reason.into());
+        let session = connection.session.and_then(|slot| self.sessions.get(slot));
+        let (client_id, identity) = match (session, connection.stage.pending()) {
+            (Some(session), _) => {
+                entry.claims = [session.claim; 2];
+                (Some(&session.client_id), Some(&session.identity))
+            }
+            (None, Some(pending)) => (Some(&pending.client_id), pending.identity.as_ref()),
+            (None, None) => (None, None),
+        };
+        entry.client_id = client_id.map(|client_id| shared(client_id.to_shared()));
+        entry.username = identity.and_then(|identity| {
+            let stored = identity.username.as_ref()?;
+            let name = name_of(Some(stored))?;
+            Some(shared(if name.len() == stored.len() { Arc::clone(stored) } else { name.into() }))
+        });
+        self.timeline.record(entry);
+    }
+
+    /// The Network Connection has ended by itself. One without a CONNECT may be a health check.
+    pub(super) fn note_lost(&mut self, now: Millis, id: ConnectionId) {
+        let Some(connection) = self.connections.get(id) else { return };
+        let reason = match (connection.is_open(), connection.stage.pending()) {
+            (true, _) => "the connection was closed or lost without DISCONNECT",
+            (false, Some(_)) => "the client left before its CONNECT was answered",
+            (false, None) => return,
+        };
+        self.note(now, id, ClientEventKind::Disconnected, reason);
+    }
+
+    /// The client has sent DISCONNECT.
+    pub(super) fn note_goodbye(&mut self, now: Millis, id: ConnectionId, code: ReasonCode) {
+        let reason: Cow<'_, _> = match code {
+            ReasonCode::Success => "the client sent DISCONNECT".into(),
+            _ => format!("the client sent DISCONNECT: {}", in_words(&format!("{code:?}"))).into(),
+        };
+        self.note(now, id, ClientEventKind::Disconnected, reason);
+    }
+
+    /// The broker ends a connection. One that is not open has had its refusal.
+    pub(super) fn note_closed(&mut self, now: Millis, id: ConnectionId, fault: Option<Fault>) {
+        if !self.connections.get(id).is_some_and(|connection| connection.is_open()) {
+            return;
+        }
+        let reason = match fault {
+            None => "the broker could not store a message or send an answer".into(),
+            Some(Fault::Code(ReasonCode::SessionTakenOver)) => {
+                let reason = "taken over by another connection with this client identifier";
+                return self.note(now, id, ClientEventKind::TakenOver, reason);
+            }
+            Some(Fault::Code(ReasonCode::KeepAliveTimeout)) => {
+                "the keep-alive ran out: nothing arrived for one and a half intervals".into()
+            }
+            Some(Fault::Code(ReasonCode::ServerShuttingDown)) => {
+                "the broker was drained or shut down".into()
+            }
+            Some(Fault::Code(ReasonCode::AdministrativeAction)) => {
+                "the user was deleted, suspended or changed, so its login ended".into()
+            }
+            Some(fault) => fault
+                .text(PacketType::Disconnect, &self.config)
+                .unwrap_or_else(|| in_words(&format!("{:?}", fault.reason_code())).into()),
+        };
+        self.note(now, id, ClientEventKind::Disconnected, reason);
+    }
+}
+
+/// The name of a reason code, such as `ServerBusy`, as separate words.
+fn in_words(name: &str) -> String {
+    super::events::snake_case(name).replace('_', " ")
+}

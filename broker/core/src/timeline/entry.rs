@@ -1,0 +1,161 @@
+//! One event of a connection.
+
+use std::borrow::Cow;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use broker_admin_api::{ClientEvent, ClientEventKind, ClientEventQuery};
+use serde::{Deserialize, Serialize};
+
+use crate::types::{Claim, Millis};
+
+/// A client chooses its names, before any login. Longer ones are cut.
+const NAME_BYTES_MAX: usize = 256;
+const REASON_BYTES_MAX: usize = 512;
+/// How far a takeover and its CONNACK may lie apart, by the clocks of two brokers.
+const SUCCESSION_MILLIS: u64 = 30_000;
+
+/// A name as the timeline keeps it.
+#[must_use]
+pub fn cut(name: &str) -> &str {
+    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+}
+
+/// The same, without a copy where the name is short.
+pub(crate) fn shared(name: Arc<str>) -> Arc<str> {
+    if name.len() <= NAME_BYTES_MAX { name } else { cut(&name).into() }
+}
+
+/// The place of an entry among those of one broker. A later one is greater.
+pub type Position = (u64, Claim, u32, u8);
+
+/// An event and its repeats. Brokers send it to each other as JSON.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// What has happened.
+    pub kind: ClientEventKind,
+    /// When it last happened, Unix milliseconds.
+    pub at_ms: u64,
+    /// The Client Identifier, [cut].
+    pub client_id: Option<Arc<str>>,
+    /// What the client calls its user, [cut].
+    pub(crate) username: Option<Arc<str>>,
+    /// With the port of the last time.
+    pub(crate) address: Option<(IpAddr, u16)>,
+    pub(crate) reason: Cow<'static, str>,
+    pub(crate) count: u32,
+    pub(crate) first_at_ms: u64,
+    /// The claims of the first and the last connection; zero for one that had none.
+    pub(crate) claims: [Claim; 2],
+    /// Numbers the events of one worker.
+    pub(crate) order: u32,
+    pub(crate) worker: u8,
+}
+
+impl Entry {
+    /// An event of a client without names.
+    #[inline]
+    pub(crate) fn new(
+        now: Millis,
+        kind: ClientEventKind,
+        address: Option<SocketAddr>,
+        reason: Cow<'static, str>,
+    ) -> Self {
+        let reason = match reason.len() > REASON_BYTES_MAX {
+            true => reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned().into(),
+            false => reason,
+        };
+        Self {
+            kind,
+            at_ms: now.0,
+            client_id: None,
+            username: None,
+            address: address.map(|address| (address.ip().to_canonical(), address.port())),
+            reason,
+            count: 1,
+            first_at_ms: now.0,
+            claims: [Claim::default(); 2],
+            order: 0,
+            worker: 0,
+        }
+    }
+
+    pub(crate) fn ip(&self) -> Option<IpAddr> {
+        self.address.map(|(ip, _)| ip)
+    }
+
+    /// The client's address and port.
+    #[must_use]
+    pub fn place(&self) -> Option<String> {
+        self.address.map(|address| SocketAddr::from(address).to_string())
+    }
+
+    /// The bytes of its texts on the heap.
+    pub(super) fn text_bytes(&self) -> usize {
+        let bytes = |name: &Option<Arc<str>>| name.as_deref().map_or(0, str::len);
+        let reason = if let Cow::Owned(reason) = &self.reason { reason.capacity() } else { 0 };
+        bytes(&self.client_id) + bytes(&self.username) + reason
+    }
+
+    /// Within one millisecond the claims tell which of two connections came later.
+    #[must_use]
+    pub const fn position(&self) -> Position {
+        (self.at_ms, self.claims[1], self.order, self.worker)
+    }
+
+    /// Whether it is about this user.
+    #[must_use]
+    pub fn is_of(&self, username: &str) -> bool {
+        self.username.as_deref() == Some(cut(username))
+    }
+
+    /// Whether it meets the conditions of a query.
+    #[must_use]
+    pub fn matches(&self, query: &ClientEventQuery) -> bool {
+        let has = |text: Option<&str>| text.is_some_and(|text| text.contains(&query.search));
+        let client_id = self.client_id.as_deref();
+        query.client_id.as_deref().is_none_or(|wanted| client_id == Some(cut(wanted)))
+            && query.username.as_deref().is_none_or(|wanted| self.is_of(wanted))
+            && (!query.only_refused || self.kind == ClientEventKind::Refused)
+            && (has(Some(&self.reason))
+                || has(client_id)
+                || has(self.username.as_deref())
+                || has(self.place().as_deref()))
+    }
+
+    /// Whether this may be the connection that has replaced `earlier`. The one with the least result is.
+    ///
+    /// That is the one with the next claim. A folded entry hides the claims between its first and its
+    /// last, and two devices that share an identifier take turns: so another address comes first.
+    #[must_use]
+    pub fn follows(&self, earlier: &Self) -> Option<(u8, Claim)> {
+        let ([first, last], replaced) = (self.claims, earlier.claims[1]);
+        let is_later = self.kind == ClientEventKind::Connected
+            && self.client_id == earlier.client_id
+            && last > replaced
+            && self.first_at_ms <= earlier.at_ms + SUCCESSION_MILLIS
+            && earlier.at_ms <= self.at_ms + SUCCESSION_MILLIS;
+        is_later.then(|| match (first > replaced, self.ip() == earlier.ip()) {
+            (false, false) => (0, last),
+            (true, _) => (1, first),
+            (false, true) => (2, last),
+        })
+    }
+
+    /// The entry as the admin API shows it.
+    #[must_use]
+    pub fn event(&self, broker: &str) -> ClientEvent {
+        ClientEvent {
+            at_ms: self.at_ms,
+            count: self.count,
+            first_at_ms: self.first_at_ms,
+            broker: broker.to_owned(),
+            kind: self.kind,
+            client_id: self.client_id.as_deref().map(str::to_owned),
+            username: self.username.as_deref().map(str::to_owned),
+            address: self.place(),
+            reason: self.reason.to_string(),
+            taken_over_by: None,
+        }
+    }
+}

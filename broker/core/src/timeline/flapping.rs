@@ -1,0 +1,85 @@
+//! Which clients connect again and again.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use broker_admin_api::{ClientEventKind, FlappingClient, FlappingList};
+use serde::{Deserialize, Serialize};
+
+use super::Entry;
+
+/// Entries count whose last event is younger than this.
+pub const FLAPPING_WINDOW_SECONDS: u32 = 300;
+/// A client flaps from this many attempts on.
+const ATTEMPTS_MIN: u32 = 5;
+const LISTED_MAX: usize = 200;
+const ADDRESSES_MAX: usize = 8;
+
+/// What some entries say of one client. Brokers send it to each other as JSON.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Restless {
+    client: FlappingClient,
+    /// The time of the client's last reason; 0 if there is none.
+    reason_at_ms: u64,
+}
+
+impl Restless {
+    /// `None` for an entry without a Client Identifier.
+    #[must_use]
+    pub fn of(entry: &Entry) -> Option<Self> {
+        let count_of = |kind| if entry.kind == kind { entry.count } else { 0 };
+        let client = FlappingClient {
+            client_id: entry.client_id.as_deref()?.to_owned(),
+            username: entry.username.as_deref().map(str::to_owned),
+            connects: count_of(ClientEventKind::Connected),
+            refusals: count_of(ClientEventKind::Refused),
+            window_seconds: FLAPPING_WINDOW_SECONDS,
+            addresses: entry.ip().iter().map(ToString::to_string).collect(),
+            last_reason: entry.reason.to_string(),
+            last_at_ms: entry.at_ms,
+        };
+        Some(Self { client, reason_at_ms: if entry.reason.is_empty() { 0 } else { entry.at_ms } })
+    }
+
+    /// One for each client, the most restless first.
+    pub fn summed(all: impl IntoIterator<Item = Self>) -> Vec<Self> {
+        let mut by_client = HashMap::<String, Self>::new();
+        for one in all {
+            match by_client.get_mut(&one.client.client_id) {
+                Some(sum) => sum.add(one),
+                None => drop(by_client.insert(one.client.client_id.clone(), one)),
+            }
+        }
+        let mut sums: Vec<_> = by_client.into_values().collect();
+        sums.sort_by_cached_key(|sum| (Reverse(sum.attempts()), sum.client.client_id.clone()));
+        sums
+    }
+
+    fn add(&mut self, other: Self) {
+        let (sum, more) = (&mut self.client, other.client);
+        sum.connects = sum.connects.saturating_add(more.connects);
+        sum.refusals = sum.refusals.saturating_add(more.refusals);
+        sum.addresses.extend(more.addresses);
+        sum.addresses.sort();
+        sum.addresses.dedup();
+        sum.addresses.truncate(ADDRESSES_MAX);
+        if more.last_at_ms >= sum.last_at_ms {
+            (sum.last_at_ms, sum.username) = (more.last_at_ms, more.username);
+        }
+        if other.reason_at_ms > self.reason_at_ms {
+            (self.reason_at_ms, sum.last_reason) = (other.reason_at_ms, more.last_reason);
+        }
+    }
+
+    const fn attempts(&self) -> u32 {
+        self.client.connects.saturating_add(self.client.refusals)
+    }
+}
+
+/// The clients that flap, by what all brokers say.
+pub fn flapping(all: impl IntoIterator<Item = Restless>) -> FlappingList {
+    let sums = Restless::summed(all).into_iter();
+    let mut clients = sums.take_while(|sum| sum.attempts() >= ATTEMPTS_MIN).map(|sum| sum.client);
+    let listed = clients.by_ref().take(LISTED_MAX).collect();
+    FlappingList { clients: listed, more: clients.next().is_some() }
+}

@@ -1,0 +1,108 @@
+//! The routes of bans.
+
+use std::cmp::Reverse;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Operator, Viewer};
+use broker_admin_api::{BanChanged, BanList, BanRequest, BanSummary, Reason, UnbanRequest, path};
+use broker_core::bans::Ban;
+use broker_core::cluster_state::Feature;
+use broker_policy::{Edit, Policy, Record, RecordKey};
+use broker_records::{Actor, Kind as _, Owner};
+
+use super::AdminContext;
+use super::console::{self, RECORDS_MAX, invalid};
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, get, post};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Viewer, path::BANS, list, "The bans in force."),
+        post(Operator, path::BANS, ban, "Bans a client identifier, user or address until a time."),
+        post(Operator, path::BANS_REMOVE, remove, "Ends a ban before its time."),
+    ]
+}
+
+async fn list(State(context): State<AdminContext>) -> Json<BanList> {
+    let (policy, now) = (context.records.current(), jiff::Timestamp::now().as_second());
+    let shown = |ban: Ban| BanSummary {
+        kind: ban.kind,
+        until: ban.expires_at.into(),
+        created_at: ban.created_at,
+        value: ban.value,
+        reason: ban.reason,
+    };
+    let mut bans: Vec<_> =
+        policy.all::<Ban>().filter(|ban| !ban.has_lapsed(now)).map(shown).collect();
+    bans.sort_by_key(|ban| Reverse(ban.created_at));
+    Json(BanList { bans })
+}
+
+async fn ban(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<BanRequest>,
+) -> Answer<BanChanged> {
+    let Json(BanRequest { kind, value, until, reason }) = body?;
+    let now = jiff::Timestamp::now().as_second();
+    let ban = Ban::new(kind, &value, until, reason, now).map_err(invalid)?;
+    let level = *context.meta.feature_level().borrow();
+    if !Feature::Bans.is_in(level) {
+        let message = format!(
+            "bans need feature level {}, and the cluster is at {level}: finish the upgrade of all \
+             brokers, and remove cluster.feature_level_max if it is set",
+            Feature::Bans.level()
+        );
+        return Err(Refusal::new(Reason::FeatureLevelTooLow, message));
+    }
+    let changed = console::commit(&context, &actor, |policy| plan(policy, &ban, now)).await?;
+    Ok(Json(BanChanged { enforced: changed.enforced }))
+}
+
+/// The edit that stores a ban, and removes the lapsed ones.
+fn plan(policy: &Policy, new: &Ban, now: i64) -> Result<Edit, Refusal> {
+    let others = policy.all::<Ban>().filter(|ban| ban.name() != new.name());
+    let (lapsed, holding): (Vec<_>, Vec<_>) = others.partition(|ban| ban.has_lapsed(now));
+    if holding.len() >= RECORDS_MAX {
+        return Err(invalid(format!("there are {RECORDS_MAX} bans: remove one, or ban a network")));
+    }
+    let record = Record::of(new).map_err(|error| invalid(error.to_string()))?;
+    let removals = lapsed.iter().map(|ban| RecordKey::of::<Ban>(ban.name()));
+    Ok(removals.fold(Edit::new(Owner::Console).put(record), Edit::remove))
+}
+
+async fn remove(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<UnbanRequest>,
+) -> Answer<BanChanged> {
+    let Json(UnbanRequest { kind, value }) = body?;
+    let name = Ban::name_of(kind, &value).map_err(invalid)?;
+    let changed = console::remove::<Ban>(&context, &actor, &name).await?;
+    Ok(Json(BanChanged { enforced: changed.enforced }))
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_admin_api::BanKind;
+
+    use super::*;
+
+    #[test]
+    fn a_full_list_takes_a_renewal_and_lapsed_bans_make_room() {
+        let ban = |n: usize, until| {
+            Ban::new(BanKind::ClientId, &n.to_string(), until, String::new(), 0).unwrap()
+        };
+        let records = (0..RECORDS_MAX).map(|n| Record::of(&ban(n, 10 + n as i64)).unwrap());
+        let edit = records.fold(Edit::new(Owner::Console), Edit::put);
+        let full = Policy::default().edited(&edit).unwrap();
+        let count = |new: usize, now| {
+            let edit = plan(&full, &ban(new, 9_000), now).ok()?;
+            Some(full.edited(&edit).unwrap().all::<Ban>().count())
+        };
+        assert_eq!(count(RECORDS_MAX, 9), None);
+        assert_eq!(count(0, 10), Some(RECORDS_MAX));
+        assert_eq!(count(RECORDS_MAX, 12), Some(RECORDS_MAX - 2));
+    }
+}

@@ -1,0 +1,164 @@
+//! The certificates of all brokers and of their connected clients, by expiry.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::Viewer;
+use broker_admin_api::{
+    CertificateList, CertificateQuery, CertificateRole, CertificateRow, Gathered, path,
+};
+use broker_certificates::Facts;
+use broker_records::Actor;
+use futures::future::try_join_all;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use super::clients::ask;
+use super::peers::{Question, Served, everywhere};
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, post};
+use super::{AdminContext, paging};
+use broker_cluster::threads::{Inspect, ShownCertificate, WorkerHandle};
+use broker_tls::{Glance, TlsStore, summary};
+
+const CLIENT_ID_BYTES_MAX: usize = 1_024;
+
+/// The order of one broker's rows: the expiry, then the worker and its slot, or the file's number.
+type Position = (i64, Option<u8>, usize);
+
+pub(super) fn routes() -> Vec<Route> {
+    let summary = "The certificates of brokers and connected clients, the soonest expiry first.";
+    vec![post(Viewer, path::CERTIFICATES_LIST, list, summary)]
+}
+
+pub(super) fn questions() -> Vec<Served> {
+    vec![Served::of::<Certificates>()]
+}
+
+async fn list(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<CertificateQuery>,
+) -> Answer<Gathered<CertificateList>> {
+    let Json(query) = body?;
+    let limit = paging::limit(query.limit)?;
+    let parts = everywhere(&context, &actor, Certificates(query)).await?;
+    Ok(Json(parts.joined(|given| {
+        // The parts come by broker, and the sort keeps that order among equals.
+        let mut rows: Vec<_> = given.into_values().flatten().collect();
+        rows.sort_by_key(|(position, _)| *position);
+        let next = paging::cut(&mut rows, limit, |(position, row)| (*position, row.broker.clone()));
+        let certificates = rows.into_iter().map(|(_, row)| row).collect();
+        CertificateList { certificates, more: next.is_some(), next }
+    })))
+}
+
+/// A page of a broker's rows, and one more.
+#[derive(Serialize, Deserialize)]
+struct Certificates(CertificateQuery);
+
+impl Question for Certificates {
+    const NAME: &'static str = "certificates";
+    type Part = Vec<(Position, CertificateRow)>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+        let search = Arc::new(Search {
+            rows_max: paging::limit(self.0.limit)? + 1,
+            after: paging::key_in("after", self.0.after.as_deref())?,
+            broker: context.links.name().to_owned(),
+            query: self.0,
+        });
+        let workers = context.workers.iter().filter(|_| search.takes(CertificateRole::Client));
+        let found: Vec<_> = workers.map(|worker| of_clients(worker, &search)).collect();
+        let mut shown: Vec<_> = try_join_all(found).await?.into_iter().flatten().collect();
+        let tls = Arc::clone(&context.tls);
+        let rows = move || {
+            search.keep_first(&mut shown);
+            let clients =
+                shown.into_iter().filter_map(|(at, one)| Some((at, search.row_of(&tls, one)?)));
+            let mut rows: Vec<_> = clients.chain(search.own_rows(&tls)).collect();
+            search.keep_first(&mut rows);
+            rows
+        };
+        Ok(spawn_blocking(rows).await?)
+    }
+}
+
+/// The first certificates of a worker's clients. The worker only copies them, in short steps.
+async fn of_clients(
+    worker: &WorkerHandle,
+    search: &Arc<Search>,
+) -> Result<Vec<(Position, ShownCertificate)>, Refusal> {
+    let (mut first, mut next, number) = (Vec::new(), Some(0), Some(worker.id.0));
+    while let Some(from) = next {
+        let portion;
+        (portion, next) = ask(worker, |reply| Inspect::Certificates(from, reply)).await?;
+        if portion.is_empty() {
+            continue;
+        }
+        let search = Arc::clone(search);
+        let sift = move || {
+            first.extend(portion.into_iter().filter_map(|one| {
+                let (glance, name) = (Glance::of(&one.der)?, one.client_id.as_str());
+                let position = (glance.not_after, number, one.slot);
+                let is_wanted = search.wants(position, &glance, name);
+                is_wanted.then_some((position, one))
+            }));
+            search.keep_first(&mut first);
+            first
+        };
+        first = spawn_blocking(sift).await?;
+    }
+    Ok(first)
+}
+
+struct Search {
+    query: CertificateQuery,
+    rows_max: usize,
+    after: Option<(Position, String)>,
+    broker: String,
+}
+
+impl Search {
+    fn takes(&self, role: CertificateRole) -> bool {
+        self.query.role.is_none_or(|wanted| wanted == role)
+    }
+
+    /// `holder` is the client identifier or the file.
+    fn wants(&self, position: Position, glance: &Glance<'_>, holder: &str) -> bool {
+        self.after.as_ref().is_none_or(|(last, of)| (position, &self.broker) > (*last, of))
+            && (holder.contains(&self.query.search) || glance.has(&self.query.search))
+    }
+
+    fn keep_first<T>(&self, rows: &mut Vec<(Position, T)>) {
+        rows.sort_by_key(|(position, _)| *position);
+        rows.truncate(self.rows_max);
+    }
+
+    fn row(&self, tls: &TlsStore, facts: &Facts, role: CertificateRole) -> CertificateRow {
+        let (certificate, broker) = (summary(facts, &tls.revoked().listed()), self.broker.clone());
+        CertificateRow { certificate, role, broker, client_id: None, file: None }
+    }
+
+    fn row_of(&self, tls: &TlsStore, shown: ShownCertificate) -> Option<CertificateRow> {
+        let row = self.row(tls, &Facts::of(&shown.der.into())?, CertificateRole::Client);
+        let name = shown.client_id.as_str();
+        let client_id = Some(name[..name.floor_char_boundary(CLIENT_ID_BYTES_MAX)].to_owned());
+        Some(CertificateRow { client_id, ..row })
+    }
+
+    fn own_rows(&self, tls: &TlsStore) -> Vec<(Position, CertificateRow)> {
+        let rows = tls.certificates().into_iter().enumerate().filter_map(|(at, (file, facts))| {
+            let role = match facts.is_authority() {
+                true => CertificateRole::Authority,
+                false => CertificateRole::Broker,
+            };
+            let position = (facts.not_after, None, at);
+            let is_wanted = self.takes(role) && self.wants(position, &Glance::from(&facts), &file);
+            let row = || CertificateRow { file: Some(file), ..self.row(tls, &facts, role) };
+            is_wanted.then(|| (position, row()))
+        });
+        rows.collect()
+    }
+}

@@ -1,0 +1,209 @@
+//! The routes of the timeline: clients' events on all brokers, and the clients that flap.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::Viewer;
+use broker_admin_api::{
+    ClientEvent, ClientEventKind, ClientEventPage, ClientEventQuery, FlappingList, Gathered,
+    Successor, path,
+};
+use broker_core::timeline::{self, Entry, FLAPPING_WINDOW_SECONDS, Position, Restless};
+use broker_records::Actor;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use super::clients::ask;
+use super::peers::{Question, Served, everywhere};
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, get, post};
+use super::{AdminContext, paging};
+use broker_cluster::threads::Inspect;
+
+/// A broker tells of so many clients, the most restless first.
+const RESTLESS_MAX: usize = 1_000;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(Viewer, path::CLIENTS_EVENTS, events, "Who connected, was refused or left, and why."),
+        get(Viewer, path::CLIENTS_FLAPPING, flapping, "The clients that connect again and again."),
+    ]
+}
+
+pub(super) fn questions() -> Vec<Served> {
+    vec![Served::of::<Events>(), Served::of::<Successors>(), Served::of::<Attempts>()]
+}
+
+/// Entries of one broker.
+#[derive(Serialize, Deserialize)]
+struct Found {
+    entries: Vec<Entry>,
+    remembered_since_ms: u64,
+}
+
+/// This broker's entries that are wanted, in no order. The workers hand them over in short steps.
+async fn read(
+    context: &AdminContext,
+    is_wanted: impl Fn(&Entry) -> bool,
+) -> Result<Found, Refusal> {
+    let started_at = u64::try_from(context.facts.started_at).unwrap_or(0);
+    let mut found = Found { entries: Vec::new(), remembered_since_ms: started_at * 1_000 };
+    for worker in context.workers.iter() {
+        let mut next = Some(0);
+        while let Some(from) = next {
+            let portion = ask(worker, |reply| Inspect::Timeline(from, reply)).await?;
+            found.entries.extend(portion.entries.into_iter().filter(&is_wanted));
+            found.remembered_since_ms = found.remembered_since_ms.max(portion.lost_until_ms);
+            next = portion.next;
+        }
+    }
+    Ok(found)
+}
+
+/// All events of a user on this broker, the newest first.
+pub(super) async fn of_user(
+    context: &AdminContext,
+    username: &str,
+) -> Result<Vec<ClientEvent>, Refusal> {
+    let mut entries = read(context, |entry| entry.is_of(username)).await?.entries;
+    let broker = context.links.name().to_owned();
+    let listed = move || {
+        entries.sort_unstable_by_key(|entry| Reverse(entry.position()));
+        entries.iter().map(|entry| entry.event(&broker)).collect()
+    };
+    Ok(spawn_blocking(listed).await?)
+}
+
+/// A page of a broker's entries, and one more.
+#[derive(Serialize, Deserialize)]
+struct Events(ClientEventQuery);
+
+impl Question for Events {
+    const NAME: &'static str = "client-events";
+    type Part = Found;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Found, Refusal> {
+        let (query, broker) = (self.0, context.links.name());
+        let limit = paging::limit(query.limit)?;
+        let before = paging::key_in::<(Position, String)>("before", query.before.as_deref())?;
+        let is_due = |entry: &Entry| {
+            before
+                .as_ref()
+                .is_none_or(|(last, of)| (entry.position(), broker) < (*last, of.as_str()))
+        };
+        let mut found = read(context, |entry| is_due(entry) && entry.matches(&query)).await?;
+        let newest = move || {
+            found.entries.sort_unstable_by_key(|entry| Reverse(entry.position()));
+            found.entries.truncate(limit + 1);
+            found
+        };
+        Ok(spawn_blocking(newest).await?)
+    }
+}
+
+async fn events(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<ClientEventQuery>,
+) -> Answer<Gathered<ClientEventPage>> {
+    let Json(query) = body?;
+    let limit = paging::limit(query.limit)?;
+    let parts = everywhere(&context, &actor, Events(query)).await?;
+    let since = parts.given.values().map(|part| part.remembered_since_ms).max();
+    let all = parts.given.iter();
+    let mut rows: Vec<_> =
+        all.flat_map(|(broker, part)| part.entries.iter().map(move |one| (one, broker))).collect();
+    rows.sort_unstable_by_key(|(entry, broker)| Reverse((entry.position(), *broker)));
+    let next = paging::cut(&mut rows, limit, |(entry, broker)| (entry.position(), *broker));
+    let mut events: Vec<_> = rows.iter().map(|(entry, broker)| entry.event(broker)).collect();
+    let replaced = rows.iter().map(|(entry, _)| *entry).zip(&mut events);
+    let replaced = replaced.filter(|(entry, _)| entry.kind == ClientEventKind::TakenOver).collect();
+    name_successors(&context, &actor, replaced).await?;
+    let remembered_since_ms = since.unwrap_or(0);
+    let answer = ClientEventPage { events, more: next.is_some(), next, remembered_since_ms };
+    Ok(Json(Gathered { answer, silent: parts.silent }))
+}
+
+/// For each of these entries, a broker's connection that is the likeliest to have replaced it.
+#[derive(Serialize, Deserialize)]
+struct Successors(Vec<Entry>);
+
+impl Question for Successors {
+    const NAME: &'static str = "client-successors";
+    type Part = Vec<Option<Entry>>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+        let mut by_client: HashMap<_, Vec<Entry>> =
+            self.0.iter().map(|entry| (entry.client_id.clone(), Vec::new())).collect();
+        let found = read(context, |entry| by_client.contains_key(&entry.client_id)).await?;
+        let choose = move || {
+            for entry in found.entries {
+                by_client.entry(entry.client_id.clone()).or_default().push(entry);
+            }
+            let best = |replaced: &Entry| {
+                let all = by_client.get(&replaced.client_id)?.iter();
+                let ranked = all.filter_map(|one| Some((one.follows(replaced)?, one)));
+                ranked.min_by_key(|(rank, _)| *rank).map(|(_, one)| one.clone())
+            };
+            self.0.iter().map(best).collect()
+        };
+        Ok(spawn_blocking(choose).await?)
+    }
+}
+
+/// A broker that loses a client does not hear to whom, so all brokers are asked.
+async fn name_successors(
+    context: &AdminContext,
+    actor: &Actor,
+    replaced: Vec<(&Entry, &mut ClientEvent)>,
+) -> Result<(), Refusal> {
+    if replaced.is_empty() {
+        return Ok(());
+    }
+    let question = Successors(replaced.iter().map(|(entry, _)| (*entry).clone()).collect());
+    let parts = everywhere(context, actor, question).await?;
+    for (at, (entry, event)) in replaced.into_iter().enumerate() {
+        let ranked = parts.given.iter().filter_map(|(broker, part)| {
+            let one = part.get(at)?.as_ref()?;
+            Some((one.follows(entry)?, broker, one.place()))
+        });
+        if let Some((_, broker, address)) = ranked.min() {
+            let place = address.as_deref().unwrap_or("a local program");
+            event.reason = format!("taken over by {place} on {broker}");
+            event.taken_over_by = Some(Successor { broker: broker.clone(), address });
+        }
+    }
+    Ok(())
+}
+
+/// The recent attempts to connect to a broker, by client.
+#[derive(Serialize, Deserialize)]
+struct Attempts;
+
+impl Question for Attempts {
+    const NAME: &'static str = "client-attempts";
+    type Part = Vec<Restless>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+        let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0);
+        let since = now.saturating_sub(u64::from(FLAPPING_WINDOW_SECONDS) * 1_000);
+        let found = read(context, |entry| entry.at_ms >= since).await?;
+        let summed = move || {
+            let mut sums = Restless::summed(found.entries.iter().filter_map(Restless::of));
+            sums.truncate(RESTLESS_MAX);
+            sums
+        };
+        Ok(spawn_blocking(summed).await?)
+    }
+}
+
+async fn flapping(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+) -> Answer<Gathered<FlappingList>> {
+    let parts = everywhere(&context, &actor, Attempts).await?;
+    let joined = || parts.joined(|given| timeline::flapping(given.into_values().flatten()));
+    Ok(Json(spawn_blocking(joined).await?))
+}

@@ -1,0 +1,221 @@
+//! The timeline, flapping, bans and the list of certificates.
+
+use std::time::Duration;
+
+use broker_admin_api::ClientEventKind::{Connected, Disconnected, Refused, TakenOver};
+use broker_admin_api::{
+    AuditPage, BanChanged, BanList, CertificateList, CertificateRole, ClientEvent, ClientEventPage,
+    FlappingList, Person, RevocationPage, path,
+};
+use broker_core::cluster_state::Feature;
+use broker_revocation::Revoked;
+use operator_pki::LeafRequest;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::support::broker::Broker;
+use crate::support::client::{Client, DISCONNECT, connect};
+use crate::support::eventually;
+
+const BANNED: u8 = 0x8A;
+
+/// The first answer to which every broker has contributed. A null body makes it a `GET`.
+fn ask<T: DeserializeOwned>(broker: &Broker, path: &str, body: &Value) -> T {
+    let (method, body) =
+        if body.is_null() { ("GET", String::new()) } else { ("POST", body.to_string()) };
+    let answer = eventually(path, || {
+        let (status, answer) = broker.call(method, path, &body);
+        assert!(status == 200 || status >= 500, "{answer}");
+        let answer: Value = serde_json::from_str(&answer).unwrap();
+        let is_whole = answer["silent"].as_array().is_none_or(Vec::is_empty);
+        (status == 200 && is_whole && answer["enforced"] != false).then_some(answer)
+    });
+    serde_json::from_value(answer).unwrap()
+}
+
+fn events(broker: &Broker, query: &Value) -> Vec<ClientEvent> {
+    ask::<ClientEventPage>(broker, path::CLIENTS_EVENTS, query).events
+}
+
+/// The rows of all pages, two at a time.
+fn paged(broker: &Broker, path: &str, cursor: &str, rows: &str) -> Vec<Value> {
+    let (mut all, mut next) = (Vec::new(), Value::Null);
+    loop {
+        let page: Value = ask(broker, path, &json!({"limit": 2, cursor: next}));
+        all.extend(page[rows].as_array().unwrap().clone());
+        next = page["next"].clone();
+        if page["more"] == false {
+            return all;
+        }
+    }
+}
+
+/// The first answer of a broker that serves, and the client that got it.
+fn knock(open: impl Fn() -> Client, client_id: &str, user: &str, password: &str) -> (u8, Client) {
+    eventually("the broker answers", || {
+        let mut client = open();
+        let answer = client.connect(client_id, Some(user), password.as_bytes());
+        // Server unavailable, Server busy.
+        (![0x88, 0x89].contains(&answer)).then_some((answer, client))
+    })
+}
+
+fn plain(broker: &Broker) -> impl Fn() -> Client {
+    || Client::plain(broker.process.listener("plain"))
+}
+
+fn enter(broker: &Broker, client_id: &str) -> Client {
+    let (answer, client) = knock(plain(broker), client_id, "pump", "secret");
+    assert_eq!(answer, 0);
+    client
+}
+
+fn cluster(size: usize) -> Vec<Broker> {
+    let brokers = Broker::cluster(size);
+    brokers.iter().for_each(|broker| broker.until_feature_level(Feature::Bans.level().into()));
+    brokers
+}
+
+#[test]
+fn any_broker_tells_who_took_a_client_over_who_was_refused_and_who_flaps() {
+    let brokers = cluster(3);
+    let mut first = enter(&brokers[0], "twin");
+    let _second = enter(&brokers[1], "twin");
+    first.until_closed();
+    let twin = events(&brokers[2], &json!({"client_id": "twin"}));
+    let of = |kind, broker| twin.iter().find(|it| it.kind == kind && it.broker == broker).unwrap();
+    let (lost, won) = (of(TakenOver, "fleet-0"), of(Connected, "fleet-1"));
+    let address = won.address.as_deref().unwrap();
+    assert_eq!(lost.reason, format!("taken over by {address} on fleet-1"));
+    assert_eq!(lost.address, of(Connected, "fleet-0").address);
+    assert_eq!(won.username.as_deref(), Some("pump"));
+
+    for broker in brokers.iter().cycle().take(6) {
+        knock(plain(broker), "restless", "pump", "wrong");
+    }
+    knock(plain(&brokers[0]), "stranger", "nobody", "secret");
+    knock(plain(&brokers[0]), "careless", "eyJhbGc.eyJzdWI.c2ln", "secret");
+    let mut no_tls = Client::plain(brokers[1].process.listener("secure"));
+    no_tls.send(&connect("no-tls", None, b"", true));
+    let refusal = |search: &str| {
+        let query = json!({"search": search, "only_refused": true});
+        eventually(search, || events(&brokers[2], &query).into_iter().next())
+    };
+    assert_eq!(refusal("wrong password").client_id.as_deref(), Some("restless"));
+    assert_eq!(refusal("no such user").username.as_deref(), Some("(token)"));
+    assert!(refusal("the handshake failed: what came is no TLS").address.is_some());
+    assert!(events(&brokers[2], &json!({"search": "eyJ"})).is_empty());
+
+    let flapping: FlappingList = ask(&brokers[0], path::CLIENTS_FLAPPING, &Value::Null);
+    let restless = flapping.clients.iter().find(|it| it.client_id == "restless").unwrap();
+    assert!(restless.refusals >= 6 && restless.last_reason == "wrong password", "{restless:?}");
+    let all = paged(&brokers[1], path::CLIENTS_EVENTS, "before", "events");
+    assert!(all.is_sorted_by_key(|it| std::cmp::Reverse(it["at_ms"].as_u64())));
+    assert_eq!(json!(all), json!(events(&brokers[0], &json!({"limit": 1000}))));
+    for bad in [r#"{"limit": 0}"#, r#"{"before": "x"}"#] {
+        let (status, answer) = brokers[0].call("POST", path::CLIENTS_EVENTS, bad);
+        assert!((400..500).contains(&status) && answer.contains(": give "), "{answer}");
+    }
+
+    let nobody = json!({"username": "nobody"});
+    let person: Person = ask(&brokers[0], path::PERSON_DESCRIBE, &nobody);
+    assert_eq!(person.events[0].client_id.as_deref(), Some("stranger"));
+    for broker in &brokers {
+        ask::<Value>(broker, path::PERSON_FORGET, &nobody);
+    }
+    assert_eq!(events(&brokers[1], &nobody), []);
+}
+
+#[test]
+fn every_broker_enforces_a_ban_when_it_is_answered_also_after_a_restart() {
+    let mut brokers = cluster(3);
+    let until = jiff::Timestamp::now().as_second() + 3_600;
+    let ban =
+        |kind, value| json!({"kind": kind, "value": value, "until": until, "reason": "noisy"});
+    let (mut live, mut spared) = (enter(&brokers[0], "noisy"), enter(&brokers[0], "calm"));
+    ask::<BanChanged>(&brokers[1], path::BANS, &ban("client_id", "noisy"));
+    let last = events(&brokers[2], &json!({"client_id": "noisy"})).remove(0);
+    let end = jiff::Timestamp::from_second(until).unwrap();
+    let reason = format!("the client identifier is banned until {end}");
+    assert_eq!((last.kind, &last.reason), (Disconnected, &reason));
+    assert_eq!(live.expect(DISCONNECT).body[0], 0x98);
+    spared.ping();
+    brokers[2].process.kill();
+    brokers[2].restart();
+    for broker in &brokers {
+        assert_eq!(knock(plain(broker), "noisy", "pump", "secret").0, BANNED);
+    }
+    let last = events(&brokers[2], &json!({"client_id": "noisy"})).remove(0);
+    assert_eq!((last.kind, last.reason), (Refused, reason));
+
+    ask::<BanChanged>(&brokers[0], path::BANS, &ban("address", "127.1.2.3/8"));
+    spared.until_closed();
+    assert_eq!(knock(plain(&brokers[1]), "calm", "pump", "secret").0, BANNED);
+    let listed: BanList = ask(&brokers[0], path::BANS, &Value::Null);
+    assert!(listed.bans.iter().any(|ban| ban.value == "127.0.0.0/8" && ban.reason == "noisy"));
+    let network = json!({"kind": "address", "value": "127.0.0.0/8"}).to_string();
+    eventually("the ban is gone", || {
+        brokers[0].call("POST", path::BANS_REMOVE, &network).1.contains("there is no ban")
+    });
+    eventually("the client is in", || brokers[1].try_log_in("calm", "pump"));
+    let audit: AuditPage = ask(&brokers[0], path::AUDIT, &Value::Null);
+    assert!(
+        audit.entries.iter().any(|line| line.kind == "ban" && line.subject == "client_id:noisy")
+    );
+}
+
+#[test]
+fn a_cluster_that_older_brokers_may_join_takes_no_ban() {
+    let broker =
+        Broker::founded_with(|raw| raw.cluster.as_mut().unwrap().feature_level_max = Some(5));
+    let until = jiff::Timestamp::now().as_second() + 3_600;
+    let ban = json!({"kind": "username", "value": "pump", "until": until}).to_string();
+    let (status, answer) = broker.call("POST", path::BANS, &ban);
+    assert!(status >= 400 && answer.contains("bans need feature level 6"), "{answer}");
+}
+
+#[test]
+fn certificates_are_listed_by_expiry_and_a_row_is_enough_to_revoke_one() {
+    let brokers = cluster(2);
+    let device = |broker: &Broker, hours| {
+        let wanted = LeafRequest::client("pump", Duration::from_hours(hours));
+        let pair = broker.pki.issue(&wanted).pair;
+        let config = broker.pki.showing(&pair.certificate, pair.key.as_bytes());
+        let address = broker.process.listener("secure");
+        move || Client::secure(address, &config)
+    };
+    let (late, soon) = (device(&brokers[0], 5), device(&brokers[1], 2));
+    let (_late, mut live) = (knock(&late, "late", "pump", ""), knock(&soon, "soon", "pump", "").1);
+    let list =
+        |query| ask::<CertificateList>(&brokers[0], path::CERTIFICATES_LIST, &query).certificates;
+    let all = list(json!({}));
+    assert!(all.is_sorted_by_key(|row| row.certificate.not_after));
+    for role in [CertificateRole::Broker, CertificateRole::Authority] {
+        assert!(
+            all.iter().any(|row| row.role == role && row.broker == "fleet-1" && row.file.is_some())
+        );
+    }
+    assert_eq!(
+        json!(paged(&brokers[1], path::CERTIFICATES_LIST, "after", "certificates")),
+        json!(all)
+    );
+    let clients = list(json!({"role": "client", "search": "pump"}));
+    let names: Vec<_> = clients.iter().filter_map(|row| row.client_id.as_deref()).collect();
+    assert_eq!(names, ["soon", "late"]);
+    let row = &clients[0].certificate;
+    assert_eq!(list(json!({"search": row.serial.to_uppercase()})), clients[..1]);
+
+    let entry = |serial: &str| json!({"serial": serial, "issuer": row.issuer_id, "expires_at": row.not_after});
+    let entries = [&row.serial, "a1", "a2", "a3", "a4"].map(entry);
+    ask::<Revoked>(&brokers[0], path::REVOCATIONS, &json!({"certificates": entries}));
+    live.until_closed();
+    assert_ne!(knock(&soon, "soon", "pump", "").0, 0);
+    let told =
+        events(&brokers[0], &json!({"client_id": "soon", "search": "certificate is revoked"}));
+    assert!([Refused, Disconnected].iter().all(|kind| told.iter().any(|it| it.kind == *kind)));
+    let found: RevocationPage =
+        ask(&brokers[1], path::REVOCATIONS_SEARCH, &json!({"search": row.serial}));
+    assert_eq!(found.revocations.iter().map(|it| &it.serial).collect::<Vec<_>>(), [&row.serial]);
+    let revoked = paged(&brokers[1], path::REVOCATIONS_SEARCH, "after", "revocations");
+    assert_eq!(revoked.iter().filter(|it| it["is_key"] == false).count(), entries.len());
+}

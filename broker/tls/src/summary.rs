@@ -1,0 +1,83 @@
+//! Certificates as the admin API shows and searches them. Pure.
+
+use broker_admin_api::CertificateSummary;
+use broker_certificates::Facts;
+use broker_certificates::name::printable_der;
+use broker_revocation::{CertificateId, IssuerId, Serial};
+use x509_parser::asn1_rs::{Any, Class, FromDer as _};
+use x509_parser::certificate::Validity;
+
+use crate::revoked::Listed;
+
+/// What a certificate says, and whether it is on a list.
+#[must_use]
+pub fn summary(facts: &Facts, listed: &Listed) -> CertificateSummary {
+    let issuer = IssuerId::of_name(&facts.issuer);
+    CertificateSummary {
+        subject: printable_der(&facts.subject),
+        issuer: printable_der(&facts.issuer),
+        issuer_id: issuer.to_string(),
+        serial: hexadecimal(&facts.serial),
+        not_before: facts.not_before,
+        not_after: facts.not_after,
+        is_revoked: listed.contains(CertificateId::new(Some(issuer), &facts.serial)),
+    }
+}
+
+fn hexadecimal(serial: &[u8]) -> String {
+    Serial::from_bytes(serial).map(String::from).unwrap_or_default()
+}
+
+/// What a search needs of a certificate. It is read without copies, because a search reads the
+/// certificates of all connections.
+#[derive(Debug, Clone, Copy)]
+pub struct Glance<'a> {
+    /// The end of its validity, Unix seconds.
+    pub not_after: i64,
+    serial: &'a [u8],
+    /// Subject and issuer in DER.
+    names: [&'a [u8]; 2],
+}
+
+impl<'a> Glance<'a> {
+    /// Reads the first fields of a certificate in DER. Source: RFC 5280 section 4.1.
+    #[must_use]
+    pub fn of(certificate: &'a [u8]) -> Option<Self> {
+        let (_, whole) = Any::from_der(certificate).ok()?;
+        let (_, signed) = Any::from_der(whole.data).ok()?;
+        let (mut rest, mut serial) = Any::from_der(signed.data).ok()?;
+        if serial.class() == Class::ContextSpecific {
+            // That was the version.
+            (rest, serial) = Any::from_der(rest).ok()?;
+        }
+        let (rest, _algorithm) = Any::from_der(rest).ok()?;
+        let (rest, issuer) = Any::from_der(rest).ok()?;
+        let (rest, validity) = Validity::from_der(rest).ok()?;
+        let (_, subject) = Any::from_der(rest).ok()?;
+        let not_after = validity.not_after.timestamp();
+        Some(Self { not_after, serial: serial.data, names: [subject.data, issuer.data] })
+    }
+
+    /// Whether a value in one of its names, or its serial number, holds this text.
+    #[must_use]
+    pub fn has(&self, text: &str) -> bool {
+        let is_in = |name: &&[u8]| name.windows(text.len()).any(|part| part == text.as_bytes());
+        let is_number = || text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b':');
+        text.is_empty()
+            || self.names.iter().any(is_in)
+            || is_number() && hexadecimal(self.serial).contains(&serial_digits(text))
+    }
+}
+
+impl<'a> From<&'a Facts> for Glance<'a> {
+    fn from(facts: &'a Facts) -> Self {
+        let names = [&facts.subject[..], &facts.issuer];
+        Self { not_after: facts.not_after, serial: &facts.serial, names }
+    }
+}
+
+/// A part of a serial number as the admin API writes it: in lower case, and without colons.
+#[must_use]
+pub fn serial_digits(text: &str) -> String {
+    text.replace(':', "").to_ascii_lowercase()
+}
