@@ -300,6 +300,7 @@ pub(crate) fn listener(options: &Options, name: &str, protocol: Protocol) -> Lis
             ClientCertificates::None
         },
         websocket_origins: Vec::new(),
+        http_dir: None,
         certificate_username: Default::default(),
         tls: None,
         policy: None,

@@ -66,6 +66,18 @@ fn pages_are_named_as_browsers_name_them_and_where_they_connect() {
 }
 
 #[test]
+fn only_a_listener_of_the_http_api_has_a_folder_and_it_has_no_proxy_header() {
+    let mut raw = RawConfig::parse(ALONE).unwrap();
+    raw.listeners[0].http_dir = Some("/srv".into());
+    let refusal = |raw: &RawConfig| Config::try_from(raw.clone()).err().map(|e| e.to_string());
+    assert!(refusal(&raw).unwrap().contains("has http_dir"));
+    raw.listeners[0].protocol = crate::Protocol::Http;
+    assert_eq!(refusal(&raw), None);
+    raw.listeners[0].proxy_protocol = true;
+    assert!(refusal(&raw).unwrap().contains("PROXY header"));
+}
+
+#[test]
 fn what_follows_from_the_memory_budget_is_left_open_and_not_written() {
     let raw = RawConfig::parse(MINIMAL).unwrap();
     for key in ["bytes_total_max", "durable_bytes_max", "messages_total_max", "message_expiry"] {

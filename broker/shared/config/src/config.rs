@@ -16,7 +16,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// Which cluster this broker belongs to; `None`: it stands alone, a cluster of one that it
-    /// founds itself, without peers and admin API.
+    /// founds itself, without peers and admin port.
     pub cluster: Option<Cluster>,
     /// Where a broker that stands alone serves `/metrics`, `/healthz` and `/readyz`, over plain
     /// HTTP; `None`: nowhere.
@@ -45,6 +45,8 @@ pub struct Config {
     pub control: Option<crate::Control>,
     /// The endpoint at which devices get their certificates; `None`: there is none.
     pub enrolment: Option<crate::Enrolment>,
+    /// The console's port, and its logins.
+    pub console: crate::Console,
     /// Where clients connect; at least one, names unique.
     pub listeners: Vec<Listener>,
     /// Sources of identity, asked in this order after the broker's own users.

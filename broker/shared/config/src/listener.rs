@@ -31,6 +31,8 @@ pub struct Listener {
     pub client_certificates: ClientCertificates,
     /// Web pages that may connect by WebSocket, as in `Origin`; empty: any.
     pub websocket_origins: Vec<String>,
+    /// The folder whose files an HTTP listener serves.
+    pub http_dir: Option<PathBuf>,
     /// What in a certificate is the user name.
     pub certificate_username: CertificateUsername,
     /// Files of its own; `None`: those of all.
@@ -136,12 +138,21 @@ pub enum Protocol {
     Ws,
     /// MQTT over WebSocket over TLS.
     Wss,
+    /// No MQTT, but Mosquitto's HTTP API and the files of `http_dir`.
+    Http,
+    /// The same over TLS.
+    Https,
 }
 
 impl Protocol {
     /// Whether the transport is TLS.
     pub fn is_tls(self) -> bool {
-        matches!(self, Self::Mqtts | Self::Wss)
+        matches!(self, Self::Mqtts | Self::Wss | Self::Https)
+    }
+
+    /// Whether it serves Mosquitto's HTTP API in place of MQTT.
+    pub fn is_http(self) -> bool {
+        matches!(self, Self::Http | Self::Https)
     }
 
     /// Whether packets travel in WebSocket messages.
@@ -156,6 +167,8 @@ impl Protocol {
             Self::Mqtts => "mqtts",
             Self::Ws => "ws",
             Self::Wss => "wss",
+            Self::Http => "http",
+            Self::Https => "https",
         }
     }
 }

@@ -16,6 +16,20 @@ pub enum ListenerError {
         /// Its protocol.
         protocol: &'static str,
     },
+    /// Files that nothing would serve.
+    #[error(
+        "has http_dir and protocol {protocol:?}: use protocol \"http\" or \"https\", or remove it"
+    )]
+    FolderWithoutHttp {
+        /// Its protocol.
+        protocol: &'static str,
+    },
+    /// The HTTP API knows its callers by name and password alone.
+    #[error(
+        "serves the HTTP API, which takes neither a PROXY header nor a user name from a certificate: \
+         remove those settings"
+    )]
+    NotForHttp,
     /// The operator and a file would both give the policy.
     #[error(
         "has [listeners.policy], which is for a broker that stands alone: in a \

@@ -73,6 +73,14 @@ impl RawConfig {
         if let (Some(metrics), Some(value)) = (&mut self.metrics, environment(variable)) {
             metrics.acknowledge_plaintext = scalar(variable, value, "true or false")?;
         }
+        if let Some(value) = environment("DUNLIN_CONSOLE_LISTEN") {
+            let expected = "an address and a port, as 127.0.0.1:8080";
+            self.console.listen = Some(scalar("DUNLIN_CONSOLE_LISTEN", value, expected)?);
+        }
+        let variable = "DUNLIN_CONSOLE_ACKNOWLEDGE_PLAINTEXT";
+        if let Some(value) = environment(variable) {
+            self.console.acknowledge_plaintext = scalar(variable, value, "true or false")?;
+        }
         Ok(())
     }
 }

@@ -63,6 +63,9 @@ pub struct RawConfig {
     /// The endpoint at which devices get their certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enrolment: Option<crate::Enrolment>,
+    /// The console's port, and its logins.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub console: crate::Console,
     /// Where clients connect.
     pub listeners: Vec<RawListener>,
     /// Sources of identity, asked in this order after the broker's own users.

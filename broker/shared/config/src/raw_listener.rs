@@ -56,6 +56,9 @@ pub struct RawListener {
     /// what is decided by user, not by page.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub websocket_origins: Vec<String>,
+    /// The folder whose files a listener with protocol `http` or `https` serves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http_dir: Option<PathBuf>,
     /// What in a certificate is the user name, where x509 is allowed: its common name (default), or
     /// its whole subject.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -26,11 +26,12 @@ impl TryFrom<RawConfig> for Config {
         raw.delayed.validate(&raw.mqtt)?;
         raw.redirect.validate()?;
         raw.log.validate()?;
+        raw.console.validate()?;
         let listeners = listeners(&raw)?;
         distinct_addresses(&raw, &listeners)?;
         let uses_tls = |l: &Listener| l.protocol.is_tls() && l.tls.is_none();
-        let is_tls_needed =
-            raw.cluster.is_some() || raw.enrolment.is_some() || listeners.iter().any(uses_tls);
+        let serves_https = raw.cluster.is_some() || raw.enrolment.is_some() || raw.console.tls;
+        let is_tls_needed = serves_https || listeners.iter().any(uses_tls);
         let is_policy_needed = listeners.iter().any(|listener| listener.policy.is_none());
         let cluster = cluster(&raw)?;
         Ok(Self {
@@ -60,6 +61,7 @@ impl TryFrom<RawConfig> for Config {
             redirect: raw.redirect,
             sys: raw.sys,
             log: raw.log,
+            console: raw.console,
         })
     }
 }
@@ -124,6 +126,7 @@ fn distinct_addresses(raw: &RawConfig, listeners: &[Listener]) -> Result<(), Con
     let rest = peers
         .chain(raw.admin.iter().map(|admin| ("admin.listen".to_owned(), admin.listen)))
         .chain(raw.enrolment.iter().map(|own| ("enrolment.listen".to_owned(), own.listen)))
+        .chain(raw.console.listen.map(|listen| ("console.listen".to_owned(), listen)))
         .chain(raw.metrics.iter().map(|own| ("metrics.address".to_owned(), own.address)))
         .chain(listeners.iter().filter_map(|listener| match listener.bind {
             Bind::Tcp(address) => Some((format!("listener {:?}", listener.name), address)),

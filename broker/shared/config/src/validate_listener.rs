@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::validate::{label, named};
 use crate::{
     Authentication, Bind, CertificateUsername, ClientCertificates, ConfigError, KeyPath, Listener,
-    ListenerError, ListenerPolicy, RawConfig, RawListener, Step,
+    ListenerError, ListenerPolicy, Protocol, RawConfig, RawListener, Step,
 };
 
 /// Listeners of one broker.
@@ -46,6 +46,7 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
     let client_certificates = client_certificates(raw, config).map_err(fault)?;
     let authentication = authentication(raw, is_alone).map_err(fault)?;
     named(at.join("unix_socket"), raw.unix_socket.as_ref(), "a path")?;
+    named(at.join("http_dir"), raw.http_dir.as_ref(), "a folder")?;
     let bind = bind(raw).map_err(fault)?;
     own_keys(raw, is_alone).map_err(fault)?;
     let tls = raw.tls.clone().map(|tls| tls.checked(at.join("tls"))).transpose()?;
@@ -63,6 +64,7 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
         anonymous: raw.anonymous.unwrap_or(!is_alone),
         client_certificates,
         websocket_origins: raw.websocket_origins.clone(),
+        http_dir: raw.http_dir.clone(),
         certificate_username: raw.certificate_username,
         tls,
         policy: raw.policy.clone().map(|paths| ListenerPolicy { realm: name[..].into(), paths }),
@@ -108,6 +110,13 @@ fn own_keys(raw: &RawListener, is_alone: bool) -> Result<(), ListenerError> {
     if let Some(value) = raw.websocket_origins.iter().find(|value| !is_origin(value)) {
         return Err(ListenerError::Origin { value: value.clone() });
     }
+    if raw.http_dir.is_some() && !raw.protocol.is_http() {
+        return Err(ListenerError::FolderWithoutHttp { protocol });
+    }
+    let is_for_mqtt = raw.proxy_protocol || raw.authentication.contains(&Authentication::X509);
+    if raw.protocol.is_http() && is_for_mqtt {
+        return Err(ListenerError::NotForHttp);
+    }
     if raw.tls.is_some() && !raw.protocol.is_tls() {
         return Err(ListenerError::FilesWithoutTls { protocol });
     }
@@ -145,7 +154,11 @@ fn bind(raw: &RawListener) -> Result<Bind, ListenerError> {
 fn transport(raw: &RawListener) -> Result<(), ListenerError> {
     let protocol = raw.protocol.as_str();
     let crosses_network = raw.unix_socket.is_none();
-    let secure = if raw.protocol.is_websocket() { "wss" } else { "mqtts" };
+    let secure = match raw.protocol {
+        Protocol::Mqtt | Protocol::Mqtts => "mqtts",
+        Protocol::Ws | Protocol::Wss => "wss",
+        Protocol::Http | Protocol::Https => "https",
+    };
     match (raw.protocol.is_tls(), raw.acknowledge_plaintext) {
         (false, false) if crosses_network => Err(ListenerError::Plaintext { protocol, secure }),
         (true, true) => Err(ListenerError::NeedlessAcknowledgement { protocol }),

@@ -114,9 +114,14 @@ const REFUSED: &[(&str, &str)] = &[
         "m:1: use_identity_as_username{}it needs certfile, keyfile, and cafile or capath for this listener",
     ),
     ("listener 0", "m:1: listener \"0\": a port other than 0 is expected"),
+    ("console_listen 8080", "m:1: console_listen{}write an address and a port, as 127.0.0.1:8080"),
     (
-        "listener 9001\nprotocol http_api",
-        "m:2: protocol{}there is no HTTP API of this kind; remove the listener",
+        "console_listen 0.0.0.0:8080",
+        "m:1: console_listen{}other machines reach it, and logins would cross the network as plain text; set console_tls or console_acknowledge_plaintext to true, or use 127.0.0.1",
+    ),
+    (
+        "console_tls true",
+        "m:1: console_tls{}it needs listeners with TLS, all with the same certfile",
     ),
     (
         "listener 1\nprotocol websockets\nwebsockets_origin app.example.org",

@@ -74,14 +74,17 @@ pub(super) fn table(cluster: &ValidatedCluster, placement: &Placement) -> config
     let is_open = !address.ip().is_loopback();
     let tls = is_open && spec.protocol == ConsoleProtocol::Https;
     let mut files = SecretFiles::within(&placement.copies_dir);
+    // With an external URL, the broker refuses other names that look public.
+    let service = format!("{}.{}", cluster.names.listener_service(CONSOLE), cluster.namespace);
+    let is_host_checked = is_open && !tls && spec.external_url.is_some();
     config::Console {
         listen,
         tls,
         acknowledge_plaintext: is_open && !tls && spec.acknowledge_plaintext,
         external_url: spec.external_url.clone(),
+        hosts: is_host_checked.then_some(service).into_iter().collect(),
         read_only: spec.read_only,
         oidc: spec.oidc.as_ref().map(|spec| oidc(spec, &mut files)),
-        ..config::Console::default()
     }
 }
 

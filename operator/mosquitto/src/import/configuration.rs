@@ -156,6 +156,10 @@ fn difference(line: &Line) -> Option<(Difference, &'static str)> {
             Gap,
             "A cluster takes the common name of a certificate as the username. Set spec.username to it",
         ),
+        ("console_listen", _) => (
+            Note,
+            "`kubectl mqtt console` opens the console of a cluster, and spec.console exposes it",
+        ),
         ("log_dest" | "log_type" | "pid_file" | "user" | "memory_limit", _) => {
             (Note, "The platform takes care of these")
         }

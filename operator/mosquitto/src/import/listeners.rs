@@ -14,10 +14,9 @@ const LISTENERS_MAX: usize = 16;
 const PORT_MIN: u16 = 1_024;
 /// Moved ports begin here.
 const MOVED_PORTS: u16 = 10_000;
-/// If one of these is refused, its listener would speak another protocol.
-const ESSENTIAL: [&str; 6] = [
+/// If one of these is refused, its listener would lack its protection.
+const ESSENTIAL: [&str; 5] = [
     "psk_hint",
-    "protocol",
     "TLS",
     "require_certificate",
     "use_identity_as_username",
@@ -44,6 +43,7 @@ pub(super) fn choose(survey: &Survey, report: &mut Report) -> Vec<usize> {
     leave_out(&mut kept, why, &|index| {
         all[index].port.is_none()
             || all[index].mqtt.mount_point.is_some()
+            || all[index].protocol.is_http()
             || is_refused(survey, index)
     });
     let why = "a cluster takes no TLS details from a proxy";

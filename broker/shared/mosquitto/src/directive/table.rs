@@ -1,4 +1,4 @@
-//! Every directive of Mosquitto 2.0 and 2.1, sorted by name. Pure data.
+//! Every directive of Mosquitto 2.0 and 2.1, and this broker's own `console_*`, sorted by name. Pure data.
 
 use super::Scope::{Bridge, Global, Listener, Plugin, Security};
 use super::Shape::{Any, Bool, Integer, Repeated, Text, Word};
@@ -98,6 +98,10 @@ pub const DIRECTIVES: &[Directive] = &[
     applied("clientid_prefixes", Text, Global),
     bridge("connection", Text),
     harmless("connection_messages", Bool, Global),
+    applied("console_acknowledge_plaintext", Bool, Global),
+    applied("console_external_url", Text, Global),
+    applied("console_listen", Text, Global),
+    applied("console_tls", Bool, Global),
     applied("crlfile", Text, Listener),
     harmless("dhparamfile", Any, Listener),
     applied("disable_client_cert_date_checks", Bool, Listener),
@@ -106,7 +110,7 @@ pub const DIRECTIVES: &[Directive] = &[
     applied("global_max_clients", Integer(-INT, INT), Global),
     applied("global_max_connections", Integer(-INT, INT), Global),
     applied("global_plugin", Text, Plugin),
-    warned("http_dir", Text, Listener, "", "no files are served over HTTP"),
+    applied("http_dir", Text, Listener),
     harmless("idle_timeout", Integer(-INT, INT), Bridge),
     applied("include_dir", Text, Global),
     bridge("keepalive_interval", Integer(-INT, U16)),

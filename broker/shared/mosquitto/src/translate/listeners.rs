@@ -57,7 +57,7 @@ impl Translator<'_> {
         let listener = &config.listeners[index];
         let proxy_tls = self.is_tls_at_proxy(listener);
         let is_tls = !proxy_tls && self.is_tls(listener);
-        let protocol = self.protocol(listener, is_tls);
+        let protocol = protocol(listener, is_tls);
         let (authentication, anonymous) = self.authentication(config, index, at);
         let client_certificates = match listener.settings.bool("require_certificate") {
             Some(true) if is_tls || proxy_tls => ClientCertificates::Required,
@@ -89,6 +89,7 @@ impl Translator<'_> {
             anonymous: Some(anonymous),
             client_certificates: Some(client_certificates),
             websocket_origins: self.origins(listener, protocol),
+            http_dir: self.http_dir(listener, protocol),
             certificate_username: certificate_username(listener),
             tls: own_files(listener),
             policy: None,
@@ -97,18 +98,13 @@ impl Translator<'_> {
         }
     }
 
-    fn protocol(&mut self, listener: &Listener, is_tls: bool) -> Protocol {
-        let setting = listener.settings.get("protocol");
-        if let Some(setting) = setting.filter(|setting| setting.text == "http_api") {
-            let why = "there is no HTTP API of this kind; remove the listener";
-            self.refuse(&setting.at, "protocol", why);
+    fn http_dir(&mut self, listener: &Listener, protocol: Protocol) -> Option<PathBuf> {
+        let line = listener.settings.get("http_dir")?;
+        if !protocol.is_http() {
+            let message = "http_dir: only a listener with protocol http_api serves files";
+            self.warn(Some(&line.at), message);
         }
-        match (setting.is_some_and(|setting| setting.text == "websockets"), is_tls) {
-            (false, false) => Protocol::Mqtt,
-            (false, true) => Protocol::Mqtts,
-            (true, false) => Protocol::Ws,
-            (true, true) => Protocol::Wss,
-        }
+        protocol.is_http().then(|| line.text.as_str().into())
     }
 
     /// The pages that may connect, where some are named.
@@ -210,6 +206,17 @@ impl Translator<'_> {
         let own = limit(listener.settings.integer("max_connections"));
         let connections = own.unwrap_or(defaults.connections);
         ListenerLimits { connections, ..defaults }
+    }
+}
+
+fn protocol(listener: &Listener, is_tls: bool) -> Protocol {
+    match (listener.settings.text("protocol"), is_tls) {
+        (Some("websockets"), false) => Protocol::Ws,
+        (Some("websockets"), true) => Protocol::Wss,
+        (Some("http_api"), false) => Protocol::Http,
+        (Some("http_api"), true) => Protocol::Https,
+        (_, false) => Protocol::Mqtt,
+        (_, true) => Protocol::Mqtts,
     }
 }
 

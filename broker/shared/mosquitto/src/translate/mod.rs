@@ -1,6 +1,7 @@
 //! [`MosquittoConfig`] -> the broker's own configuration, and what will not be as it was. Pure.
 
 mod bridges;
+mod console;
 mod control;
 mod go_auth;
 mod limits;
@@ -200,6 +201,7 @@ impl Translator<'_> {
             pid_file: config.global.text("pid_file").map(PathBuf::from),
             user: config.global.text("user").filter(|name| *name != "root").map(str::to_owned),
             durability: if is_persistent { Durability::Local } else { Durability::Memory },
+            console: self.console(config, tls.is_some()),
             tls,
             policy,
             listeners,
