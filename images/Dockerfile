@@ -3,9 +3,17 @@
 #   docker build --file images/Dockerfile --target mqtt-operator --tag registry.example/dunlin/mqtt-operator:0.2.0 .
 # With a Rust toolchain `make images` and `make push` do the same from the release build, without a base image.
 ARG RUST_IMAGE=docker.io/library/rust:1.95.0-bookworm
+ARG NODE_IMAGE=docker.io/library/node:22-bookworm-slim
+FROM ${NODE_IMAGE} AS console
+WORKDIR /src
+COPY broker/console .
+RUN npm ci --omit=dev --ignore-scripts && npm run build -- --outDir /page
+
 FROM ${RUST_IMAGE} AS build
 WORKDIR /src
 COPY . .
+COPY --from=console /page /page
+ENV DUNLIN_CONSOLE_DIR=/page
 RUN cargo build --locked --workspace --release --bin mqtt-broker --bin mqtt-operator \
  && images/rootfs.sh target/release/mqtt-broker /rootfs/mqtt-broker \
  && images/rootfs.sh target/release/mqtt-operator /rootfs/mqtt-operator

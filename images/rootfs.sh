@@ -4,6 +4,7 @@
 set -euo pipefail
 binary=${1:?usage: images/rootfs.sh BINARY DIR} root=${2:?usage: images/rootfs.sh BINARY DIR} cross=${3:-}
 [ -x "$binary" ] || { echo "$binary is not there: run 'make build' first" >&2; exit 1; }
+"$(dirname "$0")/has-console.sh" "$binary"
 
 rm -rf "$root"
 mkdir -p "$root"/{usr/local/bin,etc/ssl/certs,tmp,var/lib/dunlin}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints a CycloneDX bill of materials: the crates in a package's program, and the system's libraries that come with it.
+# Prints a CycloneDX bill of materials: the crates and npm packages in a package's program, and the system's libraries that come with it.
 #   images/sbom.sh PACKAGE VERSION RUST_TARGET C_COMPILER
 set -euo pipefail
 package=$1 version=$2 target=$3 compiler=$4
@@ -7,6 +7,11 @@ package=$1 version=$2 target=$3 compiler=$4
 crates() {
 	"${CARGO:-cargo}" tree --quiet --locked --package "$package" --target "$target" --edges normal,no-proc-macro --prefix none --format '{p}|{l}' |
 		sed -E 's/ \(\*\)$//; s#/# OR #g; s/^([^ ]+) v([^ |]+).*\|/cargo \1 \2 /'
+}
+# What the broker's page is made of, and built with.
+page() {
+	[ "$package" != broker ] || jq --raw-output '.packages | to_entries[] | select(.key != "" and (.value | .dev or .optional or .devOptional | not))
+		| "npm \(.key | sub(".*node_modules/"; "")) \(.value.version) \(.value.license // "")"' "$(dirname "$0")/../broker/console/package-lock.json"
 }
 libraries() {
 	local library owner
@@ -19,9 +24,9 @@ libraries() {
 	done
 }
 
-{ crates; libraries; } | sort -u | jq --raw-input --null-input --arg name "mqtt-$package" --arg version "$version" '{
+{ crates; page; libraries; } | sort -u | jq --raw-input --null-input --arg name "mqtt-$package" --arg version "$version" '{
 	bomFormat: "CycloneDX", specVersion: "1.5", version: 1,
 	metadata: {component: {type: "application", name: $name, version: $version}},
-	components: [inputs | split(" ") | {type: "library", name: .[1], version: .[2], purl: "pkg:\(.[0])/\(.[1])@\(.[2] | @uri)"}
+	components: [inputs | split(" ") | {type: "library", name: .[1], version: .[2], purl: "pkg:\(.[0])/\(.[1] | sub("^@"; "%40"))@\(.[2] | @uri)"}
 		+ (.[3:] | join(" ") | if . == "" then {} else {licenses: [{expression: .}]} end)]
 }'

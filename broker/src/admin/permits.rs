@@ -10,7 +10,7 @@ use broker_process::sync::lock;
 
 /// At most so many connections; where one more comes, the oldest has to go. So whoever opens many
 /// and leaves them can't keep others out.
-pub(super) struct RequestPermits {
+pub(crate) struct RequestPermits {
     max: usize,
     /// Oldest first. Dropping a sender takes the place away.
     taken: Mutex<VecDeque<oneshot::Sender<Infallible>>>,
@@ -18,12 +18,12 @@ pub(super) struct RequestPermits {
 
 impl RequestPermits {
     /// Room for `max` connections, at least one.
-    pub(super) const fn new(max: usize) -> Self {
+    pub(crate) const fn new(max: usize) -> Self {
         Self { max, taken: Mutex::new(VecDeque::new()) }
     }
 
     /// A place, if need be the one of the oldest connection.
-    pub(super) fn take(&self) -> RequestPermit {
+    pub(crate) fn take(&self) -> RequestPermit {
         let (sender, receiver) = oneshot::channel();
         let mut taken = lock(&self.taken);
         if taken.len() >= self.max {
@@ -36,11 +36,11 @@ impl RequestPermits {
 }
 
 /// A connection's place, until it is dropped.
-pub(super) struct RequestPermit(oneshot::Receiver<Infallible>);
+pub(crate) struct RequestPermit(oneshot::Receiver<Infallible>);
 
 impl RequestPermit {
     /// Waits until a newer connection has the place.
-    pub(super) async fn lost(&mut self) {
+    pub(crate) async fn lost(&mut self) {
         let _ = (&mut self.0).await;
     }
 }

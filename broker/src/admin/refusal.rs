@@ -12,10 +12,10 @@ use broker_cluster::records::RecordsError;
 
 /// An answer with a status of 400 or more.
 #[derive(Debug)]
-pub(super) struct Refusal(ErrorBody);
+pub(crate) struct Refusal(ErrorBody);
 
 impl Refusal {
-    pub(super) fn new(reason: Reason, message: impl Into<String>) -> Self {
+    pub(crate) fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self(ErrorBody::new(reason, message))
     }
 
@@ -30,6 +30,15 @@ impl Refusal {
         let mut body = ErrorBody::new(Reason::RevisionMismatch, message);
         body.revision = Some(revision);
         Self(body)
+    }
+
+    /// Whether every broker would refuse the same request.
+    pub(super) fn blames_the_request(&self) -> bool {
+        self.0.reason.http_status() < 500 && self.0.reason != Reason::Overloaded
+    }
+
+    pub(super) fn into_message(self) -> String {
+        self.0.message
     }
 }
 

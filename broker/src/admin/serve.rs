@@ -1,23 +1,25 @@
-//! Accepts HTTPS connections. Bounded in number, and each in the time that it may take.
+//! Accepts the connections of the admin port and of the console. Bounded in number, and each in the time that it may take.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
 use broker_admin_api::AdminRole;
+use broker_config::{ClientCertificates, Console};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
 use super::AdminContext;
 use super::caller::Certificate;
-use super::guard::Peer;
+use super::guard::{Peer, Proof};
 use super::permits::{RequestPermit, RequestPermits};
 use super::routes::{open_routes, routes};
+use crate::console::in_front_of;
 
 /// Connections with an administrator's certificate, at the same time; further ones are closed. Nobody
 /// else takes a place of theirs.
@@ -32,20 +34,27 @@ const HANDSHAKES_MAX: usize = 64;
 /// Connections that have proved no role: probes and scrapes. The oldest is closed for a newer one.
 const OPEN_CONNECTIONS_MAX: usize = 48;
 
+/// The console's connections before a login, and as many after it. A browser opens up to six.
+const CONSOLE_CONNECTIONS_MAX: usize = 96;
+
 /// Longest TLS handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Longest wait for a request's head; ends idle connections too.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// The same without a certificate: a probe asks at once.
-pub(super) const OPEN_HEAD_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const OPEN_HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pause after the system had no file descriptor left.
 pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Who has which permits.
-struct Limits {
+/// What the connections of one port share.
+struct Port {
+    router: axum::Router,
+    context: AdminContext,
+    /// For connections without a certificate.
+    head_timeout: Duration,
     handshakes: RequestPermits,
     open: RequestPermits,
     proven: RequestPermits,
@@ -54,25 +63,47 @@ struct Limits {
 
 /// Serves the admin API on `listener` until the future is dropped.
 pub(super) async fn serve(listener: TcpListener, context: AdminContext) {
-    let limits = Arc::new(Limits {
+    let port = Arc::new(Port {
+        router: in_front_of(routes(context.clone()), None),
+        context,
+        head_timeout: OPEN_HEAD_TIMEOUT,
         handshakes: RequestPermits::new(HANDSHAKES_MAX),
         open: RequestPermits::new(OPEN_CONNECTIONS_MAX),
         proven: RequestPermits::new(PROVEN_CONNECTIONS_MAX),
         certified: Semaphore::new(ADMIN_CONNECTIONS_MAX),
     });
-    let router = routes(context.clone());
     loop {
         let socket = accept(&listener).await;
-        // A broker without these has no admin API.
-        let Some(config) = context.tls.admin() else { return };
-        let (router, tls) = (router.clone(), TlsAcceptor::from(config));
-        let (limits, context) = (Arc::clone(&limits), context.clone());
-        let place = limits.handshakes.take();
-        tokio::spawn(async move {
-            if let Err(error) = connection(socket, tls, router, &context, &limits, place).await {
-                tracing::debug!(%error, "admin connection ended");
-            }
-        });
+        // A broker without these has no admin port.
+        let Some(config) = port.context.tls.admin() else { return };
+        port.take(socket, Some(config.into()));
+    }
+}
+
+/// Serves the console on `listener` until the future is dropped. It asks for no certificates.
+pub(crate) async fn serve_console(listener: TcpListener, context: AdminContext, console: Console) {
+    // An ingress may publish this port.
+    let context = AdminContext { metrics_need_viewer: true, ..context };
+    let is_tls = console.tls;
+    let port = Arc::new(Port {
+        router: in_front_of(routes(context.clone()), Some(console)),
+        context,
+        // Proxies keep idle connections for a minute, and fail a request if one closes under it.
+        head_timeout: HEAD_TIMEOUT,
+        handshakes: RequestPermits::new(HANDSHAKES_MAX),
+        open: RequestPermits::new(CONSOLE_CONNECTIONS_MAX),
+        proven: RequestPermits::new(CONSOLE_CONNECTIONS_MAX),
+        certified: Semaphore::new(0),
+    });
+    loop {
+        let socket = accept(&listener).await;
+        if !is_tls {
+            port.take(socket, None);
+        } else if let Some(tls) =
+            port.context.tls.listeners().for_listener(ClientCertificates::None)
+        {
+            port.take(socket, Some(Arc::clone(tls).into()));
+        }
     }
 }
 
@@ -100,25 +131,39 @@ async fn accept(listener: &TcpListener) -> TcpStream {
         match listener.accept().await {
             Ok((socket, _)) => return socket,
             Err(error) => {
-                tracing::warn!(%error, "the listener of the admin API or of metrics can't accept");
+                tracing::warn!(%error, "a port of the admin API or of metrics can't accept");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
     }
 }
 
-type ConnectionError = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type ConnectionError = Box<dyn std::error::Error + Send + Sync>;
+
+impl Port {
+    /// Serves a connection in a task of its own.
+    fn take(self: &Arc<Self>, socket: TcpStream, tls: Option<TlsAcceptor>) {
+        let (port, place) = (Arc::clone(self), self.handshakes.take());
+        tokio::spawn(async move {
+            if let Err(error) = connection(socket, tls, &port, place).await {
+                tracing::debug!(%error, "admin connection ended");
+            }
+        });
+    }
+}
 
 async fn connection(
     socket: TcpStream,
-    acceptor: TlsAcceptor,
-    router: axum::Router,
-    context: &AdminContext,
-    limits: &Limits,
+    tls: Option<TlsAcceptor>,
+    port: &Port,
     mut place: RequestPermit,
 ) -> Result<(), ConnectionError> {
     socket.set_nodelay(true)?;
-    let address = socket.peer_addr()?.ip().to_canonical();
+    let address = Some(socket.peer_addr()?.ip().to_canonical());
+    let Some(acceptor) = tls else {
+        drop(place);
+        return serve_peer(socket, port, Peer::new(address, None)).await;
+    };
     let stream = tokio::select! {
         stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(socket)) => stream??,
         () = place.lost() => return Err("newer connections wait for their handshake".into()),
@@ -126,33 +171,42 @@ async fn connection(
     drop(place);
     // The verifier has checked the chain against the admin intermediate, where there is one.
     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let certificate = leaf.and_then(|leaf| Certificate::read(leaf, &context.facts.cluster_id));
-    let peer = Arc::new(Peer { address, certificate, is_proven: Notify::new() });
-    let role = peer.claim(&context.records, None).role;
-    let head_timeout = if role.is_ok() { HEAD_TIMEOUT } else { OPEN_HEAD_TIMEOUT };
-    let served = requests(stream, router.layer(Extension(Arc::clone(&peer))), head_timeout);
+    let certificate = leaf.and_then(|leaf| Certificate::read(leaf, &port.context.facts.cluster_id));
+    let peer = Peer::new(address, certificate.map(Proof::Certificate));
+    serve_peer(stream, port, peer).await
+}
+
+async fn serve_peer(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    port: &Port,
+    peer: Arc<Peer>,
+) -> Result<(), ConnectionError> {
+    let role = peer.claim(&port.context.records, None).role;
+    let head_timeout = if role.is_ok() { HEAD_TIMEOUT } else { port.head_timeout };
+    let router = port.router.clone().layer(Extension(Arc::clone(&peer)));
+    let served = requests(stream, router, head_timeout);
     if role == Ok(AdminRole::Administrator) {
-        let _place = limits.certified.try_acquire()?;
+        let _place = port.certified.try_acquire()?;
         return served.await;
     }
     tokio::select! {
         served = served => served,
-        () = displaced(limits, &peer) => Err("newer connections need the place".into()),
+        () = displaced(port, &peer) => Err("newer connections need the place".into()),
     }
 }
 
 /// Holds a place until it is lost. Once the peer has proved a role, strangers can't take it.
-async fn displaced(limits: &Limits, peer: &Peer) {
-    let mut place = limits.open.take();
+async fn displaced(port: &Port, peer: &Peer) {
+    let mut place = port.open.take();
     tokio::select! {
         biased;
-        () = peer.is_proven.notified() => place = limits.proven.take(),
+        () = peer.is_proven.notified() => place = port.proven.take(),
         () = place.lost() => return,
     }
     place.lost().await;
 }
 
-pub(super) async fn requests(
+pub(crate) async fn requests(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     router: axum::Router,
     head_timeout: Duration,

@@ -1,35 +1,42 @@
-//! A stand-alone broker has no admin API. It serves the routes of its integrations on a Unix socket
-//! in its data folder, to its own user and to root.
+//! A stand-alone broker serves the admin API on a Unix socket in its data folder, to its own user and
+//! to root.
 
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use axum::{Extension, Router};
-use broker_records::{Actor, Via};
+use axum::Extension;
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
-use super::routes::with_refusals;
+use super::AdminContext;
+use super::guard::{Peer, Proof};
+use super::routes::routes;
 use super::serve::{ACCEPT_PAUSE, OPEN_HEAD_TIMEOUT, requests};
-use crate::forwarding::Integrations;
 
 /// Connections at the same time. Further ones wait.
 const CONNECTIONS_MAX: usize = 8;
 
-/// Opens the socket with the first integration, and serves until the future is dropped.
-pub(crate) async fn serve_socket(data_dir: PathBuf, integrations: Integrations) {
-    integrations.any().await;
-    let file = SocketFile(data_dir.join("admin.sock"));
+/// Where the socket is.
+pub(crate) fn socket_path(data_dir: &Path) -> PathBuf {
+    data_dir.join("admin.sock")
+}
+
+/// Opens the socket with the console or the first integration, and serves until the future is dropped.
+pub(crate) async fn serve_socket(path: PathBuf, has_console: bool, context: AdminContext) {
+    if !has_console {
+        context.integrations.any().await;
+    }
+    let file = SocketFile(path);
     let path = file.0.display();
     match bind(&file.0) {
         Ok(listener) => {
-            tracing::info!(%path, "the socket for integrations and dead letters is open");
-            accept(listener, integrations).await;
+            tracing::info!(%path, "the socket of the admin API is open");
+            accept(listener, context).await;
         }
         Err(error) => {
-            tracing::warn!(%path, %error, "the socket for dead letters can't be opened");
+            tracing::warn!(%path, %error, "the socket of the admin API can't be opened");
             std::future::pending::<()>().await;
         }
     }
@@ -43,10 +50,8 @@ fn bind(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-async fn accept(listener: UnixListener, integrations: Integrations) {
-    let routes = super::rules::routes().into_iter();
-    let router = routes.fold(Router::new(), |router, (_, path, route)| router.route(path, route));
-    let (router, mut open) = (with_refusals(router).with_state(integrations), JoinSet::new());
+async fn accept(listener: UnixListener, context: AdminContext) {
+    let (router, mut open) = (routes(context), JoinSet::new());
     loop {
         if open.len() >= CONNECTIONS_MAX {
             open.join_next().await;
@@ -58,8 +63,8 @@ async fn accept(listener: UnixListener, integrations: Integrations) {
         // Somebody may have connected before the file had its mode.
         let allowed = [0, rustix::process::geteuid().as_raw()];
         if let Some(peer) = socket.peer_cred().ok().filter(|peer| allowed.contains(&peer.uid())) {
-            let actor = Actor::new(Via::AdminApi, format!("uid:{}", peer.uid()));
-            open.spawn(requests(socket, router.clone().layer(Extension(actor)), OPEN_HEAD_TIMEOUT));
+            let peer = Peer::new(None, Some(Proof::User(peer.uid())));
+            open.spawn(requests(socket, router.clone().layer(Extension(peer)), OPEN_HEAD_TIMEOUT));
         }
     }
 }

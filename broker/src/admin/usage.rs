@@ -10,7 +10,7 @@ use broker_cluster::threads::{Admission, ListenerCounters, MemoryCounters};
 
 /// The limits in force, and the counters to compare with them.
 pub(super) struct Gauges {
-    config: Arc<Config>,
+    pub(super) config: Arc<Config>,
     listeners: Vec<(String, Arc<ListenerCounters>)>,
     admission: Arc<Admission>,
     memory: Arc<MemoryCounters>,

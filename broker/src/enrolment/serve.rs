@@ -14,15 +14,15 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 
 use super::desk::{Desk, Peer};
 use super::files::Files;
 use super::http::answer;
-use crate::listener::bind_tcp;
 use crate::run::StartError;
+use crate::side_thread;
 use broker_cluster::records::Records;
 use broker_cluster::threads::Gate;
 use broker_process::sync::lock;
@@ -34,8 +34,6 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// While all places are taken, a connection of this age loses its place to a new one. A small
 /// device on a mobile network needs several seconds for its handshake.
 const CROWDED_TIMEOUT: Duration = Duration::from_secs(10);
-/// Connections that wait in the kernel for a place.
-const BACKLOG: i32 = 1024;
 /// Longest head of a request.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// Pause after the system had no file descriptor left.
@@ -58,10 +56,7 @@ impl Endpoint {
         let Some(config) = broker.enrolment.clone() else { return Ok(None) };
         let files = Files::load(&config, broker.cluster.is_none(), tls)
             .map_err(|source| StartError::Enrolment { source })?;
-        let address = config.listen;
-        let socket = bind_tcp(address)
-            .and_then(|(socket, _)| socket.listen(BACKLOG).map(|()| socket.into()))
-            .map_err(|source| StartError::Bind { what: "enrolment.listen", address, source })?;
+        let socket = side_thread::listen("enrolment.listen", config.listen)?;
         let is_tls13_only = broker.tls.as_ref().is_some_and(|tls| tls.tls13_only);
         Ok(Some(Self { config, is_tls13_only, files, socket }))
     }
@@ -78,35 +73,18 @@ impl Endpoint {
         gate: &Gate,
         records: Option<Records>,
     ) -> Result<SocketAddr, StartError> {
-        let failed = |source| StartError::Thread { name: "enrolment", source };
-        let address = self.socket.local_addr().map_err(failed)?;
         let places = Places::new(self.config.limits.connections);
         let desk = Desk::new(self.config, self.files, Arc::clone(tls), gate.clone(), records);
         let desk = Mutex::new(desk);
         let shared = Shared { desk, tls: Arc::clone(tls), is_tls13_only: self.is_tls13_only };
-        let (mut running, ended) = oneshot::channel::<Infallible>();
-        let socket = self.socket;
-        let run = move || -> io::Result<()> {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(async {
-                let (listener, shared) = (TcpListener::from_std(socket)?, Arc::new(shared));
-                tokio::select! {
-                    () = accept(listener, &shared, places) => {}
-                    () = watch(&shared.desk) => {}
-                    () = running.closed() => {}
-                }
-                Ok(())
-            })
-        };
-        let thread = std::thread::Builder::new().name("enrolment".into()).spawn(move || {
-            if let Err(error) = run() {
-                tracing::error!(%error, "enrolment can't be served");
+        let shared = Arc::new(shared);
+        let serve = move |listener| async move {
+            tokio::select! {
+                () = accept(listener, &shared, places) => {}
+                () = watch(&shared.desk) => {}
             }
-        });
-        thread.map_err(failed)?;
-        tasks.spawn(async move {
-            let _ = ended.await;
-        });
+        };
+        let address = side_thread::start(tasks, "enrolment", self.socket, serve)?;
         tracing::info!(%address, "enrolment is served");
         Ok(address)
     }

@@ -15,6 +15,7 @@ use super::pid_file::PidFile;
 use super::policy_files::PolicyFiles;
 use super::rights::Rights;
 use super::{Facts, LoadedConfig, StartError, Watch, config, earlier_data, memory, mend};
+use crate::console::ConsolePort;
 use crate::enrolment::Endpoint;
 use crate::listener::{BindError, BoundListener};
 use broker_cluster::node_identity::Identity;
@@ -44,6 +45,7 @@ pub(super) struct Prepared {
     pub(super) listeners: Vec<(BoundListener, Vec<BoundListener>)>,
     pub(super) pid_file: Option<PidFile>,
     pub(super) enrolment: Option<Endpoint>,
+    pub(super) console: Option<ConsolePort>,
 }
 
 /// Reads and opens it all, and gives up the superuser's rights.
@@ -94,6 +96,7 @@ pub(super) async fn prepare(
         listeners.push(patiently(bind).await?);
     }
     let enrolment = patiently(|| Endpoint::open(&config, &tls)).await?;
+    let console = patiently(|| ConsolePort::open(&config)).await?;
     let mut pid_file = None;
     if let Some(user) = rights.user() {
         pid_file = config.pid_file.clone().and_then(|path| PidFile::open(path, rights));
@@ -113,6 +116,7 @@ pub(super) async fn prepare(
         listeners,
         pid_file,
         enrolment,
+        console,
     })
 }
 

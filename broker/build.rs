@@ -1,0 +1,176 @@
+//! Embeds the console's page: the folder that `DUNLIN_CONSOLE_DIR` names, or what npm builds from
+//! `console/`. Without either, a page that says how to get it.
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode, Stdio};
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+
+/// Files by their paths below a folder, sorted.
+type Files = Vec<(String, Vec<u8>)>;
+
+/// What lies in `console/` and doesn't go into the page.
+const NO_SOURCES: [&str; 6] =
+    ["node_modules", "tests", "dist", "test-results", "playwright-report", "src/api/schema.d.ts"];
+
+fn main() -> ExitCode {
+    match embed() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("the console can't be embedded: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn embed() -> io::Result<()> {
+    let out = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
+    let page = match variable("DUNLIN_CONSOLE_DIR") {
+        Some(folder) => finished(&folder)?,
+        None => built(&out).or_else(|error| missing(&error))?,
+    };
+    let mut table = String::new();
+    for (number, (path, bytes)) in page.iter().enumerate() {
+        let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
+        gzip.write_all(bytes)?;
+        fs::write(out.join(format!("{number}.gz")), gzip.finish()?)?;
+        fs::write(out.join(format!("{number}.plain")), bytes)?;
+        let tag = format!("W/\"{}\"", digest(bytes));
+        let _ = writeln!(
+            table,
+            "File {{ path: {path:?}, tag: {tag:?}, plain: include_bytes!(\"{number}.plain\"), \
+             gzip: include_bytes!(\"{number}.gz\") }},"
+        );
+    }
+    fs::write(out.join("page.rs"), format!("&[\n{table}]\n"))
+}
+
+/// A page that was built elsewhere.
+fn finished(folder: &Path) -> io::Result<Files> {
+    if !folder.is_absolute() || !folder.join("index.html").is_file() {
+        return Err(io::Error::other(format!(
+            "DUNLIN_CONSOLE_DIR is {folder:?}: give the absolute path of a folder with index.html"
+        )));
+    }
+    watch(folder);
+    read(folder, "", &[])
+}
+
+/// Builds in a copy, since the sources may be read-only. All profiles share that copy.
+fn built(out: &Path) -> io::Result<Files> {
+    let sources = read(Path::new("console"), "", &NO_SOURCES)?;
+    sources.iter().for_each(|(path, _)| watch(&Path::new("console").join(path)));
+    let cache = target_folder(out).unwrap_or(out).join("console");
+    fs::create_dir_all(&cache)?;
+    let lock = File::create(cache.join("lock"))?;
+    lock.lock()?;
+    let (copy, page) = (cache.join("copy"), cache.join("page"));
+    once(&cache.join("page.digest"), &sources, || {
+        replace(&copy, &sources)?;
+        let packages: Vec<_> =
+            sources.iter().filter(|file| file.0.starts_with("package")).collect();
+        once(&cache.join("packages.digest"), &packages, || {
+            let flags = ["--omit=dev", "--ignore-scripts", "--prefer-offline", "--fetch-retries=1"];
+            npm(Command::new("npm").arg("ci").args(flags), &copy)
+        })?;
+        npm(Command::new("npm").args(["run", "build", "--", "--outDir"]).arg(&page), &copy)
+    })?;
+    read(&page, "", &[])
+}
+
+fn missing(error: &io::Error) -> io::Result<Files> {
+    // The Makefile sets it to Node.js's version, so `make` tries again after an installation.
+    variable("DUNLIN_NODE");
+    tell(&format!(
+        "warning=this broker has no console: {error}. It needs Node.js 20.19 or newer and npm's \
+         registry, or a finished page in DUNLIN_CONSOLE_DIR. To try again, touch broker/build.rs"
+    ));
+    let page = Path::new("src/console/missing.html");
+    watch(page);
+    Ok(vec![("index.html".to_owned(), fs::read(page)?)])
+}
+
+/// `OUT_DIR` lies in `TARGET_FOLDER/[TRIPLE/]PROFILE/build`.
+fn target_folder(out: &Path) -> Option<&Path> {
+    let above = out.ancestors().find(|folder| folder.ends_with("build"))?.parent()?.parent()?;
+    let is_triple = std::env::var_os("TARGET").is_some_and(|triple| above.ends_with(triple));
+    if is_triple { above.parent() } else { Some(above) }
+}
+
+/// Takes a step, unless its last success was with the same input.
+fn once(note: &Path, input: &impl Hash, step: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let digest = digest(input);
+    if fs::read_to_string(note).is_ok_and(|noted| noted == digest) {
+        return Ok(());
+    }
+    fs::write(note, "")?;
+    step()?;
+    fs::write(note, digest)
+}
+
+fn npm(command: &mut Command, folder: &Path) -> io::Result<()> {
+    let output = command.current_dir(folder).env("NO_COLOR", "1").stdin(Stdio::null()).output();
+    let output = output.map_err(|error| io::Error::other(format!("npm can't be run: {error}")))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let log = folder.with_file_name("npm.log");
+    fs::write(&log, [output.stdout, output.stderr].concat())?;
+    Err(io::Error::other(format!("npm has failed, and {} says why", log.display())))
+}
+
+/// Makes the folder hold these files, and the packages that it has.
+fn replace(folder: &Path, files: &Files) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+    for (path, _) in read(folder, "", &["node_modules"])? {
+        fs::remove_file(folder.join(path))?;
+    }
+    for (path, bytes) in files {
+        let path = folder.join(path);
+        fs::create_dir_all(path.parent().unwrap_or(folder))?;
+        fs::write(path, bytes)?;
+    }
+    Ok(())
+}
+
+fn read(root: &Path, below: &str, left_out: &[&str]) -> io::Result<Files> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(root.join(below))? {
+        let entry = entry?;
+        let path = format!("{below}{}", entry.file_name().to_string_lossy());
+        if left_out.contains(&path.as_str()) {
+            continue;
+        }
+        match entry.path().is_dir() {
+            true => files.extend(read(root, &format!("{path}/"), left_out)?),
+            false => files.push((path, fs::read(entry.path())?)),
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+fn digest(input: &impl Hash) -> String {
+    let mut hasher = DefaultHasher::new();
+    input.hash(&mut hasher);
+    format!("{:016x}", hasher.finish())
+}
+
+/// Reads a variable. Cargo runs this script again when it changes.
+fn variable(name: &str) -> Option<PathBuf> {
+    tell(&format!("rerun-if-env-changed={name}"));
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+}
+
+fn watch(path: &Path) {
+    tell(&format!("rerun-if-changed={}", path.display()));
+}
+
+fn tell(instruction: &str) {
+    println!("cargo::{instruction}");
+}

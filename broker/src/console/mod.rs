@@ -1,0 +1,41 @@
+//! The console: its page in front of the admin API, and its own port and thread.
+//!
+//! Layer: beside the admin API. IO. `page` holds the files that `build.rs` embeds.
+
+mod front;
+mod page;
+
+use std::net::{SocketAddr, TcpListener};
+
+use broker_config::Config;
+use tokio::task::JoinSet;
+
+use crate::admin::{self, AdminContext};
+use crate::run::StartError;
+use crate::side_thread;
+
+pub(crate) use front::in_front_of;
+pub(crate) use page::content_type;
+
+/// The bound port, before the thread runs.
+pub(crate) struct ConsolePort(TcpListener);
+
+impl ConsolePort {
+    /// Binds the port; `None`: the console has none.
+    pub(crate) fn open(config: &Config) -> Result<Option<Self>, StartError> {
+        let bind = |address| side_thread::listen("console.listen", address).map(Self);
+        config.console.listen.map(bind).transpose()
+    }
+
+    /// Starts the thread, which ends with `tasks`. Gives the port's address.
+    pub(crate) fn start(
+        self,
+        tasks: &mut JoinSet<()>,
+        config: &Config,
+        context: AdminContext,
+    ) -> Result<SocketAddr, StartError> {
+        let console = config.console.clone();
+        let serve = move |listener| admin::serve_console(listener, context, console);
+        side_thread::start(tasks, "console", self.0, serve)
+    }
+}
