@@ -87,7 +87,10 @@ async fn accept_all(
                 // kernel's backlog.
                 tokio::task::yield_now().await;
                 until_not_busy(listener, workers, admission).await;
-                hand_over(listener, client, workers, admission);
+                match &listener.http_api {
+                    Some(api) => api.take(listener.id, client.socket, client.address),
+                    None => hand_over(listener, client, workers, admission),
+                }
             }
             Err(error) if is_of_one_client(&error) => {}
             Err(error) => {

@@ -14,6 +14,7 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::mpsc;
 
 use super::acceptor::Acceptor;
+use crate::http_api::HttpApi;
 use broker_cluster::threads::{ListenerCounters, ListenerId};
 
 /// Connections that the kernel keeps until they are accepted: a second's worth of a storm.
@@ -48,6 +49,8 @@ pub struct BoundListener {
     pub place: Bind,
     /// What it publishes.
     pub counters: Arc<ListenerCounters>,
+    /// Takes its connections in place of the workers.
+    pub(crate) http_api: Option<Arc<HttpApi>>,
     socket: Option<Socket>,
     /// Whether the port is held on to while it is closed: a process that gives up the superuser's rights
     /// would not get it again.
@@ -83,6 +86,7 @@ impl BoundListener {
             listener,
             place,
             counters: Arc::default(),
+            http_api: None,
             socket: Some(socket),
             opening: None,
         }

@@ -60,7 +60,11 @@ fn facts(listener: &Listener) -> ListenerFacts {
     };
     ListenerFacts {
         port,
-        protocol: if listener.protocol.is_websocket() { "mqtt+websockets" } else { "mqtt" },
+        protocol: match listener.protocol {
+            protocol if protocol.is_http() => "httpapi",
+            protocol if protocol.is_websocket() => "mqtt+websockets",
+            _ => "mqtt",
+        },
         bind_address: address.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string()),
         socket_path,
         tls: listener.protocol.is_tls(),

@@ -42,6 +42,7 @@ impl<'a> Reload<'a> {
         let is_new = new.is_some();
         if policy.reload(new).await && is_new {
             let listeners: Arc<[Listener]> = config.listeners.clone().into();
+            broker.http_api.set_listeners(Arc::clone(&listeners));
             for worker in &*broker.workers.handles() {
                 // One that has ended ends the process.
                 let _ = worker.inbox.send(ToWorker::Listeners(Arc::clone(&listeners))).await;

@@ -36,6 +36,15 @@ impl SysTree {
         *self.messages.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(messages);
     }
 
+    /// The topics whose latest value is a whole number.
+    pub(crate) fn counts(&self) -> Vec<(String, u64)> {
+        let count = |message: &Arc<RetainedMessage>| {
+            let number = std::str::from_utf8(message.publish()?.payload).ok()?.parse().ok()?;
+            Some((message.topic().to_owned(), number))
+        };
+        self.messages().values().filter_map(count).collect()
+    }
+
     fn messages(&self) -> Arc<Messages> {
         Arc::clone(&self.messages.read().unwrap_or_else(PoisonError::into_inner))
     }

@@ -107,6 +107,19 @@ fn the_service_is_asked_once_about_each_access_while_its_answer_is_cached() {
 }
 
 #[test]
+fn the_service_decides_about_the_paths_of_the_http_api() {
+    let http = test_kit::free_address();
+    let listener = format!("listener {} 127.0.0.1\nprotocol http_api", http.port());
+    let service = Service::start("http", &listener, &[]);
+    service.answer(&[("/api/v1/version", 200)]);
+    let ask = |path| super::http_api::ask(http, "ann:secret", path).status();
+    assert_eq!((ask("/api/v1/version"), ask("/api/v1/systree")), (200, 401));
+    let check =
+        json!({"username": "ann", "clientid": "http-api", "topic": "/api/v1/version", "acc": 1});
+    assert_eq!(service.take_checks()[0].1, check);
+}
+
+#[test]
 fn the_users_of_the_password_file_ask_the_service_what_the_acl_file_does_not_allow() {
     let more = "@backends files,http\n@files_password_path pw\n@files_acl_path acl\n@http_params_mode form";
     let passwords = format!("ann:{}\n", hash());

@@ -6,6 +6,7 @@ mod drop_in;
 mod files;
 mod go_auth;
 mod go_auth_service;
+mod http_api;
 mod lenient;
 mod listeners;
 mod tls;

@@ -1,0 +1,239 @@
+//! Mosquitto 2.1's HTTP API, on listeners with protocol `http` or `https`.
+//!
+//! Layer: below the listeners. IO, on the main thread. A caller logs in as an MQTT client of that
+//! listener would, and needs the right to receive the topic that equals the request's path.
+
+mod files;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use axum::extract::Request;
+use axum::http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::{Json, Router};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_config::{Bind, ClientCertificates, Listener};
+use broker_policy::RefusalReason;
+use percent_encoding::percent_decode_str;
+use serde_json::{Map, Value, json};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+use tokio_rustls::TlsAcceptor;
+use zeroize::Zeroizing;
+
+use crate::admin::{
+    ConnectionError, HANDSHAKE_TIMEOUT, OPEN_HEAD_TIMEOUT, RequestPermits, requests,
+};
+use crate::audit::{Attempt, Refused, refused};
+use crate::sys::SysTree;
+use crate::worker::{Credentials, HttpLogins, WorkerShared};
+use broker_cluster::meta::MetaGroup;
+use broker_cluster::threads::{ClientSocket, ListenerId};
+use broker_process::sync::lock;
+use broker_tls::TlsStore;
+
+/// Connections of all such listeners. The oldest is closed for a newer one.
+const CONNECTIONS_MAX: usize = 48;
+
+/// What the HTTP API answers from.
+pub(crate) struct HttpApi {
+    listeners: Mutex<Arc<[Listener]>>,
+    logins: HttpLogins,
+    tls: Arc<TlsStore>,
+    /// `None`: `$SYS` is off.
+    sys: Option<Arc<SysTree>>,
+    version: &'static str,
+    started: Instant,
+    permits: RequestPermits,
+}
+
+impl std::fmt::Debug for HttpApi {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("HttpApi")
+    }
+}
+
+/// Where a connection comes from.
+#[derive(Clone, Copy)]
+struct Origin {
+    listener: ListenerId,
+    address: Option<IpAddr>,
+}
+
+impl HttpApi {
+    pub(crate) fn new(
+        shared: &WorkerShared,
+        meta: &MetaGroup,
+        sys: Option<Arc<SysTree>>,
+        version: &'static str,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            listeners: Mutex::new(Arc::clone(&shared.listeners)),
+            logins: HttpLogins::new(shared, meta),
+            tls: Arc::clone(&shared.tls),
+            sys,
+            version,
+            started: Instant::now(),
+            permits: RequestPermits::new(CONNECTIONS_MAX),
+        })
+    }
+
+    /// Takes the listeners' settings after a reload.
+    pub(crate) fn set_listeners(&self, listeners: Arc<[Listener]>) {
+        *lock(&self.listeners) = listeners;
+    }
+
+    /// Serves a connection in a task of its own.
+    pub(crate) fn take(
+        self: &Arc<Self>,
+        listener: ListenerId,
+        socket: ClientSocket,
+        address: Option<SocketAddr>,
+    ) {
+        let origin = Origin { listener, address: address.map(|own| own.ip().to_canonical()) };
+        let (api, mut place) = (Arc::clone(self), self.permits.take());
+        let served = async move {
+            match socket {
+                ClientSocket::Tcp(tcp) => api.serve(TcpStream::from_std(tcp)?, origin).await,
+                ClientSocket::Unix(unix) => api.serve(UnixStream::from_std(unix)?, origin).await,
+            }
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                served = served => if let Err(error) = served {
+                    tracing::debug!(%error, "a connection to the HTTP API ended");
+                },
+                () = place.lost() => {}
+            }
+        });
+    }
+
+    async fn serve(
+        self: Arc<Self>,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        origin: Origin,
+    ) -> Result<(), ConnectionError> {
+        let (api, number) = (Arc::clone(&self), origin.listener.0);
+        let router = Router::new().fallback(move |request| api.answer(origin, request));
+        let listeners = self.listeners();
+        let listener = listeners.get(usize::from(number)).ok_or("there is no such listener")?;
+        if !listener.protocol.is_tls() {
+            return requests(stream, router, OPEN_HEAD_TIMEOUT).await;
+        }
+        let config = self.tls.listener(number, listener.client_certificates);
+        let acceptor = TlsAcceptor::from(config.ok_or("there is no certificate")?);
+        let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
+        self.tls.issuers(number, stream.get_ref().1.peer_certificates().unwrap_or_default())?;
+        requests(stream, router, OPEN_HEAD_TIMEOUT).await
+    }
+
+    fn listeners(&self) -> Arc<[Listener]> {
+        Arc::clone(&lock(&self.listeners))
+    }
+
+    async fn answer(self: Arc<Self>, origin: Origin, request: Request) -> Response {
+        let (request, _) = request.into_parts();
+        if request.method != Method::GET {
+            let text = "Invalid HTTP Method\n";
+            return (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")], text).into_response();
+        }
+        let listeners = self.listeners();
+        let listener = listeners.get(usize::from(origin.listener.0));
+        let Some((listener, path)) = listener.zip(plain_path(request.uri.path())) else {
+            return not_found();
+        };
+        let credentials = credentials(&request.headers);
+        let verdict = self.logins.may_read(origin.listener, listener, credentials.as_ref(), &path);
+        match verdict.await {
+            Ok(true) => {}
+            Ok(false) => return not_authorised(),
+            Err(reason) => return refuse(origin, credentials.as_ref(), reason),
+        }
+        let for_all_pages = [(ACCESS_CONTROL_ALLOW_ORIGIN, "*")];
+        match (path.as_str(), &listener.http_dir) {
+            ("/api/v1/version", _) => (for_all_pages, self.version).into_response(),
+            ("/api/v1/systree", _) => (for_all_pages, Json(self.systree())).into_response(),
+            ("/api/v1/listeners", _) => {
+                let all: Vec<_> = listeners.iter().map(describe).collect();
+                (for_all_pages, Json(json!({"listeners": all}))).into_response()
+            }
+            (path, Some(folder)) if !path.starts_with("/api/") => {
+                files::answer(folder, path).await.unwrap_or_else(not_found)
+            }
+            _ => not_found(),
+        }
+    }
+
+    fn systree(&self) -> Map<String, Value> {
+        let counts = self.sys.iter().flat_map(|tree| tree.counts());
+        let uptime = ("$SYS/broker/uptime".to_owned(), self.started.elapsed().as_secs());
+        counts.chain([uptime]).map(|(topic, count)| (topic, count.into())).collect()
+    }
+}
+
+/// The decoded path. One with `..` would name another file than the right was checked for.
+fn plain_path(encoded: &str) -> Option<String> {
+    let path = percent_decode_str(encoded).decode_utf8().ok()?;
+    let is_plain = |level: &str| !matches!(level, "" | "." | "..") && !level.contains('\0');
+    path.strip_prefix('/')?.split_terminator('/').all(is_plain).then(|| path.into_owned())
+}
+
+/// Source: RFC 7617.
+fn credentials(headers: &HeaderMap) -> Option<Credentials> {
+    let (scheme, encoded) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    let encoded = scheme.eq_ignore_ascii_case("basic").then_some(encoded.trim())?;
+    let decoded = Zeroizing::new(STANDARD.decode(encoded).ok()?);
+    let (username, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
+    // The broker's own names of realms and sources hold NUL, as no MQTT client's does.
+    (!username.contains('\0')).then(|| Credentials {
+        username: username.into(),
+        password: Zeroizing::new(password.as_bytes().to_vec()),
+    })
+}
+
+fn describe(listener: &Listener) -> Value {
+    let protocol = match listener.protocol {
+        protocol if protocol.is_http() => "httpapi",
+        protocol if protocol.is_websocket() => "websockets",
+        _ => "mqtt",
+    };
+    let mut facts = json!({
+        "protocol": protocol,
+        "tls": listener.protocol.is_tls(),
+        "mtls": listener.client_certificates == ClientCertificates::Required,
+        "allow_anonymous": listener.anonymous,
+    });
+    match &listener.bind {
+        Bind::Tcp(address) => facts["port"] = address.port().into(),
+        Bind::Unix(path) => facts["path"] = path.to_string_lossy().into(),
+    }
+    facts
+}
+
+fn refuse(origin: Origin, credentials: Option<&Credentials>, reason: RefusalReason) -> Response {
+    // A browser's first request has no credentials, which is no failed login.
+    if let Some(credentials) = credentials {
+        refused(Refused {
+            attempt: Attempt::Login,
+            name: Some(credentials.name_for_audit()),
+            client_id: Some(HttpLogins::CLIENT_ID),
+            address: origin.address,
+            target: "",
+            reason: &reason.to_string(),
+        });
+    }
+    not_authorised()
+}
+
+fn not_authorised() -> Response {
+    let challenge = [(WWW_AUTHENTICATE, "Basic realm=\"Mosquitto API\"")];
+    (StatusCode::UNAUTHORIZED, challenge, "Not authorised\n").into_response()
+}
+
+fn not_found() -> Response {
+    (StatusCode::NOT_FOUND, "Not found.\n").into_response()
+}
