@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # For `make verify`: what it needs that rustup doesn't bring. A check that can't run is a failure, not a line that scrolls by.
-#   xtask/verify-tools.sh [deny] [helm] [machete]   ends with 1 where a program is missing; those named are left out
-#   xtask/verify-tools.sh advisories                prints "advisories" where cargo-deny has a database of them
+#   xtask/verify-tools.sh [deny] [helm] [npm] [machete]   ends with 1 where a program is missing; those named are left out
+#   xtask/verify-tools.sh advisories                      prints "advisories" where cargo-deny has a database of them
 set -euo pipefail
 
 if [ "${1:-}" = advisories ]; then
@@ -12,8 +12,8 @@ fi
 
 for word in "$@"; do
 	case $word in
-	deny | helm | machete) ;;
-	*) echo "VERIFY_WITHOUT takes deny, helm and machete, not $word" >&2; exit 2 ;;
+	deny | helm | npm | machete) ;;
+	*) echo "VERIFY_WITHOUT takes deny, helm, npm and machete, not $word" >&2; exit 2 ;;
 	esac
 done
 missing=0
@@ -26,4 +26,5 @@ need() { # word, program, how to install it
 left_out=$*
 need deny cargo-deny 'cargo install --locked cargo-deny'
 need helm helm 'curl -fsSL https://raw.githubusercontent.com/helm/helm/main/scripts/get-helm-3 | bash'
+need npm npm 'install Node.js 20.19 or newer'
 exit $missing

@@ -1,0 +1,65 @@
+// The admin API, typed by its OpenAPI document.
+
+import type { components, paths } from "./schema";
+
+export type Schemas = components["schemas"];
+
+type Json<T> = T extends { content: { "application/json": infer J } } ? J : undefined;
+type PathOf<M extends string> = { [P in keyof paths]: paths[P] extends Record<M, object> ? P : never }[keyof paths];
+type AnswerOf<O> = O extends { responses: { 200: infer R } } ? Json<R> : never;
+
+export type PostPath = PathOf<"post">;
+export type Body<P extends PostPath> = paths[P]["post"] extends { requestBody: infer R } ? Json<R> : undefined;
+export type Answer<P extends PostPath> = AnswerOf<paths[P]["post"]>;
+
+/** The broker gives up after 15 seconds. */
+const TIMEOUT_MS = 20_000;
+
+/** Tells of a lost session (`expired`) and of the caller's own changes (`changed`). */
+export const news = new EventTarget();
+
+/** A request without a usable answer. `status` is 0 if nothing answered. */
+export class Failure extends Error {
+  constructor(
+    readonly status: number,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+export function messageOf(error: unknown): string {
+  const text = error instanceof Error ? error.message : String(error);
+  return text.charAt(0).toUpperCase() + text.slice(1) + (/[.?!]$/.test(text) ? "" : ".");
+}
+
+export function get<P extends PathOf<"get">>(
+  path: P,
+  query?: paths[P]["get"]["parameters"]["query"],
+): Promise<AnswerOf<paths[P]["get"]>> {
+  const given = Object.entries(query ?? {}).filter(([, value]) => value != null);
+  const search = new URLSearchParams(given.map(([name, value]) => [name, String(value)]));
+  return request("GET", given.length > 0 ? `${path}?${search}` : path);
+}
+
+export function post<P extends PostPath>(path: P, body: Body<P>): Promise<Answer<P>> {
+  return request("POST", path, body);
+}
+
+async function request<T>(method: string, path: string, body?: unknown): Promise<T> {
+  const response = await fetch(`.${path}`, {
+    method,
+    headers: { "X-Dunlin-Console": "1", "Content-Type": "application/json" },
+    body: JSON.stringify(body),
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  }).catch(() => {
+    throw new Failure(0, "the broker that serves this page does not answer");
+  });
+  // A proxy may answer with a page of its own.
+  const answer: unknown = await response.json().catch(() => undefined);
+  if (response.ok && answer !== undefined) return answer as T;
+  // The page answers this news by asking who the caller is.
+  if (response.status === 401 && path !== "/v1/whoami") news.dispatchEvent(new Event("expired"));
+  const refusal = answer as Partial<Schemas["ErrorBody"]> | undefined;
+  throw new Failure(response.status, refusal?.message ?? `a proxy answered with status ${response.status}`);
+}

@@ -1,0 +1,147 @@
+// Keeps answers of the API fresh while a component shows them.
+
+import { useEffect, useRef, useState } from "preact/hooks";
+import { Failure, messageOf, news, type Schemas } from "./client";
+
+export interface Query<T> {
+  /** The latest answer. It stays when a later request fails. */
+  data?: T;
+  error?: string;
+  retry: () => void;
+}
+
+const RETRY_MS = 3000;
+
+/** Whether the same request may succeed later. */
+function isPassing(error: unknown): boolean {
+  return !(error instanceof Failure) || error.status === 0 || error.status === 429 || error.status >= 500;
+}
+
+/**
+ * Calls `load` when `key` changes, after each change by the user, and every `everyMs`. A request waits for the
+ * one before it, and a hidden page sends none.
+ */
+export function useQuery<T>(load: () => Promise<T>, key: unknown, everyMs?: number): Query<T> {
+  const name = JSON.stringify(key);
+  const [state, setState] = useState<{ name?: string; data?: T; error?: string }>({});
+  const [turn, setTurn] = useState(0);
+  const latest = useRef(load);
+  latest.current = load;
+  const retry = () => setTurn((turn) => turn + 1);
+  useEffect(() => {
+    const wanted = new AbortController();
+    const { signal } = wanted;
+    let timer: number | undefined;
+    const later = () => {
+      if (!document.hidden) void run();
+      else document.addEventListener("visibilitychange", run, { once: true, signal });
+    };
+    async function run() {
+      let pause = everyMs;
+      try {
+        const data = await latest.current();
+        if (!signal.aborted) setState({ name, data });
+      } catch (error) {
+        if (signal.aborted) return;
+        setState((old) => ({ name, data: old.name === name ? old.data : undefined, error: messageOf(error) }));
+        pause = isPassing(error) ? RETRY_MS : undefined;
+      }
+      if (pause && !signal.aborted) timer = window.setTimeout(later, pause);
+    }
+    void run();
+    news.addEventListener("changed", retry, { signal });
+    return () => {
+      wanted.abort();
+      clearTimeout(timer);
+    };
+  }, [name, everyMs, turn]);
+  return state.name === name ? { data: state.data, error: state.error, retry } : { retry };
+}
+
+export interface Pages<T> extends Query<T> {
+  back?: () => void;
+  forward?: () => void;
+}
+
+/** One page of a list at a time. `next` gives the cursor behind a page, if more follow. */
+export function usePages<T, C>(
+  load: (after: C | undefined) => Promise<T>,
+  next: (page: T) => C | null | undefined | false,
+  key: unknown,
+  everyMs?: number,
+): Pages<T> {
+  const name = JSON.stringify(key);
+  const [trail, setTrail] = useState<{ name: string; cursors: C[] }>({ name, cursors: [] });
+  const cursors = trail.name === name ? trail.cursors : [];
+  const query = useQuery(() => load(cursors.at(-1)), [name, cursors.at(-1)], everyMs);
+  const cursor = query.data === undefined ? undefined : next(query.data);
+  return {
+    ...query,
+    back: cursors.length > 0 ? () => setTrail({ name, cursors: cursors.slice(0, -1) }) : undefined,
+    forward: cursor == null || cursor === false ? undefined : () => setTrail({ name, cursors: [...cursors, cursor] }),
+  };
+}
+
+/** Names a live view. `crypto.randomUUID` is missing on plain HTTP. */
+export function viewId(): string {
+  return crypto.getRandomValues(new Uint32Array(3)).join("-");
+}
+
+interface LivePage {
+  cursor: string;
+  dropped: number;
+  ended: boolean;
+  silent: Schemas["SilentBroker"][];
+}
+
+export interface Live<T> {
+  /** The newest first. */
+  items: T[];
+  dropped: number;
+  /** Whether the brokers have begun to look. */
+  isOn: boolean;
+  isEnded: boolean;
+  isPaused: boolean;
+  silent: Schemas["SilentBroker"][];
+  error?: string;
+  toggle: () => void;
+  clear: () => void;
+}
+
+const LIVE_ITEMS_MAX = 500;
+const LIVE_POLL_MS = 500;
+
+/** Follows a trace or a watch until the component goes, the user pauses, or the view's time is over. */
+export function useLive<P extends LivePage, T>(
+  poll: (id: string, cursor: string | undefined) => Promise<P>,
+  itemsOf: (page: P) => T[],
+): Live<T> {
+  const [view, setView] = useState<{ id: string; cursor?: string } | undefined>({ id: viewId() });
+  const [seen, setSeen] = useState({ items: [] as T[], dropped: 0, isEnded: false });
+  const step = async () => {
+    if (!view) return undefined;
+    const { cursor } = view;
+    const page = await poll(view.id, cursor);
+    // A refresh may have asked for the same part.
+    if (view.cursor !== cursor) return page;
+    view.cursor = page.cursor;
+    const fresh = itemsOf(page).toReversed();
+    setSeen((old) => ({
+      items: fresh.length > 0 ? [...fresh, ...old.items].slice(0, LIVE_ITEMS_MAX) : old.items,
+      dropped: old.dropped + page.dropped,
+      isEnded: page.ended,
+    }));
+    if (page.ended) setView(undefined);
+    return page;
+  };
+  const { data, error } = useQuery(step, [view?.id], view && LIVE_POLL_MS);
+  return {
+    ...seen,
+    isOn: data !== undefined && !error,
+    isPaused: !view,
+    silent: data?.silent ?? [],
+    error,
+    toggle: () => setView(view ? undefined : { id: viewId() }),
+    clear: () => setSeen({ ...seen, items: [], dropped: 0 }),
+  };
+}

@@ -1,0 +1,165 @@
+// The frame around every view: navigation, the cluster's health, and the caller.
+
+import { useContext, useEffect, useErrorBoundary, useRef } from "preact/hooks";
+import { get, messageOf, post } from "../api/client";
+import { useQuery } from "../api/query";
+import logo from "../style/dunlin.svg";
+import { Action, FormAction, Toasts } from "../ui/Action";
+import { Field } from "../ui/Form";
+import { Icon } from "../ui/Icon";
+import { Heading } from "../ui/Layout";
+import { Empty, NeedsRole, Notice } from "../ui/States";
+import { Status } from "../ui/Text";
+import { href, usePlace } from "./place";
+import { SECTIONS, type Section, type View } from "./screens";
+import { Caller, Cluster, useMay } from "./session";
+import { toggleTheme, useTheme } from "./theme";
+
+const HEALTH_TONES = { Well: "good", Degraded: "warn", Down: "bad" } as const;
+
+export function Shell() {
+  const { path } = usePlace();
+  const cluster = useQuery(() => get("/v1/overview"), [], 3000);
+  const section = SECTIONS.find(({ views }) => views.some((view) => view.path === path));
+  const view = section?.views.find((view) => view.path === path);
+  const main = useRef<HTMLElement>(null);
+  const title = [section?.title, cluster.data?.cluster, "Dunlin"].filter(Boolean).join(" · ");
+  useEffect(() => {
+    document.title = title;
+  }, [title]);
+  useEffect(() => {
+    // On a phone the sections and the tabs scroll sideways.
+    for (const link of document.querySelectorAll("nav [aria-current]"))
+      link.scrollIntoView({ block: "nearest", inline: "center" });
+    scrollTo(0, 0);
+  }, [path]);
+  useEffect(() => {
+    addEventListener("keydown", focusSearch);
+    return () => removeEventListener("keydown", focusSearch);
+  }, []);
+  return (
+    <Cluster.Provider value={cluster}>
+      <div class="shell">
+        <header class="side">
+          <button type="button" class="skip" onClick={() => main.current?.focus()}>
+            Skip to the content
+          </button>
+          <Brand />
+          <nav aria-label="Sections">
+            {SECTIONS.map((one) => (
+              <SectionLink key={one.title} section={one} isCurrent={one === section} />
+            ))}
+          </nav>
+          <Me />
+        </header>
+        <main ref={main} tabIndex={-1}>
+          {section && view ? <Content key={path} section={section} view={view} /> : <Missing />}
+          <Toasts />
+        </main>
+      </div>
+    </Cluster.Provider>
+  );
+}
+
+/** The key `/` goes to the view's search. */
+function focusSearch(event: KeyboardEvent): void {
+  const isTyping = event.composedPath().some((node) => node instanceof Element && node.matches(":read-write, select"));
+  const search = document.querySelector<HTMLInputElement>("main input[type=search]");
+  if (event.key !== "/" || isTyping || !search) return;
+  event.preventDefault();
+  search.select();
+}
+
+function Brand() {
+  const { data, error } = useContext(Cluster);
+  return (
+    <a class="brand" href={href("/")}>
+      <img src={logo} alt="Dunlin" width={32} height={32} />
+      <strong>{data?.cluster ?? "Dunlin"}</strong>
+      {error ? (
+        <Status tone="bad">No answer</Status>
+      ) : (
+        data && <Status tone={HEALTH_TONES[data.health]}>{data.health}</Status>
+      )}
+    </a>
+  );
+}
+
+function SectionLink({ section, isCurrent }: { section: Section; isCurrent: boolean }) {
+  if (!useMay(section.role ?? "viewer")) return null;
+  return (
+    <a href={href(section.views[0].path)} aria-current={isCurrent ? "page" : undefined}>
+      <Icon name={section.icon} />
+      {section.title}
+    </a>
+  );
+}
+
+function Me() {
+  const { name, role } = useContext(Caller);
+  const theme = useTheme();
+  const other = `Switch to the ${theme === "dark" ? "light" : "dark"} theme`;
+  return (
+    <div class="me">
+      <div title={name}>
+        <strong>{name}</strong>
+        <small>{role}</small>
+      </div>
+      {name.startsWith("account:") && (
+        <FormAction
+          label="Change your password"
+          icon="key"
+          submit="Change"
+          run={(form) => post("/v1/password", { old_password: form("old"), new_password: form("new") })}
+          done="Your password is changed."
+        >
+          <Field label="Present password" name="old" type="password" autocomplete="current-password" required />
+          <Field label="New password" name="new" type="password" autocomplete="new-password" minLength={12} required />
+        </FormAction>
+      )}
+      <button type="button" class="icon" onClick={toggleTheme} aria-label={other} title={other}>
+        <Icon name={theme === "dark" ? "sun" : "moon"} />
+      </button>
+      <Action label="Log out" icon="leave" run={() => post("/v1/logout", undefined)} />
+    </div>
+  );
+}
+
+function Content({ section, view }: { section: Section; view: View }) {
+  const [fault] = useErrorBoundary() as [unknown, () => void];
+  const tabs = section.views.filter(({ tab }) => tab);
+  return (
+    <>
+      {view.tab && <Heading title={section.title} />}
+      {view.tab && tabs.length > 1 && (
+        <nav class="tabs" aria-label={section.title}>
+          {tabs.map(({ path, tab }) => (
+            <a key={path} href={href(path)} aria-current={path === view.path ? "page" : undefined}>
+              {tab}
+            </a>
+          ))}
+        </nav>
+      )}
+      {fault ? (
+        <Notice tone="bad">
+          This view has failed: {messageOf(fault)} Reload the page, since the brokers may be newer.
+        </Notice>
+      ) : (
+        <NeedsRole least={section.role ?? "viewer"} what="This view">
+          <view.screen />
+        </NeedsRole>
+      )}
+    </>
+  );
+}
+
+function Missing() {
+  return (
+    <>
+      <Heading title="Not found" />
+      <Empty title="There is no such view">
+        Go to the <a href={href("/")}>overview</a>.
+      </Empty>
+    </>
+  );
+}

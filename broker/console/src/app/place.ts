@@ -1,0 +1,52 @@
+// The view's URL. It stands behind `#`, so proxies see neither routes nor names.
+
+import { useEffect, useState } from "preact/hooks";
+
+type Params = Record<string, string | null | undefined>;
+
+export interface Place {
+  path: string;
+  params: URLSearchParams;
+}
+
+export function here(): Place {
+  const [, path, query] = /^#?([^?]*)\??(.*)$/s.exec(location.hash) ?? [];
+  return { path: path || "/", params: new URLSearchParams(query) };
+}
+
+export function href(path: string, params: Params = {}): string {
+  const given = Object.entries(params).filter((entry): entry is [string, string] => Boolean(entry[1]));
+  return given.length > 0 ? `#${path}?${new URLSearchParams(given)}` : `#${path}`;
+}
+
+/** The present view with other parameters. An empty one is left out. */
+export function withParams(params: Params): string {
+  const place = here();
+  return href(place.path, { ...Object.fromEntries(place.params), ...params });
+}
+
+/** Changes parameters without a step in the browser's history. */
+export function setParams(params: Params): void {
+  location.replace(withParams(params));
+}
+
+export function usePlace(): Place {
+  const [, setHash] = useState(location.hash);
+  useEffect(() => {
+    const follow = () => setHash(location.hash);
+    addEventListener("hashchange", follow);
+    follow();
+    return () => removeEventListener("hashchange", follow);
+  }, []);
+  return here();
+}
+
+export function useParam(name: string, otherwise = ""): string {
+  return usePlace().params.get(name) ?? otherwise;
+}
+
+/** A parameter with one of some values. The first is the default. */
+export function useChoice<const T extends string>(name: string, choices: readonly [T, ...T[]]): T {
+  const given = useParam(name);
+  return choices.find((choice) => choice === given) ?? choices[0];
+}

@@ -1,0 +1,105 @@
+// Every view and its path. A new screen is one row here.
+
+import type { FunctionComponent } from "preact";
+import { Access } from "../screens/Access";
+import { Audit } from "../screens/Audit";
+import { Certificates, Revoked } from "../screens/Certificates";
+import { Bans } from "../screens/clients/Bans";
+import { Client } from "../screens/clients/Client";
+import { Clients } from "../screens/clients/Clients";
+import { Events, Flapping } from "../screens/clients/Events";
+import { Overview } from "../screens/Overview";
+import { Check } from "../screens/rights/Check";
+import { RecordPage } from "../screens/rights/Record";
+import { Groups, Roles, Users } from "../screens/rights/Records";
+import { Integration } from "../screens/rules/Integration";
+import { Integrations } from "../screens/rules/Integrations";
+import { Trial } from "../screens/rules/Trial";
+import { Messages } from "../screens/topics/Messages";
+import { Delayed, Retained } from "../screens/topics/Stored";
+import { SharedGroups, Subscriptions } from "../screens/topics/Subscriptions";
+import { Tree } from "../screens/topics/Tree";
+import { Explain } from "../screens/why/Explain";
+import { Trace } from "../screens/why/Trace";
+import type { IconName } from "../ui/Icon";
+import type { Role } from "./session";
+
+export interface View {
+  path: string;
+  /** Its tab. A view without one is the page of a single thing, and writes its own heading. */
+  tab?: string;
+  screen: FunctionComponent;
+}
+
+export interface Section {
+  title: string;
+  icon: IconName;
+  /** The lowest role that sees it. */
+  role?: Role;
+  views: [View, ...View[]];
+}
+
+export const SECTIONS: Section[] = [
+  { title: "Overview", icon: "gauge", views: [{ path: "/", screen: Overview }] },
+  {
+    title: "Clients",
+    icon: "chip",
+    views: [
+      { path: "/clients", tab: "Sessions", screen: Clients },
+      { path: "/clients/timeline", tab: "Timeline", screen: Events },
+      { path: "/clients/flapping", tab: "Flapping", screen: Flapping },
+      { path: "/clients/bans", tab: "Bans", screen: Bans },
+      { path: "/client", screen: Client },
+    ],
+  },
+  {
+    title: "Topics",
+    icon: "tree",
+    views: [
+      { path: "/topics", tab: "Live tree", screen: Tree },
+      { path: "/topics/messages", tab: "Publish and subscribe", screen: Messages },
+      { path: "/topics/retained", tab: "Retained", screen: Retained },
+      { path: "/topics/delayed", tab: "Delayed", screen: Delayed },
+      { path: "/topics/subscriptions", tab: "Subscriptions", screen: Subscriptions },
+      { path: "/topics/groups", tab: "Shared groups", screen: SharedGroups },
+    ],
+  },
+  {
+    title: "Why?",
+    icon: "question",
+    views: [
+      { path: "/trace", tab: "Trace", screen: Trace },
+      { path: "/explain", tab: "Explain a message", screen: Explain },
+    ],
+  },
+  {
+    title: "Rights",
+    icon: "shield",
+    views: [
+      { path: "/rights/users", tab: "Users", screen: Users },
+      { path: "/rights/groups", tab: "Groups", screen: Groups },
+      { path: "/rights/roles", tab: "Roles", screen: Roles },
+      { path: "/rights/check", tab: "Can this user…?", screen: Check },
+      { path: "/rights/record", screen: RecordPage },
+    ],
+  },
+  {
+    title: "Rules",
+    icon: "flow",
+    views: [
+      { path: "/rules", tab: "Rules, sinks and bridges", screen: Integrations },
+      { path: "/rules/try", tab: "Try SQL", screen: Trial },
+      { path: "/integration", screen: Integration },
+    ],
+  },
+  {
+    title: "Certificates",
+    icon: "seal",
+    views: [
+      { path: "/certificates", tab: "In use", screen: Certificates },
+      { path: "/certificates/revoked", tab: "Revoked", screen: Revoked },
+    ],
+  },
+  { title: "Audit", icon: "list", role: "operator", views: [{ path: "/audit", tab: "Audit", screen: Audit }] },
+  { title: "Access", icon: "key", role: "administrator", views: [{ path: "/access", tab: "Access", screen: Access }] },
+];

@@ -1,0 +1,38 @@
+// Light or dark: the user's choice, or else the system's.
+
+import { useEffect, useState } from "preact/hooks";
+import { news } from "../api/client";
+
+type Theme = "light" | "dark";
+
+const KEY = "dunlin-theme";
+const system = matchMedia("(prefers-color-scheme: dark)");
+
+function current(): Theme {
+  const chosen = localStorage.getItem(KEY);
+  if (chosen === "light" || chosen === "dark") return chosen;
+  return system.matches ? "dark" : "light";
+}
+
+function apply(): void {
+  document.documentElement.dataset.theme = current();
+  news.dispatchEvent(new Event("theme"));
+}
+
+apply();
+system.addEventListener("change", apply);
+
+export function toggleTheme(): void {
+  localStorage.setItem(KEY, current() === "dark" ? "light" : "dark");
+  apply();
+}
+
+export function useTheme(): Theme {
+  const [theme, setTheme] = useState(current);
+  useEffect(() => {
+    const follow = () => setTheme(current());
+    news.addEventListener("theme", follow);
+    return () => news.removeEventListener("theme", follow);
+  }, []);
+  return theme;
+}

@@ -1,0 +1,9 @@
+import { render } from "preact";
+import { App } from "./app/App";
+import "./style/theme.css";
+import "./style/layout.css";
+import "./style/controls.css";
+import "./style/data.css";
+
+const root = document.getElementById("app");
+if (root) render(<App />, root);

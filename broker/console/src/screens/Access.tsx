@@ -1,0 +1,152 @@
+// The console's local accounts, and the admin API's tokens.
+
+import { useState } from "preact/hooks";
+import { get, post, type Schemas } from "../api/client";
+import { useQuery } from "../api/query";
+import { ROLES, type Role } from "../app/session";
+import { Copy, FormAction, inForce } from "../ui/Action";
+import { Field, Select, type Values } from "../ui/Form";
+import { Card } from "../ui/Layout";
+import { Empty, Loaded, Notice } from "../ui/States";
+import { Table } from "../ui/Table";
+import { Name, Time } from "../ui/Text";
+
+export function Access() {
+  return (
+    <>
+      <Accounts />
+      <Tokens />
+    </>
+  );
+}
+
+function EditAccount({ account }: { account?: Schemas["AccountSummary"] }) {
+  const save = (form: Values) =>
+    post("/v1/accounts", { name: form("name"), role: form("role") as Role, password: form("password") || null });
+  return (
+    <FormAction
+      label={account ? "Edit" : "Add an account"}
+      submit="Save"
+      run={save}
+      done={inForce("The account is saved.")}
+    >
+      <div class="row">
+        <Field label="Name" name="name" initial={account?.name} readOnly={Boolean(account)} required />
+        <Select label="Role" name="role" options={ROLES} initial={account?.role} />
+      </div>
+      <Field
+        label="Password"
+        name="password"
+        type="password"
+        autocomplete="new-password"
+        minLength={12}
+        required={!account}
+        hint={account ? "Leave it empty to keep it. A new one ends the account's sessions." : "At least 12 characters."}
+      />
+    </FormAction>
+  );
+}
+
+function Accounts() {
+  return (
+    <Card title="Accounts" tools={<EditAccount />}>
+      <Loaded query={useQuery(() => get("/v1/accounts"), [])}>
+        {(accounts) => (
+          <Table
+            label="Accounts"
+            rows={accounts}
+            id={(row) => row.name}
+            empty={
+              <Empty title="No accounts">
+                An account logs in with a password. It suits a site without single sign-on.
+              </Empty>
+            }
+            columns={[
+              { title: "Name", cell: (row) => <Name text={row.name} /> },
+              { title: "Role", cell: (row) => row.role },
+              { title: "Password set", minor: true, cell: (row) => <Time seconds={row.password_changed_at} /> },
+              {
+                title: "Actions",
+                kind: "tools",
+                cell: (account) => (
+                  <>
+                    <EditAccount account={account} />
+                    <FormAction
+                      label="Remove"
+                      danger
+                      submit="Remove"
+                      run={() => post("/v1/accounts/remove", { name: account.name })}
+                      done={inForce("The account is removed.")}
+                    >
+                      <p>The account {account.name} and its sessions end at once.</p>
+                    </FormAction>
+                  </>
+                ),
+              },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Tokens() {
+  const [created, setCreated] = useState<string>();
+  const create = async (form: Values) => {
+    const request = { name: form("name"), role: form("role") as Role, lifetime_seconds: Number(form("days")) * 86_400 };
+    setCreated((await post("/v1/tokens", request)).token);
+  };
+  const tools = (
+    <FormAction label="Add a token" submit="Create" run={create}>
+      <div class="row">
+        <Field label="Name" name="name" placeholder="dashboard" required />
+        <Select label="Role" name="role" options={ROLES} />
+        <Select label="Days" name="days" options={["1", "30", "90", "365"]} initial="90" />
+      </div>
+    </FormAction>
+  );
+  return (
+    <Card title="Tokens" tools={tools}>
+      {created && (
+        <Notice tone="good">
+          This token is shown only now: <code>{created}</code> <Copy label="Copy" text={created} />
+        </Notice>
+      )}
+      <Loaded query={useQuery(() => get("/v1/tokens"), [])}>
+        {(tokens) => (
+          <Table
+            label="Tokens"
+            rows={tokens}
+            id={(row) => row.name}
+            empty={
+              <Empty title="No tokens">
+                A token lets a script use the <a href="./v1/openapi.json">admin API</a>, and logs in here too.
+              </Empty>
+            }
+            columns={[
+              { title: "Name", cell: (row) => <Name text={row.name} /> },
+              { title: "Role", cell: (row) => row.role },
+              { title: "Expires", minor: true, cell: (row) => <Time seconds={row.expires_at} /> },
+              {
+                title: "Actions",
+                kind: "tools",
+                cell: ({ name }) => (
+                  <FormAction
+                    label="Revoke"
+                    danger
+                    submit="Revoke"
+                    run={() => post("/v1/tokens/revoke", { name })}
+                    done={inForce("The token is revoked.")}
+                  >
+                    <p>The token {name} and its sessions end at once.</p>
+                  </FormAction>
+                ),
+              },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}

@@ -1,0 +1,62 @@
+import { useState } from "preact/hooks";
+import { get, post } from "../api/client";
+import { useQuery } from "../api/query";
+import logo from "../style/dunlin.svg";
+import { changed } from "../ui/Action";
+import { Choice, Field, Form, Submit, type Values } from "../ui/Form";
+import { Card } from "../ui/Layout";
+import { Loaded, Notice } from "../ui/States";
+
+export function Login({ refusal }: { refusal?: string }) {
+  const methods = useQuery(() => get("/v1/login/methods"), []);
+  return (
+    <main class="door">
+      <header>
+        <img src={logo} alt="" width={48} height={48} />
+        <h1>Log in to Dunlin</h1>
+      </header>
+      {refusal && <Notice tone="bad">{refusal}</Notice>}
+      <Loaded query={methods}>
+        {({ oidc, accounts }) => (
+          <>
+            {oidc && (
+              <a class="button primary" href="./v1/oidc/start">
+                Log in with single sign-on
+              </a>
+            )}
+            <Secrets hasAccounts={accounts} />
+          </>
+        )}
+      </Loaded>
+      <p class="faint">
+        There is no default password. <code>kubectl mqtt console</code> gives you a link that logs in. For a stand-alone
+        broker, run <code>mqtt-broker console-link</code>.
+      </p>
+    </main>
+  );
+}
+
+function Secrets({ hasAccounts }: { hasAccounts: boolean }) {
+  const [way, choose] = useState<"Account" | "Token">(hasAccounts ? "Account" : "Token");
+  const logIn = async (form: Values) => {
+    const proof =
+      way === "Token" ? { token: form("token").trim() } : { username: form("name"), password: form("password") };
+    await post("/v1/login", proof);
+    changed();
+  };
+  return (
+    <Card>
+      <Form key={way} run={logIn} foot={<Submit>Log in</Submit>}>
+        {hasAccounts && <Choice label="Way to log in" options={["Account", "Token"]} value={way} choose={choose} />}
+        {way === "Token" ? (
+          <Field label="Token" name="token" type="password" placeholder="dunlin_…" required />
+        ) : (
+          <>
+            <Field label="Name" name="name" autocomplete="username" required />
+            <Field label="Password" name="password" type="password" autocomplete="current-password" required />
+          </>
+        )}
+      </Form>
+    </Card>
+  );
+}

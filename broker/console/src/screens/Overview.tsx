@@ -1,0 +1,224 @@
+// Is it well, and if not, what first?
+
+import { useContext } from "preact/hooks";
+import { post, type Schemas } from "../api/client";
+import { useQuery } from "../api/query";
+import { href, setParams, useChoice, useParam } from "../app/place";
+import { Cluster } from "../app/session";
+import { byteRate, bytes, count, duration, plural, short, words } from "../text/format";
+import { Chart } from "../ui/Chart";
+import { Choice } from "../ui/Form";
+import { Icon } from "../ui/Icon";
+import { Card, Figures, Heading } from "../ui/Layout";
+import { Loaded, Notice } from "../ui/States";
+import { Table } from "../ui/Table";
+import { Meter, Name, Sentence, Status, Tag } from "../ui/Text";
+
+type Whole = Schemas["GatheredOverview"];
+
+const RANGE_SECONDS = { "5m": 300, "1h": 3600, "6h": 21_600, "24h": 86_400, "7d": 604_800 };
+
+export function Overview() {
+  return (
+    <>
+      <Heading title="Overview" />
+      <Loaded query={useContext(Cluster)} quiet="silent">
+        {(cluster) => (
+          <>
+            <Verdict cluster={cluster} />
+            <Totals totals={cluster.totals} />
+            <History />
+            <Brokers cluster={cluster} />
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+/** The view that has more about a problem. */
+function placeOf({ subject, name }: Schemas["Problem"]): string | undefined {
+  if (subject === "rule" || subject === "sink" || subject === "bridge") {
+    return name ? href("/integration", { kind: subject, name }) : href("/rules");
+  }
+  if (subject === "certificate") return href("/certificates");
+  return subject === "clients" ? href("/clients", { order: "drops" }) : undefined;
+}
+
+function Verdict({ cluster: { problems, brokers, totals, standalone } }: { cluster: Whole }) {
+  if (problems.length === 0) {
+    return (
+      <Notice tone="good">
+        <strong>All is well.</strong>{" "}
+        {standalone || brokers.length === 1 ? "The broker serves" : `${brokers.length} brokers serve`}{" "}
+        {plural(totals.connections, "client")}.{" "}
+        {totals.sessions === 0 && (
+          <>
+            Connect a device, or <a href={href("/topics/messages")}>publish a message from here</a>.
+          </>
+        )}
+      </Notice>
+    );
+  }
+  return (
+    <Card title={problems.length === 1 ? "1 problem" : `${problems.length} problems, causes first`}>
+      <ol class="steps">
+        {problems.map((problem) => (
+          <li key={problem.title} class={problem.severity === "critical" ? "bad" : "warn"}>
+            <Icon name="alert" />
+            <h3>{placeOf(problem) ? <a href={placeOf(problem)}>{problem.title}</a> : problem.title}</h3>
+            <p>
+              <Sentence text={problem.detail} />
+            </p>
+            <p>
+              <b>Next:</b> <Sentence text={problem.next_step} />
+            </p>
+          </li>
+        ))}
+      </ol>
+    </Card>
+  );
+}
+
+function Totals({ totals }: { totals: Schemas["OverviewTotals"] }) {
+  const figures = {
+    Connections: count(totals.connections),
+    Sessions: count(totals.sessions),
+    Subscriptions: count(totals.subscriptions),
+    "Messages in": `${short(totals.rates.messages_in)}/s`,
+    "Messages out": `${short(totals.rates.messages_out)}/s`,
+    Queued: count(totals.queued_messages),
+    Retained: count(totals.retained_messages),
+  };
+  return <Figures figures={figures} />;
+}
+
+function History() {
+  const ranges = ["5m", "1h", "6h", "24h", "7d"] as const;
+  const range = useChoice("range", ranges);
+  const broker = useParam("broker");
+  const request = { range_seconds: RANGE_SECONDS[range], broker: broker || null };
+  const history = useQuery(() => post("/v1/metrics/history", request), request, range === "5m" ? 2500 : 15_000);
+  const tools = (
+    <>
+      {broker && <a href={href("/", { range })}>Show all brokers</a>}
+      <Choice label="Range" options={ranges} value={range} choose={(range) => setParams({ range })} />
+    </>
+  );
+  const rate = (value: number) => `${short(value)}/s`;
+  return (
+    <Card title={broker ? `History of ${broker}` : "History"} tools={tools}>
+      <Loaded query={history} quiet="all">
+        {({ times, series, drops }) => {
+          const reasons = Object.entries(drops).map(([reason, line]) => [words(reason), line]);
+          const none = { none: series.messages_in.map((value) => value && 0) };
+          return (
+            <div class="charts">
+              <Chart
+                title="Connections"
+                times={times}
+                format={short}
+                lines={{ connected: series.connections, sessions: series.sessions }}
+              />
+              <Chart
+                title="Messages"
+                times={times}
+                format={rate}
+                lines={{ in: series.messages_in, out: series.messages_out }}
+              />
+              <Chart
+                title="Bytes"
+                times={times}
+                format={(value) => byteRate(value)}
+                lines={{ in: series.bytes_in, out: series.bytes_out }}
+              />
+              <Chart title="Queues" times={times} format={short} lines={{ waiting: series.queued_messages }} />
+              <Chart
+                title="Drops"
+                times={times}
+                format={rate}
+                lines={reasons.length > 0 ? Object.fromEntries(reasons) : none}
+              />
+              <Chart
+                title="Logins"
+                times={times}
+                format={rate}
+                lines={{ accepted: series.connects, refused: series.connects_refused }}
+              />
+            </div>
+          );
+        }}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Share({ fill, text }: { fill: Schemas["Fill"] | undefined; text: (used: number) => string }) {
+  if (!fill) return <Name text={null} />;
+  return (
+    <span title={fill.max > 0 ? `of ${text(fill.max)}` : undefined}>
+      {text(fill.used)}
+      {fill.max > 0 && <Meter percent={(100 * fill.used) / fill.max} />}
+    </span>
+  );
+}
+
+function Brokers({ cluster }: { cluster: Whole }) {
+  const rows: (Partial<Schemas["BrokerLoad"]> & { name: string })[] = [
+    ...cluster.brokers,
+    ...cluster.silent.map(({ broker }) => ({ name: broker })),
+  ].toSorted((one, other) => one.name.localeCompare(other.name, "en", { numeric: true }));
+  const rate = (value?: number) => (value === undefined ? "–" : `${short(value)}/s`);
+  const { feature_level, diagnosis } = cluster;
+  const note = `Feature level ${feature_level}${diagnosis ? ` · the operator reported ${duration(diagnosis.age_seconds)} ago` : ""}`;
+  return (
+    <Card title="Brokers" tools={<small>{note}</small>}>
+      <Table
+        label="Brokers"
+        rows={rows}
+        id={(row) => row.name}
+        empty={null}
+        columns={[
+          { title: "Name", cell: ({ name }) => <a href={href("/", { broker: name })}>{name}</a> },
+          {
+            title: "State",
+            cell: ({ state, ready, ready_message }) => (
+              <span title={ready_message}>
+                <Status tone={ready ? "good" : state ? "warn" : "bad"}>
+                  {state === "Serving" && !ready ? "Not ready" : (state ?? "No answer")}
+                </Status>
+              </span>
+            ),
+          },
+          { title: "Role", cell: ({ role }) => (role === "Leader" ? <Tag tone="info">Leader</Tag> : (role ?? "–")) },
+          {
+            title: "Connections",
+            kind: "number",
+            cell: ({ connections }) => (connections === undefined ? "–" : count(connections)),
+          },
+          { title: "In", kind: "number", minor: true, cell: ({ rates }) => rate(rates?.messages_in) },
+          { title: "Out", kind: "number", minor: true, cell: ({ rates }) => rate(rates?.messages_out) },
+          {
+            title: "Memory",
+            kind: "number",
+            minor: true,
+            cell: ({ usage }) => <Share fill={usage?.memory} text={bytes} />,
+          },
+          {
+            title: "Disk",
+            kind: "number",
+            minor: true,
+            cell: ({ usage }) => <Share fill={usage?.disk} text={bytes} />,
+          },
+          { title: "Version", minor: true, cell: ({ version }) => version ?? "–" },
+          {
+            title: "Up",
+            kind: "number",
+            minor: true,
+            cell: ({ uptime_seconds: up }) => (up === undefined ? "–" : duration(up)),
+          },
+        ]}
+      />
+    </Card>
+  );
+}

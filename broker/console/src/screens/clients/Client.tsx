@@ -1,0 +1,236 @@
+// One client: what it is, what it may do, what waits for it, and what has happened to it.
+
+import { post, type Schemas } from "../../api/client";
+import { useQuery } from "../../api/query";
+import { href, useParam } from "../../app/place";
+import { bytes, count, duration, plural, words } from "../../text/format";
+import { FormAction } from "../../ui/Action";
+import { Tick } from "../../ui/Form";
+import { Card, Facts, Figures, Heading } from "../../ui/Layout";
+import { Empty, Loaded, Notice } from "../../ui/States";
+import { Table } from "../../ui/Table";
+import { Count, Name, RecordLink, Time } from "../../ui/Text";
+import { Expiry, Revoke } from "../Certificates";
+import { Effective } from "../rights/Effective";
+import { Unsubscribe } from "../topics/Subscriptions";
+import { Ban } from "./Bans";
+import { delayOf, Presence } from "./Clients";
+import { Timeline } from "./Events";
+
+type Detail = Schemas["ClientDetail"];
+
+const NEVER = 0xffff_ffff;
+
+export function Client() {
+  const id = useParam("id");
+  const found = useQuery(() => post("/v1/all/clients/describe", { client_id: id }), id, 3000);
+  const client = found.data?.client;
+  return (
+    <>
+      <Heading
+        title={<Name text={id} />}
+        above={["/clients", "Clients"]}
+        badges={client && <Presence connected={client.connected} />}
+      >
+        <a class="button" href={href("/trace", { client: id })}>
+          Trace
+        </a>
+        {client?.connected && <Disconnect id={id} />}
+        <Ban value={id} />
+        {client && <Delete client={client} />}
+      </Heading>
+      <Loaded query={found}>
+        {({ client }) =>
+          client ? (
+            <Session client={client} />
+          ) : (
+            <>
+              <Notice tone="info">
+                No broker has a session with this identifier. The timeline says whether it has tried to connect.
+              </Notice>
+              <Timeline clientId={id} />
+            </>
+          )
+        }
+      </Loaded>
+    </>
+  );
+}
+
+function Disconnect({ id }: { id: string }) {
+  return (
+    <FormAction
+      label="Disconnect"
+      least="operator"
+      submit="Disconnect"
+      run={(form) => post("/v1/all/clients/disconnect", { client_id: id, drop_will: !form("will") })}
+      done={({ disconnected }) =>
+        disconnected ? "The client is disconnected." : "No broker that answered had the connection."
+      }
+    >
+      <p>
+        <Name text={id} /> keeps its session, and may connect again at once.
+      </p>
+      <Tick label="Publish its will" name="will" initial />
+    </FormAction>
+  );
+}
+
+function Delete({ client: { client_id, queued_messages } }: { client: Detail }) {
+  return (
+    <FormAction
+      label="Delete session"
+      least="operator"
+      danger
+      submit="Delete"
+      run={() => post("/v1/clients/delete", { client_id })}
+      done={({ deleted }) => (deleted ? "The session is deleted." : "No broker that answered had the session.")}
+    >
+      <p>
+        <Name text={client_id} /> loses its connection, its subscriptions and{" "}
+        {plural(queued_messages, "queued message")}. This can't be undone.
+      </p>
+    </FormAction>
+  );
+}
+
+function Session({ client }: { client: Detail }) {
+  const counters = client.connection?.counters;
+  const figures = {
+    ...(counters && {
+      "Messages in": count(counters.messages_in),
+      "Messages out": count(counters.messages_out),
+      "Bytes in": bytes(counters.bytes_in),
+      "Bytes out": bytes(counters.bytes_out),
+    }),
+    Queued: count(client.queued_messages),
+    Delay: delayOf(client),
+    Dropped: <Count value={client.dropped_messages} tone="bad" />,
+  };
+  const certificate = client.connection?.certificate;
+  return (
+    <>
+      <Figures figures={figures} />
+      <div class="split">
+        <div class="stack">
+          <Timeline clientId={client.client_id} />
+          <Filters client={client} />
+          <Queue client={client} />
+          <Effective username={client.username} clientId={client.client_id} />
+        </div>
+        <div class="stack">
+          <About client={client} />
+          {certificate && (
+            <Card title="Certificate" tools={<Revoke certificate={certificate} />}>
+              <Facts
+                rows={{
+                  Subject: <Name text={certificate.subject} />,
+                  Issuer: <Name text={certificate.issuer} />,
+                  "Serial number": <code>{certificate.serial}</code>,
+                  "Valid from": <Time seconds={certificate.not_before} form="full" />,
+                  Expires: <Expiry certificate={certificate} />,
+                }}
+              />
+            </Card>
+          )}
+        </div>
+      </div>
+    </>
+  );
+}
+
+function About({ client }: { client: Detail }) {
+  const { connection, session_expiry_seconds: expiry, username, source, groups } = client;
+  const drops = Object.entries(client.drops).filter(([, number]) => number > 0);
+  return (
+    <Card title="Session">
+      <Facts
+        rows={{
+          User:
+            username && !source ? (
+              <RecordLink kind="user" name={username} />
+            ) : (
+              <Name text={username} none="anonymous" />
+            ),
+          Source: source,
+          Groups: groups.length > 0 && (
+            <span class="list">
+              {groups.map((name) => (
+                <RecordLink key={name} kind="group" name={name} />
+              ))}
+            </span>
+          ),
+          Proof: connection?.authentication,
+          Broker: client.broker,
+          Listener: connection?.listener,
+          Address: client.address,
+          Protocol: connection && `MQTT ${connection.protocol}`,
+          Connected: client.connected_at && <Time seconds={client.connected_at} />,
+          "Last packet": connection && `${duration(connection.idle_seconds)} ago`,
+          "Keep Alive":
+            connection && (connection.keep_alive_seconds > 0 ? `${connection.keep_alive_seconds} s` : "none"),
+          "In flight": connection && `${count(connection.in_flight)} of ${count(connection.in_flight_max)}`,
+          Unsent: connection && bytes(connection.unsent_bytes),
+          Kept: client.durable ? "in the replicated state" : "in one broker's memory",
+          Ends: client.expires_at ? <Time seconds={client.expires_at} /> : endOf(expiry),
+          Will: client.will_topic && <Name text={client.will_topic} />,
+          Drops: drops.map(([reason, number]) => `${words(reason)}: ${count(number)}`).join(", "),
+        }}
+      />
+    </Card>
+  );
+}
+
+function endOf(expirySeconds: number): string {
+  if (expirySeconds === NEVER) return "never";
+  return expirySeconds === 0 ? "with its connection" : `${duration(expirySeconds)} after its connection`;
+}
+
+function Filters({ client }: { client: Detail }) {
+  const cut = client.filters.length < client.subscriptions;
+  return (
+    <Card title="Subscriptions" tools={cut && <small>the first of {count(client.subscriptions)}</small>}>
+      <Table
+        label="Subscriptions"
+        rows={client.filters}
+        id={(row) => row.filter}
+        empty={<Empty title="It has no subscription, so it gets no messages" />}
+        columns={[
+          { title: "Filter", cell: (row) => <Name text={row.filter} /> },
+          { title: "QoS", cell: (row) => row.qos },
+          {
+            title: "Options",
+            minor: true,
+            cell: (row) =>
+              [row.no_local && "no local", row.retain_as_published && "retain as published"].filter(Boolean).join(", "),
+          },
+          {
+            title: "Actions",
+            kind: "tools",
+            cell: (row) => <Unsubscribe clientId={client.client_id} filter={row.filter} />,
+          },
+        ]}
+      />
+    </Card>
+  );
+}
+
+function Queue({ client }: { client: Detail }) {
+  if (client.queue.length === 0) return null;
+  const note = `the oldest of ${plural(client.queued_messages, "message")}, ${bytes(client.queued_bytes)}`;
+  return (
+    <Card title="Queue" tools={<small>{note}</small>}>
+      <Table
+        label="Queue"
+        rows={client.queue}
+        empty={null}
+        columns={[
+          { title: "Topic", cell: (row) => <Name text={row.topic} /> },
+          { title: "QoS", cell: (row) => row.qos },
+          { title: "Size", kind: "number", cell: (row) => bytes(row.payload_bytes) },
+          { title: "Expires", kind: "number", cell: (row) => <Time seconds={row.expires_at} /> },
+        ]}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,112 @@
+// The sessions of the whole cluster.
+
+import { post, type Schemas } from "../../api/client";
+import { usePages } from "../../api/query";
+import { href, setParams, useChoice, useParam } from "../../app/place";
+import { downloadCsv } from "../../text/download";
+import { duration, plural } from "../../text/format";
+import { Choice, Search } from "../../ui/Form";
+import { Card } from "../../ui/Layout";
+import { Empty, Loaded } from "../../ui/States";
+import { Table } from "../../ui/Table";
+import { ClientLink, Count, Name, Status, Tag, Time } from "../../ui/Text";
+
+type Summary = Schemas["ClientSummary"];
+
+export function Presence({ connected }: { connected: boolean }) {
+  return <Status tone={connected ? "good" : "plain"}>{connected ? "Connected" : "Away"}</Status>;
+}
+
+export function delayOf({ waiting_since }: Pick<Summary, "waiting_since">): string {
+  return waiting_since == null ? "–" : duration(Math.max(0, Date.now() / 1000 - waiting_since));
+}
+
+export function Clients() {
+  const search = useParam("search");
+  const order = useChoice("order", ["id", "queue", "drops", "delay"]);
+  const state = useChoice("state", ["all", "connected", "away"]);
+  const query = { search: search || null, order, connected: state === "all" ? null : state === "connected", limit: 50 };
+  const pages = usePages(
+    (after?: Summary) => post("/v1/all/clients/list", { ...query, after }),
+    (page) => page.more > 0 && page.clients.at(-1),
+    query,
+    5000,
+  );
+  const by = (key: typeof order) =>
+    ({
+      isOn: order === key,
+      way: key === "id" ? "ascending" : "descending",
+      choose: () => setParams({ order: key }),
+    }) as const;
+  const save = () =>
+    downloadCsv("clients", pages.data?.clients ?? [], [
+      "client_id",
+      "username",
+      "connected",
+      "broker",
+      "address",
+      "queued_messages",
+      "dropped_messages",
+    ]);
+  const tools = (
+    <>
+      <Search label="Search identifier, user or address" />
+      {pages.data && !pages.back && <small>{plural(pages.data.clients.length + pages.data.more, "session")}</small>}
+      <Choice
+        label="State"
+        options={[
+          ["all", "All"],
+          ["connected", "Connected"],
+          ["away", "Away"],
+        ]}
+        value={state}
+        choose={(state) => setParams({ state })}
+      />
+      <button type="button" onClick={save}>
+        Download page
+      </button>
+    </>
+  );
+  return (
+    <Card tools={tools}>
+      <Loaded query={pages}>
+        {({ clients }) => (
+          <Table
+            label="Sessions"
+            rows={clients}
+            id={(row) => row.client_id}
+            empty={
+              <Empty title={search || state !== "all" ? "No session matches" : "No client has connected yet"}>
+                A device that is refused has no session. The{" "}
+                <a href={href("/clients/timeline", { search })}>timeline</a> says who tried, and why it failed.
+              </Empty>
+            }
+            columns={[
+              { title: "Client", order: by("id"), cell: (row) => <ClientLink id={row.client_id} /> },
+              { title: "State", cell: (row) => <Presence connected={row.connected} /> },
+              { title: "User", minor: true, cell: (row) => <Name text={row.username} /> },
+              { title: "Session", minor: true, cell: (row) => row.durable && <Tag>durable</Tag> },
+              { title: "Broker", minor: true, cell: (row) => <Name text={row.broker} /> },
+              { title: "Address", minor: true, cell: (row) => <Name text={row.address} /> },
+              { title: "Since", minor: true, cell: (row) => <Time seconds={row.connected_at} /> },
+              { title: "Filters", kind: "number", minor: true, cell: (row) => <Count value={row.subscriptions} /> },
+              {
+                title: "Queue",
+                kind: "number",
+                order: by("queue"),
+                cell: (row) => <Count value={row.queued_messages} />,
+              },
+              {
+                title: "Drops",
+                kind: "number",
+                order: by("drops"),
+                cell: (row) => <Count value={row.dropped_messages} tone="bad" />,
+              },
+              { title: "Delay", kind: "number", order: by("delay"), cell: delayOf },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}

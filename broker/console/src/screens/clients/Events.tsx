@@ -1,0 +1,133 @@
+// What has happened to connections, on all brokers.
+
+import { get, post, type Schemas } from "../../api/client";
+import { usePages, useQuery } from "../../api/query";
+import { setParams, useChoice, useParam } from "../../app/place";
+import { count, duration, stamp } from "../../text/format";
+import { Choice, Search } from "../../ui/Form";
+import { Card } from "../../ui/Layout";
+import { Empty, Loaded } from "../../ui/States";
+import { Table } from "../../ui/Table";
+import { ClientLink, Count, Name, Sentence, Status, Time, type Tone } from "../../ui/Text";
+import { Ban } from "./Bans";
+
+const KINDS: Record<Schemas["ClientEventKind"], [string, Tone]> = {
+  connected: ["Connected", "good"],
+  refused: ["Refused", "bad"],
+  disconnected: ["Disconnected", "plain"],
+  taken_over: ["Taken over", "warn"],
+};
+
+export function Events() {
+  const search = useParam("search");
+  const only = useChoice("only", ["all", "refused"]);
+  const tools = (
+    <>
+      <Search label="Search client, user, address or reason" />
+      <Choice
+        label="Events"
+        options={[
+          ["all", "All"],
+          ["refused", "Refused"],
+        ]}
+        value={only}
+        choose={(only) => setParams({ only })}
+      />
+    </>
+  );
+  return (
+    <Card tools={tools}>
+      <EventList query={{ search, only_refused: only === "refused", limit: 50 }} />
+    </Card>
+  );
+}
+
+export function Timeline({ clientId }: { clientId: string }) {
+  return (
+    <Card title="Timeline">
+      <EventList query={{ client_id: clientId, limit: 10 }} />
+    </Card>
+  );
+}
+
+function causeOf({ reason, taken_over_by: by }: Schemas["ClientEvent"]): string {
+  return by ? `by ${by.address ?? "a Unix socket"} on ${by.broker}` : reason;
+}
+
+function EventList({
+  query,
+}: {
+  query: { client_id?: string; search?: string; only_refused?: boolean; limit: number };
+}) {
+  const pages = usePages(
+    (before?: string) => post("/v1/clients/events", { ...query, before }),
+    (page) => page.next,
+    query,
+    3000,
+  );
+  const isMixed = query.client_id === undefined;
+  return (
+    <Loaded query={pages} quiet={isMixed ? undefined : "all"}>
+      {({ events, remembered_since_ms }) => (
+        <Table
+          label="Timeline"
+          rows={events}
+          empty={
+            <Empty title="No events">
+              The brokers remember connections, refusals and ends since {stamp(remembered_since_ms).slice(0, 16)}. If a
+              device is missing here, its packets don't reach a broker.
+            </Empty>
+          }
+          columns={[
+            { title: "When", cell: (row) => <Time ms={row.at_ms} /> },
+            isMixed && { title: "Client", cell: (row) => <ClientLink id={row.client_id} /> },
+            {
+              title: "Event",
+              cell: ({ kind, count: times, first_at_ms }) => (
+                <>
+                  <Status tone={KINDS[kind][1]}>{KINDS[kind][0]}</Status>{" "}
+                  {times > 1 && <small title={`since ${stamp(first_at_ms)}`}>× {count(times)}</small>}
+                </>
+              ),
+            },
+            { title: "Why", kind: "prose", cell: (row) => <Sentence text={causeOf(row)} /> },
+            isMixed && { title: "User", minor: true, cell: (row) => <Name text={row.username} /> },
+            { title: "Address", minor: true, cell: (row) => <Name text={row.address} /> },
+            { title: "Broker", minor: true, cell: (row) => row.broker },
+          ]}
+        />
+      )}
+    </Loaded>
+  );
+}
+
+export function Flapping() {
+  return (
+    <Card>
+      <Loaded query={useQuery(() => get("/v1/clients/flapping"), [], 5000)}>
+        {({ clients }) => (
+          <Table
+            label="Flapping clients"
+            rows={clients}
+            id={(row) => row.client_id}
+            empty={
+              <Empty title="No client flaps">
+                A client is listed here when it connects again and again. Two devices with one identifier do that.
+              </Empty>
+            }
+            columns={[
+              { title: "Client", cell: (row) => <ClientLink id={row.client_id} /> },
+              { title: "Connects", kind: "number", cell: (row) => <Count value={row.connects} /> },
+              { title: "Refusals", kind: "number", cell: (row) => <Count value={row.refusals} tone="bad" /> },
+              { title: "Within", minor: true, cell: (row) => duration(row.window_seconds) },
+              { title: "Last reason", kind: "prose", cell: (row) => <Sentence text={row.last_reason} /> },
+              { title: "Addresses", minor: true, cell: (row) => <Name text={row.addresses.join(", ")} /> },
+              { title: "Last seen", minor: true, cell: (row) => <Time ms={row.last_at_ms} /> },
+              { title: "Actions", kind: "tools", cell: (row) => <Ban value={row.client_id} /> },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}

@@ -1,0 +1,150 @@
+// Retained and delayed messages. A payload is fetched, and audited, only when somebody opens it.
+
+import { post, type Schemas } from "../../api/client";
+import { usePages, useQuery } from "../../api/query";
+import { setParams, useParam, withParams } from "../../app/place";
+import { bytes } from "../../text/format";
+import { Dialog, FormAction } from "../../ui/Action";
+import { Search } from "../../ui/Form";
+import { Card } from "../../ui/Layout";
+import { Empty, Loaded, NeedsRole } from "../../ui/States";
+import { Table } from "../../ui/Table";
+import { ClientLink, Name, Time } from "../../ui/Text";
+import { Content } from "./Messages";
+
+type DelayedId = Schemas["DelayedId"];
+type Read = () => Promise<Schemas["MessageContent"] | null>;
+
+/** A text with a wildcard is a filter. Any other is a part of the topic. */
+function useSelection(): { filter?: string; search?: string } {
+  const search = useParam("search");
+  if (!search) return {};
+  return /(^|\/)[+#](\/|$)/.test(search) ? { filter: search } : { search };
+}
+
+export function Retained() {
+  const selection = useSelection();
+  const open = useParam("open");
+  const pages = usePages(
+    (after?: string) => post("/v1/retained/list", { ...selection, after, limit: 50 }),
+    (page) => page.more && page.items.at(-1)?.topic,
+    selection,
+    5000,
+  );
+  return (
+    <Card tools={<Search label="Search topics, or give a filter" />}>
+      <Loaded query={pages}>
+        {({ items }) => (
+          <Table
+            label="Retained messages"
+            rows={items}
+            id={(row) => row.topic}
+            empty={
+              <Empty title="No retained messages">
+                A message with the flag RETAIN stays here, for every new subscriber of its topic.
+              </Empty>
+            }
+            columns={[
+              { title: "Topic", cell: ({ topic }) => <Opener topic={topic} open={topic} /> },
+              { title: "QoS", minor: true, cell: (row) => row.qos },
+              { title: "Size", kind: "number", cell: (row) => bytes(row.payload_bytes) },
+              { title: "Expires", kind: "number", minor: true, cell: (row) => <Time seconds={row.expires_at} /> },
+              {
+                title: "Actions",
+                kind: "tools",
+                cell: ({ topic }) => <Delete topic={topic} run={() => post("/v1/retained/delete", { topic })} />,
+              },
+            ]}
+          />
+        )}
+      </Loaded>
+      {open && <Opened key={open} read={() => post("/v1/retained/read", { topic: open })} />}
+    </Card>
+  );
+}
+
+export function Delayed() {
+  const selection = useSelection();
+  const open = useParam("open");
+  const pages = usePages(
+    (after?: DelayedId) => post("/v1/delayed/list", { ...selection, after, limit: 50 }),
+    (page) => page.more && page.items.at(-1)?.id,
+    selection,
+    5000,
+  );
+  return (
+    <Card tools={<Search label="Search topics, or give a filter" />}>
+      <Loaded query={pages}>
+        {({ items }) => (
+          <Table
+            label="Delayed messages"
+            rows={items}
+            id={(row) => JSON.stringify(row.id)}
+            empty={
+              <Empty title="No delayed messages">
+                A message to <code>$delayed/60/TOPIC</code> waits here for 60 seconds.
+              </Empty>
+            }
+            columns={[
+              { title: "Topic", cell: ({ topic, id }) => <Opener topic={topic} open={JSON.stringify(id)} /> },
+              { title: "Due", cell: (row) => <Time ms={row.id.due_at_ms} /> },
+              { title: "Publisher", minor: true, cell: (row) => <ClientLink id={row.client_id} /> },
+              { title: "QoS", minor: true, cell: (row) => row.qos },
+              { title: "Size", kind: "number", minor: true, cell: (row) => bytes(row.payload_bytes) },
+              {
+                title: "Actions",
+                kind: "tools",
+                cell: ({ topic, id }) => <Delete topic={topic} run={() => post("/v1/delayed/delete", { id })} />,
+              },
+            ]}
+          />
+        )}
+      </Loaded>
+      {open && <Opened key={open} read={async () => post("/v1/delayed/read", { id: JSON.parse(open) as DelayedId })} />}
+    </Card>
+  );
+}
+
+function Opener({ topic, open }: { topic: string; open: string }) {
+  return (
+    <a href={withParams({ open })}>
+      <Name text={topic} />
+    </a>
+  );
+}
+
+function Opened({ read }: { read: Read }) {
+  return (
+    <Dialog title="Message" close={() => setParams({ open: null })}>
+      <NeedsRole least="operator" what="A payload">
+        <Stored read={read} />
+      </NeedsRole>
+    </Dialog>
+  );
+}
+
+function Stored({ read }: { read: Read }) {
+  return (
+    <Loaded query={useQuery(read, [])}>
+      {(message) =>
+        message ? (
+          <Content {...message} user_properties={message.user_properties.map(({ name, value }) => [name, value])} />
+        ) : (
+          <Empty title="The message is gone" />
+        )
+      }
+    </Loaded>
+  );
+}
+
+function Delete({ topic, run }: { topic: string; run: () => Promise<Schemas["EntryDeleted"]> }) {
+  const done = ({ deleted }: Schemas["EntryDeleted"]) =>
+    deleted ? "The message is deleted." : "The message was gone already.";
+  return (
+    <FormAction label="Delete the message" icon="bin" least="operator" danger submit="Delete" run={run} done={done}>
+      <p>
+        The message on <Name text={topic} /> is deleted on all brokers. This can't be undone.
+      </p>
+    </FormAction>
+  );
+}

@@ -1,0 +1,194 @@
+// What is published now. The brokers count and cut the tree, so the page only gets the open branches.
+
+import { useEffect, useState } from "preact/hooks";
+import { post, type Schemas } from "../../api/client";
+import { useQuery, viewId } from "../../api/query";
+import { href, setParams, useParam } from "../../app/place";
+import { useMay } from "../../app/session";
+import { byteRate, bytes, count, plural, short, visible } from "../../text/format";
+import { Search } from "../../ui/Form";
+import { Icon } from "../../ui/Icon";
+import { Card, Facts } from "../../ui/Layout";
+import { Payload, PayloadLine } from "../../ui/Payload";
+import { Empty, Loaded, NeedsRole, Notice } from "../../ui/States";
+import { Table } from "../../ui/Table";
+import { Name, Status, Time } from "../../ui/Text";
+import { NumberChart, useWatch } from "./Messages";
+
+type Node = Schemas["TopicNode"];
+
+/** The brokers take no more. */
+const OPEN_MAX = 100;
+
+/** The levels above a topic, each as a prefix. */
+function above(topic: string): string[] {
+  const levels = topic.split("/", OPEN_MAX).slice(0, -1);
+  return levels.map((_, at) => levels.slice(0, at + 1).join("/"));
+}
+
+export function Tree() {
+  const search = useParam("search");
+  const chosen = useParam("topic");
+  const [id, setId] = useState(viewId);
+  const [open, setOpen] = useState(() => above(chosen));
+  const request = { id, open, search: search || null, payloads: useMay("operator") };
+  const tree = useQuery(() => post("/v1/topics/tree", request), id, 1000);
+  // The last tree stays until the answer for the other branches is there.
+  useEffect(tree.retry, [open, search]);
+  const toggle = (topic: string) => {
+    const others = open.filter((one) => one !== topic && !one.startsWith(`${topic}/`));
+    setOpen(open.includes(topic) ? others : [...open, topic].slice(-OPEN_MAX));
+  };
+  const tools = (
+    <>
+      <Search label="Search topics" />
+      {tree.data && !tree.data.ended && !tree.error && (
+        <Status tone="good">Live, {short(tree.data.messages_per_second)} messages/s</Status>
+      )}
+    </>
+  );
+  return (
+    <div class={chosen ? "split" : undefined}>
+      <Card tools={tools}>
+        <Loaded query={tree}>
+          {({ nodes, cut, ended }) =>
+            ended ? (
+              <Empty title="The tree has reached its time limit">
+                <button type="button" onClick={() => setId(viewId())}>
+                  Go on
+                </button>
+              </Empty>
+            ) : (
+              <>
+                <Cut cut={cut} />
+                <Nodes nodes={nodes} open={open} toggle={toggle} chosen={chosen} isFlat={search !== ""} />
+              </>
+            )
+          }
+        </Loaded>
+      </Card>
+      {chosen && <Topic key={chosen} topic={chosen} node={tree.data?.nodes.find(({ topic }) => topic === chosen)} />}
+    </div>
+  );
+}
+
+function Cut({ cut }: { cut: Schemas["TreeCut"] }) {
+  const notes = [
+    cut.more && "Some topics are left out, which a search finds.",
+    cut.unlisted_messages > 0 &&
+      `The tree is full, so ${plural(cut.unlisted_messages, "message")} count for a level above their topic.`,
+    cut.sampled && "A busy broker looks at a sample, so the counts are estimates.",
+  ].filter(Boolean);
+  return notes.length > 0 ? <Notice tone="info">{notes.join(" ")}</Notice> : null;
+}
+
+interface NodesProps {
+  nodes: Node[];
+  open: string[];
+  toggle: (topic: string) => void;
+  chosen: string;
+  isFlat: boolean;
+}
+
+function Nodes({ nodes, open, toggle, chosen, isFlat }: NodesProps) {
+  const branch = ({ topic, children, topics, own_messages }: Node) => {
+    const levels = isFlat ? [topic] : topic.split("/");
+    const isFork = children > 0 && !isFlat;
+    const choose = () => (own_messages > 0 ? setParams({ topic }) : toggle(topic));
+    return (
+      <div class="branch" style={{ paddingLeft: `${Math.min(levels.length - 1, 16) * 16}px` }}>
+        {isFork ? (
+          <button
+            type="button"
+            class="icon"
+            aria-label={`Topics below ${visible(topic.slice(0, 200))}`}
+            aria-expanded={open.includes(topic)}
+            onClick={() => toggle(topic)}
+          >
+            <Icon name="chevron" />
+          </button>
+        ) : (
+          <span class="leaf" />
+        )}
+        <button type="button" class="link" onClick={choose}>
+          <Name text={levels.at(-1)} />
+        </button>
+        {isFork && <small>{plural(topics, "topic")}</small>}
+      </div>
+    );
+  };
+  return (
+    <Table
+      label="Topics"
+      rows={nodes}
+      id={(row) => row.topic}
+      isChosen={(row) => row.topic === chosen}
+      empty={
+        <Empty title={isFlat ? "No topic matches yet" : "Nothing is published right now"}>
+          The tree grows while you look at it. <a href={href("/topics/messages")}>Publish a message</a>, or see the{" "}
+          <a href={href("/topics/retained")}>retained ones</a>.
+        </Empty>
+      }
+      columns={[
+        { title: "Topic", cell: branch },
+        !chosen && {
+          title: "Last value",
+          minor: true,
+          cell: ({ last }) =>
+            last &&
+            (last.payload ? <PayloadLine payload={last.payload} /> : <span class="faint">{bytes(last.bytes)}</span>),
+        },
+        { title: "Rate", kind: "number", cell: (row) => `${short(row.messages_per_second)}/s` },
+        { title: "Bytes", kind: "number", minor: true, cell: (row) => byteRate(row.bytes_per_second) },
+        { title: "Messages", kind: "number", minor: true, cell: (row) => count(row.messages) },
+        { title: "Last", kind: "number", minor: true, cell: (row) => <Time ms={row.last_at_ms} /> },
+      ]}
+    />
+  );
+}
+
+function Topic({ topic, node }: { topic: string; node?: Node }) {
+  const tools = (
+    <>
+      <a class="button" href={href("/trace", { topic })}>
+        Trace
+      </a>
+      <a class="button" href={href("/topics/subscriptions", { topic })}>
+        Subscribers
+      </a>
+      <button type="button" class="icon" aria-label="Close the topic" onClick={() => setParams({ topic: null })}>
+        <Icon name="cross" />
+      </button>
+    </>
+  );
+  const last = node?.last;
+  return (
+    <div class="beside">
+      <Card title="Topic" tools={tools}>
+        <Facts
+          rows={{
+            Name: <Name text={topic} />,
+            "Last message": last && <Time ms={last.at_ms} />,
+            QoS: last?.qos,
+            Retain: last?.retain && "yes",
+          }}
+        />
+        <NeedsRole least="operator" what="A payload">
+          <Values topic={topic} known={last?.payload} />
+        </NeedsRole>
+      </Card>
+    </div>
+  );
+}
+
+function Values({ topic, known }: { topic: string; known?: Schemas["Payload"] | null }) {
+  const { items } = useWatch(topic);
+  const payload = items[0]?.payload ?? known;
+  if (!payload) return <Empty title="Waiting for a message" />;
+  return (
+    <>
+      <Payload payload={payload} />
+      <NumberChart messages={items} />
+    </>
+  );
+}

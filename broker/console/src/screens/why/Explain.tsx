@@ -1,0 +1,169 @@
+// The way of a message that is not sent.
+
+import type { ComponentChildren } from "preact";
+import { type Body, post, type Schemas } from "../../api/client";
+import { useQuery } from "../../api/query";
+import { href, usePlace } from "../../app/place";
+import { count, duration } from "../../text/format";
+import { toBase64 } from "../../text/payload";
+import { Field, Question, Select, Tick } from "../../ui/Form";
+import { Icon } from "../../ui/Icon";
+import { Card } from "../../ui/Layout";
+import { Empty, Loaded } from "../../ui/States";
+import { Table } from "../../ui/Table";
+import { ClientLink, Name, Sentence, Tag, type Tone } from "../../ui/Text";
+
+type Way = Schemas["GatheredMessageWay"];
+
+const TONES: Record<Schemas["WayOutcome"] | Schemas["WayIntegrationOutcome"], Tone> = {
+  delivered: "good",
+  matched: "good",
+  queued: "info",
+  not_matched: "plain",
+  dropped: "warn",
+  denied: "bad",
+  failed: "bad",
+};
+
+const RETAINED: Record<Schemas["WayRetained"], string> = {
+  stored: "It becomes the topic's retained message",
+  removed: "It removes the topic's retained message",
+  refused: "The retained messages are at their limit",
+};
+
+export function Explain() {
+  const { params } = usePlace();
+  const [username, client, topic, payload] = ["user", "client", "topic", "payload"].map((name) => params.get(name));
+  const qos = params.get("qos") ?? "1";
+  const retain = params.has("retain");
+  const message = {
+    username,
+    client_id: client ?? username ?? "",
+    qos: Number(qos),
+    retain,
+    payload_base64: payload && toBase64(payload),
+  };
+  return (
+    <>
+      <Card>
+        <Question names={["user", "client", "topic", "qos", "retain", "payload"]} submit="Explain">
+          <Field label="Publisher's user" name="user" initial={username} placeholder="anonymous" />
+          <Field label="Client identifier" name="client" initial={client} placeholder="the user's name" />
+          <Field label="Topic" name="topic" initial={topic} required />
+          <Field label="Payload, for rules" name="payload" initial={payload} placeholder='{"temperature": 91}' />
+          <Select label="QoS" name="qos" options={["0", "1", "2"]} initial={qos} />
+          <Tick label="Retain" name="retain" initial={retain} />
+        </Question>
+      </Card>
+      {topic ? (
+        <Answer request={{ ...message, topic }} />
+      ) : (
+        <Card>
+          <Empty title="Describe a message">
+            The brokers say whether it is allowed, which rules take it, and who gets it. Nothing is sent.
+          </Empty>
+        </Card>
+      )}
+    </>
+  );
+}
+
+function Answer({ request }: { request: Body<"/v1/messages/explain"> }) {
+  return (
+    <Loaded query={useQuery(() => post("/v1/messages/explain", request), request)}>
+      {(way) => (
+        <>
+          <Steps way={way} />
+          {way.receivers.length > 0 && <Receivers way={way} />}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function Step({ tone, title, why }: { tone: Tone; title: ComponentChildren; why?: string }) {
+  return (
+    <li class={tone}>
+      <Icon name={tone === "good" ? "check" : tone === "bad" ? "cross" : tone === "warn" ? "alert" : "chevron"} />
+      <h3>{title}</h3>
+      {why && (
+        <p>
+          <Sentence text={why} />
+        </p>
+      )}
+    </li>
+  );
+}
+
+function Steps({ way }: { way: Way }) {
+  const { right, rewritten_topic, delay_seconds, retained, drop_reason, counts } = way;
+  const outcomes = Object.entries(counts).filter(([, number]) => number > 0);
+  return (
+    <Card title="Its way">
+      <ol class="steps">
+        {rewritten_topic && (
+          <Step
+            tone="info"
+            title={
+              <>
+                Its topic becomes <Name text={rewritten_topic} />
+              </>
+            }
+          />
+        )}
+        <Step
+          tone={right.allowed ? "good" : "bad"}
+          title={right.allowed ? "The client may publish it" : "The client may not publish it"}
+          why={right.why}
+        />
+        {delay_seconds != null && <Step tone="info" title={`It waits for ${duration(delay_seconds)}`} />}
+        {retained && <Step tone={retained === "refused" ? "warn" : "good"} title={RETAINED[retained]} />}
+        {way.integrations.map(({ kind, name, outcome, why }) => (
+          <Step
+            key={kind + name}
+            tone={TONES[outcome]}
+            title={
+              <>
+                The {kind} <a href={href("/integration", { kind, name })}>{name}</a> reads its topic
+              </>
+            }
+            why={why}
+          />
+        ))}
+        {outcomes.length > 0 && (
+          <Step
+            tone={counts.dropped + counts.denied > 0 ? "warn" : "good"}
+            title={`Receivers: ${outcomes.map(([outcome, number]) => `${count(number)} ${outcome}`).join(", ")}`}
+          />
+        )}
+        {drop_reason && (
+          <Step tone="bad" title="Nobody gets it" why={drop_reason === right.why ? undefined : drop_reason} />
+        )}
+      </ol>
+    </Card>
+  );
+}
+
+function Receivers({ way }: { way: Way }) {
+  return (
+    <Card title="Receivers" tools={way.more && <small>the first {way.receivers.length}, with losses first</small>}>
+      <Table
+        label="Receivers"
+        rows={way.receivers}
+        empty={null}
+        columns={[
+          {
+            title: "Client",
+            cell: (row) =>
+              row.client_id ? <ClientLink id={row.client_id} /> : `one of ${count(row.candidates)} members`,
+          },
+          { title: "Outcome", cell: ({ outcome }) => <Tag tone={TONES[outcome]}>{outcome}</Tag> },
+          { title: "Why", kind: "prose", cell: (row) => <Sentence text={row.why} /> },
+          { title: "Filter", minor: true, cell: (row) => <Name text={row.filter} /> },
+          { title: "QoS", minor: true, cell: (row) => row.qos },
+          { title: "Broker", minor: true, cell: (row) => <Name text={row.broker} /> },
+        ]}
+      />
+    </Card>
+  );
+}

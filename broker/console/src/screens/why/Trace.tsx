@@ -1,0 +1,138 @@
+// Each packet of a client or a topic, from all brokers, with the rule that decided.
+
+import { useState } from "preact/hooks";
+import { post, type Schemas } from "../../api/client";
+import { useLive } from "../../api/query";
+import { useParam } from "../../app/place";
+import { useMay } from "../../app/session";
+import { downloadCsv } from "../../text/download";
+import { Dialog } from "../../ui/Action";
+import { Field, Question, Tick } from "../../ui/Form";
+import { Card } from "../../ui/Layout";
+import { Payload, PayloadLine } from "../../ui/Payload";
+import { Empty, LiveNotices, LiveTools } from "../../ui/States";
+import { Table } from "../../ui/Table";
+import { ClientLink, Name, RecordLink, Sentence, Tag, Time, type Tone } from "../../ui/Text";
+
+const TONES: Record<Schemas["TraceVerdict"], Tone | undefined> = {
+  allowed: "good",
+  refused: "bad",
+  queued: "info",
+  dropped: "warn",
+  none: undefined,
+};
+
+export function Trace() {
+  const mayLook = useMay("operator");
+  const target = {
+    client_id: useParam("client") || null,
+    topic: useParam("topic") || null,
+    payloads: useParam("payloads") !== "" && mayLook,
+  };
+  return (
+    <>
+      <Card>
+        <Question names={["client", "topic", "payloads"]} submit="Trace">
+          <Field label="A client's identifier" name="client" initial={target.client_id} placeholder="pump-17" />
+          <Field label="Or a topic filter" name="topic" initial={target.topic} placeholder="plant/+/alarm" />
+          {mayLook && <Tick label="With payloads" name="payloads" initial={target.payloads} />}
+        </Question>
+      </Card>
+      {target.client_id || target.topic ? (
+        <Packets key={JSON.stringify(target)} target={target} />
+      ) : (
+        <Card>
+          <Empty title="Name a client or a topic">
+            A trace shows each packet on all brokers, with the rule that allowed or refused it. The client need not be
+            connected yet.
+          </Empty>
+        </Card>
+      )}
+    </>
+  );
+}
+
+function Packets({ target }: { target: { client_id: string | null; topic: string | null; payloads: boolean } }) {
+  const live = useLive(
+    (id, cursor) => post("/v1/traces/poll", { ...target, id, cursor }),
+    (page) => page.events,
+  );
+  const [shown, show] = useState<Schemas["Payload"]>();
+  const save = () =>
+    downloadCsv("trace", live.items.toReversed(), [
+      "at_ms",
+      "broker",
+      "client_id",
+      "direction",
+      "packet",
+      "topic",
+      "qos",
+      "verdict",
+      "why",
+      "role",
+      "origin",
+    ]);
+  const tools = (
+    <>
+      <LiveTools live={live} />
+      <button type="button" onClick={save}>
+        Download
+      </button>
+    </>
+  );
+  return (
+    <Card title="Packets" tools={tools}>
+      <LiveNotices live={live} />
+      <Table
+        label="Packets"
+        rows={live.items}
+        id={(row) => row}
+        empty={!live.error && <Empty title="Waiting for a packet">No broker has seen one since the trace began.</Empty>}
+        columns={[
+          { title: "Time", minor: true, cell: (row) => <Time ms={row.at_ms} form="clock" /> },
+          !target.client_id && { title: "Client", cell: (row) => <ClientLink id={row.client_id} /> },
+          {
+            title: "Packet",
+            cell: ({ direction, packet, qos, retain }) => (
+              <>
+                <small>{direction}</small> <code>{packet}</code>{" "}
+                <small>{[qos != null && `QoS ${qos}`, retain && "retain"].filter(Boolean).join(", ")}</small>
+              </>
+            ),
+          },
+          { title: "Topic", cell: (row) => <Name text={row.topic} none="" /> },
+          { title: "Verdict", cell: ({ verdict }) => TONES[verdict] && <Tag tone={TONES[verdict]}>{verdict}</Tag> },
+          {
+            title: "Why",
+            kind: "prose",
+            cell: ({ why, role, origin }) => (
+              <>
+                <Sentence text={why} />{" "}
+                {role && (
+                  <small>
+                    <RecordLink kind="role" name={role} text={origin || undefined} />
+                  </small>
+                )}
+              </>
+            ),
+          },
+          target.payloads && {
+            title: "Payload",
+            cell: ({ payload }) =>
+              payload && (
+                <button type="button" class="link" onClick={() => show(payload)}>
+                  <PayloadLine payload={payload} />
+                </button>
+              ),
+          },
+          { title: "Broker", minor: true, cell: (row) => row.broker },
+        ]}
+      />
+      {shown && (
+        <Dialog title="Payload" close={() => show(undefined)}>
+          <Payload payload={shown} />
+        </Dialog>
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,25 @@
+// Files that the page hands out.
+
+type Cell = string | number | boolean | null | undefined;
+
+/** A spreadsheet takes text that begins with one of these signs for a formula, so an apostrophe goes first. */
+function quoted(cell: Cell): string {
+  if (typeof cell !== "string") return String(cell ?? "");
+  const text = /^[\s\p{Cc}]*[=+\-@＝＋－＠]|^[\t\r\n]/u.test(cell) ? `'${cell}` : cell;
+  return `"${text.replaceAll('"', '""')}"`;
+}
+
+export function downloadCsv<T>(name: string, rows: T[], keys: (keyof T & string)[]): void {
+  const cell = (value: unknown) => (typeof value === "object" && value ? JSON.stringify(value) : (value as Cell));
+  const lines = [keys, ...rows.map((row) => keys.map((key) => cell(row[key])))];
+  download(`${name}.csv`, `\ufeff${lines.map((line) => `${line.map(quoted).join(",")}\r\n`).join("")}`);
+}
+
+/** The type keeps a browser from showing the content as a page. */
+export function download(name: string, content: BlobPart): void {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(new Blob([content], { type: "application/octet-stream" }));
+  link.download = name;
+  link.click();
+  URL.revokeObjectURL(link.href);
+}

@@ -1,0 +1,61 @@
+// Numbers and times as people read them.
+
+const whole = new Intl.NumberFormat("en");
+const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+
+export function count(value: number): string {
+  return whole.format(Math.round(value));
+}
+
+/** Three significant digits, such as `12.3K`. */
+export function short(value: number): string {
+  return compact.format(Math.abs(value) < 1 ? Number(value.toFixed(2)) : value);
+}
+
+export function plural(value: number, noun: string): string {
+  return `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
+}
+
+export function bytes(value: number): string {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  const power = Math.min(Math.floor(Math.log2(Math.max(value, 1)) / 10), units.length - 1);
+  const scaled = value / 1024 ** power;
+  return `${scaled.toFixed(power > 0 && scaled < 10 ? 1 : 0)} ${units[power]}`;
+}
+
+/** In powers of ten, which gives a chart's scale round numbers. */
+export function byteRate(value: number): string {
+  return `${short(value).replace(/[A-Z]?$/, (unit) => ` ${{ K: "k", B: "G" }[unit] ?? unit}`)}B/s`;
+}
+
+export function duration(seconds: number): string {
+  if (seconds < 90) return `${Math.round(seconds)} s`;
+  if (seconds < 90 * 60) return `${Math.round(seconds / 60)} min`;
+  if (seconds < 48 * 3600) return `${Math.round(seconds / 3600)} h`;
+  const days = Math.round(seconds / 86_400);
+  return days < 1000 ? `${days} days` : `${Math.round(days / 365.25)} years`;
+}
+
+export function relative(atMs: number, nowMs = Date.now()): string {
+  const seconds = (atMs - nowMs) / 1000;
+  if (Math.abs(seconds) < 2) return "now";
+  return seconds > 0 ? `in ${duration(seconds)}` : `${duration(-seconds)} ago`;
+}
+
+/** The local time as `2026-03-01 14:05:09.250`. */
+export function stamp(atMs: number): string {
+  const local = new Date(atMs - new Date(atMs).getTimezoneOffset() * 60_000);
+  return local.toJSON()?.replace("T", " ").replace("Z", "") ?? "never";
+}
+
+/** `queue_full` and `keyCompromise` as words. */
+export function words(name: string): string {
+  return name.replace(/_|(?<=[a-z])(?=[A-Z])/g, " ").toLowerCase();
+}
+
+/** Shows the characters that would hide or reorder a device's text. */
+export function visible(text: string): string {
+  return text.replace(/(?![\t\n])[\p{Cc}\p{Bidi_Control}\u200b\ufeff]/gu, (hidden) => {
+    return `\\u{${hidden.codePointAt(0)?.toString(16)}}`;
+  });
+}

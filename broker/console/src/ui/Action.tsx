@@ -1,0 +1,156 @@
+// Buttons that change something, their dialogs, and the news of their results.
+
+import type { ComponentChildren } from "preact";
+import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { messageOf, news } from "../api/client";
+import { type Role, useMay } from "../app/session";
+import { Form, Submit, type Values } from "./Form";
+import { Icon, type IconName } from "./Icon";
+import { Notice } from "./States";
+import { Sentence, type Tone } from "./Text";
+
+interface Toast {
+  text: string;
+  tone: Tone;
+}
+
+const TOAST_MS = 8000;
+
+export function tell(text: string, tone: Tone = "good"): void {
+  news.dispatchEvent(new CustomEvent<Toast>("toast", { detail: { text, tone } }));
+}
+
+export function Toasts() {
+  const [toast, setToast] = useState<Toast>();
+  useEffect(() => {
+    const show = (event: Event) => setToast((event as CustomEvent<Toast>).detail);
+    news.addEventListener("toast", show);
+    return () => news.removeEventListener("toast", show);
+  }, []);
+  useEffect(() => {
+    const timer = setTimeout(() => setToast(undefined), TOAST_MS);
+    return () => clearTimeout(timer);
+  }, [toast]);
+  return (
+    <div class="toasts" aria-live="polite">
+      {toast && (
+        <Notice tone={toast.tone}>
+          <Sentence text={toast.text} />
+        </Notice>
+      )}
+    </div>
+  );
+}
+
+/** Reloads every view that is open. */
+export function changed(): void {
+  news.dispatchEvent(new Event("changed"));
+}
+
+/** The news of a change that all brokers must take over. */
+export function inForce(text: string): (answer: { enforced: boolean }) => string {
+  return ({ enforced }) =>
+    enforced ? text : `${text} A broker has not confirmed it yet, and follows when it catches up.`;
+}
+
+export function Dialog({ title, close, children }: { title: string; close: () => void; children: ComponentChildren }) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const id = useId();
+  useLayoutEffect(() => {
+    const element = dialog.current;
+    element?.showModal();
+    // Closing gives the focus back.
+    return () => element?.close();
+  }, []);
+  return (
+    <dialog ref={dialog} onClose={close} aria-labelledby={id}>
+      <h2 id={id}>{title}</h2>
+      {children}
+      <button type="button" class="icon close" aria-label="Close" onClick={close}>
+        <Icon name="cross" />
+      </button>
+    </dialog>
+  );
+}
+
+interface ButtonProps {
+  label: string;
+  /** Shows this instead of the label. */
+  icon?: IconName;
+  /** The lowest role that sees the button. */
+  least?: Role;
+  danger?: boolean;
+}
+
+function Button({ label, icon, least = "viewer", danger, onClick }: ButtonProps & { onClick: () => void }) {
+  if (!useMay(least)) return null;
+  const classes = [icon && "icon", danger && "danger"].filter(Boolean).join(" ");
+  return (
+    <button type="button" class={classes} aria-label={icon && label} title={icon && label} onClick={onClick}>
+      {icon ? <Icon name={icon} /> : label}
+    </button>
+  );
+}
+
+type Done<T> = string | ((answer: T) => string);
+
+function finish<T>(answer: T, done: Done<T> | undefined): void {
+  if (done) tell(typeof done === "string" ? done : done(answer));
+  changed();
+}
+
+/** Acts at once. */
+export function Action<T>({ run, done, ...button }: ButtonProps & { run: () => Promise<T>; done?: Done<T> }) {
+  const act = () =>
+    run().then(
+      (answer) => finish(answer, done),
+      (error: unknown) => tell(messageOf(error), "bad"),
+    );
+  return <Button {...button} onClick={act} />;
+}
+
+interface FormActionProps<T> extends ButtonProps {
+  submit: string;
+  run: (values: Values) => Promise<T>;
+  done?: Done<T>;
+  children: ComponentChildren;
+}
+
+/** Asks first, in a dialog. */
+export function FormAction<T>({ submit, run, done, children, ...button }: FormActionProps<T>) {
+  const [isOpen, setOpen] = useState(false);
+  const close = () => setOpen(false);
+  const act = async (values: Values) => {
+    const answer = await run(values);
+    close();
+    finish(answer, done);
+  };
+  const foot = (
+    <>
+      <button type="button" onClick={close}>
+        Cancel
+      </button>
+      <Submit danger={button.danger}>{submit}</Submit>
+    </>
+  );
+  return (
+    <>
+      <Button {...button} onClick={() => setOpen(true)} />
+      {isOpen && (
+        <Dialog title={button.label} close={close}>
+          <Form run={act} foot={foot}>
+            {children}
+          </Form>
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+export function Copy({ label, text }: { label: string; text: string }) {
+  // Browsers give a page on plain HTTP no clipboard.
+  const copy = async () => navigator.clipboard.writeText(text);
+  const done = () => tell("Copied.");
+  const refused = () => tell("The browser refuses the clipboard. Select the text and copy it.", "warn");
+  return <Button label={label} onClick={() => copy().then(done, refused)} />;
+}

@@ -1,0 +1,86 @@
+// The boxes of a page.
+
+import type { ComponentChildren } from "preact";
+import { href } from "../app/place";
+
+interface HeadingProps {
+  title: ComponentChildren;
+  /** The list that this page belongs to: its path and its name. */
+  above?: [string, string];
+  badges?: ComponentChildren;
+  children?: ComponentChildren;
+}
+
+export function Heading({ title, above, badges, children }: HeadingProps) {
+  return (
+    <div class="heading">
+      {above && (
+        <a class="above" href={href(above[0])}>
+          ← {above[1]}
+        </a>
+      )}
+      <h1>{title}</h1>
+      {badges}
+      <div class="tools">{children}</div>
+    </div>
+  );
+}
+
+interface CardProps {
+  title?: string;
+  tools?: ComponentChildren;
+  children: ComponentChildren;
+}
+
+export function Card({ title, tools, children }: CardProps) {
+  return (
+    <section class="card" aria-label={title}>
+      {(title || tools) && (
+        <div class="card-head">
+          {title && <h2>{title}</h2>}
+          <div class="tools">{tools}</div>
+        </div>
+      )}
+      {children}
+    </section>
+  );
+}
+
+/** Names and values. A row without a value is left out. */
+export function Facts({ rows }: { rows: Record<string, ComponentChildren> }) {
+  const given = Object.entries(rows).filter(([, value]) => value != null && value !== false && value !== "");
+  return (
+    <dl class="facts">
+      {given.map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+/** A row of large numbers. */
+export function Figures({ figures }: { figures: Record<string, ComponentChildren> }) {
+  return (
+    <dl class="figures">
+      {Object.entries(figures).map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+/** Content that may be wider than its box. The keyboard can scroll it. */
+export function Scroll({ label, children }: { label: string; children: ComponentChildren }) {
+  return (
+    // biome-ignore lint/a11y: a scrolled box needs the focus, and a name for it
+    <div class="scroll" role="group" aria-label={label} tabIndex={0}>
+      {children}
+    </div>
+  );
+}

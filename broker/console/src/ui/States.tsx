@@ -1,0 +1,116 @@
+// What a view says while it has nothing, or not everything, to show.
+
+import type { ComponentChildren } from "preact";
+import { useContext } from "preact/hooks";
+import type { Schemas } from "../api/client";
+import type { Live, Pages } from "../api/query";
+import { Caller, type Role, useMay } from "../app/session";
+import { plural } from "../text/format";
+import { Icon } from "./Icon";
+import { Sentence, Status, type Tone } from "./Text";
+
+export function Empty({ title, children }: { title: string; children?: ComponentChildren }) {
+  return (
+    <div class="empty">
+      <strong>{title}</strong>
+      {children && <p>{children}</p>}
+    </div>
+  );
+}
+
+export function Notice({ tone, children }: { tone: Tone; children: ComponentChildren }) {
+  return (
+    <div class={`notice ${tone}`} role={tone === "bad" ? "alert" : "status"}>
+      <Icon name={tone === "good" ? "check" : tone === "info" ? "question" : "alert"} />
+      <div>{children}</div>
+    </div>
+  );
+}
+
+export function Silent({ brokers }: { brokers: Schemas["SilentBroker"][] }) {
+  if (brokers.length === 0) return null;
+  return (
+    <Notice tone="warn">
+      This view is incomplete. {brokers.map(({ broker, reason }) => `${broker} gave no answer: ${reason}. `)}
+    </Notice>
+  );
+}
+
+function silentIn(data: unknown): Schemas["SilentBroker"][] {
+  return (data as { silent?: Schemas["SilentBroker"][] } | null | undefined)?.silent ?? [];
+}
+
+interface LoadedProps<T> {
+  query: Pages<T>;
+  /** Another part of the page names the silent brokers, or also a failed refresh. */
+  quiet?: "silent" | "all";
+  children: (data: T) => ComponentChildren;
+}
+
+/** An answer, with its failure, its silent brokers and its further pages. */
+export function Loaded<T>({ query, quiet, children }: LoadedProps<T>) {
+  const { data, error, retry, back, forward } = query;
+  return (
+    <>
+      {error && !(quiet === "all" && data !== undefined) && (
+        <Notice tone="bad">
+          <Sentence text={error} /> {data !== undefined && "You see the last answer. "}
+          <button type="button" class="link" onClick={retry}>
+            Try again
+          </button>
+        </Notice>
+      )}
+      {!quiet && <Silent brokers={silentIn(data)} />}
+      {data !== undefined ? children(data) : !error && <div class="loading" role="status" aria-label="Loading" />}
+      {(back || forward) && (
+        <div class="pager">
+          <button type="button" disabled={!back} onClick={back}>
+            Previous
+          </button>
+          <button type="button" disabled={!forward} onClick={forward}>
+            Next
+          </button>
+        </div>
+      )}
+    </>
+  );
+}
+
+export function NeedsRole({ least, what, children }: { least: Role; what: string; children: ComponentChildren }) {
+  const { role } = useContext(Caller);
+  if (useMay(least)) return <>{children}</>;
+  return <Empty title={`${what} needs the role ${least}`}>You have the role {role}. Ask an administrator.</Empty>;
+}
+
+export function LiveTools<T>({ live }: { live: Live<T> }) {
+  const state = live.isPaused ? (live.isEnded ? "Time limit reached" : "Paused") : live.isOn ? "Live" : "Starting";
+  return (
+    <>
+      <Status tone={live.isOn ? "good" : "plain"}>{state}</Status>
+      <button type="button" onClick={live.toggle}>
+        {live.isPaused ? "Go on" : "Pause"}
+      </button>
+      <button type="button" onClick={live.clear}>
+        Clear
+      </button>
+    </>
+  );
+}
+
+export function LiveNotices<T>({ live }: { live: Live<T> }) {
+  return (
+    <>
+      {live.error && (
+        <Notice tone="bad">
+          <Sentence text={live.error} />
+        </Notice>
+      )}
+      <Silent brokers={live.silent} />
+      {live.dropped > 0 && (
+        <Notice tone="info">
+          This view has skipped {plural(live.dropped, "item")}, which came too fast. Clients lost nothing by that.
+        </Notice>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,40 @@
+// CodeMirror for a rule's SQL. It is loaded on demand, because it is larger than the rest of the console.
+
+import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
+import { SQLDialect } from "@codemirror/lang-sql";
+import { HighlightStyle, syntaxHighlighting } from "@codemirror/language";
+import { EditorView, keymap, lineNumbers } from "@codemirror/view";
+import { tags } from "@lezer/highlight";
+
+const dialect = SQLDialect.define({
+  keywords: "select from where as and or not in case when then else end foreach do incase div mod like is",
+  doubleQuotedStrings: true,
+});
+
+const colours = HighlightStyle.define([
+  { tag: tags.keyword, color: "var(--accent)", fontWeight: "600" },
+  { tag: tags.string, color: "var(--warn)" },
+  { tag: [tags.number, tags.bool], color: "var(--good)" },
+  { tag: tags.comment, color: "var(--faint)" },
+]);
+
+const theme = EditorView.theme({
+  "&.cm-focused": { outline: "none" },
+  ".cm-scroller": { fontFamily: "var(--mono)", lineHeight: "1.6" },
+  ".cm-content": { minHeight: "8em", padding: "8px 0", caretColor: "var(--text)" },
+  ".cm-gutters": { background: "var(--sunk)", color: "var(--faint)", border: "none" },
+});
+
+/** Returns the function that removes the editor. */
+export function mount(host: HTMLElement, doc: string, edited: (sql: string) => void): () => void {
+  // In a shadow root CodeMirror needs no inline styles, which the Content-Security-Policy forbids.
+  const root = host.shadowRoot ?? host.attachShadow({ mode: "open" });
+  const extensions = [
+    [history(), keymap.of([...defaultKeymap, ...historyKeymap])],
+    [dialect, syntaxHighlighting(colours), theme, lineNumbers(), EditorView.lineWrapping],
+    EditorView.contentAttributes.of({ "aria-label": "SQL" }),
+    EditorView.updateListener.of(({ docChanged, state }) => docChanged && edited(state.doc.toString())),
+  ];
+  const view = new EditorView({ doc, extensions, root, parent: root });
+  return () => view.destroy();
+}

@@ -1,0 +1,138 @@
+// What the page does, real clients feel. And each role sees and does only its part.
+
+import { once } from "node:events";
+import type { EventEmitter } from "node:stream";
+import { answer, button, card, expect, expectUsable, row, test, withCluster } from "./support/test";
+
+const cluster = withCluster(async (cluster) => {
+  await cluster.start();
+  await cluster.addUser();
+});
+
+const DURABLE = { clean: false, properties: { sessionExpiryInterval: 3600 } };
+
+function next(client: unknown, event: string) {
+  return once(client as EventEmitter, event);
+}
+
+test("a client on another broker is disconnected, banned and let in again", async ({ page }) => {
+  const client = await cluster().connect("pump-1", DURABLE, 1);
+  await cluster().open(page, "/client?id=pump-1", "operator");
+  await button(page, "Disconnect").click();
+  await answer(page, "Disconnect");
+  await expect.poll(() => client.connected).toBe(false);
+  await button(page, "Ban").click();
+  await answer(page, "Ban", { Note: "floods" });
+  await expect(cluster().connect("pump-1", {}, 2)).rejects.toThrow(/Banned/);
+  await expect(row(card(page, "Timeline"), "Refused")).toContainText(/banned.*fleet-2/s);
+  await page.goto(`${cluster().url()}#/clients/bans`);
+  await button(row(page, "floods"), "Lift").click();
+  await expect(page.getByText("Nobody is banned")).toBeVisible();
+  await cluster().connect("pump-1", DURABLE, 2);
+});
+
+test("the timeline names the connection that took over", async ({ page }) => {
+  await cluster().connect("twin", {}, 1);
+  await cluster().connect("twin", {}, 2);
+  await cluster().open(page, "/client?id=twin");
+  await expect(row(card(page, "Timeline"), "Taken over")).toContainText(/by 127\.0\.0\.1:\d+ on fleet-2/);
+});
+
+test("a subscription and an absent session are deleted", async ({ page }) => {
+  const client = await cluster().connect("sleeper", DURABLE, 1);
+  await client.subscribeAsync(["keep/#", "drop/#"], { qos: 1 });
+  await client.endAsync();
+  await cluster().open(page, "/client?id=sleeper", "operator");
+  const filters = card(page, "Subscriptions");
+  await button(row(filters, "drop/#"), "Delete the subscription").click();
+  await answer(page, "Delete");
+  await expect(row(filters, "drop/#")).toBeHidden();
+  await expect(row(filters, "keep/#")).toBeVisible();
+  await button(page, "Delete session").click();
+  await answer(page, "Delete");
+  await expect(page.getByText("No broker has a session")).toBeVisible();
+});
+
+test("the page publishes and subscribes, and deletes what is retained or delayed", async ({ page }) => {
+  const client = await cluster().connect("talker", {}, 2);
+  await client.subscribeAsync("from/page", { qos: 1 });
+  await cluster().open(page, "/topics/messages?filter=from/%2B", "operator");
+  await expect(page.getByText("Live", { exact: true })).toBeVisible();
+  const publish = card(page, "Publish");
+  await publish.getByLabel("Topic").fill("from/page");
+  await publish.getByLabel("Payload").fill("größer");
+  await publish.getByLabel("Retain").check();
+  const [[, payload]] = await Promise.all([next(client, "message"), button(publish, "Publish").click()]);
+  expect(String(payload)).toBe("größer");
+  await client.publishAsync("from/device", "hello", { qos: 1 });
+  await expect(row(page, "from/device")).toContainText("hello");
+  await client.publishAsync("$delayed/3600/from/later", '{"n":12345678901234567890}', { qos: 1 });
+  for (const [list, topic, text] of [
+    ["retained", "from/page", "größer"],
+    ["delayed", "from/later", '"n": 12345678901234567890'],
+  ] as const) {
+    await page.goto(`${cluster().url()}#/topics/${list}?search=from/%23`);
+    await page.getByRole("link", { name: topic }).click();
+    await expect(page.getByRole("dialog")).toContainText(text);
+    await expectUsable(page, `dialog-${list}`);
+    await page.keyboard.press("Escape");
+    await button(row(page, topic), "Delete the message").click();
+    await answer(page, "Delete");
+    await expect(page.getByText(`No ${list} messages`)).toBeVisible();
+  }
+});
+
+test("a user and a role that are made here are in force, and a trace names the rule", async ({ page }) => {
+  await cluster().open(page, "/rights/roles");
+  await button(page, "Add a role").click();
+  await answer(page, "Save", { Name: "own-topics", Topic: "own/%u/#" });
+  await page.getByRole("link", { name: "Users" }).click();
+  await button(page, "Add a user").click();
+  await answer(page, "Save", { Name: "ada", Password: "lovelace", "Roles, one a line": "own-topics" });
+  await page.goto(`${cluster().url()}#/trace?client=ada-1`);
+  await expect(page.getByText("Live", { exact: true })).toBeVisible();
+  const client = await cluster().connect("ada-1", { username: "ada", password: "lovelace" }, 1);
+  await client.publishAsync("own/ada/x", "", { qos: 1 });
+  await expect(client.publishAsync("own/bob/x", "", { qos: 1 })).rejects.toThrow(/Not authorized/);
+  await expect(row(page, /own\/ada\/x\s*allowed/)).toContainText("own-topics");
+  await expect(row(page, /PUBLISH.*own\/bob\/x/)).toContainText("refused");
+  await page.goto(`${cluster().url()}#/rights/record?kind=user&name=ada`);
+  await button(page, "Edit the user").click();
+  await page.getByLabel("Suspended").check();
+  await expectUsable(page, "dialog-user");
+  await answer(page, "Save");
+  await expect.poll(() => client.connected).toBe(false);
+});
+
+test("a viewer gets no payload and no button, and an operator's look is audited", async ({ page }) => {
+  const client = await cluster().connect("clinic");
+  const publish = () => client.publishAsync("ward/7", "confidential", { qos: 1, retain: true });
+  await publish();
+  const answers: Promise<string>[] = [];
+  page.on("response", (response) => answers.push(response.text().catch(() => "")));
+  await cluster().open(page, "/topics/retained?open=ward/7", "viewer");
+  await expect(page.getByText("A payload needs the role operator")).toBeVisible();
+  for (const view of ["/topics?search=ward", "/trace?topic=ward/%23&payloads=on"]) {
+    await page.goto(`${cluster().url()}#${view}`);
+    await expect(page.getByText(/^Live(,|$)/)).toBeVisible();
+    await publish();
+    await expect(row(page, "ward/7")).toBeVisible();
+  }
+  await page.goto(`${cluster().url()}#/client?id=clinic`);
+  await expect(card(page, "Session")).toBeVisible();
+  await expect(page.getByRole("main").getByRole("button")).toHaveCount(0);
+  await expect(page.getByRole("link", { name: /Audit|Access/ })).toHaveCount(0);
+  expect((await Promise.all(answers)).join()).not.toMatch(new RegExp(`confidential|${btoa("confidential")}`));
+  const direct = { headers: { "X-Dunlin-Console": "1" }, data: { topic: "ward/7" } };
+  expect((await page.request.post(`${cluster().url()}v1/retained/read`, direct)).status()).toBe(403);
+
+  await cluster().open(page, "/topics/retained?open=ward/7", "operator");
+  await expect(page.getByRole("dialog")).toContainText("confidential");
+  await page.goto(`${cluster().url()}#/audit`);
+  await expect(row(page, /token:operator.*ward\/7/)).toBeVisible();
+  await page.goto(`${cluster().url()}#/rights/record?kind=user&name=device`);
+  await expect(button(page, "Copy as manifest")).toBeVisible();
+  await expect(button(page, "Edit the user")).toBeHidden();
+  await page.goto(`${cluster().url()}#/access`);
+  await expect(page.getByText("This view needs the role administrator")).toBeVisible();
+});

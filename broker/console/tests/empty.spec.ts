@@ -1,0 +1,83 @@
+// A new cluster: every screen says what to do.
+
+import { gzipSync } from "node:zlib";
+import { expect, expectAccessible, expectUsable, test, withCluster } from "./support/test";
+
+const cluster = withCluster((cluster) => cluster.start());
+
+const SCREENS = {
+  "/": "Connect a device",
+  "/clients": "No client has connected yet",
+  "/clients/timeline": "No events",
+  "/clients/flapping": "No client flaps",
+  "/clients/bans": "Nobody is banned",
+  "/client?id=nobody": "No broker has a session with this identifier",
+  "/topics": "Nothing is published right now",
+  "/topics/messages": "Name a filter to see its messages",
+  "/topics/retained": "No retained messages",
+  "/topics/delayed": "No delayed messages",
+  "/topics/subscriptions": "No subscriptions",
+  "/topics/groups": "No shared groups",
+  "/trace": "Name a client or a topic",
+  "/explain": "Describe a message",
+  "/rights/users": "No users yet",
+  "/rights/groups": "No groups yet",
+  "/rights/roles": "No roles yet",
+  "/rights/check": "Name a user and a topic",
+  "/rules": "No rules, sinks or bridges",
+  "/integration?name=none": "There is no such rule",
+  "/certificates?role=client": "No certificates",
+  "/certificates/revoked": "No revoked certificates",
+  "/audit?search=nobody": "No entries",
+  "/access": "No accounts",
+  "/nowhere": "There is no such view",
+};
+
+for (const [view, advice] of Object.entries(SCREENS)) {
+  test(`the empty view ${view} says what to do`, async ({ page }) => {
+    await cluster().open(page, view);
+    await expect(page.getByText(advice)).toBeVisible();
+    await expectUsable(page, `empty${view}`);
+  });
+}
+
+test("the link that `local up` prints logs in once, and leaves the address bar", async ({ page, browser }) => {
+  await expect.poll(() => cluster().printed()).toMatch(/console +http/);
+  const link = /console +(http\S+)/.exec(cluster().printed())?.[1] ?? "";
+  await page.goto(link);
+  await expect(page.getByRole("heading", { name: "Overview" })).toBeVisible();
+  expect(page.url()).not.toContain("link");
+  const other = await browser.newPage();
+  await other.goto(link);
+  await expect(other.getByRole("alert")).toContainText("link");
+  await expect(other.getByText("There is no default password")).toBeVisible();
+  await expectUsable(other, "login");
+  await other.close();
+});
+
+test("the first page is at most 80 KB gzipped, and all from the broker", async ({ page }) => {
+  const files = new Map<string, Promise<Buffer>>();
+  page.on("response", (response) => response.url().includes("/v1/") || files.set(response.url(), response.body()));
+  await cluster().open(page, "/");
+  await expect(page.getByRole("figure", { name: "Messages" })).toBeVisible();
+  expect([...files.keys()].filter((url) => !url.startsWith(cluster().url()))).toEqual([]);
+  const bytes = (await Promise.all(files.values())).reduce((sum, body) => sum + gzipSync(body).length, 0);
+  console.log(`the first page has ${bytes} bytes gzipped`);
+  expect(bytes).toBeGreaterThan(20_000);
+  expect(bytes).toBeLessThanOrEqual(80_000);
+});
+
+test("the keyboard alone reaches a search, a dialog and the way back", async ({ page }) => {
+  await cluster().open(page, "/rights/users");
+  await expect(page.getByText("No users yet")).toBeVisible();
+  await page.keyboard.press("/");
+  await page.keyboard.type("pump/7");
+  await expect(page).toHaveURL(/search=pump%2F7$/);
+  await expect(page.getByText("No user matches")).toBeVisible();
+  await page.keyboard.press("Tab");
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("dialog").getByLabel("Name", { exact: true })).toBeFocused();
+  await expectAccessible(page);
+  await page.keyboard.press("Escape");
+  await expect(page.getByRole("button", { name: "Add a user" })).toBeFocused();
+});

@@ -1,0 +1,68 @@
+// Brokers die while the page is open.
+
+import { answer, button, expect, expectUsable, row, test, withCluster } from "./support/test";
+
+const cluster = withCluster(async (cluster) => {
+  await cluster.start();
+  await cluster.addUser();
+});
+
+test.afterEach(async () => {
+  cluster().heal();
+  await expect(() => cluster().operator("local", "status", "--wait", "5s")).toPass({ timeout: 180_000 });
+});
+
+test("the page names a broker that dies, and a trace goes on", async ({ page }) => {
+  const client = await cluster().connect("survivor", {}, 1);
+  await cluster().open(page, "/trace?topic=after/%23");
+  await expect(page.getByText("Live", { exact: true })).toBeVisible();
+  cluster().kill("fleet-2");
+  await expect(page.getByText("fleet-2 gave no answer")).toBeVisible();
+  const survivor = client.connected ? client : await cluster().connect("survivor", {}, 1);
+  await survivor.publishAsync("after/death", "");
+  await expect(row(page, "after/death")).toBeVisible();
+  await page.getByRole("link", { name: "Overview" }).click();
+  await expect(page.getByRole("banner")).toContainText("Degraded");
+  await expect(page.getByRole("listitem").first()).toContainText(/fleet-2.*Next:/s);
+  await expect(row(page, "fleet-2")).toContainText("No answer");
+  await expectUsable(page, "fault-broker");
+  cluster().heal();
+  await expect(page.getByText("All is well")).toBeVisible();
+});
+
+test("the page keeps its data when its own broker dies, and comes back with its history", async ({ page }) => {
+  const sampled = async () => {
+    const { times, series } = await cluster().post("/v1/metrics/history", { range_seconds: 900, broker: "fleet-0" });
+    return times.filter((_, at) => series.connections[at] !== null);
+  };
+  await expect.poll(async () => (await sampled()).length).toBeGreaterThan(1);
+  await cluster().open(page, "/rights/users");
+  await expect(row(page, "device")).toBeVisible();
+  cluster().kill("fleet-0");
+  await expect(page.getByRole("alert")).toContainText("does not answer. You see the last answer");
+  await expect(page.getByRole("banner")).toContainText("No answer");
+  await expect(row(page, "device")).toBeVisible();
+  await expectUsable(page, "fault-own");
+  const diedAt = Date.now() / 1000;
+  cluster().heal();
+  await expect(page.getByRole("alert")).toBeHidden();
+  await expect(row(page, "device")).toBeVisible();
+  expect((await sampled())[0]).toBeLessThan(diedAt);
+});
+
+test("without a quorum people log in and read, and a change says why it fails", async ({ page }) => {
+  cluster().kill("fleet-1", "fleet-2");
+  await cluster().open(page, "/");
+  await expect(page.getByRole("banner")).toContainText("Down");
+  await expect(page.getByRole("listitem").first()).toContainText("quorum");
+  await expectUsable(page, "fault-quorum");
+  await page.goto(`${cluster().url()}#/rights/record?kind=user&name=device`);
+  await button(page, "Edit the user").click();
+  await page.getByLabel("Description").fill("kept");
+  await button(page, "Save").click();
+  await expect(page.getByRole("dialog").getByRole("alert")).toContainText(/leader|quorum/);
+  cluster().heal();
+  await expect(page.getByRole("banner")).toContainText("Well");
+  await answer(page, "Save");
+  await expect(page.getByText("kept")).toBeVisible();
+});

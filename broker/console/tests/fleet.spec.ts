@@ -1,0 +1,102 @@
+// `make example-fleet`: every screen with a fleet's data, and the answers to "why?".
+
+import { button, card, expect, expectUsable, row, test, withCluster } from "./support/test";
+
+const cluster = withCluster((cluster) => cluster.startExample());
+
+const FRIDGE = "sites/lyon/fridge/fridge-lyon-05/telemetry";
+
+/** Each view, and a text that only the fleet's data can put there. */
+const SCREENS: Record<string, string | RegExp> = {
+  "/": /fleet-2\s*Serving/,
+  "/clients": /charger-gdansk-01\s*Connected/,
+  "/client?id=control-room": /Certificate.*CN=control-room/s,
+  "/client?id=cold-chain-archive": /Away.*the oldest of/s,
+  "/client?id=charger-leeds-09": /Refused.*password/s,
+  "/clients/timeline?only=refused": /charger-leeds-09\s*Refused/,
+  "/clients/flapping": "pump-gdansk-04",
+  [`/topics?topic=${FRIDGE}`]: /"temperature_c": \d/,
+  "/topics?search=lyon/fridge": /fridge-lyon-05\/telemetry\s*\{/,
+  "/topics/messages?filter=sites/lyon/%23": /sites\/lyon\/meter\/.*\{/,
+  "/topics/retained": "sites/gdansk/charger/charger-gdansk-01/state",
+  "/topics/subscriptions?topic=alerts/x": /cold-chain-archive\s*alerts\/#/,
+  "/topics/groups": /3 of 3.*ingest-2/s,
+  "/trace?client=meter-lyon-07": /PUBLISH.*refused/,
+  [`/explain?user=fridge-lyon-05&topic=${FRIDGE}&payload={"temperature_c":9}`]:
+    /may publish.*too-warm.*cold-chain-archive\s*queued/s,
+  "/rights/users": /charger-gdansk-01.*operator/,
+  "/rights/roles": "MqttAcl",
+  "/rights/record?kind=user&name=control-room": /alerts\/#.*kind: MqttUser/s,
+  "/rights/check?user=dispatcher&topic=sites/a/b/c/commands": /Yes:.*MqttAcl/s,
+  "/rules": /too-warm\s*rule\s*Running/,
+  "/integration?name=too-warm": /SELECT clientid.*\d+ dead letter/s,
+  "/rules/try": '{"temperature":91,"clientid":"pump-17"}',
+  "/certificates?role=client": "gateway-",
+  "/audit?only=refused": "charger-leeds-09",
+};
+
+for (const [view, text] of Object.entries(SCREENS)) {
+  test(`the view ${view} shows the fleet`, async ({ page }) => {
+    await cluster().open(page, view);
+    // A view that does not refresh itself may be older than the devices' connections.
+    await expect(async () => {
+      await page.reload();
+      await expect(page.getByRole("main")).toContainText(text, { timeout: 20_000 });
+    }).toPass({ timeout: 180_000 });
+    await expectUsable(page, `fleet${view}`);
+  });
+}
+
+test("clients are ordered, searched and paged over all brokers", async ({ page }) => {
+  await cluster().open(page, "/clients");
+  for (const broker of ["fleet-0", "fleet-1", "fleet-2"]) await expect(row(page, broker)).toBeVisible();
+  await button(page, "Next").click();
+  await expect(row(page, "charger-gdansk-01")).toBeHidden();
+  await expect(button(page, "Previous")).toBeEnabled();
+  for (const order of ["Queue", "Delay"]) {
+    await button(page, order).click();
+    await expect(page.getByRole("row").nth(1)).toContainText("Away");
+  }
+  await page.getByRole("searchbox").fill("fridge-porto");
+  await expect(page.getByRole("row")).toHaveCount(7);
+  await page.reload();
+  await expect(page.getByRole("searchbox")).toHaveValue("fridge-porto");
+  await expect(page.getByRole("columnheader", { name: "Delay" })).toHaveAttribute("aria-sort", "descending");
+});
+
+test("the tree opens level by level, and charts a number", async ({ page }) => {
+  await cluster().open(page, "/topics");
+  for (const level of FRIDGE.split("/")) await button(page, level).click();
+  await button(page, "temperature_c").click();
+  await expect(page.getByRole("figure", { name: "temperature_c" })).toContainText(/\d/);
+  await button(page, "Hex").click();
+  await expect(page.getByLabel("Payload", { exact: true })).toContainText("000000  7b 22");
+});
+
+test("a rule's SQL is edited, checked and tried on live traffic", async ({ page }) => {
+  await cluster().open(page, "/integration?name=too-warm");
+  await page.getByRole("link", { name: "Try its SQL" }).click();
+  await button(page, "Live traffic").click();
+  await expect(row(page, '{"device":"fridge-lyon-05"')).toBeVisible();
+  await expectUsable(page, "fleet-live-sql");
+  await page.getByRole("textbox", { name: "SQL" }).fill('SELECT FROM "a"');
+  await expect(page.getByRole("alert")).toContainText("Line 1, column");
+});
+
+test("dead letters are shown and replayed", async ({ page }) => {
+  await cluster().open(page, "/integration?name=too-warm");
+  await button(page, "Show the oldest").click();
+  await expect(row(card(page, "Dead letters"), "fridge-porto-02")).toContainText("E4");
+  await button(page, "Replay").click();
+  await button(page.getByRole("dialog"), "Replay").click();
+  await expect(page.getByText(/Replayed [1-9]\d* dead letter/)).toBeVisible();
+});
+
+test("a revoked certificate's client is refused, and its timeline says why", async ({ page }) => {
+  await cluster().open(page, "/client?id=gateway-porto-01");
+  await button(card(page, "Certificate"), "Revoke").click();
+  await button(page.getByRole("dialog"), "Revoke").click();
+  await expect(card(page, "Timeline")).toContainText("revoked");
+  await page.goto(`${cluster().url()}#/certificates/revoked`);
+  await expect(row(page, "key compromise")).toBeVisible();
+});

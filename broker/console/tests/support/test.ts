@@ -1,0 +1,80 @@
+// What every browser test shares.
+
+import { test as base, expect, type Locator, type Page } from "@playwright/test";
+import axe from "axe-core";
+import { Cluster } from "./cluster";
+
+export { expect };
+
+/** A test also fails on an uncaught error, a breach of the Content-Security-Policy, or a script's alert. */
+export const test = base.extend({
+  page: async ({ page }, use) => {
+    const faults: string[] = [];
+    page.on("pageerror", (error) => faults.push(error.stack ?? error.message));
+    page.on("console", (message) => /Content.Security.Policy/.test(message.text()) && faults.push(message.text()));
+    page.on("dialog", (dialog) => faults.push(`alert: ${dialog.message()}`) && dialog.dismiss());
+    await use(page);
+    expect(faults).toEqual([]);
+  },
+});
+
+/** One cluster for the tests of a file. It is there once they run. */
+export function withCluster(start: (cluster: Cluster) => Promise<void>): () => Cluster {
+  let cluster: Cluster;
+  test.beforeAll(async () => {
+    cluster = new Cluster();
+    await start(cluster);
+  });
+  test.afterAll(() => cluster.stop());
+  return () => cluster;
+}
+
+export function row(within: Page | Locator, text: string | RegExp): Locator {
+  return within.getByRole("row").filter({ hasText: text }).first();
+}
+
+export function card(page: Page, title: string): Locator {
+  return page.getByRole("region", { name: title, exact: true });
+}
+
+export function button(within: Page | Locator, name: string): Locator {
+  return within.getByRole("button", { name, exact: true });
+}
+
+/** Fills the open dialog by its labels, and sends it. */
+export async function answer(page: Page, submit: string, fields: Record<string, string> = {}): Promise<void> {
+  const dialog = page.getByRole("dialog");
+  for (const [label, text] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(text);
+  await button(dialog, submit).click();
+  await expect(dialog).toBeHidden();
+}
+
+export async function expectAccessible(page: Page): Promise<void> {
+  await page.evaluate(axe.source);
+  const { violations } = await page.evaluate(() => (window as unknown as { axe: typeof axe }).axe.run());
+  expect(violations.flatMap(({ help, nodes }) => nodes.slice(0, 3).map(({ html }) => `${help}: ${html}`))).toEqual([]);
+}
+
+export async function expectNoSideScroll(page: Page): Promise<void> {
+  const excess = () => page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
+  await expect.poll(excess).toBe(0);
+}
+
+/** Checks a view in light on a desk, and in dark on a phone. `SCREENSHOTS` names a folder for its pictures. */
+export async function expectUsable(page: Page, name: string): Promise<void> {
+  await expect(page.getByLabel("Loading")).toHaveCount(0);
+  const looks = [
+    { colorScheme: "light", width: 1440, height: 900 },
+    { colorScheme: "dark", width: 390, height: 844 },
+  ] as const;
+  for (const { colorScheme, width, height } of looks) {
+    await page.setViewportSize({ width, height });
+    await page.emulateMedia({ colorScheme });
+    await expect(page.locator("html")).toHaveAttribute("data-theme", colorScheme);
+    await expectNoSideScroll(page);
+    const folder = process.env.SCREENSHOTS;
+    if (folder)
+      await page.screenshot({ path: `${folder}/${name.replace(/\W+/g, "-").slice(0, 60)}-${colorScheme}.png` });
+    await expectAccessible(page);
+  }
+}

@@ -1,0 +1,91 @@
+// What a device writes stays text, in pages and in downloads.
+
+import { readFileSync } from "node:fs";
+import type { Page } from "@playwright/test";
+import { button, expect, expectNoSideScroll, row, test, withCluster } from "./support/test";
+
+const MARKUP = '<img src=x onerror="alert(1)"><script>alert(2)<\\script>';
+const FORMULA = '=HYPERLINK("x","y"),1';
+const LONG = "W".repeat(65_535);
+const BACKWARDS = "pump\u202egpj.exe";
+const NOT_UTF8 = Buffer.from([0x3c, 0x62, 0x3e, 0xff, 0xfe, 0x00]);
+const NAMES = [MARKUP, FORMULA, LONG, BACKWARDS];
+
+const cluster = withCluster(async (cluster) => {
+  await cluster.start();
+  await cluster.addUser();
+  for (const [at, name] of NAMES.entries()) {
+    const client = await cluster.connect(name, {}, at % 3);
+    const topic = name.slice(0, 1000);
+    await client.subscribeAsync(topic);
+    await client.publishAsync(topic, name, { qos: 1, retain: true });
+    await expect(cluster.connect(`refused-${at}`, { username: name })).rejects.toThrow();
+  }
+});
+
+function view(path: string, params: Record<string, string> = {}): string {
+  return `${path}?${new URLSearchParams(params)}`;
+}
+
+async function expectOnlyText(page: Page, text: string): Promise<void> {
+  await expect(page.getByRole("main")).toContainText(text.slice(0, 40).replace("\u202e", "\\u{202e}"));
+  await expect(page.getByRole("main").locator("img, script")).toHaveCount(0);
+  await expectNoSideScroll(page);
+}
+
+async function downloaded(page: Page, name: string): Promise<Buffer> {
+  const [download] = await Promise.all([page.waitForEvent("download"), button(page, name).click()]);
+  return readFileSync(await download.path());
+}
+
+test("lists show markup, formulas, reordering marks and 65,535 characters as text", async ({ page }) => {
+  for (const path of ["/clients", "/clients/timeline", "/topics/retained", "/topics/subscriptions"]) {
+    await cluster().open(page, path);
+    for (const name of NAMES) await expectOnlyText(page, name);
+  }
+});
+
+test("such a client has its page, and such a message its dialog", async ({ page }) => {
+  for (const name of NAMES) {
+    await cluster().open(page, "/clients");
+    await page.getByRole("link", { name: name.slice(0, 4) }).click();
+    await expect(button(page, "Disconnect")).toBeVisible();
+    await expectOnlyText(page, name);
+    await page.goto(`${cluster().url()}#${view("/topics/retained", { open: name.slice(0, 1000) })}`);
+    await expect(page.getByLabel("Payload", { exact: true })).toContainText(name.slice(0, 4));
+    await expectOnlyText(page, name);
+  }
+});
+
+test("live views show them as text", async ({ page }) => {
+  const client = await cluster().connect(`${MARKUP}2`);
+  for (const live of [
+    view("/topics"),
+    view("/topics/messages", { filter: "#" }),
+    view("/trace", { topic: "#", payloads: "on" }),
+  ]) {
+    await cluster().open(page, live);
+    await expect(page.getByText(/^Live(,|$)/)).toBeVisible();
+    await client.publishAsync(MARKUP, MARKUP, { qos: 1 });
+    await expectOnlyText(page, MARKUP);
+  }
+});
+
+test("a payload that is not UTF-8 is shown as hex, and downloaded as it is", async ({ page }) => {
+  await (await cluster().connect("binary")).publishAsync("binary", NOT_UTF8, { qos: 1, retain: true });
+  await cluster().open(page, "/topics/retained?open=binary");
+  await expect(page.getByRole("dialog")).toContainText(/not UTF-8.*3c 62 3e ff fe 00/s);
+  expect(await downloaded(page, "Download")).toEqual(NOT_UTF8);
+});
+
+test("a spreadsheet takes no downloaded name for a formula", async ({ page }) => {
+  const cell = `"'=HYPERLINK(""x"",""y""),1"`;
+  await cluster().open(page, "/clients");
+  await expect(row(page, FORMULA)).toBeVisible();
+  const clients = String(await downloaded(page, "Download page"));
+  expect(clients).toContain(`\r\n${cell},"device",true,`);
+  expect(clients).toContain(`"${LONG}"`);
+  await page.goto(`${cluster().url()}#/audit`);
+  await expect(row(page, FORMULA)).toBeVisible();
+  expect(String(await downloaded(page, "Download"))).toContain(cell);
+});
