@@ -4,6 +4,7 @@
 
 mod bridges;
 mod cluster;
+mod console;
 mod mosquitto;
 mod mqtt;
 mod nodes;

@@ -47,6 +47,8 @@ impl FrameKind {
     pub const TOTALS: u8 = 64;
     /// Kicks users, or lists their connections, for `$CONTROL`.
     pub const CONTROL: u8 = 65;
+    /// Asks for a broker's part of an answer of the admin API.
+    pub const ADMIN: u8 = 66;
 }
 
 /// One frame as it was read.

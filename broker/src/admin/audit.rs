@@ -3,17 +3,22 @@
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use broker_admin_api::{AuditPage, AuditQuery, Reason};
+use broker_admin_api::AdminRole::Operator;
+use broker_admin_api::{AuditPage, AuditQuery, Reason, path};
 use broker_records::audit::{AuditEntry, Event, Trail};
 use tokio::task::spawn_blocking;
 
 use super::AdminContext;
 use super::refusal::Refusal;
-use super::routes::Answer;
+use super::route::{Answer, Route, get};
 use broker_cluster::records::line_of;
 use broker_cluster::records::{Records, RecordsError};
 
-pub(super) async fn list(
+pub(super) fn routes() -> Vec<Route> {
+    vec![get(Operator, path::AUDIT, list, "A part of the audit trail.")]
+}
+
+async fn list(
     State(context): State<AdminContext>,
     query: Result<Query<AuditQuery>, QueryRejection>,
 ) -> Answer<AuditPage> {

@@ -8,7 +8,8 @@ use axum::extract::{Query, Request, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use broker_admin_api::{BackupHeader, Reason, Restored};
+use broker_admin_api::AdminRole::Administrator;
+use broker_admin_api::{BackupHeader, Reason, Restored, path};
 use broker_backup::{BackupError, BackupReader, BackupWriter};
 use broker_records::Actor;
 use broker_records::audit::Note;
@@ -18,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::refusal::Refusal;
-use super::routes::Answer;
+use super::route::{Answer, Route, get, post};
 use super::{AdminContext, status};
 use broker_cluster::meta::{CheckedState, MembershipError, MetaPhase, MetaStatus, StateCopy};
 
@@ -35,8 +36,15 @@ const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
 /// Longest wait for whoever takes a backup, or sends one, to go on.
 const STALLED_MAX: Duration = Duration::from_secs(60);
 
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Administrator, path::BACKUP, backup, "The state of the cluster, with its secrets."),
+        post(Administrator, path::RESTORE, restore, "Founds the cluster from a backup.").streamed(),
+    ]
+}
+
 /// Sends the state as of the last entry that this broker has applied, while it is written.
-pub(super) async fn backup(
+async fn backup(
     State(context): State<AdminContext>,
     Extension(actor): Extension<Actor>,
 ) -> Result<Response, Refusal> {
@@ -148,14 +156,14 @@ impl io::Write for Pieces {
 }
 
 /// What may stand behind the path.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct RestoreOptions {
+struct RestoreOptions {
     allow_foreign: bool,
 }
 
 /// Founds the cluster on this empty broker, from a backup. Refused, it has changed nothing.
-pub(super) async fn restore(
+async fn restore(
     State(context): State<AdminContext>,
     options: Result<Query<RestoreOptions>, axum::extract::rejection::QueryRejection>,
     request: Request,

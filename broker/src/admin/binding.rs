@@ -2,16 +2,17 @@
 
 use axum::extract::State;
 use axum::{Extension, Json};
+use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{
     AdminRole, COMMON_NAME_BYTES_MAX, CertificateBinding, NameRequest, OPERATOR_COMMON_NAME,
-    Reason, RoleChanged, is_common_name,
+    Reason, RoleChanged, is_common_name, path,
 };
 use broker_records::{Actor, Kind};
 use serde::{Deserialize, Serialize};
 
 use super::caller::TOKEN_PREFIX;
 use super::refusal::Refusal;
-use super::routes::{Answer, Body};
+use super::route::{Answer, Body, Route, get, post};
 use super::{AdminContext, console};
 
 /// A [`CertificateBinding`] as brokers keep it. Unlike a request, it may have a newer broker's fields.
@@ -41,12 +42,20 @@ impl Kind for Binding {
     }
 }
 
-pub(super) async fn list(State(context): State<AdminContext>) -> Json<Vec<CertificateBinding>> {
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Administrator, path::BINDINGS, list, "The bindings of certificates."),
+        post(Administrator, path::BINDINGS, set, "Limits the certificates of one name."),
+        post(Administrator, path::BINDINGS_REMOVE, remove, "Removes a binding."),
+    ]
+}
+
+async fn list(State(context): State<AdminContext>) -> Json<Vec<CertificateBinding>> {
     let shown = |Binding { name, role }| CertificateBinding { name, role };
     Json(context.records.current().all().map(shown).collect())
 }
 
-pub(super) async fn set(
+async fn set(
     State(context): State<AdminContext>,
     Extension(actor): Extension<Actor>,
     body: Body<CertificateBinding>,
@@ -59,7 +68,7 @@ pub(super) async fn set(
     console::put(&context, &actor, &Binding { name, role }, |_| Ok(())).await.map(Json)
 }
 
-pub(super) async fn remove(
+async fn remove(
     State(context): State<AdminContext>,
     Extension(actor): Extension<Actor>,
     body: Body<NameRequest>,

@@ -2,16 +2,24 @@
 
 use axum::Json;
 use axum::extract::State;
-use broker_admin_api::{ClusterView, MemberView, NodeId, Role, ShardView, ShardsView};
+use broker_admin_api::AdminRole::Viewer;
+use broker_admin_api::{ClusterView, MemberView, NodeId, Role, ShardView, ShardsView, path};
 
 use super::AdminContext;
-use super::routes::Answer;
+use super::route::{Answer, Route, get};
 use broker_cluster::meta::{MetaMember, MetaRole, MetaStatus};
 
 /// The group that carries all shards.
 const META: &str = "meta";
 
-pub(super) async fn cluster(State(context): State<AdminContext>) -> Json<ClusterView> {
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Viewer, path::CLUSTER, cluster, "The members of the cluster."),
+        get(Viewer, path::SHARDS, shards, "The replicated state in numbers."),
+    ]
+}
+
+async fn cluster(State(context): State<AdminContext>) -> Json<ClusterView> {
     let level = *context.meta.feature_level().borrow();
     let meta = context.meta.status();
     let voters = meta.members.iter().filter(|member| member.is_voter).count() as u64;
@@ -51,7 +59,7 @@ fn member(context: &AdminContext, meta: &MetaStatus, member: &MetaMember) -> Mem
     }
 }
 
-pub(super) async fn shards(State(context): State<AdminContext>) -> Answer<ShardsView> {
+async fn shards(State(context): State<AdminContext>) -> Answer<ShardsView> {
     let meta = context.meta.status();
     let leader = meta.leader.map(|leader| NodeId(leader.0));
     let sessions = context.meta.sessions();

@@ -4,17 +4,25 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use broker_admin_api::{DrainRequest, DrainStatus, Reason};
+use broker_admin_api::AdminRole::{Operator, Viewer};
+use broker_admin_api::{DrainRequest, DrainStatus, Reason, path};
 use broker_records::Actor;
 use broker_records::audit::Note;
 
 use super::AdminContext;
 use super::refusal::Refusal;
-use super::routes::{Answer, Body};
+use super::route::{Answer, Body, Route, get, post};
 use crate::audit::acted;
 use broker_cluster::hub::Drain;
 
-pub(super) async fn begin(
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Viewer, path::DRAIN, status, "The progress of a drain."),
+        post(Operator, path::DRAIN, begin, "Moves all of this broker's clients away."),
+    ]
+}
+
+async fn begin(
     State(context): State<AdminContext>,
     Extension(actor): Extension<Actor>,
     body: Body<DrainRequest>,
@@ -40,7 +48,7 @@ pub(super) async fn begin(
     Ok(Json(read(&context)))
 }
 
-pub(super) async fn status(State(context): State<AdminContext>) -> Json<DrainStatus> {
+async fn status(State(context): State<AdminContext>) -> Json<DrainStatus> {
     Json(read(&context))
 }
 

@@ -2,16 +2,17 @@
 
 use axum::extract::State;
 use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Administrator, Operator};
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, DemoteRequest, MembershipChanged, NodeId, PromoteRequest,
-    Reason, RemoveRequest, TransferAccepted, TransferRequest,
+    Reason, RemoveRequest, TransferAccepted, TransferRequest, path,
 };
 use broker_core::types::NodeId as CoreNodeId;
 use broker_records::Actor;
 use broker_records::audit::Note;
 
 use super::refusal::Refusal;
-use super::routes::{Answer, Body};
+use super::route::{Answer, Body, Route, post};
 use super::{AdminContext, status};
 use crate::audit::acted;
 use broker_cluster::meta::MetaStatus;
@@ -27,7 +28,18 @@ fn core(node: NodeId) -> CoreNodeId {
     CoreNodeId(node.0)
 }
 
-pub(super) async fn bootstrap(
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(Operator, path::TRANSFER, transfer, "Moves leadership."),
+        post(Administrator, path::BOOTSTRAP, bootstrap, "Founds the cluster on this broker."),
+        post(Administrator, path::LEARNERS, add_learner, "Adds a member without a vote."),
+        post(Administrator, path::VOTERS, promote, "Gives a member a vote."),
+        post(Administrator, path::DEMOTE, demote, "Takes a member's vote."),
+        post(Administrator, path::REMOVE, remove, "Removes a member."),
+    ]
+}
+
+async fn bootstrap(
     State(context): State<AdminContext>,
     body: Body<BootstrapRequest>,
 ) -> Answer<MembershipChanged> {
@@ -47,7 +59,7 @@ pub(super) async fn bootstrap(
     Ok(changed(&context.meta.bootstrap().await?))
 }
 
-pub(super) async fn add_learner(
+async fn add_learner(
     State(context): State<AdminContext>,
     body: Body<AddLearnerRequest>,
 ) -> Answer<MembershipChanged> {
@@ -57,7 +69,7 @@ pub(super) async fn add_learner(
     Ok(changed(&context.meta.add_learner(node, &request.name, expected).await?))
 }
 
-pub(super) async fn promote(
+async fn promote(
     State(context): State<AdminContext>,
     body: Body<PromoteRequest>,
 ) -> Answer<MembershipChanged> {
@@ -67,7 +79,7 @@ pub(super) async fn promote(
     Ok(changed(&context.meta.promote(node, expected).await?))
 }
 
-pub(super) async fn demote(
+async fn demote(
     State(context): State<AdminContext>,
     Extension(actor): Extension<Actor>,
     body: Body<DemoteRequest>,
@@ -80,7 +92,7 @@ pub(super) async fn demote(
     Ok(changed(&status))
 }
 
-pub(super) async fn remove(
+async fn remove(
     State(context): State<AdminContext>,
     Extension(actor): Extension<Actor>,
     body: Body<RemoveRequest>,
@@ -93,7 +105,7 @@ pub(super) async fn remove(
     Ok(changed(&status))
 }
 
-pub(super) async fn transfer(
+async fn transfer(
     State(context): State<AdminContext>,
     Extension(actor): Extension<Actor>,
     body: Body<TransferRequest>,

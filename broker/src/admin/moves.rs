@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use broker_admin_api::{MoveRequest, MoveStatus, Reason};
+use broker_admin_api::AdminRole::Operator;
+use broker_admin_api::{MoveRequest, MoveStatus, Reason, path};
 use broker_cluster::threads::Inspect;
 use broker_process::sync::lock;
 use broker_records::Actor;
@@ -17,7 +18,7 @@ use super::AdminContext;
 use super::clients::ask;
 use super::drain::check_rate;
 use super::refusal::Refusal;
-use super::routes::{Answer, Body};
+use super::route::{Answer, Body, Route, post};
 use crate::audit::acted;
 use crate::worker::Portions;
 
@@ -29,7 +30,11 @@ pub(super) struct Moves {
     moved: AtomicU64,
 }
 
-pub(super) async fn begin(
+pub(super) fn routes() -> Vec<Route> {
+    vec![post(Operator, path::CLIENTS_MOVE, begin, "Moves some clients to other brokers.")]
+}
+
+async fn begin(
     State(context): State<AdminContext>,
     Extension(actor): Extension<Actor>,
     body: Body<MoveRequest>,

@@ -4,22 +4,54 @@ use std::collections::BTreeSet;
 
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-use broker_admin_api::{PolicyChangeApplied, Reason};
+use broker_admin_api::AdminRole::Administrator;
+use broker_admin_api::{PolicyChangeApplied, Reason, path};
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record};
 use broker_records::{Owner, Ownership, RecordKey};
 
 use super::AdminContext;
 use super::caller::Caller;
 use super::refusal::Refusal;
-use super::routes::{Answer, Body};
+use super::route::{Answer, Body, Route, get, post};
 use crate::forwarding::records_in;
 use broker_cluster::records::SyncError;
 
-pub(super) async fn digests(State(context): State<AdminContext>) -> Json<PolicyDigests> {
+/// Longest body of a change: JSON is longer than the log's own form of it.
+pub(super) const CHANGE_BYTES_MAX: usize = 16 << 20;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Administrator, path::POLICY_DIGESTS, digests, "The digests of all buckets of records."),
+        get(
+            Administrator,
+            "/v1/policy/buckets/{number}",
+            bucket,
+            "The keys and digests in one bucket.",
+        ),
+        post(Administrator, path::POLICY_CHANGES, change, "Changes the operator's records.")
+            .body_bytes_max(CHANGE_BYTES_MAX),
+        post(
+            Administrator,
+            path::POLICY_OWNERS,
+            owners,
+            "The records that the operator does not own.",
+        )
+        .body_bytes_max(CHANGE_BYTES_MAX),
+        post(
+            Administrator,
+            path::POLICY_RECORDS,
+            records,
+            "The records of rules, sinks and bridges.",
+        )
+        .body_bytes_max(CHANGE_BYTES_MAX),
+    ]
+}
+
+async fn digests(State(context): State<AdminContext>) -> Json<PolicyDigests> {
     Json(context.records.current().digests())
 }
 
-pub(super) async fn bucket(
+async fn bucket(
     State(context): State<AdminContext>,
     Path(number): Path<String>,
 ) -> Answer<BucketKeys> {
@@ -29,7 +61,7 @@ pub(super) async fn bucket(
     Ok(Json(context.records.current().bucket_keys(number)))
 }
 
-pub(super) async fn change(
+async fn change(
     State(context): State<AdminContext>,
     Extension(caller): Extension<Caller>,
     body: Body<PolicyChange>,
@@ -55,7 +87,7 @@ pub(super) async fn change(
     }
 }
 
-pub(super) async fn owners(
+async fn owners(
     State(context): State<AdminContext>,
     body: Body<Vec<RecordKey>>,
 ) -> Answer<Vec<Ownership>> {
@@ -66,7 +98,7 @@ pub(super) async fn owners(
 }
 
 /// Only integrations can be read back. Other records hold hashes.
-pub(super) async fn records(
+async fn records(
     State(context): State<AdminContext>,
     body: Body<BTreeSet<RecordKey>>,
 ) -> Answer<Vec<Record>> {

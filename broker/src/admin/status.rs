@@ -1,15 +1,27 @@
 //! `GET /v1/status`: the facts of one moment.
 
+use axum::Json;
+use axum::extract::State;
+use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{
     BrokerState, BrokerStatus, Connects, Member, NodeId, PeerLink, PolicyCounts, PolicyStatus,
-    RaftStatus, Role,
+    RaftStatus, Role, path,
 };
 
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 
 use super::AdminContext;
+use super::route::{Route, get};
 use broker_cluster::meta::{MetaMember, MetaPhase, MetaRole, MetaStatus};
 use broker_cluster::threads::GateState;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![get(Viewer, path::STATUS, own, "The state of this broker.")]
+}
+
+async fn own(State(context): State<AdminContext>) -> Json<BrokerStatus> {
+    Json(read(&context))
+}
 
 /// Reads everything that the operator plans by.
 pub(super) fn read(context: &AdminContext) -> BrokerStatus {

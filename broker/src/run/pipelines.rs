@@ -40,8 +40,5 @@ pub(super) fn start(
         readings: Default::default(),
     });
     tasks.spawn(supervisor.run(config.cluster.is_some().then(|| gate.clone())));
-    if config.cluster.is_none() {
-        tasks.spawn(crate::admin::serve_socket(config.data_dir.clone(), integrations.clone()));
-    }
     integrations
 }

@@ -14,13 +14,18 @@ pub(super) fn all(folder: &Path) -> Result<String> {
     Ok(text)
 }
 
-fn add(folder: &Path, words: &[&str], text: &mut String) -> Result<()> {
-    let (program, name) = (folder.join(words[0]), words.join(" "));
+/// What a program of this folder prints. `words` begin with its name.
+pub(super) fn printed(folder: &Path, words: &[&str]) -> Result<String> {
+    let program = folder.join(words[0]);
     // The help shows the values of variables.
-    let output = Command::new(&program).args(&words[1..]).arg("--help").env_clear().output();
+    let output = Command::new(&program).args(&words[1..]).env_clear().output();
     let output = output.with_context(|| format!("run {}: build it first", program.display()))?;
-    ensure!(output.status.success(), "{name} --help fails");
-    let help = String::from_utf8(output.stdout)?;
+    ensure!(output.status.success(), "{} fails", words.join(" "));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+fn add(folder: &Path, words: &[&str], text: &mut String) -> Result<()> {
+    let (help, name) = (printed(folder, &[words, &["--help"]].concat())?, words.join(" "));
     let lines: Vec<_> = help.lines().map(str::trim_end).collect();
     let depth = if words.len() == 1 { "##" } else { "###" };
     let title = name.replace("kubectl-mqtt", "kubectl mqtt");

@@ -1,4 +1,4 @@
-//! Writes the generated pages of the manual: resources, `broker.toml` and commands. IO.
+//! Writes the generated pages of the manual: resources, `broker.toml`, commands and the admin API. IO.
 
 mod commands;
 mod fields;
@@ -38,5 +38,6 @@ pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
     let files = pages.into_iter().map(|(name, title, text)| {
         (root.join("docs/reference").join(name), format!("{NOTICE}\n# {title}\n\n{text}"))
     });
-    generated::write(files, check)
+    let openapi = commands::printed(programs, &["mqtt-broker", "openapi"])?;
+    generated::write(files.chain([(root.join("docs/reference/openapi.json"), openapi)]), check)
 }

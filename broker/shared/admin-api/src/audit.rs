@@ -1,9 +1,10 @@
 //! The audit trail.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The query of [`crate::path::AUDIT`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuditQuery {
     /// The oldest entries with a higher number. Without it, the latest entries.
@@ -24,7 +25,7 @@ impl AuditQuery {
 }
 
 /// The answer to an [`AuditQuery`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditPage {
     /// The oldest first.
     pub entries: Vec<AuditLine>,
@@ -37,7 +38,7 @@ pub struct AuditPage {
 }
 
 /// One entry of the trail.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuditLine {
     /// Counts the entries of the cluster from 1.

@@ -1,11 +1,12 @@
 //! A backup: the whole state of a cluster as of one log entry.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Member;
 
 /// What stands in front of a backup.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupHeader {
     /// The cluster whose state it is.
     pub cluster_id: String,
@@ -25,7 +26,7 @@ pub struct BackupHeader {
 }
 
 /// Answer to `POST /v1/cluster/restore`: the cluster is founded from a backup.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Restored {
     /// What was restored.
     pub backup: BackupHeader,

@@ -4,6 +4,7 @@
 //! that reading ([`crate::RaftStatus::membership_log_index`]); when the membership has moved since, the
 //! leader refuses with `MembershipChanged` and the planner looks again.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Member, NodeId};
@@ -11,7 +12,7 @@ use crate::{Member, NodeId};
 /// Founds the cluster with this broker as its only voter. Refused with `AlreadyInitialised` when
 /// the data directory holds any consensus state, and with `InvalidField` for a foreign cluster id
 /// or node id.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BootstrapRequest {
     /// Must be the cluster id that the broker is configured with.
@@ -21,7 +22,7 @@ pub struct BootstrapRequest {
 }
 
 /// Adds a broker without a vote. It must be linked to the leader.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddLearnerRequest {
     /// The broker's identity, from its own status.
@@ -36,7 +37,7 @@ pub struct AddLearnerRequest {
 /// Gives a learner its vote. Refused with `NotCaughtUp` while its log lags by more than
 /// [`Self::LAG_MAX`] or it does not answer, and with `Unavailable` while it has no link to the leader
 /// or too few voters have.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PromoteRequest {
     /// The learner.
@@ -53,7 +54,7 @@ impl PromoteRequest {
 
 /// Takes a member out, voter or learner. Refused with `WouldLoseQuorum` for the last voter and
 /// with `IsLeader` for the leader itself: transfer first.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveRequest {
     /// The member.
@@ -65,7 +66,7 @@ pub struct RemoveRequest {
 
 /// Takes a voter's vote away; it stays a member that follows. Refused with `WouldLoseQuorum` when of
 /// the voters that stay too few are reached, and with `IsLeader` for the leader itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DemoteRequest {
     /// The voter.
@@ -76,7 +77,7 @@ pub struct DemoteRequest {
 }
 
 /// Hands leadership to another voter.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferRequest {
     /// Who shall lead; `None`: the voter whose log is furthest.
@@ -85,7 +86,7 @@ pub struct TransferRequest {
 }
 
 /// A membership step is committed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MembershipChanged {
     /// Log index of the new membership.
     pub membership_log_index: u64,
@@ -94,7 +95,7 @@ pub struct MembershipChanged {
 }
 
 /// A transfer is under way; who leads shows in the status.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TransferAccepted {
     /// The voter that was asked to stand for election.
     pub to: NodeId,

@@ -1,11 +1,12 @@
 //! A drain: clients are moved away from one broker, so many a second.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Stops new connections, makes `/readyz` answer 503 and moves the clients away at a paced rate.
 /// Asked again, it changes the rate. `enabled: false` takes it back: clients that have gone are not
 /// called back.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DrainRequest {
     /// Whether to drain.
@@ -64,7 +65,7 @@ impl DrainRequest {
 }
 
 /// How far a drain has come.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DrainStatus {
     /// Whether the broker drains.
     pub draining: bool,

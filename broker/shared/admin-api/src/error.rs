@@ -1,11 +1,12 @@
 //! The one shape of every refusal.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::NodeId;
 
 /// Body of every answer with a status of 400 or more.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
     /// What kind of refusal: for programs.
     pub reason: Reason,
@@ -20,7 +21,7 @@ pub struct ErrorBody {
 }
 
 /// Where to send a request that only the leader answers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaderHint {
     /// The leader's identity.
     pub node_id: NodeId,
@@ -29,7 +30,7 @@ pub struct LeaderHint {
 }
 
 /// Kinds of refusal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum Reason {
     /// 400: the body is not JSON, or the path's parameter is malformed.
     BadRequest,

@@ -1,12 +1,13 @@
 //! A move: a broker that goes on serving disconnects some clients, so that they connect elsewhere.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::DrainRequest;
 
 /// Disconnects some clients with 0x8B, at a pace. It replaces a move that is under way. The broker
 /// stays ready. It takes its clients in turn, and ends early when it has looked at each once.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MoveRequest {
     /// How many clients; 0 only ends the move that is under way.
@@ -30,7 +31,7 @@ impl MoveRequest {
 }
 
 /// A broker's moves since its process started.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MoveStatus {
     /// Whether a move is under way.
     pub moving: bool,

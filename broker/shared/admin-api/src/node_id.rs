@@ -8,7 +8,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Identity of a broker's data directory: random, never the ordinal, never used again after the
 /// disk was lost. In JSON 16 lower-case hexadecimal digits.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, schemars::JsonSchema,
+)]
+#[schemars(with = "String")]
 pub struct NodeId(pub u64);
 
 /// A text is no node id.

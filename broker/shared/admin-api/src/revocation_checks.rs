@@ -1,9 +1,10 @@
 //! What a broker says of other CAs' revocation lists, and of OCSP.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// One file or URL of revocation lists, one responder, or one staple.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RevocationCheck {
     /// `list`, `ocsp` or `staple`.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The common name of the operator's certificate. No binding may limit it.
@@ -37,7 +38,9 @@ fn named(attribute: &str) -> Option<String> {
 }
 
 /// The rights of a caller. Each role includes the ones before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum AdminRole {
     /// Reads status, metrics and clients, but no payloads and no hashes.
@@ -95,7 +98,7 @@ impl FromStr for AdminRole {
 }
 
 /// Answer to `GET /v1/whoami`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WhoAmI {
     /// The caller's name in the audit trail: a certificate's common name, or `token:NAME`.
     pub name: String,
@@ -104,7 +107,7 @@ pub struct WhoAmI {
 }
 
 /// Creates a token.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TokenRequest {
     /// 1 to 63 lower-case letters, digits, `-` and `.`.
@@ -117,7 +120,7 @@ pub struct TokenRequest {
 }
 
 /// A token without its secret.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenSummary {
     /// Its name.
     pub name: String,
@@ -130,7 +133,7 @@ pub struct TokenSummary {
 }
 
 /// A new token. It has no `Debug`, because it holds the secret.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct TokenCreated {
     /// The value for `Authorization: Bearer`. The brokers keep only its hash.
     pub token: String,
@@ -140,7 +143,7 @@ pub struct TokenCreated {
 }
 
 /// Limits all certificates with one common name. It never raises a certificate's own role.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CertificateBinding {
     /// The common name.
@@ -151,7 +154,7 @@ pub struct CertificateBinding {
 }
 
 /// Names a token to revoke, or a binding to remove.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NameRequest {
     /// The token's name, or the binding's common name.
@@ -159,7 +162,7 @@ pub struct NameRequest {
 }
 
 /// Answer to a committed change of a token or a binding.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RoleChanged {
     /// Whether every serving broker has confirmed the change. The others follow as they catch up.
     pub enforced: bool,

@@ -3,11 +3,23 @@
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The three kinds of integration.
 #[derive(
-    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+    Debug,
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum IntegrationKind {
@@ -37,7 +49,9 @@ impl IntegrationKind {
 }
 
 /// What an integration does on one broker. A later state outweighs an earlier one.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub enum IntegrationState {
     /// It is in force, and another broker runs it.
     Standby,
@@ -54,7 +68,7 @@ pub enum IntegrationState {
 }
 
 /// One integration, as one broker sees it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct IntegrationStatus {
     /// Its kind.
@@ -112,8 +126,15 @@ impl IntegrationStatus {
     }
 }
 
+/// The integrations of the whole cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct IntegrationList {
+    /// Ordered by kind and name.
+    pub integrations: Vec<IntegrationStatus>,
+}
+
 /// An error and its time.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IntegrationError {
     /// What went wrong.
     pub message: String,
@@ -122,7 +143,7 @@ pub struct IntegrationError {
 }
 
 /// The counters of an integration on one broker.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct IntegrationCounts {
     /// Messages that a rule took from its queue, or that a bridge got from the far side.
@@ -152,7 +173,7 @@ impl AddAssign for IntegrationCounts {
 }
 
 /// How full a queue is.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct QueueStatus {
     /// Waiting messages, including those in flight.
@@ -170,7 +191,7 @@ pub struct QueueStatus {
 }
 
 /// Selects the oldest dead letters of a rule or a bridge.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeadLetterRequest {
     /// `rule` if absent.
@@ -184,7 +205,7 @@ pub struct DeadLetterRequest {
 }
 
 /// The oldest dead letters.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeadLetterList {
     /// How many are kept.
     pub total: u64,
@@ -193,7 +214,7 @@ pub struct DeadLetterList {
 }
 
 /// A message that a rule or a bridge could not deliver.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DeadLetter {
     /// The message's `${id}`.
@@ -215,7 +236,7 @@ pub struct DeadLetter {
 }
 
 /// The result of a replay or a discard.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeadLettersTaken {
     /// Dead letters that were queued again, or discarded.
     pub taken: u64,

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{DrainStatus, NodeId};
 
 /// Answer to `GET /v1/status`. Facts of one moment, as this broker sees them.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct BrokerStatus {
     /// Name of the broker, e.g. `fleet-0`; the common name of its peer certificate.
     pub name: String,
@@ -70,7 +71,7 @@ pub struct BrokerStatus {
 }
 
 /// Clients' attempts to connect since the process started.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Connects {
     /// Accepted CONNECT packets.
     pub accepted: u64,
@@ -79,7 +80,7 @@ pub struct Connects {
 }
 
 /// Where a broker stands in its life.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum BrokerState {
     /// Empty disk: waits to be bootstrapped or to be added as a learner.
     Uninitialised,
@@ -118,7 +119,7 @@ impl BrokerState {
 }
 
 /// A broker's part in the meta group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum Role {
     /// Elected and acknowledged by a quorum.
     Leader,
@@ -148,7 +149,7 @@ impl Role {
 }
 
 /// Consensus as one broker sees it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RaftStatus {
     /// The broker's part.
     pub role: Role,
@@ -173,7 +174,7 @@ pub struct RaftStatus {
 }
 
 /// One member of the meta group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Member {
     /// Its identity.
     pub node_id: NodeId,
@@ -186,7 +187,7 @@ pub struct Member {
 }
 
 /// The rights in force on one broker.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyStatus {
     /// The policy revision that *every* worker of this broker enforces; what counts as in force.
     /// Empty before the first.
@@ -201,7 +202,7 @@ pub struct PolicyStatus {
 }
 
 /// Numbers of records by kind.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyCounts {
     /// Users.
     pub clients: u64,
@@ -214,7 +215,7 @@ pub struct PolicyCounts {
 }
 
 /// Certificates that a broker presents and the trust it applies.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateStatus {
     /// Presented to MQTT clients and on the admin API.
     pub server: Option<ServedCertificate>,
@@ -237,7 +238,7 @@ pub struct CertificateStatus {
 }
 
 /// The CAs of enrolment that are in force, each as the SHA-256 over its certificate's DER.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EnrolmentCas {
     /// The one that signs.
     pub issuing: String,
@@ -246,7 +247,7 @@ pub struct EnrolmentCas {
 }
 
 /// A certificate in use, by facts that a TLS handshake can confirm.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServedCertificate {
     /// SHA-256 over the leaf's DER.
     pub fingerprint: String,
@@ -255,7 +256,7 @@ pub struct ServedCertificate {
 }
 
 /// A reload of certificate files that was refused; the files before stay in force.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReloadError {
     /// What was wrong and with which file.
     pub message: String,
@@ -264,7 +265,7 @@ pub struct ReloadError {
 }
 
 /// The links to one other broker.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PeerLink {
     /// Its identity, once it has said hello.
     pub node_id: Option<NodeId>,

@@ -1,9 +1,10 @@
 //! How full a broker is.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// An amount and its limit, in the same unit.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Fill {
     /// The amount in use. It can exceed the limit.
     pub used: u64,
@@ -21,7 +22,7 @@ impl Fill {
 }
 
 /// A broker's use of everything that can run out.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Usage {
     /// Connections of the process or of one listener, whichever is fullest.

@@ -1,11 +1,12 @@
 //! The cluster and its shards, for people and their tools.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{NodeId, Role};
 
 /// Answer to `GET /v1/cluster`, on any broker; how far each member's log is, only the leader knows.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterView {
     /// The cluster's identity.
     pub cluster_id: String,
@@ -32,7 +33,7 @@ pub struct ClusterView {
 }
 
 /// One member.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberView {
     /// Its identity.
     pub node_id: NodeId,
@@ -51,7 +52,7 @@ pub struct MemberView {
 }
 
 /// Answer to `GET /v1/shards`: what the copy on this broker holds, shard by shard.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ShardsView {
     /// The last log entry that the copy holds; where it goes on meanwhile, of the first shard.
     pub last_applied_index: Option<u64>,
@@ -60,7 +61,7 @@ pub struct ShardsView {
 }
 
 /// One shard of the durable sessions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ShardView {
     /// Its number.
     pub shard: u16,

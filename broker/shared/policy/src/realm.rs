@@ -88,7 +88,7 @@ pub fn may_resume(owner: Option<&str>, user: Option<&str>) -> bool {
 }
 
 /// What holds for a realm in place of the settings' own.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RealmSettings {
     /// What is allowed where no ACL matches.

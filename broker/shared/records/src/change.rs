@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Revision;
@@ -10,7 +11,7 @@ use crate::owner::Ownership;
 
 /// Records to put in and to take out, with the revisions before and after. It is applied whole or
 /// not at all.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Change<R> {
     /// The revision it is for.
@@ -27,7 +28,7 @@ pub struct Change<R> {
 }
 
 /// The object behind a record in a [`Change`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Provenance {
     /// The object, such as `MqttAcl iot/pumps`.

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::change::Change;
@@ -16,7 +17,7 @@ use crate::record_set::RecordSet;
 
 /// A policy's revision and the digests of its buckets, in order. As JSON it is the admin API's
 /// answer to `GET /v1/policy/digests`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Digests {
     /// The digest over `buckets`.
     pub revision: Revision,
@@ -26,7 +27,7 @@ pub struct Digests {
 
 /// The keys in one bucket with the digests of their records, without the records: they hold
 /// password hashes. As JSON it is the admin API's answer to `GET /v1/policy/buckets/{n}`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BucketKeys {
     /// Which bucket.
     #[serde(rename = "number")]

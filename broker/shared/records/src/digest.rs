@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 
@@ -20,7 +21,8 @@ pub fn bucket_of(key: &RecordKey) -> BucketIndex {
 }
 
 /// A SHA-256 digest; hexadecimal in texts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, schemars::JsonSchema)]
+#[schemars(with = "String")]
 pub struct Digest([u8; 32]);
 
 /// A text that is no digest.
@@ -116,7 +118,7 @@ impl<'de> Deserialize<'de> for Digest {
 pub const REVISION_DIGITS_SHOWN: usize = 12;
 
 /// The name of a set's content: the digest over all bucket digests.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Revision(Digest);
 

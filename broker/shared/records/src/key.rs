@@ -32,7 +32,8 @@ const ROLE: &str = "role";
 const SETTINGS: &str = "settings";
 
 /// The key of a record: its kind and its name as one string, ordered by bytes.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, schemars::JsonSchema)]
+#[schemars(with = "String")]
 pub struct RecordKey(Arc<str>);
 
 /// A text that is no record key.

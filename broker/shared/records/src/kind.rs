@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +31,7 @@ pub trait Kind: Serialize + DeserializeOwned {
 }
 
 /// A record of a [`Kind`], as brokers store it.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Opaque {
     /// [`Kind::KIND`].
     pub kind: String,

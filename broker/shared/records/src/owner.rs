@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::key::RecordKey;
 
 /// The writer that created a record. No other one may change or remove it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Owner {
     /// The operator, from objects such as `MqttUser`.
@@ -44,7 +45,7 @@ impl fmt::Display for Owner {
 }
 
 /// The owner and origin of a record. As an error it tells another writer where to edit.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error, JsonSchema)]
 pub struct Ownership {
     /// The record.
     pub key: RecordKey,

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{CertificateId, IssuerId};
@@ -12,8 +13,9 @@ use crate::serial::Serial;
 pub const EXPIRY_GRACE_SECONDS: i64 = 86_400;
 
 /// Why a certificate is revoked. Source: RFC 5280 section 5.3.1.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(rename = "RevocationReason")]
 pub enum Reason {
     /// No reason is given.
     #[default]
@@ -82,7 +84,7 @@ pub enum NotRevocable {
 }
 
 /// An entry of the list. It names no user, so it is no personal data.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Revocation {
     /// The certificate's serial number.

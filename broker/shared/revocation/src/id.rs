@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use x509_parser::asn1_rs::{Any, Class, FromDer as _};
@@ -11,7 +12,9 @@ use crate::serial::significant;
 use crate::shard::SHARD_COUNT;
 
 /// The first 8 bytes of the SHA-256 of an issuer's name in DER. Its text is 16 hexadecimal digits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(try_from = "String", into = "String")]
 pub struct IssuerId(u64);
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_policy::{Policy, RecordKey};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::entry::{Reason, Revocation};
@@ -16,7 +17,7 @@ use crate::shard::{DECLARED, SHARD_COUNT, Shard};
 const ANSWER_ENTRIES: usize = 10_000;
 
 /// Body of `POST /v1/revocations/list`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListQuery {
     /// The marks of the shards that the reader has, by name.
@@ -25,7 +26,7 @@ pub struct ListQuery {
 }
 
 /// Answer to a [`ListQuery`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ListChanges {
     /// The shards that differ, each behind its mark.
     pub shards: Vec<(u64, Shard)>,

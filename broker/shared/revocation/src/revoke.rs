@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_policy::records::Owner;
 use broker_policy::{Edit, Policy, Record, RecordKey};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::entry::{Reason, Revocation};
@@ -13,9 +14,12 @@ use crate::shard::{SHARD_COUNT, Shard};
 pub const REQUEST_ENTRIES_MAX: usize = 10_000;
 /// Most entries of one shard, which makes about a million in all. A further one is refused.
 const SHARD_ENTRIES_MAX: usize = 1_200;
+/// Keys never leave the list, so another CA would free no place.
+const FULL: &str = "the list of revoked certificates is full: disable the users instead, or wait \
+                    until listed certificates expire";
 
 /// Body of `POST /v1/revocations`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RevokeRequest {
     /// At most [`REQUEST_ENTRIES_MAX`]. Without any, the request removes all lapsed entries.
@@ -26,7 +30,7 @@ pub struct RevokeRequest {
 }
 
 /// Answer to a [`RevokeRequest`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Revoked {
     /// The new certificates, without keys. The others were listed before, or have expired.
     pub added: usize,
@@ -73,7 +77,7 @@ pub fn revoke(
             }
         }
         if entries.len() > SHARD_ENTRIES_MAX {
-            return Err("the list of revoked certificates is full: rotate the client CA".to_owned());
+            return Err(FULL.to_owned());
         }
         if (before, entries.len()) == (kept, kept) {
             continue;

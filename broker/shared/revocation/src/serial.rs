@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Longest serial number. RFC 5280 section 4.1.2.2 allows 20 bytes, and some CAs exceed that.
@@ -11,7 +12,9 @@ const BYTES_MAX: usize = 64;
 const UNIQUE_BYTES_MIN: usize = 8;
 
 /// A serial number without leading zeros. Its text is lower-case hexadecimal.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(try_from = "String", into = "String")]
 pub struct Serial(Box<[u8]>);
 

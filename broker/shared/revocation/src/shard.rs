@@ -1,9 +1,11 @@
 //! The kind of record that holds a part of the list. Pure.
 
 use broker_policy::records::Kind;
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::entry::Revocation;
+use crate::entry::{Reason, Revocation};
+use crate::id::IssuerId;
 use crate::serial::Serial;
 
 /// The shards that the admin API writes. With 100,000 entries each has about 10 kB, which is what one
@@ -13,12 +15,13 @@ pub const SHARD_COUNT: usize = 1_024;
 pub const DECLARED: &str = "declared";
 
 /// A part of the list: the record `revoked/NAME`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Shard {
     /// Its number as three hexadecimal digits, or [`DECLARED`].
     pub(crate) name: String,
     /// By serial number and issuer. They are stored as arrays, which halves the record.
     #[serde(serialize_with = "write_rows", deserialize_with = "read_rows")]
+    #[schemars(with = "Vec<(Serial, Option<IssuerId>, Reason, Option<i64>, Option<i64>)>")]
     pub(crate) entries: Vec<Revocation>,
 }
 

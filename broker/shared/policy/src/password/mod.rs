@@ -74,7 +74,8 @@ pub enum VerificationCost {
 }
 
 /// The hash of a password, checked for its form. Its text is secret: never shown by `Debug`.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash, schemars::JsonSchema)]
+#[schemars(with = "String")]
 pub struct PasswordHash(Arc<str>);
 
 impl PasswordHash {

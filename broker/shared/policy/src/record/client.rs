@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::fmt;
 use std::num::NonZeroU32;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::group::{RoleAssignment, normalise_assignments};
@@ -13,8 +14,9 @@ use crate::password::PasswordHash;
 use crate::scram::ScramCredential;
 
 /// A user. `clients` in a dynamic-security document.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(rename = "ClientRecord")]
 pub struct Client {
     /// The name it connects with; unique in a policy, never empty.
     pub username: String,
@@ -80,7 +82,7 @@ impl Client {
 }
 
 /// A client's membership of a group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupMembership {
     /// The group's name.
@@ -106,7 +108,7 @@ impl GroupMembership {
 }
 
 /// Which client identifiers a user may take.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum ClientIdPattern {
     /// This one.
@@ -143,7 +145,7 @@ impl fmt::Display for ClientIdPattern {
 }
 
 /// Limits on what one user uses, over all its connections; `None`: no limit.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Quotas {
     /// Connections at a time.

@@ -13,6 +13,7 @@ mod validate;
 use std::sync::Arc;
 
 use broker_records::{Content, Entry, Kind, Opaque, json_bytes};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::digest_of;
@@ -39,7 +40,7 @@ pub fn clamp_priority(priority: i64) -> i32 {
 }
 
 /// One record of a policy: the unit of change and of comparison.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::large_enum_variant, reason = "most records are clients")]
 pub enum Record {

@@ -3,13 +3,15 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{DefaultAccess, clamp_priority};
 
 /// A named list of ACLs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(rename = "RoleRecord")]
 pub struct Role {
     /// Unique among roles, never empty.
     pub name: String,
@@ -43,7 +45,7 @@ pub struct Role {
 }
 
 /// Where `%u` and `%c` stand for a client's names. Elsewhere they are plain text, as in `caf%c3%a9`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Substitution {
     /// The topic is taken as written.
@@ -92,7 +94,7 @@ impl Role {
 }
 
 /// One rule: what may (not) be done with which topics.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Acl {
     /// What it is about.
@@ -108,7 +110,9 @@ pub struct Acl {
 }
 
 /// What an ACL is about. The order is the one in which a role's ACLs are listed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "camelCase")]
 pub enum AclType {
     /// A client publishes to the broker.

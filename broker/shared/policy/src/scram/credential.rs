@@ -37,7 +37,8 @@ impl Default for ScramCost {
 
 /// Salt, iterations, StoredKey and ServerKey of a password. Secret: never shown by `Debug`. The
 /// password does not follow from it but by guessing; ServerKey lets its holder pose as the broker.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash, schemars::JsonSchema)]
+#[schemars(with = "String")]
 pub struct ScramCredential {
     text: Arc<str>,
     pub(super) salt: Arc<[u8]>,

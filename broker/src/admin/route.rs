@@ -1,0 +1,65 @@
+//! One row of the table of routes. The router and the OpenAPI document both come from these rows.
+
+use axum::Json;
+use axum::extract::DefaultBodyLimit;
+use axum::extract::rejection::JsonRejection;
+use axum::handler::Handler;
+use axum::http::Method;
+use axum::routing::{self, MethodRouter};
+use broker_admin_api::AdminRole;
+
+use super::AdminContext;
+use super::openapi::{Described, Operation};
+use super::refusal::Refusal;
+
+pub(super) type Answer<T> = Result<Json<T>, Refusal>;
+pub(super) type Body<T> = Result<Json<T>, JsonRejection>;
+
+/// A method and a path, with the handler.
+pub(super) struct Route {
+    /// The lowest role that may call it; `None` if it needs no proof.
+    pub(super) role: Option<AdminRole>,
+    pub(super) method: Method,
+    pub(super) path: &'static str,
+    /// One sentence for the OpenAPI document.
+    pub(super) summary: &'static str,
+    pub(super) handler: MethodRouter<AdminContext>,
+    /// Adds the types that the handler takes and gives.
+    pub(super) describe: fn(&mut Operation<'_>),
+    /// Whether the request ends after the usual time.
+    pub(super) is_timed: bool,
+}
+
+/// A route for `GET`.
+pub(super) fn get<H: Handler<T, AdminContext> + Described<A>, T: 'static, A>(
+    role: impl Into<Option<AdminRole>>,
+    path: &'static str,
+    handler: H,
+    summary: &'static str,
+) -> Route {
+    let (role, handler, describe) = (role.into(), routing::get(handler), H::describe);
+    Route { role, method: Method::GET, path, summary, handler, describe, is_timed: true }
+}
+
+/// A route for `POST`.
+pub(super) fn post<H: Handler<T, AdminContext> + Described<A>, T: 'static, A>(
+    role: impl Into<Option<AdminRole>>,
+    path: &'static str,
+    handler: H,
+    summary: &'static str,
+) -> Route {
+    let (role, handler, describe) = (role.into(), routing::post(handler), H::describe);
+    Route { role, method: Method::POST, path, summary, handler, describe, is_timed: true }
+}
+
+impl Route {
+    /// Takes a body of this size, instead of 2 MiB.
+    pub(super) fn body_bytes_max(self, bytes: usize) -> Self {
+        Self { handler: self.handler.layer(DefaultBodyLimit::max(bytes)), ..self }
+    }
+
+    /// Takes a body of any size, for any time. The handler limits each piece of it.
+    pub(super) fn streamed(self) -> Self {
+        Self { handler: self.handler.layer(DefaultBodyLimit::disable()), is_timed: false, ..self }
+    }
+}
