@@ -4,6 +4,7 @@
 pub mod at_rest;
 pub mod brokers;
 pub mod capacity;
+pub mod clients;
 pub mod cluster;
 pub mod compare;
 pub mod identity;

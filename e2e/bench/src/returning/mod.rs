@@ -144,9 +144,7 @@ impl Fleet {
     /// # Errors
     /// A broker refused a device, or a message that was due did not come.
     pub fn come_back(&mut self) -> Result<Report> {
-        self.runtime.block_on(self.publish()).context("publish to the devices that are away")?;
-        self.connections += 1;
-        let before = self.brokers_cpu()?;
+        let before = self.leave_messages()?;
         let generator = usage(std::process::id())?.cpu;
         let took = self.visit(true)?;
         let generator = usage(std::process::id())?.cpu.saturating_sub(generator);
@@ -159,6 +157,13 @@ impl Fleet {
             cpu_micros_per_device: (!self.settings.pids.is_empty()).then(|| each(used)),
             generator_cpu_micros_per_device: each(generator),
         })
+    }
+
+    /// Publishes a message for every second device. Gives [`Self::brokers_cpu`] after that.
+    pub(crate) fn leave_messages(&mut self) -> Result<Duration> {
+        self.runtime.block_on(self.publish()).context("publish to the devices that are away")?;
+        self.connections += 1;
+        self.brokers_cpu()
     }
 
     /// What the brokers have used, once they have no work left.
@@ -237,7 +242,7 @@ fn client_id(device: usize) -> String {
     format!("bench-{}-returning-{device}", std::process::id())
 }
 
-fn topic(device: usize) -> String {
+pub(crate) fn topic(device: usize) -> String {
     format!("bench/returning/{device}")
 }
 
