@@ -136,8 +136,10 @@ fn admission_is_explained_as_it_then_happens() {
         it.listeners =
             [ListenerMqtt::ALL, ListenerMqtt { mount_point, ..ListenerMqtt::ALL }, strict].into();
     });
+    /// Listener, topic, QoS and payload; then the final topic, or a part of the obstacle.
+    type Case<'a> = (u8, &'a str, QoS, &'a str, Result<&'a str, &'a str>);
     let long = "x".repeat(200);
-    let cases: [(u8, &str, QoS, &str, Result<&str, &str>); 11] = [
+    let cases: [Case<'_>; 11] = [
         (0, "old/a", AtLeastOnce, "x", Ok("new/a")),
         (0, "old/secret", AtLeastOnce, "x", Err("denied by role role")),
         (0, "$CONTROL/x", AtLeastOnce, "x", Err("$CONTROL")),
