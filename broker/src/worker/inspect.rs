@@ -2,16 +2,11 @@
 
 use broker_admin_api::ClientDetail;
 use broker_core::engine::{ConnectionNames, Engine};
-use broker_core::types::ConnectionId;
 
 use super::state::Worker;
 use broker_cluster::threads::Inspect;
 
 impl ConnectionNames for Worker {
-    fn client_address(&self, connection: ConnectionId) -> Option<String> {
-        self.address(connection)
-    }
-
     fn listener_name(&self, listener: u8) -> Option<String> {
         Some(self.shared.listeners.get(usize::from(listener))?.name.clone())
     }
@@ -35,7 +30,7 @@ impl Worker {
         match question {
             Inspect::List(mut listing, reply) => {
                 let from = listing.next;
-                listing.next = from.and_then(|at| engine.list_clients(at, self, &mut listing.page));
+                listing.next = from.and_then(|at| engine.list_clients(at, &mut listing.page));
                 let _ = reply.send(listing);
             }
             Inspect::Delete(client_id, reply) => {

@@ -165,8 +165,9 @@ impl Applying<'_> {
             }
             _ => return OperationOutcome::Stale,
         };
-        // Its group may have members outside the state.
-        self.end_subscriptions(client_id, &[filter], Some((sent_to, &[filter])));
+        // Nobody has said that its group has members outside the state. A message that was given to
+        // such members would be lost if there are none.
+        self.end_subscriptions(client_id, &[filter], Some((sent_to, &[])));
         if let Some(record) = self.store.shard(client_id).get(client_id) {
             self.control.goes_away(record);
         }
@@ -255,8 +256,8 @@ impl Applying<'_> {
         self.finish_all(client_id, &given);
     }
 
-    /// The session has left a group: what it was not sent of it goes
-    /// to others. What nobody takes stays.
+    /// The session has left a group: what it was not sent of it goes to others. What nobody takes
+    /// stays.
     fn hand_on_unsent(&mut self, key: &SessionKey, filter: &str, sent_to: u64, live: &[&str]) {
         let left = match self.store.shard(key.as_str()).get(key.as_str()) {
             Some(record) => {

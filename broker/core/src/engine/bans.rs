@@ -59,9 +59,10 @@ impl Engine {
 
     fn ban_of(&self, now: Millis, slot: ConnectionSlot) -> Option<(ConnectionId, Fault)> {
         let connection = self.connections.at(slot)?;
-        let identity = match connection.stage.pending() {
-            Some(pending) => pending.identity.as_ref(),
-            None => Some(&self.sessions.get(connection.session?)?.identity),
+        // A durable session takes the identity from the CONNECT before CONNACK leaves.
+        let identity = match connection.session {
+            Some(session) => Some(&self.sessions.get(session)?.identity),
+            None => connection.stage.pending()?.identity.as_ref(),
         };
         let id = connection.id;
         Some((id, self.check_bans(now, id, self.client_id_of(id)?, identity).err()?))

@@ -19,8 +19,6 @@ use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
 /// The facts about a connection that only the driver knows.
 pub trait ConnectionNames {
-    /// The client's address.
-    fn client_address(&self, connection: ConnectionId) -> Option<String>;
     /// The name of the listener with this number.
     fn listener_name(&self, listener: u8) -> Option<String>;
 }
@@ -28,14 +26,9 @@ pub trait ConnectionNames {
 impl Engine {
     /// One short step of a listing, which starts at 0. Gives the start of the next step. The page is
     /// offered every session once that exists from the first step to the last.
-    pub fn list_clients(
-        &self,
-        from: usize,
-        names: &impl ConnectionNames,
-        page: &mut ClientPage<'_>,
-    ) -> Option<usize> {
+    pub fn list_clients(&self, from: usize, page: &mut ClientPage<'_>) -> Option<usize> {
         page.offer_some(from..self.sessions.slot_count(), |slot| {
-            self.listed(self.sessions.get(slot.try_into().ok()?)?, names)
+            self.listed(self.sessions.get(slot.try_into().ok()?)?)
         })
     }
 
@@ -49,7 +42,7 @@ impl Engine {
         names: &impl ConnectionNames,
     ) -> Option<ClientDetail> {
         let session = self.sessions.get(self.sessions.slot_of(client_id)?)?;
-        let listed = self.listed(session, names)?;
+        let listed = self.listed(session)?;
         let oldest = session.queue.iter().take(ClientDetail::QUEUE_MAX);
         let connection = self.client_connection(session);
         Some(ClientDetail {
@@ -97,23 +90,22 @@ impl Engine {
     }
 
     /// `None` for the remains of a session that lives elsewhere now.
-    fn listed<'a, N>(&'a self, session: &'a Session, names: &'a N) -> Option<Listed<'a, N>> {
+    fn listed<'a>(&'a self, session: &'a Session) -> Option<Listed<'a>> {
         let has_left = session.durable.is_some() && session.connection.is_none();
         let is_here = !has_left && session.given_away().is_none();
-        is_here.then_some(Listed { engine: self, session, names })
+        is_here.then_some(Listed { engine: self, session })
     }
 }
 
-struct Listed<'a, N> {
+struct Listed<'a> {
     engine: &'a Engine,
     session: &'a Session,
-    names: &'a N,
 }
 
-impl<N> Listed<'_, N> {
+impl Listed<'_> {
     fn stored(&self) -> Option<StoredQueue> {
         self.session.durable.as_ref()?;
-        Some(self.engine.durable.sessions()?.queue_of(self.session.client_id.as_str()))
+        Some(self.engine.durable.session_store()?.queue_of(self.session.client_id.as_str()))
     }
 
     /// As [`Self::stored`], but it spares the look-up for a client that has taken all its messages.
@@ -137,7 +129,7 @@ impl<N> Listed<'_, N> {
     }
 }
 
-impl<N: ConnectionNames> ListedClient for Listed<'_, N> {
+impl ListedClient for Listed<'_> {
     fn client_id(&self) -> &str {
         self.session.client_id.as_str()
     }
@@ -147,7 +139,8 @@ impl<N: ConnectionNames> ListedClient for Listed<'_, N> {
     }
 
     fn address(&self) -> Option<Cow<'_, str>> {
-        self.names.client_address(self.engine.client_connection(self.session)?.id).map(Cow::Owned)
+        let id = self.engine.client_connection(self.session)?.id;
+        Some(self.engine.address_of(id)?.to_string().into())
     }
 
     fn connected(&self) -> bool {

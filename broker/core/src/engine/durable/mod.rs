@@ -90,11 +90,6 @@ impl DurablePart {
         self.proposer().filter(|durable| durable.keeps_sessions)
     }
 
-    /// The durable sessions, if the state keeps them.
-    pub(super) fn sessions(&self) -> Option<&SessionStore> {
-        self.get().map(|durable| &*durable.store)
-    }
-
     /// Has the state list the deliveries that it drops, or no longer.
     pub(super) fn set_traced(&self, is_traced: bool) {
         if let Some(durable) = self.get() {

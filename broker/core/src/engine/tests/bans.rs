@@ -69,3 +69,18 @@ fn a_ban_reaches_every_connection_also_one_that_waits_for_its_connack() {
     assert!(all.into_iter().all(|id| rig.is_closed(id)));
     assert_eq!(rig.bytes(late)[3], 0x8A);
 }
+
+#[test]
+fn a_users_ban_reaches_a_durable_session_that_waits_for_its_filters_to_be_heard() {
+    let mut rig = Rig::durable();
+    rig.engine.set_policy(rig.now, Arc::new(policy(&["u"], &[])));
+    let device = || Connect { user_name: Some("u"), ..returning("a") };
+    let first = rig.connect(device());
+    rig.subscribe(first, "t", AtMostOnce);
+    rig.lose(first);
+    rig.answers.interest = false;
+    let second = rig.open();
+    rig.send(second, &Packet::Connect(device()));
+    ban(&mut rig, BanKind::Username, "u");
+    assert_eq!(rig.bytes(second)[3], 0x8A);
+}

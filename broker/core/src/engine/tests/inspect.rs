@@ -6,15 +6,11 @@ use broker_admin_api::{ClientList, ClientOrder};
 use super::rig::*;
 use crate::codec::packet::*;
 use crate::engine::ConnectionNames;
-use crate::types::{ConnectionId, QoS};
+use crate::types::QoS;
 
 struct Nameless;
 
 impl ConnectionNames for Nameless {
-    fn client_address(&self, _: ConnectionId) -> Option<String> {
-        None
-    }
-
     fn listener_name(&self, _: u8) -> Option<String> {
         None
     }
@@ -34,7 +30,7 @@ fn fifty_thousand_clients_are_listed_once_each_in_short_steps() {
 /// The page, and the number of its steps.
 fn list(rig: &Rig, query: &ClientQuery) -> (ClientList, usize) {
     let mut page = ClientPage::new(query);
-    let step = |from: &usize| rig.engine.list_clients(*from, &Nameless, &mut page);
+    let step = |from: &usize| rig.engine.list_clients(*from, &mut page);
     let steps = std::iter::successors(Some(0), step).count();
     (page.finish(), steps)
 }
@@ -145,4 +141,13 @@ fn a_disconnected_client_gets_0x98_and_its_will_is_published_unless_it_is_droppe
         assert_eq!(rig.received(watcher).len(), usize::from(!drop_will));
         assert!(!rig.engine.disconnect_client(rig.now, &request));
     }
+}
+
+#[test]
+fn a_listing_has_the_address_that_was_noted_and_asks_no_socket() {
+    let mut rig = Rig::new();
+    let id = rig.client("a");
+    rig.engine.note_address(id, Some("192.0.2.7:1".parse().unwrap()));
+    let listed = list(&rig, &ClientQuery::default()).0;
+    assert_eq!(listed.clients[0].address.as_deref(), Some("192.0.2.7:1"));
 }

@@ -191,3 +191,20 @@ fn a_busy_tally_samples_and_keeps_the_share_of_each_topic() {
     assert_eq!((tally.messages, tally.is_sampled()), (40_000, true));
     assert!(tally.topics.values().all(|(count, _)| count.messages.abs_diff(20_000) < 1000));
 }
+
+#[test]
+fn a_waiting_message_is_refused_for_the_right_that_its_receiver_has_lost() {
+    let allowing = |acls: &[_]| std::sync::Arc::new(policy(&["u"], acls));
+    let mut rig = Rig::durable();
+    rig.engine.set_policy(rig.now, allowing(&[]));
+    let device = || Connect { user_name: Some("u"), ..returning("s") };
+    let (first, p) = (rig.connect(device()), rig.client("p"));
+    rig.subscribe(first, "t", AtLeastOnce);
+    rig.lose(first);
+    rig.send(p, &Packet::Publish(publish("t", AtLeastOnce, 1, "x")));
+    rig.engine.set_policy(rig.now, allowing(&[(AclType::SubscribePattern, "t", false)]));
+    let mut tapped = Tapped::new(rig, Subject::Topic("t".into()));
+    let second = tapped.rig.open();
+    tapped.rig.send(second, &Packet::Connect(device()));
+    tapped.expect(&["s Out PUBLISH t Refused: denied: the client has lost the right to subscribe"]);
+}

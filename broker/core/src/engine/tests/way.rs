@@ -239,3 +239,16 @@ fn an_absent_member_whose_subscription_is_deleted_leaves_its_backlog_to_the_othe
     let away = rig.store().totals().away;
     assert_eq!((away.sessions, away.subscriptions, away.shared_subscriptions), (1, 0, 0));
 }
+
+#[test]
+fn the_last_member_of_a_group_keeps_its_backlog_when_its_subscription_is_deleted() {
+    const FILTER: &str = "$share/g/t";
+    let mut rig = rig(EngineConfig::default(), true);
+    let (member, publisher) = (rig.connect(returning("last")), rig.client("p"));
+    rig.subscribe(member, FILTER, AtLeastOnce);
+    rig.lose(member);
+    rig.send(publisher, &Packet::Publish(publish("t", AtLeastOnce, 1, "x")));
+    rig.commit(&Operation::DeleteSubscription { client_id: "last", filter: FILTER });
+    assert_eq!(rig.store().is_subscriber_connected("last", FILTER), None);
+    assert_eq!(rig.store().totals().messages, 1);
+}

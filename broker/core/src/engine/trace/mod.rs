@@ -123,6 +123,10 @@ impl<'a> Who<'a> {
             Because::SourceDecides if verdict != TraceVerdict::None => {
                 return Ruling::new(verdict, format!("{verb} by the user's source of identity"));
             }
+            // Only a message that has waited can be kept from a client that may receive its topic.
+            _ if explanation.is_allowed && !is_allowed && action == Action::Receive => {
+                return Ruling::new(verdict, "denied: the client has lost the right to subscribe");
+            }
             // Such as a command to a broker that takes none.
             _ if explanation.is_allowed && !is_allowed => {
                 return Ruling::new(
