@@ -8,9 +8,9 @@ use broker_admin_api::{AuditPage, AuditQuery, Reason, path};
 use broker_records::audit::{AuditEntry, Event, Trail};
 use tokio::task::spawn_blocking;
 
-use super::AdminContext;
 use super::refusal::Refusal;
 use super::route::{Answer, Route, get};
+use super::{AdminContext, paging};
 use broker_cluster::records::line_of;
 use broker_cluster::records::{Records, RecordsError};
 
@@ -24,11 +24,8 @@ async fn list(
 ) -> Answer<AuditPage> {
     let Query(query) =
         query.map_err(|error| Refusal::new(Reason::BadRequest, error.body_text()))?;
-    let limit = query.limit.unwrap_or(AuditQuery::LIMIT_MAX);
-    if !(1..=AuditQuery::LIMIT_MAX).contains(&limit) {
-        let message = format!("limit {limit}: give 1 to {}", AuditQuery::LIMIT_MAX);
-        return Err(Refusal::new(Reason::InvalidField, message));
-    }
+    let limit =
+        paging::at_most(query.limit.unwrap_or(AuditQuery::LIMIT_MAX), AuditQuery::LIMIT_MAX)?;
     let trail = audited_records(&context)?.trail().borrow().clone();
     Ok(Json(spawn_blocking(move || page(&trail, &query, limit)).await?))
 }

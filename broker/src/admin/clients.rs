@@ -19,10 +19,10 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::try_join;
 
-use super::AdminContext;
 use super::peers::{Question, Served, everywhere};
 use super::refusal::Refusal;
 use super::route::{Answer, Body, Route, post};
+use super::{AdminContext, paging};
 use broker_cluster::threads::{Clock, Inspect, Listing, ToWorker, WorkerHandle};
 
 /// Most threads that search the durable sessions, for all requests together.
@@ -109,10 +109,7 @@ fn merged(query: &ClientQuery, lists: impl IntoIterator<Item = ClientList>) -> C
 
 fn checked(body: Body<ClientQuery>) -> Result<ClientQuery, Refusal> {
     let Json(query) = body?;
-    if !(1..=ClientQuery::LIMIT_MAX).contains(&query.limit) {
-        let message = format!("limit {}: give 1 to {}", query.limit, ClientQuery::LIMIT_MAX);
-        return Err(Refusal::new(Reason::InvalidField, message));
-    }
+    paging::at_most(query.limit, ClientQuery::LIMIT_MAX)?;
     Ok(query)
 }
 

@@ -60,6 +60,6 @@ pub(super) async fn commit(
     Ok(RoleChanged { enforced: context.records.enforced(edited.serial).await.is_empty() })
 }
 
-pub(super) fn invalid(message: String) -> Refusal {
+pub(super) fn invalid(message: impl Into<String>) -> Refusal {
     Refusal::new(Reason::InvalidField, message)
 }

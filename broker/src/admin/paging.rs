@@ -9,12 +9,17 @@ use super::console::invalid;
 use super::refusal::Refusal;
 
 const LIMIT_DEFAULT: usize = 100;
-const LIMIT_MAX: usize = 1_000;
+pub(super) const LIMIT_MAX: usize = 1_000;
 
 /// The rows that a caller asks for.
 pub(super) fn limit(asked: Option<usize>) -> Result<usize, Refusal> {
-    let limit = Some(asked.unwrap_or(LIMIT_DEFAULT)).filter(|n| (1..=LIMIT_MAX).contains(n));
-    limit.ok_or_else(|| invalid(format!("limit: give 1 to {LIMIT_MAX}")))
+    at_most(asked.unwrap_or(LIMIT_DEFAULT), LIMIT_MAX)
+}
+
+/// The same for a list that has a maximum of its own.
+pub(super) fn at_most(limit: usize, max: usize) -> Result<usize, Refusal> {
+    let fitting = Some(limit).filter(|limit| (1..=max).contains(limit));
+    fitting.ok_or_else(|| invalid(format!("limit {limit}: give 1 to {max}")))
 }
 
 /// The key of the last row of the page before, from the request's field of this name.

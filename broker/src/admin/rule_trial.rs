@@ -37,16 +37,22 @@ pub(super) fn routes() -> Vec<Route> {
     vec![post(Viewer, path::RULES_TEST, test, "Tries a query on the given messages.")]
 }
 
-/// Parses a query, and runs `act` on a thread with a rule's stack.
+/// Parses a query for `act`, in a trial's turn.
 pub(super) async fn with_rule<T: Send + 'static>(
     sql: String,
     act: impl FnOnce(Result<Rule, SyntaxError>) -> T + Send + 'static,
 ) -> Result<T, Refusal> {
+    in_turn(move || act(Query::parse(&sql).map(|query| Rule { query, actions: Vec::new() }))).await
+}
+
+/// Runs SQL for a caller, on a thread with a rule's stack, when no other trial runs.
+pub(super) async fn in_turn<T: Send + 'static>(
+    act: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Refusal> {
     let (turn, (sender, result)) = (TURN.acquire().await, oneshot::channel());
     let work = move || {
-        let rule = Query::parse(&sql).map(|query| Rule { query, actions: Vec::new() });
         // The caller may have hung up. The turn lasts until here all the same.
-        let _ = sender.send(act(rule));
+        let _ = sender.send(act());
         drop(turn);
     };
     let thread = std::thread::Builder::new().name("rule-test".to_owned()).stack_size(STACK_BYTES);

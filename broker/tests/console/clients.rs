@@ -18,12 +18,12 @@ fn post<T: DeserializeOwned>(broker: &Broker, path: &str, body: &Value) -> Gathe
     })
 }
 
-/// Waits until the query lists these clients, in this order.
+/// Waits until all brokers answer, and the query lists these clients, in this order.
 fn until_listed(broker: &Broker, query: &Value, wanted: &[&str]) -> Gathered<ClientList> {
     eventually(&format!("{query} lists {wanted:?}"), || {
         let list = post::<ClientList>(broker, path::ALL_CLIENTS_LIST, query);
         let ids: Vec<_> = list.answer.clients.iter().map(|one| &*one.client_id).collect();
-        anyhow::ensure!(ids == wanted, "{list:?}");
+        anyhow::ensure!(ids == wanted && list.silent.is_empty(), "{list:?}");
         Ok(list)
     })
 }
@@ -80,8 +80,10 @@ fn any_broker_lists_describes_disconnects_and_deletes_the_clients_of_all() {
     assert_eq!((first.clients[0].queued_messages, first.more), (3, 3));
     let next = json!({"order": "queue", "limit": 2, "after": first.clients[0]});
     assert_eq!(until_listed(asked, &next, &["away", "other"]).answer.more, 1);
-    let dropping = until_listed(asked, &json!({"order": "drops", "limit": 1}), &["away"]).answer;
-    assert_eq!(dropping.clients[0].dropped_messages, 1);
+    eventually("the drop is counted here", || {
+        let dropping = until_listed(asked, &json!({"order": "drops", "limit": 1}), &["away"]);
+        dropping.answer.clients[0].dropped_messages == 1
+    });
     let late = until_listed(asked, &json!({"order": "delay", "limit": 2}), &["away", "mute"]);
     assert!(late.answer.clients.iter().all(|one| one.waiting_since > Some(1_700_000_000)));
     until_listed(asked, &json!({"search": "ute"}), &["mute"]);
@@ -108,8 +110,11 @@ fn any_broker_lists_describes_disconnects_and_deletes_the_clients_of_all() {
     });
 
     drop(brokers.pop());
-    let rest = until_listed(&brokers[0], &json!({}), &["mute"]);
-    assert!(rest.silent.iter().any(|silent| silent.broker == "fleet-2"), "{rest:?}");
+    eventually("the others answer, and name the dead broker", || {
+        let rest = post::<ClientList>(&brokers[0], path::ALL_CLIENTS_LIST, &json!({}));
+        rest.answer.clients.iter().map(|one| &*one.client_id).eq(["mute"])
+            && rest.silent.iter().map(|silent| &*silent.broker).eq(["fleet-2"])
+    });
 }
 
 fn check_details(asked: &Broker) {

@@ -12,9 +12,7 @@ use crate::support::eventually;
 
 #[track_caller]
 fn post(broker: &Broker, path: &str, body: Value) -> Value {
-    let (code, answer) = broker.call("POST", path, &body.to_string());
-    assert_eq!(code, 200, "{path}: {answer}");
-    serde_json::from_str(&answer).unwrap()
+    super::ask(broker, path, &body)
 }
 
 /// These fields of each entry.
@@ -99,8 +97,10 @@ fn retained_messages(here: &Broker, there: &Broker) {
     receive_until("r/a");
     let listed = |query| pages(here, path::RETAINED_LIST, query, |last| last["topic"].clone());
     let expected = json!([["r/a", 4], ["r/b", 4]]);
+    eventually("the last message is applied here", || {
+        columns(&listed(json!({"search": "the"})), &["topic"]) == json!([["other"]])
+    });
     assert_eq!(columns(&listed(json!({"filter": "r/+"})), &["topic", "payload_bytes"]), expected);
-    assert_eq!(columns(&listed(json!({"search": "the"})), &["topic"]), json!([["other"]]));
     let named = json!({"topic": "r/a"});
     assert_eq!(post(here, path::RETAINED_READ, named.clone())["payload"]["base64"], "/zxiPg==");
     for deleted in [true, false] {

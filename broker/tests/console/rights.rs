@@ -38,6 +38,9 @@ impl Lone {
         let text = format!("data_dir = \"data\"\nworkers = 1\n{tables}\n{listener}\n");
         self.broker.write("broker.toml", &text);
         self.broker.start(&["run", "--config", "broker.toml"]);
+        eventually("the broker is ready", || {
+            self.call("GET", path::STATUS, &Value::Null).1["ready"] == true
+        });
     }
 
     fn restart(&mut self, tables: &str) {

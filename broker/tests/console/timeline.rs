@@ -10,28 +10,14 @@ use broker_admin_api::{
 use broker_core::cluster_state::Feature;
 use broker_revocation::Revoked;
 use operator_pki::LeafRequest;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::ask;
 use crate::support::broker::Broker;
 use crate::support::client::{Client, DISCONNECT, connect};
 use crate::support::eventually;
 
 const BANNED: u8 = 0x8A;
-
-/// The first answer to which every broker has contributed. A null body makes it a `GET`.
-fn ask<T: DeserializeOwned>(broker: &Broker, path: &str, body: &Value) -> T {
-    let (method, body) =
-        if body.is_null() { ("GET", String::new()) } else { ("POST", body.to_string()) };
-    let answer = eventually(path, || {
-        let (status, answer) = broker.call(method, path, &body);
-        assert!(status == 200 || status >= 500, "{answer}");
-        let answer: Value = serde_json::from_str(&answer).unwrap();
-        let is_whole = answer["silent"].as_array().is_none_or(Vec::is_empty);
-        (status == 200 && is_whole && answer["enforced"] != false).then_some(answer)
-    });
-    serde_json::from_value(answer).unwrap()
-}
 
 fn events(broker: &Broker, query: &Value) -> Vec<ClientEvent> {
     ask::<ClientEventPage>(broker, path::CLIENTS_EVENTS, query).events
@@ -166,8 +152,10 @@ fn every_broker_enforces_a_ban_when_it_is_answered_also_after_a_restart() {
 
 #[test]
 fn a_cluster_that_older_brokers_may_join_takes_no_ban() {
-    let broker =
-        Broker::founded_with(|raw| raw.cluster.as_mut().unwrap().feature_level_max = Some(5));
+    let brokers =
+        Broker::cluster_with(1, |raw| raw.cluster.as_mut().unwrap().feature_level_max = Some(5));
+    let broker = &brokers[0];
+    broker.until_feature_level(5);
     let until = jiff::Timestamp::now().as_second() + 3_600;
     let ban = json!({"kind": "username", "value": "pump", "until": until}).to_string();
     let (status, answer) = broker.call("POST", path::BANS, &ban);

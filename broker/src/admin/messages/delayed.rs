@@ -21,8 +21,9 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
 use super::content::{check_filter, content, is_found, summary};
-use super::page::{Page, Row, limit};
+use super::page::{Page, Row};
 use super::{AdminContext, Refusal, audit, check_removals, on_worker, remove, scan};
+use crate::admin::paging::limit;
 use crate::admin::peers::{Question, everywhere};
 use crate::admin::route::{Answer, Body};
 

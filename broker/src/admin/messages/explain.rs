@@ -17,12 +17,13 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
 use super::content::{check_topic, packet, payload, qos};
-use super::page::limit;
 use super::receivers::Receivers;
 use super::{AdminContext, Refusal, invalid, on_any_worker, on_worker};
 use crate::admin::access::{Login, login};
+use crate::admin::paging::limit;
 use crate::admin::peers::{Question, everywhere};
 use crate::admin::route::{Answer, Body};
+use crate::admin::rule_trial::in_turn;
 
 /// Stands for a payload that is not given. An empty one would remove the retained message.
 const SOME_PAYLOAD: [u8; 1] = [0];
@@ -93,8 +94,9 @@ pub(super) async fn explain(
     let stamp = Stamp::of(Clock::start().now(), &request.client_id, username.as_deref());
     let stamp = Stamp { node: context.links.node_id(), ..stamp };
     let (integrations, runs_sql) = (context.integrations, request.payload_base64.is_some());
+    let explain = move || integrations.explain(&stamp, &message, runs_sql);
     way.integrations =
-        spawn_blocking(move || integrations.explain(&stamp, &message, runs_sql)).await?;
+        if runs_sql { in_turn(explain).await? } else { spawn_blocking(explain).await? };
     way.drop_reason = lost(&way).filter(|_| silent.is_empty()).map(str::to_owned);
     Ok(Json(Gathered { answer: way, silent }))
 }

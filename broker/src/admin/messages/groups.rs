@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
 use super::content::is_found;
-use super::page::{Page, Row, limit};
+use super::page::{Page, Row};
 use super::subscriptions::{Brokers, text_bytes};
 use super::{AdminContext, Refusal, scan};
+use crate::admin::paging::limit;
 use crate::admin::peers::{Question, everywhere};
 use crate::admin::route::{Answer, Body};
 

@@ -26,6 +26,7 @@ use futures::future::try_join_all;
 
 use super::AdminContext;
 use super::clients::ask;
+use super::console::invalid;
 use super::peers::Served;
 use super::refusal::Refusal;
 use super::route::{Route, post};
@@ -128,8 +129,4 @@ async fn remove(context: &AdminContext, operation: &Operation<'_>) -> Result<boo
 /// A change is noted before its commit, since it may take effect although the answer is lost.
 fn audit(actor: &Actor, detail: String) {
     crate::audit::acted(Note::action(actor.clone(), detail));
-}
-
-fn invalid(message: impl Into<String>) -> Refusal {
-    Refusal::new(Reason::InvalidField, message)
 }

@@ -6,11 +6,6 @@ use std::collections::btree_map::Entry;
 
 use broker_admin_api::Listing;
 
-use super::{Refusal, invalid};
-
-/// Most rows of a page.
-pub(super) const LIMIT_MAX: usize = 1_000;
-const LIMIT_DEFAULT: usize = 100;
 /// Most bytes of text in a page of several rows. JSON may make six of each.
 const TEXT_BYTES_MAX: usize = 512 << 10;
 
@@ -34,14 +29,6 @@ pub(super) struct Page<T: Row> {
     bytes: usize,
     /// Rows behind this key were left out. So the page ends here, or it would have a gap.
     end: Option<T::Key>,
-}
-
-/// Checks the limit of a request.
-pub(super) fn limit(asked: Option<usize>) -> Result<usize, Refusal> {
-    match asked.unwrap_or(LIMIT_DEFAULT) {
-        limit @ 1..=LIMIT_MAX => Ok(limit),
-        limit => Err(invalid(format!("limit {limit}: give 1 to {LIMIT_MAX}"))),
-    }
 }
 
 impl<T: Row> Page<T> {

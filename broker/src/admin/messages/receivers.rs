@@ -14,9 +14,10 @@ use tokio::task::spawn_blocking;
 
 use super::content::{is_found, packet, qos};
 use super::groups::share_name;
-use super::page::{LIMIT_MAX, Page, Row};
+use super::page::{Page, Row};
 use super::subscriptions::Brokers;
 use super::{AdminContext, Refusal, invalid, scan};
+use crate::admin::paging::LIMIT_MAX;
 use crate::admin::peers::{Question, everywhere};
 
 /// An admitted message. Its payload stays on the broker that was called.

@@ -14,8 +14,9 @@ use broker_records::audit::cut;
 use tokio::task::spawn_blocking;
 
 use super::content::{check_filter, content, is_found, summary};
-use super::page::{Page, Row, limit};
+use super::page::{Page, Row};
 use super::{AdminContext, audit};
+use crate::admin::paging::limit;
 use crate::admin::route::{Answer, Body};
 
 impl Row for MessageSummary {

@@ -10,6 +10,7 @@ use broker_records::Owner;
 use super::read::holders;
 use super::spec::{self, missing, named};
 use super::view::View;
+use crate::admin::console::invalid;
 use crate::admin::refusal::Refusal;
 
 pub(super) struct Change {
@@ -24,10 +25,6 @@ pub(super) enum Wish {
     Group(GroupSpec),
     Role(RoleSpec),
     Removal(RecordKey),
-}
-
-fn invalid(message: String) -> Refusal {
-    Refusal::new(Reason::InvalidField, message)
 }
 
 impl Change {

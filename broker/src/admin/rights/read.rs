@@ -1,17 +1,16 @@
 //! Pages of records, one record, and the roles of a client. Pure.
 
 use broker_admin_api::{
-    AccessAction, AclAction, AclSpec, EffectiveRights, EffectiveRole, Reason, RightsKind,
-    RightsList, RightsQuery, RightsRecord, RightsRow,
+    AccessAction, AclAction, AclSpec, EffectiveRights, EffectiveRole, RightsKind, RightsList,
+    RightsQuery, RightsRecord, RightsRow,
 };
 use broker_policy::{DefaultAccess, Policy, Record, RecordKey, RecordKind, Role, realm};
 
 use super::spec::{self, missing};
 use super::view::View;
+use crate::admin::paging;
 use crate::admin::refusal::Refusal;
 
-const ROWS_DEFAULT: u32 = 100;
-const ROWS_MAX: u32 = 1_000;
 /// A page ends after the row that exceeds this.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 const NAMES_IN_ROW_MAX: usize = 10;
@@ -42,18 +41,14 @@ fn name_and_title(record: &Record) -> (&str, &str) {
 impl View {
     /// A page begins at its cursor, so only a search reads more records than it gives.
     pub(super) fn list(&self, query: &RightsQuery) -> Result<RightsList, Refusal> {
-        let limit = query.limit.unwrap_or(ROWS_DEFAULT);
-        if !(1..=ROWS_MAX).contains(&limit) {
-            let message = format!("limit must be from 1 to {ROWS_MAX}");
-            return Err(Refusal::new(Reason::InvalidField, message));
-        }
+        let limit = paging::limit(query.limit.map(|limit| limit as usize))?;
         let after = query.after.as_deref().unwrap_or_default();
         let all = self.policy.records().of_kind(spec::key(query.kind, after));
         let names = all.map(|record| name_and_title(record).0);
         let found = names.filter(|name| name.contains(&query.search) && *name != after);
         let mut found = found.filter_map(|name| self.row(&spec::key(query.kind, name)));
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        while rows.len() < limit as usize
+        while rows.len() < limit
             && bytes <= PAGE_BYTES_MAX
             && let Some(row) = found.next()
         {
