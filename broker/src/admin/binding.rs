@@ -33,7 +33,7 @@ impl Kind for Binding {
         if self.name == OPERATOR_COMMON_NAME {
             Err(format!("name: {OPERATOR_COMMON_NAME} is the operator, which needs every right"))
         } else if self.name.starts_with(TOKEN_PREFIX) {
-            Err("name: a binding limits certificates only; revoke the token instead".to_owned())
+            Err("name: a binding limits no token; revoke the token instead".to_owned())
         } else if is_common_name(&self.name) {
             Ok(())
         } else {

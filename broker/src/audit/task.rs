@@ -72,14 +72,14 @@ async fn commit(records: &Records, change: TrailChange) -> Result<(), RecordsErr
     Ok(())
 }
 
-/// Runs until it is dropped. A stand-alone broker only logs refusals: it has no admin API that could
-/// show them, so they are not worth a write to its disk.
-pub(crate) async fn run(meta: MetaGroup, is_alone: bool) {
+/// Runs until it is dropped. A stand-alone broker without a console only logs refusals and actions:
+/// nothing shows them there, so they are not worth a write to its disk.
+pub(crate) async fn run(meta: MetaGroup, only_logs: bool) {
     let _rest = LogsTheRest;
-    tokio::join!(commit_notes(&meta, is_alone), erase_names(Records::new(meta.clone())));
+    tokio::join!(commit_notes(&meta, only_logs), erase_names(Records::new(meta.clone())));
 }
 
-async fn commit_notes(meta: &MetaGroup, is_alone: bool) {
+async fn commit_notes(meta: &MetaGroup, only_logs: bool) {
     let records = Records::new(meta.clone());
     loop {
         if lock(&TALLY).is_empty() {
@@ -91,7 +91,7 @@ async fn commit_notes(meta: &MetaGroup, is_alone: bool) {
         if notes.is_empty() {
             continue;
         }
-        if is_alone || *meta.is_disk_low().borrow() {
+        if only_logs || *meta.is_disk_low().borrow() {
             log_unnumbered(notes);
         } else {
             // After a failure the notes are in the log.
@@ -125,7 +125,8 @@ fn now_millis() -> u64 {
     Clock::start().now().0
 }
 
-fn log_unnumbered(notes: Vec<Note>) {
+/// Logs notes that get no place in the trail.
+pub(crate) fn log_unnumbered(notes: Vec<Note>) {
     for note in notes {
         log(&AuditEntry { number: 0, time_millis: now_millis(), note, erasures: BTreeMap::new() });
     }

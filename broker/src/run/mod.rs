@@ -291,7 +291,8 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     }
     broker.tasks.spawn(broker_tls::watch(Arc::clone(&broker.tls)));
     broker_tls::start_revocation_checks(&mut broker.tasks, &broker.tls, &config.data_dir);
-    broker.tasks.spawn(crate::audit::run(broker.cluster.meta.clone(), config.cluster.is_none()));
+    let only_logs = config.cluster.is_none() && config.console.listen.is_none();
+    broker.tasks.spawn(crate::audit::run(broker.cluster.meta.clone(), only_logs));
     control::start(&broker, &config, commands)?;
     prepared.enrolment.map(|endpoint| enrol(&mut broker, endpoint, &gate)).transpose()?;
     watch.start(&mut broker);

@@ -147,7 +147,9 @@ fn a_session_holds_on_all_brokers_until_its_proof_ends_and_needs_no_quorum() {
     let mut copy = viewer.clone();
     viewer.posts(c, path::LOGOUT, &json!({}), 200, "Max-Age=0");
     assert_eq!(copy.who(c), "401");
-    assert!([a, b].into_iter().any(|at| copy.who(at) == "401"), "the peers learn of a logout");
+    eventually("the peers learn of a logout", || {
+        [a, b].into_iter().any(|it| copy.who(it) == "401")
+    });
 
     brokers.truncate(1);
     let mut ada = Browser::logged_in(a, &json!({"username": "ada", "password": PASSWORD}));
@@ -197,6 +199,25 @@ fn an_accounts_sessions_follow_its_role_and_end_with_its_password() {
     assert_eq!(ada.who(at), "401");
 }
 
+#[test]
+fn a_viewers_logins_and_links_push_nothing_out_of_the_trail() {
+    let broker = Broker::cluster_with(1, |raw| raw.console.listen = Some(free_address())).remove(0);
+    broker.until_feature_level(4);
+    let at = console(&broker);
+    let [mut wall, mut night] = [("wall", "viewer"), ("night", "operator")].map(|(name, role)| {
+        let created = administer(&broker, path::TOKENS, &json!({"name": name, "role": role}));
+        let token = serde_json::from_str::<TokenCreated>(&created).unwrap().token;
+        Browser::logged_in(at, &json!({"token": token}))
+    });
+    for _ in 0..40 {
+        wall = Browser::logged_in(at, &wall.link(at));
+    }
+    night.link(at);
+    let trail: AuditPage = serde_json::from_str(&audited(&broker, "token:night", "made")).unwrap();
+    let own = trail.entries.iter().filter(|line| line.actor == "token:wall").count();
+    assert!((1..40).contains(&own), "{own} of 81 deeds have an entry");
+}
+
 /// The body that logs in with the link that a command prints.
 fn printed_link(command: &mut std::process::Command, at: SocketAddr) -> Value {
     let printed = eventually("the broker gives a link", || {
@@ -219,6 +240,9 @@ fn a_broker_alone_prints_a_link_and_takes_changes_only_from_its_own_page() {
     browser = Browser::new();
     browser.posts(at, path::LOGIN, &json!({"token": "a", "link": "b"}), 422, "either");
     browser.posts(at, path::LOGIN, &link, 200, "; HttpOnly; SameSite=Strict\r\n");
+    eventually("the trail of a broker alone has the login", || {
+        browser.ask(at, "GET", path::AUDIT, "").text().contains("logged in with a link")
+    });
     browser.link(at);
     let own = ("x-dunlin-console", "1");
     for headers in [

@@ -5,7 +5,7 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Administrator, Viewer};
 use broker_admin_api::{
-    AccountRequest, AccountSummary, NameRequest, PasswordRequest, RoleChanged, path,
+    AccountRequest, AccountSummary, NameRequest, PasswordRequest, Reason, RoleChanged, path,
 };
 use broker_policy::{Edit, PasswordHash, Policy, Record};
 use broker_records::audit::cut;
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::browser::Page;
 use super::failures::Party;
+use super::trail::Deed;
 use super::{BODY_BYTES_MAX, Basis, Grant, Source, fingerprint, invalid, now, refuse, session};
 use crate::admin::caller::{Caller, Claim, Denial};
 use crate::admin::refusal::Refusal;
@@ -142,6 +143,10 @@ async fn change_password(
         return Err(if is_wrong { invalid("old_password: it is wrong") } else { refusal });
     }
     let (password, now) = (new_hash(&context, "new_password", new_password).await?, now());
+    if !context.desk.shares.take(Deed::NewPassword, name) {
+        let message = "this password has been changed too often: wait ten minutes";
+        return Err(Refusal::new(Reason::Overloaded, message));
+    }
     let with_password = |old: Account| match old.stamp() == *stamp {
         true => {
             let summary = AccountSummary { password_changed_at: now, ..old.summary };

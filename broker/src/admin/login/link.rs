@@ -10,7 +10,6 @@ use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{LinkRequest, LoginLink, Reason, path};
 use broker_config::Console;
 use broker_process::sync::lock;
-use broker_records::audit::Note;
 use broker_records::{Actor, Via};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -21,7 +20,6 @@ use crate::admin::caller::{Caller, Claim, Denial};
 use crate::admin::peers::{Question, everywhere};
 use crate::admin::refusal::Refusal;
 use crate::admin::route::{Answer, Body, Route, post};
-use crate::audit::acted;
 
 const LINK_SECONDS: i64 = 15 * 60;
 /// Unused links of one caller. A further one replaces its oldest.
@@ -124,7 +122,7 @@ async fn create(
         let message = format!("{LINKS_MAX} links are unused: wait until some have expired");
         return Err(Refusal::new(Reason::Overloaded, message));
     }
-    acted(Note::action(caller.actor(), format!("made a login link for the role {role}")));
+    desk.shares.audit(&caller, format!("made a login link for the role {role}"));
     let link = LoginLink { secret, url: None, expires_at };
     let address = desk.address.get().copied();
     let url = base_url(&desk.console, address, desk.is_alone).map(|base| link.at(&base));

@@ -11,6 +11,7 @@ mod keyring;
 mod link;
 mod oidc;
 mod session;
+mod trail;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -22,7 +23,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use broker_admin_api::{LoggedOut, LoginMethods, LoginRequest, Reason, WhoAmI, path};
 use broker_config::Console;
-use broker_records::audit::Note;
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 
@@ -32,7 +32,7 @@ use super::peers::Served;
 use super::refusal::Refusal;
 use super::route::{Body, Route, get, post};
 use super::{AdminContext, AdminParts};
-use crate::audit::{Attempt, Refused, acted, refused};
+use crate::audit::{Attempt, Refused, refused};
 use failures::{Failures, Party};
 use grant::Grant;
 
@@ -55,6 +55,7 @@ pub(super) struct Desk {
     links: link::Links,
     failures: Failures,
     hashes: hashes::Hashes,
+    shares: trail::Shares,
     provider: Option<oidc::Provider>,
 }
 
@@ -75,6 +76,7 @@ impl Desk {
             links: link::Links::default(),
             failures: Failures::default(),
             hashes: hashes::Hashes::default(),
+            shares: trail::Shares::default(),
         }
     }
 }
@@ -135,7 +137,7 @@ async fn log_in(
     let role = role.map_err(|denial| deny(&name, denial))?;
     let caller = Caller { name, role, address: peer.address, basis };
     let cookie = session::begin(&context, &caller, &browser::Page::of(&headers)).await?;
-    acted(Note::action(caller.actor(), format!("logged in with {way} as {role}")));
+    context.desk.shares.audit(&caller, format!("logged in with {way} as {role}"));
     Ok((cookie, Json(WhoAmI { name: caller.name, role })))
 }
 

@@ -13,7 +13,6 @@ use axum::response::Redirect;
 use broker_admin_api::AdminRole::{self, Administrator, Operator, Viewer};
 use broker_admin_api::{OidcCallback, Reason, is_common_name, path};
 use broker_config::{Console, OidcRoles};
-use broker_records::audit::Note;
 use broker_sources::{CodeAttempt, CodeFlow};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -25,7 +24,6 @@ use crate::admin::caller::{Caller, Claim};
 use crate::admin::guard::Peer;
 use crate::admin::refusal::Refusal;
 use crate::admin::route::{Route, get};
-use crate::audit::acted;
 
 /// Begins the name of a caller whom the provider vouches for.
 const PREFIX: &str = "oidc:";
@@ -126,7 +124,7 @@ async fn callback(
     for removal in provider.remember(&context, "", 0).get_all(SET_COOKIE) {
         cookies.append(SET_COOKIE, removal.clone());
     }
-    acted(Note::action(caller.actor(), format!("logged in with OIDC as {}", caller.role)));
+    context.desk.shares.audit(&caller, format!("logged in with OIDC as {}", caller.role));
     Ok((cookies, Redirect::to(&provider.base)))
 }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use axum::http::HeaderMap;
 use broker_admin_api::Reason;
 use broker_process::sync::lock;
-use broker_records::audit::Note;
 use broker_records::{Actor, Via};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
@@ -19,7 +18,6 @@ use crate::admin::AdminContext;
 use crate::admin::caller::{Caller, Claim, Denial};
 use crate::admin::peers::{Question, everywhere};
 use crate::admin::refusal::Refusal;
-use crate::audit::acted;
 
 /// Least time between two searches for a key, so that made-up cookies can't flood the peers.
 const SEARCH_PAUSE: Duration = Duration::from_millis(250);
@@ -155,14 +153,14 @@ pub(super) async fn end(
     address: Option<IpAddr>,
 ) -> bool {
     let Some(cookie) = browser::cookie(headers, &context.desk.cookie) else { return true };
-    let Some(Session { grant: Grant { name, basis, .. }, .. }) = open(context, cookie).await else {
+    let Some(Session { grant: Grant { name, role, basis }, .. }) = open(context, cookie).await
+    else {
         return true;
     };
     let keyring = &context.desk.sessions.keyring;
     let is_live = |id: &String| now() < basis.ends_at && !lock(keyring).has_ended(id);
     let Some(session) = basis.session.clone().filter(is_live) else { return true };
     let is_kept = lock(keyring).end(&session, basis.ends_at, now());
-    let actor = Actor { address, ..Actor::new(Via::AdminApi, name) };
-    acted(Note::action(actor, "logged out".to_owned()));
+    context.desk.shares.audit(&Caller { name, role, address, basis }, "logged out".to_owned());
     is_kept && exchange(context).await
 }
