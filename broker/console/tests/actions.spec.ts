@@ -2,7 +2,8 @@
 
 import { once } from "node:events";
 import type { EventEmitter } from "node:stream";
-import { answer, button, card, expect, expectUsable, row, test, withCluster } from "./support/test";
+import { retried } from "./support/cluster";
+import { answer, button, card, expect, expectUsable, repeatUntil, row, test, withCluster } from "./support/test";
 
 const cluster = withCluster(async (cluster) => {
   await cluster.start();
@@ -23,7 +24,7 @@ test("a client on another broker is disconnected, banned and let in again", asyn
   await expect.poll(() => client.connected).toBe(false);
   await button(page, "Ban").click();
   await answer(page, "Ban", { Note: "floods" });
-  await expect(cluster().connect("pump-1", {}, 2)).rejects.toThrow(/Banned/);
+  await retried(() => expect(cluster().tryToConnect("pump-1", {}, 2)).rejects.toThrow(/Banned/));
   await expect(row(card(page, "Timeline"), "Refused")).toContainText(/banned.*fleet-2/s);
   await page.goto(`${cluster().url()}#/clients/bans`);
   await button(row(page, "floods"), "Lift").click();
@@ -64,8 +65,7 @@ test("the page publishes and subscribes, and deletes what is retained or delayed
   await publish.getByLabel("Retain").check();
   const [[, payload]] = await Promise.all([next(client, "message"), button(publish, "Publish").click()]);
   expect(String(payload)).toBe("größer");
-  await client.publishAsync("from/device", "hello", { qos: 1 });
-  await expect(row(page, "from/device")).toContainText("hello");
+  await repeatUntil(() => client.publishAsync("from/device", "hello", { qos: 1 }), row(page, /from\/device\s*hello/));
   await client.publishAsync("$delayed/3600/from/later", '{"n":12345678901234567890}', { qos: 1 });
   for (const [list, topic, text] of [
     ["retained", "from/page", "größer"],
@@ -92,10 +92,12 @@ test("a user and a role that are made here are in force, and a trace names the r
   await page.goto(`${cluster().url()}#/trace?client=ada-1`);
   await expect(page.getByText("Live", { exact: true })).toBeVisible();
   const client = await cluster().connect("ada-1", { username: "ada", password: "lovelace" }, 1);
-  await client.publishAsync("own/ada/x", "", { qos: 1 });
-  await expect(client.publishAsync("own/bob/x", "", { qos: 1 })).rejects.toThrow(/Not authorized/);
-  await expect(row(page, /own\/ada\/x\s*allowed/)).toContainText("own-topics");
-  await expect(row(page, /PUBLISH.*own\/bob\/x/)).toContainText("refused");
+  const publish = (topic: string) => client.publishAsync(topic, "", { qos: 1 });
+  await repeatUntil(() => publish("own/ada/x"), row(page, /own\/ada\/x\s*allowed.*own-topics/));
+  await repeatUntil(
+    () => expect(publish("own/bob/x")).rejects.toThrow(/Not authorized/),
+    row(page, /own\/bob\/x\s*refused/),
+  );
   await page.goto(`${cluster().url()}#/rights/record?kind=user&name=ada`);
   await button(page, "Edit the user").click();
   await page.getByLabel("Suspended").check();
@@ -109,14 +111,19 @@ test("a viewer gets no payload and no button, and an operator's look is audited"
   const publish = () => client.publishAsync("ward/7", "confidential", { qos: 1, retain: true });
   await publish();
   const answers: Promise<string>[] = [];
-  page.on("response", (response) => answers.push(response.text().catch(() => "")));
+  page.on("requestfinished", (request) =>
+    answers.push(
+      request
+        .response()
+        .then((response) => response?.text() ?? "")
+        .catch(() => ""),
+    ),
+  );
   await cluster().open(page, "/topics/retained?open=ward/7", "viewer");
   await expect(page.getByText("A payload needs the role operator")).toBeVisible();
   for (const view of ["/topics?search=ward", "/trace?topic=ward/%23&payloads=on"]) {
     await page.goto(`${cluster().url()}#${view}`);
-    await expect(page.getByText(/^Live(,|$)/)).toBeVisible();
-    await publish();
-    await expect(row(page, "ward/7")).toBeVisible();
+    await repeatUntil(publish, row(page, "ward/7"));
   }
   await page.goto(`${cluster().url()}#/client?id=clinic`);
   await expect(card(page, "Session")).toBeVisible();
@@ -129,10 +136,23 @@ test("a viewer gets no payload and no button, and an operator's look is audited"
   await cluster().open(page, "/topics/retained?open=ward/7", "operator");
   await expect(page.getByRole("dialog")).toContainText("confidential");
   await page.goto(`${cluster().url()}#/audit`);
-  await expect(row(page, /token:operator.*ward\/7/)).toBeVisible();
+  await expect(row(page, /token:operator-.*ward\/7/)).toBeVisible();
   await page.goto(`${cluster().url()}#/rights/record?kind=user&name=device`);
   await expect(button(page, "Copy as manifest")).toBeVisible();
   await expect(button(page, "Edit the user")).toBeHidden();
   await page.goto(`${cluster().url()}#/access`);
   await expect(page.getByText("This view needs the role administrator")).toBeVisible();
+});
+
+test("the same question gets a fresh answer, and a dialog doesn't follow to another client", async ({ page }) => {
+  await cluster().open(page, "/explain?user=device&topic=late/news&qos=1");
+  await expect(page.getByText("Nobody gets it")).toBeVisible();
+  await (await cluster().connect("late-comer", {}, 1)).subscribeAsync("late/#");
+  await repeatUntil(() => button(page, "Explain").click(), row(page, /late-comer\s*delivered/));
+  await page.goto(`${cluster().url()}#/client?id=innocent`);
+  await page.goto(`${cluster().url()}#/client?id=late-comer`);
+  await button(page, "Ban").click();
+  await page.goBack();
+  await expect(page.getByRole("heading", { name: "innocent" })).toBeVisible();
+  await expect(page.getByRole("dialog")).toBeHidden();
 });

@@ -1,6 +1,6 @@
 // Brokers die while the page is open.
 
-import { answer, button, expect, expectUsable, row, test, withCluster } from "./support/test";
+import { answer, button, expect, expectUsable, repeatUntil, row, test, withCluster } from "./support/test";
 
 const cluster = withCluster(async (cluster) => {
   await cluster.start();
@@ -13,17 +13,15 @@ test.afterEach(async () => {
 });
 
 test("the page names a broker that dies, and a trace goes on", async ({ page }) => {
-  const client = await cluster().connect("survivor", {}, 1);
   await cluster().open(page, "/trace?topic=after/%23");
   await expect(page.getByText("Live", { exact: true })).toBeVisible();
   cluster().kill("fleet-2");
   await expect(page.getByText("fleet-2 gave no answer")).toBeVisible();
-  const survivor = client.connected ? client : await cluster().connect("survivor", {}, 1);
-  await survivor.publishAsync("after/death", "");
-  await expect(row(page, "after/death")).toBeVisible();
+  const survivor = await cluster().connect("survivor", {}, 1);
+  await repeatUntil(() => survivor.publishAsync("after/death", ""), row(page, "after/death"));
   await page.getByRole("link", { name: "Overview" }).click();
   await expect(page.getByRole("banner")).toContainText("Degraded");
-  await expect(page.getByRole("listitem").first()).toContainText(/fleet-2.*Next:/s);
+  await expect(page.getByRole("listitem").filter({ hasText: /fleet-2 does not answer.*Next:/s })).toBeVisible();
   await expect(row(page, "fleet-2")).toContainText("No answer");
   await expectUsable(page, "fault-broker");
   cluster().heal();

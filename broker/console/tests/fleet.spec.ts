@@ -1,6 +1,6 @@
 // `make example-fleet`: every screen with a fleet's data, and the answers to "why?".
 
-import { button, card, expect, expectUsable, row, test, withCluster } from "./support/test";
+import { button, card, expect, expectUsable, repeatUntil, row, test, withCluster } from "./support/test";
 
 const cluster = withCluster((cluster) => cluster.startExample());
 
@@ -38,11 +38,10 @@ const SCREENS: Record<string, string | RegExp> = {
 for (const [view, text] of Object.entries(SCREENS)) {
   test(`the view ${view} shows the fleet`, async ({ page }) => {
     await cluster().open(page, view);
-    // A view that does not refresh itself may be older than the devices' connections.
-    await expect(async () => {
-      await page.reload();
-      await expect(page.getByRole("main")).toContainText(text, { timeout: 20_000 });
-    }).toPass({ timeout: 180_000 });
+    const shown = page.getByRole("main").filter({ hasText: text });
+    // An explanation is of one moment, and may be older than the devices' connections.
+    if (view.startsWith("/explain")) await repeatUntil(() => button(page, "Explain").click(), shown);
+    await expect(shown).toBeVisible({ timeout: 180_000 });
     await expectUsable(page, `fleet${view}`);
   });
 }
@@ -52,6 +51,10 @@ test("clients are ordered, searched and paged over all brokers", async ({ page }
   for (const broker of ["fleet-0", "fleet-1", "fleet-2"]) await expect(row(page, broker)).toBeVisible();
   await button(page, "Next").click();
   await expect(row(page, "charger-gdansk-01")).toBeHidden();
+  await expect(button(page, "Previous")).toBeEnabled();
+  await page.getByRole("row").nth(1).getByRole("link").click();
+  await expect(card(page, "Session")).toBeVisible();
+  await page.goBack();
   await expect(button(page, "Previous")).toBeEnabled();
   for (const order of ["Queue", "Delay"]) {
     await button(page, order).click();

@@ -101,13 +101,13 @@ for (const [name, role] of Object.entries({
   guest: undefined,
 })) {
   test(`the provider's groups make ${name} ${role ?? "nothing"}`, async ({ page }) => {
-    await page.goto(base);
+    await page.goto(`${base}#/topics/retained`);
     await page.getByRole("link", { name: "Log in with single sign-on" }).click();
     await page.getByLabel("Name").fill(name);
     await button(page, "Sign in").click();
     if (role) await expect(page.getByRole("banner")).toContainText(new RegExp(`${name}\\s*${role}`));
     else await expect(page.getByRole("alert")).toContainText(/group|role/);
-    expect(page.url()).toBe(`${base}#/`);
+    await expect(page).toHaveURL(role ? `${base}#/topics/retained` : `${base}#/`);
   });
 }
 

@@ -2,7 +2,8 @@
 
 import { readFileSync } from "node:fs";
 import type { Page } from "@playwright/test";
-import { button, expect, expectNoSideScroll, row, test, withCluster } from "./support/test";
+import { retried } from "./support/cluster";
+import { button, expect, expectNoSideScroll, repeatUntil, row, test, withCluster } from "./support/test";
 
 const MARKUP = '<img src=x onerror="alert(1)"><script>alert(2)<\\script>';
 const FORMULA = '=HYPERLINK("x","y"),1';
@@ -19,7 +20,9 @@ const cluster = withCluster(async (cluster) => {
     const topic = name.slice(0, 1000);
     await client.subscribeAsync(topic);
     await client.publishAsync(topic, name, { qos: 1, retain: true });
-    await expect(cluster.connect(`refused-${at}`, { username: name })).rejects.toThrow();
+    await retried(() =>
+      expect(cluster.tryToConnect(`refused-${at}`, { username: name })).rejects.toThrow(/password|authorized/i),
+    );
   }
 });
 
@@ -65,8 +68,7 @@ test("live views show them as text", async ({ page }) => {
     view("/trace", { topic: "#", payloads: "on" }),
   ]) {
     await cluster().open(page, live);
-    await expect(page.getByText(/^Live(,|$)/)).toBeVisible();
-    await client.publishAsync(MARKUP, MARKUP, { qos: 1 });
+    await repeatUntil(() => client.publishAsync(MARKUP, MARKUP, { qos: 1 }), row(page, "onerror"));
     await expectOnlyText(page, MARKUP);
   }
 });

@@ -44,8 +44,13 @@ impl Kind for Binding {
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Administrator, path::BINDINGS, list, "The bindings of certificates."),
-        post(Administrator, path::BINDINGS, set, "Limits the certificates of one name."),
+        get(Administrator, path::BINDINGS, list, "The bindings of names to roles."),
+        post(
+            Administrator,
+            path::BINDINGS,
+            set,
+            "Limits the certificates and sessions of one name.",
+        ),
         post(Administrator, path::BINDINGS_REMOVE, remove, "Removes a binding."),
     ]
 }

@@ -18,6 +18,11 @@ const TIMEOUT_MS = 20_000;
 /** Tells of a lost session (`expired`) and of the caller's own changes (`changed`). */
 export const news = new EventTarget();
 
+/** Reloads every view that is open. */
+export function changed(): void {
+  news.dispatchEvent(new Event("changed"));
+}
+
 /** A request without a usable answer. `status` is 0 if nothing answered. */
 export class Failure extends Error {
   constructor(

@@ -1,6 +1,7 @@
 // Keeps answers of the API fresh while a component shows them.
 
 import { useEffect, useRef, useState } from "preact/hooks";
+import { useKept } from "../app/place";
 import { Failure, messageOf, news, type Schemas } from "./client";
 
 export interface Query<T> {
@@ -11,6 +12,7 @@ export interface Query<T> {
 }
 
 const RETRY_MS = 3000;
+const HELD_MS = 500;
 
 /** Whether the same request may succeed later. */
 function isPassing(error: unknown): boolean {
@@ -19,9 +21,15 @@ function isPassing(error: unknown): boolean {
 
 /**
  * Calls `load` when `key` changes, after each change by the user, and every `everyMs`. A request waits for the
- * one before it, and a hidden page sends none.
+ * one before it. A hidden page sends none, and neither does a page whose dialog a refresh could close. `despite`
+ * lifts the second rule, or both.
  */
-export function useQuery<T>(load: () => Promise<T>, key: unknown, everyMs?: number): Query<T> {
+export function useQuery<T>(
+  load: () => Promise<T>,
+  key: unknown,
+  everyMs?: number,
+  despite?: "dialog" | "all",
+): Query<T> {
   const name = JSON.stringify(key);
   const [state, setState] = useState<{ name?: string; data?: T; error?: string }>({});
   const [turn, setTurn] = useState(0);
@@ -33,8 +41,9 @@ export function useQuery<T>(load: () => Promise<T>, key: unknown, everyMs?: numb
     const { signal } = wanted;
     let timer: number | undefined;
     const later = () => {
-      if (!document.hidden) void run();
-      else document.addEventListener("visibilitychange", run, { once: true, signal });
+      const isHeld = (document.hidden && despite !== "all") || (!despite && document.querySelector("dialog[open]"));
+      if (isHeld) timer = window.setTimeout(later, HELD_MS);
+      else void run();
     };
     async function run() {
       let pause = everyMs;
@@ -71,7 +80,7 @@ export function usePages<T, C>(
   everyMs?: number,
 ): Pages<T> {
   const name = JSON.stringify(key);
-  const [trail, setTrail] = useState<{ name: string; cursors: C[] }>({ name, cursors: [] });
+  const [trail, setTrail] = useKept("pages", { name, cursors: [] as C[] });
   const cursors = trail.name === name ? trail.cursors : [];
   const query = useQuery(() => load(cursors.at(-1)), [name, cursors.at(-1)], everyMs);
   const cursor = query.data === undefined ? undefined : next(query.data);
@@ -98,6 +107,8 @@ export interface Live<T> {
   /** The newest first. */
   items: T[];
   dropped: number;
+  /** How long the page could not ask, beyond what the brokers wait for it. */
+  gapMs: number;
   /** Whether the brokers have begun to look. */
   isOn: boolean;
   isEnded: boolean;
@@ -108,7 +119,9 @@ export interface Live<T> {
   clear: () => void;
 }
 
-const LIVE_ITEMS_MAX = 500;
+export const LIVE_ITEMS_MAX = 5000;
+/** The brokers end a view that is not polled for this long. */
+const LEASE_MS = 15_000;
 const LIVE_POLL_MS = 500;
 
 /** Follows a trace or a watch until the component goes, the user pauses, or the view's time is over. */
@@ -116,25 +129,27 @@ export function useLive<P extends LivePage, T>(
   poll: (id: string, cursor: string | undefined) => Promise<P>,
   itemsOf: (page: P) => T[],
 ): Live<T> {
-  const [view, setView] = useState<{ id: string; cursor?: string } | undefined>({ id: viewId() });
-  const [seen, setSeen] = useState({ items: [] as T[], dropped: 0, isEnded: false });
+  const [view, setView] = useState<{ id: string; cursor?: string; polledAt?: number } | undefined>({ id: viewId() });
+  const [seen, setSeen] = useState({ items: [] as T[], dropped: 0, gapMs: 0, isEnded: false });
   const step = async () => {
     if (!view) return undefined;
     const { cursor } = view;
     const page = await poll(view.id, cursor);
     // A refresh may have asked for the same part.
     if (view.cursor !== cursor) return page;
-    view.cursor = page.cursor;
+    const gapMs = Math.max(0, Date.now() - (view.polledAt ?? Date.now()) - LEASE_MS);
+    Object.assign(view, { cursor: page.cursor, polledAt: Date.now() });
     const fresh = itemsOf(page).toReversed();
     setSeen((old) => ({
       items: fresh.length > 0 ? [...fresh, ...old.items].slice(0, LIVE_ITEMS_MAX) : old.items,
       dropped: old.dropped + page.dropped,
+      gapMs: old.gapMs + gapMs,
       isEnded: page.ended,
     }));
     if (page.ended) setView(undefined);
     return page;
   };
-  const { data, error } = useQuery(step, [view?.id], view && LIVE_POLL_MS);
+  const { data, error } = useQuery(step, [view?.id], view && LIVE_POLL_MS, "all");
   return {
     ...seen,
     isOn: data !== undefined && !error,
@@ -142,6 +157,6 @@ export function useLive<P extends LivePage, T>(
     silent: data?.silent ?? [],
     error,
     toggle: () => setView(view ? undefined : { id: viewId() }),
-    clear: () => setSeen({ ...seen, items: [], dropped: 0 }),
+    clear: () => setSeen({ ...seen, items: [], dropped: 0, gapMs: 0 }),
   };
 }

@@ -18,10 +18,12 @@ import { toggleTheme, useTheme } from "./theme";
 const HEALTH_TONES = { Well: "good", Degraded: "warn", Down: "bad" } as const;
 
 export function Shell() {
-  const { path } = usePlace();
-  const cluster = useQuery(() => get("/v1/overview"), [], 3000);
+  const { path, params } = usePlace();
+  const cluster = useQuery(() => get("/v1/overview"), [], 3000, "dialog");
   const section = SECTIONS.find(({ views }) => views.some((view) => view.path === path));
   const view = section?.views.find((view) => view.path === path);
+  // The page of one thing starts anew for another, so no open dialog changes whom it acts on.
+  const key = view?.tab || path === "/" ? path : `${path}?${params}`;
   const main = useRef<HTMLElement>(null);
   const title = [section?.title, cluster.data?.cluster, "Dunlin"].filter(Boolean).join(" · ");
   useEffect(() => {
@@ -53,7 +55,7 @@ export function Shell() {
           <Me />
         </header>
         <main ref={main} tabIndex={-1}>
-          {section && view ? <Content key={path} section={section} view={view} /> : <Missing />}
+          {section && view ? <Content key={key} section={section} view={view} /> : <Missing />}
           <Toasts />
         </main>
       </div>

@@ -50,3 +50,26 @@ export function useChoice<const T extends string>(name: string, choices: readonl
   const given = useParam(name);
   return choices.find((choice) => choice === given) ?? choices[0];
 }
+
+/** State that outlasts a reload, and a step forward and back in the browser's history. */
+export function useKept<T>(name: string, initial: T): [T, (value: T) => void] {
+  const kept = () => history.state as Record<string, T> | null;
+  const [value, setValue] = useState(() => kept()?.[name] ?? initial);
+  const { hash } = location;
+  useEffect(() => history.replaceState({ ...kept(), [name]: value }, ""), [value, hash]);
+  return [value, setValue];
+}
+
+const WANTED_KEY = "dunlin-wanted";
+
+/** Notes the view before the browser leaves for a login service. */
+export function remember(): void {
+  sessionStorage.setItem(WANTED_KEY, location.hash);
+}
+
+/** Goes back to that view, once. */
+export function resume(): void {
+  const wanted = sessionStorage.getItem(WANTED_KEY);
+  sessionStorage.removeItem(WANTED_KEY);
+  if (wanted?.startsWith("#") && here().path === "/") location.replace(wanted);
+}

@@ -1,8 +1,8 @@
 import { useState } from "preact/hooks";
-import { get, post } from "../api/client";
+import { changed, get, post } from "../api/client";
 import { useQuery } from "../api/query";
+import { remember } from "../app/place";
 import logo from "../style/dunlin.svg";
-import { changed } from "../ui/Action";
 import { Choice, Field, Form, Submit, type Values } from "../ui/Form";
 import { Card } from "../ui/Layout";
 import { Loaded, Notice } from "../ui/States";
@@ -20,7 +20,7 @@ export function Login({ refusal }: { refusal?: string }) {
         {({ oidc, accounts }) => (
           <>
             {oidc && (
-              <a class="button primary" href="./v1/oidc/start">
+              <a class="button primary" href="./v1/oidc/start" onClick={remember}>
                 Log in with single sign-on
               </a>
             )}
@@ -30,7 +30,8 @@ export function Login({ refusal }: { refusal?: string }) {
       </Loaded>
       <p class="faint">
         There is no default password. <code>kubectl mqtt console</code> gives you a link that logs in. For a stand-alone
-        broker, run <code>mqtt-broker console-link</code>.
+        broker, run <code>mqtt-broker console-link -c mosquitto.conf</code>, or the same with{" "}
+        <code>--config broker.toml</code>.
       </p>
     </main>
   );

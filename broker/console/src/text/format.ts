@@ -55,7 +55,13 @@ export function words(name: string): string {
 
 /** Shows the characters that would hide or reorder a device's text. */
 export function visible(text: string): string {
-  return text.replace(/(?![\t\n])[\p{Cc}\p{Bidi_Control}\u200b\ufeff]/gu, (hidden) => {
+  return text.replace(/(?![\t\n]|\r\n)[\p{Cc}\p{Bidi_Control}\u200b\ufeff]/gu, (hidden) => {
     return `\\u{${hidden.codePointAt(0)?.toString(16)}}`;
   });
+}
+
+/** Shows the blanks that a reader would miss in a name: tabs, line ends, and spaces at its ends or beside a `/`. */
+export function blanks(text: string): string {
+  const marked = text.replace(/[\t\r\n]/g, (blank) => JSON.stringify(blank).slice(1, -1));
+  return marked.replace(/(?<=^|\/) +| +(?=$|\/)| {2,}/g, (spaces) => "␣".repeat(spaces.length));
 }

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { messageOf, news } from "../api/client";
+import { changed, messageOf, news } from "../api/client";
 import { type Role, useMay } from "../app/session";
 import { Form, Submit, type Values } from "./Form";
 import { Icon, type IconName } from "./Icon";
@@ -42,11 +42,6 @@ export function Toasts() {
   );
 }
 
-/** Reloads every view that is open. */
-export function changed(): void {
-  news.dispatchEvent(new Event("changed"));
-}
-
 /** The news of a change that all brokers must take over. */
 export function inForce(text: string): (answer: { enforced: boolean }) => string {
   return ({ enforced }) =>
@@ -63,7 +58,7 @@ export function Dialog({ title, close, children }: { title: string; close: () =>
     return () => element?.close();
   }, []);
   return (
-    <dialog ref={dialog} onClose={close} aria-labelledby={id}>
+    <dialog ref={dialog} onClose={({ currentTarget }) => currentTarget.isConnected && close()} aria-labelledby={id}>
       <h2 id={id}>{title}</h2>
       {children}
       <button type="button" class="icon close" aria-label="Close" onClick={close}>

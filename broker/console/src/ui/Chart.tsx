@@ -40,7 +40,7 @@ function optionsOf(element: HTMLElement, lines: number, { format, isFree }: Char
       stroke,
       width: 1.5,
       fill: lines <= 2 && !isFree ? `${stroke}14` : undefined,
-      points: { show: isFree ?? false, size: 5, fill: stroke },
+      points: { show: (plot: uPlot) => isFree || plot.data[0].length < 3, size: 5, fill: stroke },
     };
   });
   const tick = (at: number, step: number) =>

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
-import { messageOf } from "../api/client";
+import { changed, messageOf } from "../api/client";
 import { setParams, useParam, withParams } from "../app/place";
 import { Notice } from "./States";
 import { Sentence } from "./Text";
@@ -63,7 +63,10 @@ export function Question({
   children: ComponentChildren;
 }) {
   const ask = (values: Values) => {
-    location.assign(withParams(Object.fromEntries(names.map((name) => [name, values(name)]))));
+    const asked = withParams(Object.fromEntries(names.map((name) => [name, values(name)])));
+    // The same question may have another answer by now.
+    if (asked === withParams({})) changed();
+    else location.assign(asked);
   };
   return (
     <Form key={location.hash} inline run={ask} foot={<Submit>{submit}</Submit>}>

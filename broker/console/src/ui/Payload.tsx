@@ -52,7 +52,7 @@ export function PayloadLine({ payload }: { payload: Schemas["Payload"] }) {
   const isCut = data.length < payload.bytes;
   return (
     <code class="value">
-      <Name text={bestForm(data, isCut) === "Hex" ? hex(data) : asText(data, isCut)} />
+      <Name text={bestForm(data, isCut) === "Hex" ? hex(data) : asText(data, isCut)?.replace(/\s+/g, " ").trim()} />
     </code>
   );
 }

@@ -5,7 +5,7 @@ import { useContext } from "preact/hooks";
 import type { Schemas } from "../api/client";
 import type { Live, Pages } from "../api/query";
 import { Caller, type Role, useMay } from "../app/session";
-import { plural } from "../text/format";
+import { duration, plural } from "../text/format";
 import { Icon } from "./Icon";
 import { Sentence, Status, type Tone } from "./Text";
 
@@ -83,7 +83,15 @@ export function NeedsRole({ least, what, children }: { least: Role; what: string
 }
 
 export function LiveTools<T>({ live }: { live: Live<T> }) {
-  const state = live.isPaused ? (live.isEnded ? "Time limit reached" : "Paused") : live.isOn ? "Live" : "Starting";
+  const state = live.isPaused
+    ? live.isEnded
+      ? "Time limit reached"
+      : "Paused"
+    : live.isOn
+      ? "Live"
+      : live.error
+        ? "Failed"
+        : "Starting";
   return (
     <>
       <Status tone={live.isOn ? "good" : "plain"}>{state}</Status>
@@ -106,6 +114,11 @@ export function LiveNotices<T>({ live }: { live: Live<T> }) {
         </Notice>
       )}
       <Silent brokers={live.silent} />
+      {live.gapMs > 0 && (
+        <Notice tone="warn">
+          The browser or the network held this page up. It lacks {duration(live.gapMs / 1000)} of traffic.
+        </Notice>
+      )}
       {live.dropped > 0 && (
         <Notice tone="info">
           This view has skipped {plural(live.dropped, "item")}, which came too fast. Clients lost nothing by that.

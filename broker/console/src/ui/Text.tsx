@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { href } from "../app/place";
-import { count, relative, stamp, visible } from "../text/format";
+import { blanks, count, relative, stamp, visible } from "../text/format";
 
 export type Tone = "good" | "warn" | "bad" | "info" | "plain";
 
@@ -12,7 +12,7 @@ const NAME_CHARACTERS_MAX = 200;
 export function Name({ text, none = "–" }: { text: string | null | undefined; none?: string }) {
   if (text == null) return <span class="faint">{none}</span>;
   if (text === "") return <span class="faint">(empty)</span>;
-  const shown = visible(text.slice(0, NAME_CHARACTERS_MAX)) + (text.length > NAME_CHARACTERS_MAX ? "…" : "");
+  const shown = blanks(visible(text.slice(0, NAME_CHARACTERS_MAX))) + (text.length > NAME_CHARACTERS_MAX ? "…" : "");
   return (
     <bdi class="name" title={shown.length > 24 ? shown : undefined}>
       {shown}

@@ -26,6 +26,11 @@ export function manifest(kind: string, name: string, spec: object): string {
   return `---\n${JSON.stringify({ apiVersion: "mqtt.dunlin.io/v1alpha1", kind, metadata: { name }, spec: { ...own, ...spec } })}\n`;
 }
 
+/** Repeats a step that an election or a starved broker may get in the way of. */
+export function retried(step: () => Promise<unknown>): Promise<void> {
+  return expect(step).toPass({ timeout: 120_000 });
+}
+
 export class Cluster {
   readonly folder = mkdtempSync(join(tmpdir(), "dunlin-console-"));
   private readonly state = join(this.folder, "state");
@@ -55,21 +60,25 @@ export class Cluster {
     const log = openSync(join(this.folder, "log"), "w");
     const env = { ...process.env, DUNLIN_STATE: this.state, FLEET_STATE: this.state };
     this.process = spawn(program, words, { env, stdio: ["ignore", log, log] });
+    let tries = 0;
     await expect(async () => {
+      tries += 1;
       await this.operator("local", "status", "--wait", "5s").catch((error: unknown) => {
         throw new Error(`${error}\n${this.printed()}`);
       });
       this.status = JSON.parse(await this.operator("local", "get", "mqttcluster", "fleet", "-o", "json")).status;
       expect(this.status.consoleURLs).toHaveLength(3);
       for (const role of ["administrator", "operator", "viewer"].filter((role) => !this.tokens.has(role))) {
-        this.tokens.set(role, (await this.operator("ctl", "token", "create", role, "--role", role)).trim());
+        // An earlier try may have made the token, and lost the answer.
+        const name = `${role}-${tries}`;
+        this.tokens.set(role, (await this.operator("ctl", "token", "create", name, "--role", role)).trim());
       }
     }).toPass({ timeout: 240_000 });
   }
 
   async stop(): Promise<void> {
     await Promise.all(this.clients.map((client) => client.endAsync(true)));
-    if (this.process?.exitCode === null) {
+    if (this.process?.exitCode === null && this.process.signalCode === null) {
       this.process.kill("SIGCONT");
       this.process.kill("SIGTERM");
       await once(this.process, "exit");
@@ -96,20 +105,17 @@ export class Cluster {
 
   /** Opens a view with a role. */
   async open(page: Page, view: string, role: Schemas["AdminRole"] = "administrator"): Promise<void> {
-    const login = await page.request.post(`${this.url()}v1/login`, {
-      headers: PAGE_HEADER,
-      data: { token: this.token(role) },
-    });
-    await expect(login).toBeOK();
+    const login = { headers: PAGE_HEADER, data: { token: this.token(role) } };
+    await retried(async () => expect(await page.request.post(`${this.url()}v1/login`, login)).toBeOK());
     await page.goto("about:blank");
     await page.goto(`${this.url()}#${view}`);
   }
 
-  /** Calls the admin API as an administrator. It repeats a request that an election gets in the way of. */
+  /** Calls the admin API as an administrator. */
   async post<P extends PostPath>(path: P, body: Body<P>): Promise<Answer<P>> {
     const headers = { Authorization: `Bearer ${this.token("administrator")}`, "Content-Type": "application/json" };
     let text = "";
-    await expect(async () => {
+    await retried(async () => {
       const response = await fetch(new URL(`.${path}`, this.url()), {
         method: "POST",
         headers,
@@ -117,7 +123,7 @@ export class Cluster {
       });
       text = await response.text();
       expect(response.status, text).toBe(200);
-    }).toPass({ timeout: 60_000 });
+    });
     return JSON.parse(text);
   }
 
@@ -134,6 +140,11 @@ export class Cluster {
   }
 
   async connect(clientId: string, options: IClientOptions = {}, broker = 0): Promise<MqttClient> {
+    await retried(() => this.tryToConnect(clientId, options, broker));
+    return this.clients.at(-1) as MqttClient;
+  }
+
+  async tryToConnect(clientId: string, options: IClientOptions = {}, broker = 0): Promise<MqttClient> {
     const login = { clientId, username: "device", password: "secret", protocolVersion: 5, reconnectPeriod: 0 } as const;
     const client = await connectAsync(
       `mqtt://${this.status.endpoints[broker]?.address}`,

@@ -2,7 +2,7 @@
 
 import { test as base, expect, type Locator, type Page } from "@playwright/test";
 import axe from "axe-core";
-import { Cluster } from "./cluster";
+import { Cluster, retried } from "./cluster";
 
 export { expect };
 
@@ -39,6 +39,14 @@ export function card(page: Page, title: string): Locator {
 
 export function button(within: Page | Locator, name: string): Locator {
   return within.getByRole("button", { name, exact: true });
+}
+
+/** A live view only sees what happens after every broker has begun to look. */
+export function repeatUntil(step: () => Promise<unknown>, shown: Locator): Promise<void> {
+  return retried(async () => {
+    await step();
+    await expect(shown).toBeVisible({ timeout: 2000 });
+  });
 }
 
 /** Fills the open dialog by its labels, and sends it. */

@@ -89,7 +89,7 @@ impl ClientQuery {
         let is_found = |part: &str| {
             client.client_id().contains(part)
                 || client.username().is_some_and(|name| name.contains(part))
-                // An address costs a system call.
+                // An address costs an allocation.
                 || may_be_in_address(part) && client.address().is_some_and(|it| it.contains(part))
         };
         self.connected.is_none_or(|wanted| wanted == client.connected())

@@ -32,6 +32,7 @@ use views::Wish;
 
 use super::AdminContext;
 use super::caller::Caller;
+use super::console::invalid;
 use super::peers::{Parts, Question, Served, everywhere};
 use super::refusal::Refusal;
 use super::route::{Answer, Body, Route, post};
@@ -86,10 +87,6 @@ async fn poll(context: &AdminContext, caller: &Caller, poll: Poll) -> Result<Par
     let actor = caller.actor();
     context.live.ask(&context.workers, &actor, poll.wish.clone(), Read::Nothing).await?;
     everywhere(context, &actor, poll).await
-}
-
-fn invalid(message: impl Into<String>) -> Refusal {
-    Refusal::new(Reason::InvalidField, message)
 }
 
 fn checked_filter(filter: String) -> Result<String, Refusal> {

@@ -27,6 +27,7 @@ use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 
 use super::caller::{Caller, Claim, Denial};
+use super::console::invalid;
 use super::guard::Peer;
 use super::peers::Served;
 use super::refusal::Refusal;
@@ -163,10 +164,6 @@ fn refuse(name: &str, address: Option<IpAddr>, path: &str, denial: Denial) -> Re
     let message = denial.to_string();
     audit_failure(name, address, &format!("POST {path}"), &message);
     Refusal::new(denial.reason(), message)
-}
-
-fn invalid(message: impl Into<String>) -> Refusal {
-    Refusal::new(Reason::InvalidField, message)
 }
 
 /// Unix seconds.

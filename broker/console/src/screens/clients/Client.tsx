@@ -110,6 +110,12 @@ function Session({ client }: { client: Detail }) {
   const certificate = client.connection?.certificate;
   return (
     <>
+      {client.drops.publish_denied > 0 && (
+        <Notice tone="warn">
+          It has published {plural(client.drops.publish_denied, "message")} without the right. A{" "}
+          <a href={href("/trace", { client: client.client_id })}>trace</a> shows the topic and the rule.
+        </Notice>
+      )}
       <Figures figures={figures} />
       <div class="split">
         <div class="stack">

@@ -75,7 +75,7 @@ function EventList({
           empty={
             <Empty title="No events">
               The brokers remember connections, refusals and ends since {stamp(remembered_since_ms).slice(0, 16)}. If a
-              device is missing here, its packets don't reach a broker.
+              device is missing here, it has not reached a broker since then.
             </Empty>
           }
           columns={[
@@ -120,7 +120,7 @@ export function Flapping() {
               { title: "Connects", kind: "number", cell: (row) => <Count value={row.connects} /> },
               { title: "Refusals", kind: "number", cell: (row) => <Count value={row.refusals} tone="bad" /> },
               { title: "Within", minor: true, cell: (row) => duration(row.window_seconds) },
-              { title: "Last reason", kind: "prose", cell: (row) => <Sentence text={row.last_reason} /> },
+              { title: "Last reason", kind: "prose", minor: true, cell: (row) => <Sentence text={row.last_reason} /> },
               { title: "Addresses", minor: true, cell: (row) => <Name text={row.addresses.join(", ")} /> },
               { title: "Last seen", minor: true, cell: (row) => <Time ms={row.last_at_ms} /> },
               { title: "Actions", kind: "tools", cell: (row) => <Ban value={row.client_id} /> },

@@ -24,7 +24,12 @@ export function Acls({ acls }: { acls: (Schemas["AclSpec"] & { role?: string; or
           : {
               title: "From",
               minor: true,
-              cell: ({ role, origin }) => role && <RecordLink kind="role" name={role} text={origin || undefined} />,
+              cell: ({ role, origin }) =>
+                role && (
+                  <span title={origin}>
+                    <RecordLink kind="role" name={role} />
+                  </span>
+                ),
             },
       ]}
     />

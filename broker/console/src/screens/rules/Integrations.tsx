@@ -36,7 +36,7 @@ export function Integrations() {
             empty={
               <Empty title="No rules, sinks or bridges">
                 A rule sends messages on to a database, Kafka or a topic. <a href={href("/rules/try")}>Try its SQL</a>,
-                and then apply it as an MqttRule.
+                and then apply it as an MqttRule, or add it to a stand-alone broker's configuration.
               </Empty>
             }
             columns={[

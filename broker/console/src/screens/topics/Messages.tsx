@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { useLive } from "../../api/query";
-import { setParams, useParam } from "../../app/place";
+import { href, setParams, useParam } from "../../app/place";
 import { duration, visible } from "../../text/format";
 import { fromBase64, fromHex, numbersIn, toBase64 } from "../../text/payload";
 import { Dialog, tell } from "../../ui/Action";
@@ -68,7 +68,11 @@ function Watch({ filter }: { filter: string }) {
         id={(row) => row}
         empty={
           !live.error && (
-            <Empty title="Waiting for a message">Nothing has been published to this filter since you subscribed.</Empty>
+            <Empty title="Waiting for a message">
+              No client has published to this filter since you subscribed. This view has neither{" "}
+              <a href={href("/topics/retained", { search: filter })}>retained messages</a> nor <code>$SYS</code>, whose
+              numbers are on the overview.
+            </Empty>
           )
         }
         columns={[

@@ -3,14 +3,14 @@
 import { useEffect, useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { useQuery, viewId } from "../../api/query";
-import { href, setParams, useParam } from "../../app/place";
+import { href, setParams, useKept, useParam } from "../../app/place";
 import { useMay } from "../../app/session";
 import { byteRate, bytes, count, plural, short, visible } from "../../text/format";
 import { Search } from "../../ui/Form";
 import { Icon } from "../../ui/Icon";
 import { Card, Facts } from "../../ui/Layout";
 import { Payload, PayloadLine } from "../../ui/Payload";
-import { Empty, Loaded, NeedsRole, Notice } from "../../ui/States";
+import { Empty, LiveNotices, Loaded, NeedsRole, Notice } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { Name, Status, Time } from "../../ui/Text";
 import { NumberChart, useWatch } from "./Messages";
@@ -30,9 +30,9 @@ export function Tree() {
   const search = useParam("search");
   const chosen = useParam("topic");
   const [id, setId] = useState(viewId);
-  const [open, setOpen] = useState(() => above(chosen));
+  const [open, setOpen] = useKept("branches", above(chosen));
   const request = { id, open, search: search || null, payloads: useMay("operator") };
-  const tree = useQuery(() => post("/v1/topics/tree", request), id, 1000);
+  const tree = useQuery(() => post("/v1/topics/tree", request), id, 1000, "dialog");
   // The last tree stays until the answer for the other branches is there.
   useEffect(tree.retry, [open, search]);
   const toggle = (topic: string) => {
@@ -74,9 +74,9 @@ export function Tree() {
 
 function Cut({ cut }: { cut: Schemas["TreeCut"] }) {
   const notes = [
-    cut.more && "Some topics are left out, which a search finds.",
+    cut.more && "Long lists are cut. A search finds their other topics.",
     cut.unlisted_messages > 0 &&
-      `The tree is full, so ${plural(cut.unlisted_messages, "message")} count for a level above their topic.`,
+      `${plural(cut.unlisted_messages, "message")} count for a level above their topic, because the tree is full or the topic is too long. A search misses those topics, but a subscription shows them.`,
     cut.sampled && "A busy broker looks at a sample, so the counts are estimates.",
   ].filter(Boolean);
   return notes.length > 0 ? <Notice tone="info">{notes.join(" ")}</Notice> : null;
@@ -122,7 +122,7 @@ function Nodes({ nodes, open, toggle, chosen, isFlat }: NodesProps) {
       label="Topics"
       rows={nodes}
       id={(row) => row.topic}
-      isChosen={(row) => row.topic === chosen}
+      isChosen={(row) => chosen !== "" && row.topic === chosen}
       empty={
         <Empty title={isFlat ? "No topic matches yet" : "Nothing is published right now"}>
           The tree grows while you look at it. <a href={href("/topics/messages")}>Publish a message</a>, or see the{" "}
@@ -182,13 +182,13 @@ function Topic({ topic, node }: { topic: string; node?: Node }) {
 }
 
 function Values({ topic, known }: { topic: string; known?: Schemas["Payload"] | null }) {
-  const { items } = useWatch(topic);
-  const payload = items[0]?.payload ?? known;
-  if (!payload) return <Empty title="Waiting for a message" />;
+  const live = useWatch(topic);
+  const payload = (live.isOn && live.items[0]?.payload) || known;
   return (
     <>
-      <Payload payload={payload} />
-      <NumberChart messages={items} />
+      <LiveNotices live={live} />
+      {payload ? <Payload payload={payload} /> : <Empty title="Waiting for a message" />}
+      <NumberChart messages={live.items} />
     </>
   );
 }

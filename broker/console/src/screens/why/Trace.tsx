@@ -2,10 +2,11 @@
 
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
-import { useLive } from "../../api/query";
+import { LIVE_ITEMS_MAX, useLive } from "../../api/query";
 import { useParam } from "../../app/place";
 import { useMay } from "../../app/session";
 import { downloadCsv } from "../../text/download";
+import { count } from "../../text/format";
 import { Dialog } from "../../ui/Action";
 import { Field, Question, Tick } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
@@ -21,6 +22,9 @@ const TONES: Record<Schemas["TraceVerdict"], Tone | undefined> = {
   dropped: "warn",
   none: undefined,
 };
+
+/** More rows at each poll would stall the page. */
+const ROWS_MAX = 100;
 
 export function Trace() {
   const mayLook = useMay("operator");
@@ -38,11 +42,11 @@ export function Trace() {
           {mayLook && <Tick label="With payloads" name="payloads" initial={target.payloads} />}
         </Question>
       </Card>
-      {target.client_id || target.topic ? (
+      {Boolean(target.client_id) !== Boolean(target.topic) ? (
         <Packets key={JSON.stringify(target)} target={target} />
       ) : (
         <Card>
-          <Empty title="Name a client or a topic">
+          <Empty title={target.topic ? "Name either a client or a topic, not both" : "Name a client or a topic"}>
             A trace shows each packet on all brokers, with the rule that allowed or refused it. The client need not be
             connected yet.
           </Empty>
@@ -85,7 +89,7 @@ function Packets({ target }: { target: { client_id: string | null; topic: string
       <LiveNotices live={live} />
       <Table
         label="Packets"
-        rows={live.items}
+        rows={live.items.slice(0, ROWS_MAX)}
         id={(row) => row}
         empty={!live.error && <Empty title="Waiting for a packet">No broker has seen one since the trace began.</Empty>}
         columns={[
@@ -128,6 +132,11 @@ function Packets({ target }: { target: { client_id: string | null; topic: string
           { title: "Broker", minor: true, cell: (row) => row.broker },
         ]}
       />
+      {live.items.length > ROWS_MAX && (
+        <p class="faint note">
+          You see the latest {ROWS_MAX} packets. The download has the latest {count(LIVE_ITEMS_MAX)}.
+        </p>
+      )}
       {shown && (
         <Dialog title="Payload" close={() => show(undefined)}>
           <Payload payload={shown} />

@@ -67,6 +67,10 @@ impl<'a> Probe<'a> {
         packet_id: PacketId,
         reason_code: ReasonCode,
     ) {
+        // Only MQTT 5.0 has a code here. The PUBLISH's own event says why it was refused.
+        let has_code =
+            self.connections.at(slot).is_some_and(|it| it.version == ProtocolVersion::V5);
+        let reason_code = if has_code { reason_code } else { ReasonCode::Success };
         let ack = crate::codec::packet::PublishAck::new(packet_id, reason_code);
         let packet = match packet {
             AckPacket::Ack => Packet::PubAck(ack),
