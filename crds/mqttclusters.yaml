@@ -1278,6 +1278,210 @@ spec:
                   maxProperties: 64
                   type: "object"
                   x-kubernetes-preserve-unknown-fields: true
+                console:
+                  description: "Exposes the console by a Service. `kubectl mqtt console` works without it. Its Secrets need the\nlabel `mqtt.dunlin.io/watch=true`."
+                  properties:
+                    acknowledgePlaintext:
+                      default: false
+                      description: "Must be true for `http`, as behind an ingress that ends TLS."
+                      type: "boolean"
+                    externalURL:
+                      description: "The URL that people open, with its sub-path: `https://ops.example/mqtt`. Links and OIDC use it."
+                      maxLength: 1024
+                      minLength: 1
+                      type: "string"
+                      x-kubernetes-validations:
+                        -
+                          message: "must be a URL without credentials, as in https://login.example/mqtt"
+                          rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                    oidc:
+                      description: "Login at an OpenID Connect provider."
+                      properties:
+                        clientID:
+                          description: "The console's name at the provider."
+                          maxLength: 256
+                          minLength: 1
+                          type: "string"
+                        clientSecretRef:
+                          description: "The console's secret at the provider; default key: `clientSecret`. A public client has none."
+                          properties:
+                            "key":
+                              description: "The key within the Secret."
+                              maxLength: 253
+                              type: "string"
+                            name:
+                              description: "The name of the Secret."
+                              maxLength: 253
+                              minLength: 1
+                              type: "string"
+                          required:
+                            - "name"
+                          type: "object"
+                        groupsClaim:
+                          description: "The claim with the groups; default: `groups`."
+                          maxLength: 256
+                          minLength: 1
+                          type: "string"
+                        issuer:
+                          description: "The provider's URL. The brokers find the rest by discovery."
+                          maxLength: 1024
+                          minLength: 1
+                          type: "string"
+                          x-kubernetes-validations:
+                            -
+                              message: "must be a URL without credentials, as in https://login.example/mqtt"
+                              rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                        roles:
+                          description: "The groups of each role. A person gets the highest role that fits, and is refused without one."
+                          properties:
+                            administrator:
+                              description: "The groups whose members may do everything."
+                              items:
+                                maxLength: 256
+                                minLength: 1
+                                type: "string"
+                              maxItems: 64
+                              type: "array"
+                            operator:
+                              description: "The groups whose members also see payloads, and act on clients and messages."
+                              items:
+                                maxLength: 256
+                                minLength: 1
+                                type: "string"
+                              maxItems: 64
+                              type: "array"
+                            viewer:
+                              description: "The groups whose members look, and see no payloads."
+                              items:
+                                maxLength: 256
+                                minLength: 1
+                                type: "string"
+                              maxItems: 64
+                              type: "array"
+                          type: "object"
+                        scopes:
+                          description: "The scopes that are asked for beside `openid`; default: `profile` and `email`."
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: "string"
+                          maxItems: 16
+                          type: "array"
+                        "tls":
+                          default:
+                            mode: "VerifyFull"
+                          description: "TLS towards the provider."
+                          properties:
+                            caSecretRef:
+                              description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                              properties:
+                                "key":
+                                  description: "The key within the Secret."
+                                  maxLength: 253
+                                  type: "string"
+                                name:
+                                  description: "The name of the Secret."
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: "string"
+                              required:
+                                - "name"
+                              type: "object"
+                            certificateSecretRef:
+                              description: "A Secret with the brokers' client certificate in `tls.crt` and `tls.key`."
+                              properties:
+                                name:
+                                  description: "The name of the Secret."
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: "string"
+                              required:
+                                - "name"
+                              type: "object"
+                            mode:
+                              default: "VerifyFull"
+                              description: "How the server is verified."
+                              enum:
+                                - "VerifyFull"
+                                - "VerifyCa"
+                                - "Require"
+                                - "Disable"
+                              type: "string"
+                          type: "object"
+                          x-kubernetes-validations:
+                            -
+                              message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                              rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                            -
+                              message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                              rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                        usernameClaim:
+                          description: "The claim that names a person in the audit trail; default: `sub`. Dots lead into nested objects."
+                          maxLength: 256
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "clientID"
+                        - "issuer"
+                        - "roles"
+                      type: "object"
+                    port:
+                      description: "The port of the brokers and of the Service; default: 8445, and any free one in laptop mode."
+                      format: "int32"
+                      type: "integer"
+                    protocol:
+                      default: "https"
+                      description: "What the port speaks. `https` shows the brokers' server certificate."
+                      enum:
+                        - "https"
+                        - "http"
+                      type: "string"
+                    readOnly:
+                      default: false
+                      description: "Whether the admin API refuses edits of users, groups and roles, so that only manifests make them."
+                      type: "boolean"
+                    service:
+                      default:
+                        type: "ClusterIP"
+                      description: "The Service `<cluster>-console` in front of it."
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            maxLength: 4096
+                            type: "string"
+                          description: "Annotations of the Service, for a load balancer's controller."
+                          maxProperties: 32
+                          type: "object"
+                        nodePort:
+                          description: "The port on each Kubernetes node; default: one that Kubernetes chooses."
+                          format: "int32"
+                          maximum: 65535.0
+                          minimum: 1.0
+                          type: "integer"
+                        type:
+                          default: "ClusterIP"
+                          description: "The Service's type."
+                          enum:
+                            - "ClusterIP"
+                            - "NodePort"
+                            - "LoadBalancer"
+                          type: "string"
+                      type: "object"
+                      x-kubernetes-validations:
+                        -
+                          message: "nodePort needs service.type NodePort or LoadBalancer"
+                          rule: "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')"
+                  type: "object"
+                  x-kubernetes-validations:
+                    -
+                      message: "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API)"
+                      rule: "!has(self.port) || (self.port >= 1024 && self.port <= 65535 && !(self.port in [7883, 8443]))"
+                    -
+                      message: "logins would cross the network as plain text: use protocol https, or set acknowledgePlaintext: true"
+                      rule: "!has(self.protocol) || self.protocol == 'https' || (has(self.acknowledgePlaintext) && self.acknowledgePlaintext)"
+                    -
+                      message: "oidc needs externalURL: give the console's URL, to which the provider sends people back"
+                      rule: "!has(self.oidc) || has(self.externalURL)"
                 discovery:
                   default: "dns"
                   description: "How brokers find each other."
@@ -2613,6 +2817,11 @@ spec:
                   description: "How many MQTT clients are connected to all brokers."
                   format: "int64"
                   type: "integer"
+                consoleURLs:
+                  description: "Where the console's own port is: the Service of `spec.console`, or each broker in laptop mode."
+                  items:
+                    type: "string"
+                  type: "array"
                 endpoints:
                   description: "Where clients connect."
                   items:

@@ -128,7 +128,8 @@ pub(crate) fn cargo(root: &Path, arguments: &[&str]) -> Result<String> {
 
 impl Sources {
     fn read(folder: &Path) -> Result<Self> {
-        let (mut product, mut all) = (String::new(), String::new());
+        let script = fs::read_to_string(folder.join("build.rs")).unwrap_or_default();
+        let (mut product, mut all) = (script.clone(), script);
         for kind in ["src", "tests", "benches"].map(|kind| folder.join(kind)) {
             if !kind.is_dir() {
                 continue;

@@ -12,7 +12,11 @@ test("the overview", async ({ page }) => {
     (await cluster().post("/v1/metrics/history", { range_seconds: 300 })).series.connections[0] ?? 0;
   await expect.poll(first, { timeout: 540_000 }).toBeGreaterThan(200);
   await page.setViewportSize({ width: 1440, height: 940 });
-  await cluster().open(page, "/");
+  await cluster().post("/v1/accounts", { name: "on-call", role: "administrator", password: "only for a picture" });
+  await page.goto(cluster().url());
+  await page.getByLabel("Name").fill("on-call");
+  await page.getByLabel("Password").fill("only for a picture");
+  await page.keyboard.press("Enter");
   await expect(page.getByRole("figure", { name: "Messages" })).toBeVisible();
   await page.screenshot({ path: join(ROOT, "docs/console.png") });
 });
