@@ -41,7 +41,7 @@ impl Frames {
     }
 
     /// The message in this encoding; `None` if it can't be encoded so.
-    #[inline]
+    #[inline(always)]
     pub(super) fn frame(
         &mut self,
         now: Millis,

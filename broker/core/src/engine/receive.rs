@@ -136,31 +136,45 @@ impl Engine {
     }
 
     /// An error is the reason to disconnect the client.
+    #[inline(always)]
     fn handle(&mut self, now: Millis, id: ConnectionId, packet: &Packet<'_>) -> Result<(), Fault> {
-        let slot = slot_of(id);
-        // (A PUBLISH is refused where it finds no session.)
-        if !matches!(packet, Packet::Publish(_)) && self.connections.is_exchanging(id) {
-            self.handle_in_exchange(now, id, packet);
-            return Ok(());
+        match packet {
+            // It is refused where it finds no session.
+            Packet::Publish(publish) => self.handle_publish(now, id, publish),
+            _ if self.connections.is_exchanging(id) => {
+                self.handle_in_exchange(now, id, packet);
+                Ok(())
+            }
+            Packet::PubAck(ack) => self.handle_puback(now, slot_of(id), ack),
+            Packet::PubRec(ack) => self.handle_pubrec(now, slot_of(id), ack),
+            Packet::PubRel(ack) => {
+                self.proposals().handle_pubrel(slot_of(id), ack);
+                Ok(())
+            }
+            Packet::PubComp(ack) => self.handle_pubcomp(now, slot_of(id), ack),
+            _ => self.handle_rarer(now, id, packet),
         }
+    }
+
+    /// The packets that carry no message. They stay out of the loop over packets, which they would slow down.
+    #[inline(never)]
+    fn handle_rarer(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        packet: &Packet<'_>,
+    ) -> Result<(), Fault> {
         match packet {
             Packet::Connect(connect) => self.handle_connect(now, id, connect),
-            Packet::Publish(publish) => self.handle_publish(now, id, publish)?,
-            Packet::PubAck(ack) => self.handle_puback(now, slot, ack)?,
-            Packet::PubRec(ack) => self.handle_pubrec(now, slot, ack)?,
-            Packet::PubRel(ack) => self.proposals().handle_pubrel(slot, ack),
-            Packet::PubComp(ack) => self.handle_pubcomp(now, slot, ack)?,
             Packet::Subscribe(subscribe) => self.handle_subscribe(now, id, subscribe)?,
             Packet::Unsubscribe(unsubscribe) => self.handle_unsubscribe(now, id, unsubscribe),
             Packet::PingReq => {
-                self.outputs().send(slot, &Packet::PingResp);
+                self.outputs().send(slot_of(id), &Packet::PingResp);
             }
             Packet::Disconnect(disconnect) => self.handle_disconnect(now, id, disconnect)?,
             Packet::Auth(auth) => self.handle_auth(id, auth)?,
             // The decoder lets no server's packet through.
-            Packet::ConnAck(_) | Packet::SubAck(_) | Packet::UnsubAck(_) | Packet::PingResp => {
-                return Err(ReasonCode::ProtocolError.into());
-            }
+            _ => return Err(ReasonCode::ProtocolError.into()),
         }
         Ok(())
     }

@@ -257,16 +257,32 @@ impl Router {
     }
 
     /// The route of a topic. It is taken out, and comes back by [`Self::put_route`].
+    #[inline]
     pub(crate) fn take_route(&mut self, topic: &str, sessions: &Sessions) -> Box<Route> {
         let hash = hash_topic(topic);
-        let mut route = self.cache.take(hash);
+        let route = self.cache.take(hash);
+        if route.epoch == self.changes.epoch() && *route.topic == *topic {
+            return route;
+        }
+        self.renew(route, hash, topic, sessions)
+    }
+
+    /// Brings a cached route up to date, or makes it that of another topic.
+    #[inline(never)]
+    fn renew(
+        &mut self,
+        mut route: Box<Route>,
+        hash: u64,
+        topic: &str,
+        sessions: &Sessions,
+    ) -> Box<Route> {
         let epoch = self.changes.epoch();
         if *route.topic != *topic {
             route.topic = topic.into();
             (route.durable_version, route.feeds_version) = (None, 0);
             // The rules never change: once for each topic will do.
             route.is_acknowledged_at_once = self.durability.acknowledges_at_once(topic);
-        } else if route.epoch == epoch || self.changes.spare(route.epoch, topic) {
+        } else if self.changes.spare(route.epoch, topic) {
             route.epoch = epoch;
             return route;
         }

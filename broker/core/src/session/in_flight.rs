@@ -171,6 +171,7 @@ impl InFlight {
 
     /// Takes in a message of a durable session, whose place gives its identifier; what is sent
     /// again comes the same way.
+    #[inline]
     pub(crate) fn push_at(&mut self, packet_id: PacketId, qos: QoS) {
         self.push_entry(packet_id, awaits(qos));
     }

@@ -130,6 +130,7 @@ impl Session {
 
     /// Whether a message of the durable queue may go to the client. The state knows no rights, so it goes
     /// on queueing for a Subscription whose right was removed while the client was away.
+    #[inline]
     pub(crate) fn may_take_queued(&self, topic: &str) -> bool {
         let asked = self.durable.iter().flat_map(|view| &view.asked);
         let mut filters = self.subscriptions.iter().map(|one| &one.filter).chain(asked);
