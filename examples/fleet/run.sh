@@ -12,7 +12,7 @@ say "Three brokers start"
 cp -r "$example/manifests" .
 example-fleet users >manifests/users.yaml
 mqtt-operator local up -f manifests "${@:2}" >dunlin.log 2>&1 &
-await mqtt-operator local status --wait 60s
+await mqtt-operator local status --wait 5m
 mqtt-operator local get mqttcluster fleet -o json >cluster.json
 
 say "The devices connect"

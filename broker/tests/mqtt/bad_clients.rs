@@ -73,34 +73,51 @@ fn who_stops_reading_costs_a_queue_and_a_buffer_and_nobody_waits() {
     stuck.ping_behind_messages();
 }
 
-#[test]
-fn ten_thousand_half_finished_connections_cost_some_kilobytes_each_and_end_in_time() {
-    const COUNT: u64 = 10_000;
-    if !crate::support::may_open_many_files() {
-        return;
-    }
-    let broker = Broker::founded_with(|raw| {
-        raw.mqtt.connect_timeout_seconds = 15;
+const HALF_FINISHED: u64 = 10_000;
+
+fn with_connect_timeout(seconds: u16) -> Broker {
+    Broker::founded_with(|raw| {
+        raw.mqtt.connect_timeout_seconds = seconds;
         raw.listeners[0].limits.connections_per_second = 100_000;
-    });
-    let before = resident(&broker);
-    let mut bystander = Bystander::of(&broker);
+    })
+}
+
+/// Connections that send only the beginning of a CONNECT, while a bystander is served.
+fn half_finished(broker: &Broker, bystander: &mut Bystander) -> Vec<Client> {
     let beginning = &connect("half", Some("pump"), b"secret", true)[..20];
-    let mut half = Vec::new();
-    for number in 0..COUNT {
+    let open = |number| {
         let mut client = Client::plain(broker.process.listener("plain"));
         client.send(beginning);
-        half.push(client);
         if number % 100 == 0 {
             bystander.is_served();
         }
+        client
+    };
+    (0..HALF_FINISHED).map(open).collect()
+}
+
+/// The memory is read under a long timeout, since a busy machine takes its time to open them all.
+#[test]
+fn ten_thousand_half_finished_connections_cost_some_kilobytes_each_and_end_in_time() {
+    if !crate::support::may_open_many_files() {
+        return;
     }
+    let broker = with_connect_timeout(600);
+    let before = resident(&broker);
+    let mut bystander = Bystander::of(&broker);
+    let half = half_finished(&broker, &mut bystander);
     let open = || broker.metric(r#"listener_connections{listener="plain"}"#);
-    eventually("they are all there", || open() > COUNT);
+    eventually("they are all there", || open() > HALF_FINISHED);
     let grown = resident(&broker).saturating_sub(before);
-    assert!(grown < COUNT * 8 * KIB, "{grown} bytes for {COUNT} connections");
+    assert!(grown < HALF_FINISHED * 8 * KIB, "{grown} bytes for {HALF_FINISHED} connections");
     bystander.is_served();
+    drop((half, bystander, broker));
+
+    let broker = with_connect_timeout(15);
+    let mut bystander = Bystander::of(&broker);
+    let mut half = half_finished(&broker, &mut bystander);
     let mut late = broker.plain("late");
+    let open = || broker.metric(r#"listener_connections{listener="plain"}"#);
     eventually("they are gone", || open() <= 2);
     assert_eq!(broker.metric(r#"connects_total{outcome="refused"}"#), 0);
     late.ping();

@@ -59,6 +59,8 @@ pub fn main(args: &ClientsArgs) -> Result<()> {
     let program = binaries(args.binaries.as_deref())?.join("mqtt-broker");
     Brokers::on_loopback(&program, args.brokers.into(), 0, |brokers| {
         let (devices, target) = (args.sessions as usize, brokers.target(0, false, Version::V5)?);
+        // A broker is ready a moment before its listener is open.
+        until("the listener is open", || Ok(std::net::TcpStream::connect(target.address)?))?;
         let pids = brokers.nodes.iter().filter_map(|node| node.pid()).collect();
         let targets = vec![target.clone()];
         let mut fleet = Fleet::new(Settings { targets, pids, devices, at_once: AT_ONCE })?;

@@ -45,12 +45,14 @@ fn the_bridge_carries_both_ways_and_through_an_outage_of_mosquitto() {
 
 #[test]
 fn the_fleet_connects_gives_the_console_something_to_show_and_stops() -> Result<()> {
+    let _turn = turn();
     let (folder, log) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
     let mut command = Command::new(root().join("examples/fleet/run.sh"));
     command.arg(binaries()).arg(format!("--listener-port-base={}", test_kit::free_ports(8)));
     let mut fleet =
         Process::logged(command.env("TMPDIR", folder.path()), log.path())?.ending_in_order();
-    let wait = within(3 * DEADLINE).every(std::time::Duration::from_millis(500));
+    // The operator first makes the credentials of 264 users, which takes a starved machine a minute.
+    let wait = within(6 * DEADLINE).every(std::time::Duration::from_millis(500));
     let mut browser = fleet.until(wait, "a link", |fleet| Browser::with_link(&fleet.printed()))?;
     browser.log_in()?;
     for (path, body, part) in [
