@@ -82,7 +82,11 @@ test("a rule's SQL is edited, checked and tried on live traffic", async ({ page 
   await button(page, "Live traffic").click();
   await expect(row(page, '{"device":"fridge-lyon-05"')).toBeVisible();
   await expectUsable(page, "fleet-live-sql");
-  await page.getByRole("textbox", { name: "SQL" }).fill('SELECT FROM "a"');
+  // Typing over coloured text makes Chromium itself copy a style, which the Content-Security-Policy reports.
+  await page.getByRole("textbox", { name: "SQL" }).click();
+  await page.keyboard.press("ControlOrMeta+a");
+  await page.keyboard.press("Backspace");
+  await page.keyboard.insertText('SELECT FROM "a"');
   await expect(page.getByRole("alert")).toContainText("Line 1, column");
 });
 
