@@ -1,7 +1,8 @@
 //! What all tests and benchmarks share: waiting, processes, certificates, HTTP, optional programs,
-//! ports that no other test has, and stored data. IO.
+//! ports that no other test has, stored data, and small extensions. IO.
 
 pub mod certificates;
+pub mod guest;
 pub mod http;
 mod openssl;
 mod optional;
