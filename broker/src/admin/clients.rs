@@ -11,8 +11,8 @@ use broker_admin_api::{
     Disconnected, FoundClient, Gathered, Reason, SessionDeleted, path,
 };
 use broker_core::durable_sessions::{Operation, SHARDS};
-use broker_records::Actor;
 use broker_records::audit::{Note, cut};
+use broker_records::{Actor, Via};
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, oneshot};
@@ -200,7 +200,7 @@ async fn describe_any(
 
 /// Ends a connection. The broker that has it says so, and writes the audit entry.
 #[derive(Serialize, Deserialize)]
-struct Disconnect(DisconnectRequest);
+pub(super) struct Disconnect(pub(super) DisconnectRequest);
 
 impl Question for Disconnect {
     const NAME: &'static str = "clients/disconnect";
@@ -209,8 +209,13 @@ impl Question for Disconnect {
     async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<bool, Refusal> {
         let found = ask_each(context, |reply| Inspect::Disconnect(self.0.clone(), reply)).await?;
         if found.contains(&true) {
-            tracing::info!(client_id = ?self.0.client_id, "an administrator disconnected a client");
-            let detail = format!("disconnected the client {}", self.0.client_id);
+            let client_id = &self.0.client_id;
+            if actor.via == Via::Broker {
+                tracing::info!(?client_id, by = ?actor.name, "an extension disconnected a client");
+            } else {
+                tracing::info!(?client_id, "an administrator disconnected a client");
+            }
+            let detail = format!("disconnected the client {client_id}");
             crate::audit::acted(Note::action(actor.clone(), detail));
         }
         Ok(found.contains(&true))

@@ -17,6 +17,7 @@ mod cluster;
 mod console;
 mod definitions;
 mod drain;
+mod extensions;
 mod guard;
 mod history;
 mod live;
@@ -70,6 +71,7 @@ use broker_tls::TlsStore;
 use serve::{serve, serve_open};
 
 pub use crate::parts::AdminParts;
+pub(crate) use extensions::disconnect_for;
 pub use openapi::openapi;
 pub(crate) use permits::RequestPermits;
 pub(crate) use refusal::Refusal;

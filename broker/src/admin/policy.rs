@@ -6,18 +6,30 @@ use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{PolicyChangeApplied, Reason, path};
+use broker_extension::{ExtensionRecord, Piece};
+use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord};
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record};
-use broker_records::{Owner, Ownership, RecordKey};
+use broker_records::{Kind as _, Owner, Ownership, RecordKey};
+use broker_schema::SchemaRecord;
 
 use super::AdminContext;
 use super::caller::Caller;
 use super::refusal::Refusal;
 use super::route::{Answer, Body, Route, get, post};
-use crate::forwarding::records_in;
 use broker_cluster::records::SyncError;
 
 /// Longest body of a change: JSON is longer than the log's own form of it.
 pub(super) const CHANGE_BYTES_MAX: usize = 16 << 20;
+
+/// The kinds that can be read back. Other records hold hashes.
+const READABLE_KINDS: [&str; 6] = [
+    RuleRecord::KIND,
+    SinkRecord::KIND,
+    BridgeRecord::KIND,
+    SchemaRecord::KIND,
+    ExtensionRecord::KIND,
+    Piece::KIND,
+];
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -41,7 +53,7 @@ pub(super) fn routes() -> Vec<Route> {
             Administrator,
             path::POLICY_RECORDS,
             records,
-            "The records of rules, sinks, bridges and schemas.",
+            "The records of rules, sinks, bridges, schemas and extensions.",
         )
         .body_bytes_max(CHANGE_BYTES_MAX),
     ]
@@ -97,7 +109,6 @@ async fn owners(
     Ok(Json(foreign.collect()))
 }
 
-/// Only integrations and schemas can be read back. Other records hold hashes.
 async fn records(
     State(context): State<AdminContext>,
     body: Body<BTreeSet<RecordKey>>,
@@ -105,6 +116,6 @@ async fn records(
     let Json(keys) = body?;
     // The operator would delete a record that a lagging copy lacks.
     let policy = context.records.fresh().await?;
-    let asked = records_in(&policy).filter(|(_, record)| keys.contains(&record.key()));
-    Ok(Json(asked.map(|(_, record)| Record::Other(record.clone())).collect()))
+    let asked = keys.iter().filter(|key| READABLE_KINDS.contains(&key.kind_name()));
+    Ok(Json(asked.filter_map(|key| Some(Record::clone(policy.records().get(key)?))).collect()))
 }

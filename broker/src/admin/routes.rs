@@ -52,6 +52,7 @@ pub(super) fn table() -> impl Iterator<Item = Route> {
         super::cluster::routes(),
         super::definitions::routes(),
         super::drain::routes(),
+        super::extensions::routes(),
         super::history::routes(),
         super::login::routes(),
         super::membership::routes(),
@@ -78,6 +79,7 @@ pub(super) fn questions() -> Vec<Served> {
     let areas = [
         super::clients::questions(),
         super::certificates::questions(),
+        super::extensions::questions(),
         super::login::questions(),
         super::live::questions(),
         super::messages::questions(),

@@ -8,7 +8,7 @@ use broker_policy::realm::name_of;
 use broker_policy::record::{AccessKind, PRIORITY_UNSET};
 use broker_policy::{Client, Quotas, Record, Role, RoleAssignment, Settings};
 use broker_records::audit::{Event, Note};
-use broker_records::{Actor, Kind as _};
+use broker_records::{Actor, CONTENT_KIND, Kind as _};
 use broker_revocation::{Shard, SpentToken};
 use serde_json::{Map, Value};
 
@@ -27,7 +27,8 @@ pub(crate) fn note_of(
 ) -> Option<Note> {
     let key = new.or(old).filter(|_| old != new)?.key();
     // One only counts the commands. A fleet's tokens would push all else out of the trail.
-    if [broker_control::State::KIND, SpentToken::KIND].contains(&key.kind_name()) {
+    // The entry of an extension names its module, which may have 32 pieces.
+    if [broker_control::State::KIND, SpentToken::KIND, CONTENT_KIND].contains(&key.kind_name()) {
         return None;
     }
     let [before, after] = [old, new].map(|record| record.map(facts_of).unwrap_or_default());
@@ -68,6 +69,7 @@ pub fn facts_of(record: &Record) -> Vec<String> {
             shard.iter().flat_map(Shard::entries).map(ToString::to_string).collect()
         }
         Record::Other(other) if other.kind == "schema" => schema_facts(&fields(&other.body)),
+        Record::Other(other) if other.kind == "extension" => extension_facts(&fields(&other.body)),
         Record::Other(other) => {
             let fields = fields(&other.body);
             let fact = |name: &&str| Some(format!("{name} {}", fields.get(*name)?));
@@ -91,6 +93,35 @@ fn schema_facts(fields: &Map<String, Value>) -> Vec<String> {
     let words =
         words.into_iter().filter_map(|(of, word)| Some(format!("{of} {}", word?.as_str()?)));
     topics.chain(versions).chain(words).collect()
+}
+
+/// The module and what it may do. A setting may be a secret, so none is shown.
+fn extension_facts(fields: &Map<String, Value>) -> Vec<String> {
+    let [spec, module] = ["spec", "module"].map(|name| fields.get(name).unwrap_or(&Value::Null));
+    let each = |label: &str, value: &Value| -> Vec<String> {
+        match value {
+            Value::Bool(true) => vec![label.to_owned()],
+            Value::String(text) => vec![format!("{label} {text}")],
+            Value::Number(number) if number.as_u64() != Some(0) => {
+                vec![format!("{label} {number}")]
+            }
+            Value::Array(items) => {
+                items.iter().filter_map(Value::as_str).map(|it| format!("{label} {it}")).collect()
+            }
+            _ => Vec::new(),
+        }
+    };
+    let shown = [
+        ("module", &module["sha256"]),
+        ("hook", &module["hooks"]),
+        ("topic", &spec["topics"]),
+        ("event", &spec["events"]),
+        ("on failure", &spec["on_failure"]),
+        ("order", &spec["order"]),
+    ];
+    let grants = spec["allow"].as_object().into_iter().flatten();
+    let grants = grants.flat_map(|(name, value)| each(&format!("allow {name}"), value));
+    shown.into_iter().flat_map(|(label, value)| each(label, value)).chain(grants).collect()
 }
 
 fn client_facts(client: &Client) -> Vec<String> {
@@ -158,7 +189,14 @@ fn hidden_changes(old: &Record, new: &Record) -> Vec<String> {
             set([(is_new, "password changed")]).collect()
         }
         (Record::Other(old), Record::Other(new)) if new.kind != Shard::KIND => {
-            let (old, new) = (fields(&old.body), fields(&new.body));
+            let [old, new] = [old, new].map(|record| {
+                let mut fields = fields(&record.body);
+                // The keys of an extension are one level down.
+                match fields.get_mut("spec").filter(|_| record.kind == "extension") {
+                    Some(Value::Object(spec)) => std::mem::take(spec),
+                    _ => fields,
+                }
+            });
             let mut names: BTreeSet<&str> = old.keys().chain(new.keys()).map(|k| &**k).collect();
             names.retain(|name| old.get(*name) != new.get(*name) && !OPEN_FIELDS.contains(name));
             names.into_iter().map(|name| format!("{name} changed")).collect()
@@ -210,6 +248,7 @@ fn joined(mut differences: Vec<String>) -> String {
 mod tests {
     use broker_policy::{Acl, AclType};
     use broker_records::{Opaque, Via};
+    use serde_json::json;
 
     use super::*;
 
@@ -231,6 +270,23 @@ mod tests {
         assert_eq!(to(&["b", &"x".repeat(9_000), "c"]).unwrap(), format!("{expected}; 1 more"));
         assert_eq!(to(&["b", "a"]).unwrap(), "order changed");
         assert_eq!(to(&["a", "b"]), None);
+    }
+
+    #[test]
+    fn an_extension_shows_its_module_and_grants_but_no_setting_and_no_code() {
+        let record = |kind: &str, body: Value| {
+            Record::Other(Opaque { kind: kind.into(), name: "e".into(), body: body.to_string() })
+        };
+        let extension = |digest: &str, key: &str| {
+            let allow = json!({"log": false, "http": ["a"], "store_bytes": 0});
+            let spec = json!({"settings": {"key": key}, "allow": allow});
+            record("extension", json!({"spec": spec, "module": {"sha256": digest}}))
+        };
+        let (old, new) = (extension("01", "hunter2"), extension("02", "hunter3"));
+        assert_eq!(detail(None, Some(&old)).unwrap(), "+module 01; +allow http a");
+        let expected = "settings changed; +module 02; -module 01";
+        assert_eq!(detail(Some(&old), Some(&new)).unwrap(), expected);
+        assert_eq!(detail(None, Some(&record(CONTENT_KIND, json!({})))), None);
     }
 
     #[test]

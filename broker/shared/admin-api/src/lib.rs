@@ -20,6 +20,7 @@ mod clients;
 mod cluster;
 mod drain;
 mod error;
+mod extensions;
 mod gathered;
 mod history;
 mod listed_client;
@@ -67,6 +68,10 @@ pub use cluster::{
 };
 pub use drain::{DrainRequest, DrainStatus};
 pub use error::{ErrorBody, LeaderHint, Reason};
+pub use extensions::{
+    ExtensionBounds, ExtensionDetail, ExtensionLevel, ExtensionLine, ExtensionList,
+    ExtensionOnBroker, ExtensionRequest, ExtensionSummary, ExtensionTally,
+};
 pub use gathered::{Gathered, SilentBroker};
 pub use history::{HistoryRequest, HistorySeries, MetricsHistory};
 pub use listed_client::ListedClient;
@@ -75,8 +80,8 @@ pub use login::{
     LoginMethods, LoginRequest, OidcCallback, PasswordRequest,
 };
 pub use message_way::{
-    MessageWay, WayCounts, WayIntegration, WayIntegrationOutcome, WayOutcome, WayReceiver,
-    WayRequest, WayRetained, WayRight,
+    MessageWay, WayCounts, WayExtension, WayIntegration, WayIntegrationOutcome, WayOutcome,
+    WayReceiver, WayRequest, WayRetained, WayRight,
 };
 pub use moves::{MoveRequest, MoveStatus};
 pub use node_id::{NodeId, NodeIdError};

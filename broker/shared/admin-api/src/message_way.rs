@@ -48,6 +48,12 @@ pub struct MessageWay {
     /// What the topic's schemas make of the message, in words; `null` if it has none.
     #[serde(default)]
     pub schemas: Option<String>,
+    /// The extensions whose hook `publish` sees the message, in their order.
+    #[serde(default)]
+    pub extensions: Vec<WayExtension>,
+    /// The extensions whose hook `deliver` has the last word for each receiver. They are not asked.
+    #[serde(default)]
+    pub deliver_hooks: Vec<String>,
     /// Why nobody gets or keeps the message, in words.
     pub drop_reason: Option<String>,
     /// How long the message is held. Everything below is as if it were due now.
@@ -70,6 +76,17 @@ pub struct WayRight {
     /// The decision.
     pub allowed: bool,
     /// What decided, in words.
+    pub why: String,
+}
+
+/// An extension that sees the message as it enters.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WayExtension {
+    /// Its name.
+    pub name: String,
+    /// Whether the message goes on.
+    pub passes: bool,
+    /// What it does, in words.
     pub why: String,
 }
 

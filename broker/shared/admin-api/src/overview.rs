@@ -50,7 +50,7 @@ pub struct Problem {
     pub severity: ProblemSeverity,
     /// The kind of thing that it is about.
     pub subject: ProblemSubject,
-    /// That thing's name, if it is about one broker, source, integration, schema or object.
+    /// That thing's name, if it is about one broker, source, integration, schema, extension or object.
     pub name: Option<String>,
     /// One line.
     pub title: String,
@@ -92,6 +92,8 @@ pub enum ProblemSubject {
     Bridge,
     /// A schema.
     Schema,
+    /// An extension.
+    Extension,
     /// Clients that lose messages.
     Clients,
     /// An object that the operator manages.

@@ -18,7 +18,8 @@ pub const POLICY_BUCKETS: &str = "/v1/policy/buckets";
 pub const POLICY_CHANGES: &str = "/v1/policy/changes";
 /// `POST` a list of record keys: owner and origin of those that others than the operator own.
 pub const POLICY_OWNERS: &str = "/v1/policy/owners";
-/// `POST` a list of record keys: the records of those that name a rule, a sink or a bridge.
+/// `POST` a list of record keys: the records of those that name a rule, a sink, a bridge, a schema,
+/// an extension or a piece of its module.
 pub const POLICY_RECORDS: &str = "/v1/policy/records";
 /// `POST` [`crate::BootstrapRequest`]: [`crate::MembershipChanged`]. On the one broker that founds
 /// the cluster.
@@ -197,3 +198,7 @@ pub const SCHEMAS_ASYNCAPI: &str = "/v1/schemas/asyncapi";
 pub const FLAGGED_LIST: &str = "/v1/schemas/flagged/list";
 /// `POST` [`crate::FlaggedRequest`]: [`crate::DeadLettersTaken`].
 pub const FLAGGED_DISCARD: &str = "/v1/schemas/flagged/discard";
+/// `GET`: a gathered [`crate::ExtensionList`].
+pub const EXTENSIONS: &str = "/v1/extensions";
+/// `POST` [`crate::ExtensionRequest`]: a gathered [`crate::ExtensionDetail`].
+pub const EXTENSION: &str = "/v1/extensions/read";

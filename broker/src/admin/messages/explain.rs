@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::{
-    Gathered, MessageWay, WayCounts, WayIntegrationOutcome, WayRequest, WayRetained, WayRight,
+    Gathered, MessageWay, WayCounts, WayExtension, WayIntegrationOutcome, WayRequest, WayRetained,
+    WayRight,
 };
 use broker_cluster::threads::Clock;
 use broker_core::engine::Admission;
@@ -21,6 +22,7 @@ use super::content::{check_topic, packet, payload, qos};
 use super::receivers::Receivers;
 use super::{AdminContext, Refusal, invalid, on_any_worker, on_worker};
 use crate::admin::access::{Login, login};
+use crate::admin::extensions::at_delivery;
 use crate::admin::paging::limit;
 use crate::admin::peers::{Question, everywhere};
 use crate::admin::route::{Answer, Body};
@@ -79,8 +81,11 @@ pub(super) async fn explain(
     let message =
         Message::new(&packet(&admission.topic, qos, request.retain, &bytes), Millis::NEVER);
     let message = message.map_err(|error| invalid(error.to_string()))?;
-    let Some(message) = at_gate(&context, &request, username.clone(), message, &mut way).await?
-    else {
+    let message = match at_gate(&context, &request, username.clone(), message, &mut way).await? {
+        Some(it) => at_extensions(&context, &request, username.as_deref(), it, &mut way).await,
+        None => None,
+    };
+    let Some(message) = message else {
         return Ok(Json(Gathered { answer: way, silent: Vec::new() }));
     };
     let bytes = message.publish().map_or(&[][..], |publish| publish.payload);
@@ -97,6 +102,10 @@ pub(super) async fn explain(
     };
     let Gathered { answer: (found, counts), silent } = receivers.find(&context, &actor).await?;
     (way.receivers, way.more, way.counts) = (found.items, found.more, counts);
+    if counts.delivered + counts.queued > 0 {
+        let topic = message.topic().to_owned();
+        way.deliver_hooks = spawn_blocking(move || at_delivery(&policy, &topic)).await?;
+    }
     let stamp = Stamp::of(Clock::start().now(), &request.client_id, username.as_deref());
     let stamp = Stamp { node: context.links.node_id(), ..stamp };
     let (integrations, runs_sql) = (context.integrations, request.payload_base64.is_some());
@@ -140,6 +149,26 @@ async fn at_gate(
     way.drop_reason = words.clone().filter(|_| message.is_none());
     way.schemas = words;
     Ok(message)
+}
+
+/// Adds what the hooks `publish` do to the way. Returns the message that goes on.
+async fn at_extensions(
+    context: &AdminContext,
+    request: &WayRequest,
+    username: Option<&str>,
+    message: Message,
+    way: &mut MessageWay,
+) -> Option<Message> {
+    let has_payload = request.payload_base64.is_some();
+    let tried = context.extensions.try_publish(&request.client_id, username, message, has_payload);
+    let (steps, message) = tried.await;
+    let steps = steps.into_iter().map(|(name, why)| WayExtension { name, passes: true, why });
+    way.extensions = steps.collect();
+    if let Some(last) = way.extensions.last_mut().filter(|_| message.is_none()) {
+        last.passes = false;
+        way.drop_reason = Some(format!("extension {}: {}", last.name, last.why));
+    }
+    message
 }
 
 /// The number and the name of the publisher's listener.

@@ -1,6 +1,6 @@
-//! The problems of rules, sinks, bridges and schemas. Pure.
+//! The problems of rules, sinks, bridges, schemas and extensions. Pure.
 
-use broker_admin_api::IntegrationKind::{Bridge, Rule, Schema, Sink};
+use broker_admin_api::IntegrationKind::{Bridge, Extension, Rule, Schema, Sink};
 use broker_admin_api::ProblemSeverity::{Critical, Warning};
 use broker_admin_api::{IntegrationState, IntegrationStatus, Problem, ProblemSubject, QueueStatus};
 
@@ -73,6 +73,28 @@ pub(super) fn broken_schemas(all: &[IntegrationStatus]) -> Vec<Problem> {
     all.iter().filter(|status| status.kind == Schema).filter_map(one).collect()
 }
 
+/// Extensions that a broker has paused or can't load, or whose events are lost.
+pub(super) fn broken_extensions(all: &[IntegrationStatus]) -> Vec<Problem> {
+    let one = |status: &IntegrationStatus| {
+        let is_paused = status.extension.as_ref().is_some_and(|tally| tally.is_paused);
+        let (what, next_step) = match status.state {
+            IntegrationState::Failed if is_paused => (
+                "is paused",
+                "Read its last failure and its log. Then correct its module, or raise its limits.",
+            ),
+            IntegrationState::Failed => {
+                ("can't be loaded", "Correct its module, settings or secrets, or undo the edit.")
+            }
+            _ => return failure(status),
+        };
+        let (subject, name) = subject(status);
+        let detail = status.problem.as_deref().map(cause).unwrap_or_default();
+        let texts = [&format!("{name} {what}"), &detail, next_step];
+        Some(problem(Critical, subject, Some(&status.name), texts))
+    };
+    all.iter().filter(|status| status.kind == Extension).filter_map(one).collect()
+}
+
 /// Schemas that have just failed a message. `now` is in Unix seconds.
 pub(super) fn failed_messages(all: &[IntegrationStatus], now: i64) -> Vec<Problem> {
     let one = |status: &IntegrationStatus| {
@@ -101,6 +123,7 @@ fn subject(IntegrationStatus { kind, name, .. }: &IntegrationStatus) -> (Problem
         Sink => (ProblemSubject::Sink, format!("Sink {name}")),
         Bridge => (ProblemSubject::Bridge, format!("Bridge {name}")),
         Schema => (ProblemSubject::Schema, format!("Schema {name}")),
+        Extension => (ProblemSubject::Extension, format!("Extension {name}")),
         _ => (ProblemSubject::Rule, format!("Rule {name}")),
     }
 }

@@ -52,6 +52,7 @@ impl Facts<'_> {
             self.sources(),
             self.certificate_files(),
             integrations::broken_schemas(&all),
+            integrations::broken_extensions(&all),
             integrations::failures(&all),
             Vec::from_iter(self.losses()),
             self.findings(),

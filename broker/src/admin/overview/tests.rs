@@ -165,3 +165,22 @@ fn a_schemas_failure_is_a_problem_for_five_minutes() {
         assert_eq!(judge(&reports, &[]).1, titles);
     }
 }
+
+#[test]
+fn an_extension_that_one_broker_has_paused_or_cannot_load_is_a_problem() {
+    let status = |state: &str, is_paused: bool| {
+        let tally = json!({"is_paused": is_paused});
+        let status = json!({"kind": "extension", "name": "e", "state": state, "extension": tally});
+        vec![serde_json::from_value::<IntegrationStatus>(status).unwrap()]
+    };
+    for (state, is_paused, titles) in [
+        ("Failed", true, &["Extension e is paused"][..]),
+        ("Failed", false, &["Extension e can't be loaded"]),
+        ("Starting", false, &[]),
+    ] {
+        let mut reports = cluster(3);
+        reports[0].status.integrations = status("Running", false);
+        reports[1].status.integrations = status(state, is_paused);
+        assert_eq!(judge(&reports, &[]).1, titles);
+    }
+}
