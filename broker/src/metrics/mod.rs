@@ -6,6 +6,7 @@
 
 mod cluster;
 mod enrolment;
+mod extensions;
 mod forwarded;
 mod hub;
 mod limits;
@@ -62,6 +63,7 @@ impl Metrics {
         self.revocation_checks(&mut page)?;
         self.forwarded(&mut page)?;
         self.schemas(&mut page)?;
+        self.extensions(&mut page)?;
         enrolment::write(&mut page)?;
         Ok(page)
     }

@@ -4,7 +4,10 @@ use std::collections::HashMap;
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{Bucket, Histogram, Metric, MetricFamily, MetricType};
-use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
+use prometheus::{
+    CounterVec, GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
+    TextEncoder,
+};
 
 use broker_process::latency::{BOUNDS_MICROS, LatencyCounts};
 
@@ -86,6 +89,34 @@ impl Page {
                 let family = IntGaugeVec::new(options, &labels)?;
                 for (value, number) in values {
                     family.get_metric_with_label_values(&value)?.set(signed(number));
+                }
+                self.add(family)
+            }
+        }
+    }
+
+    /// The same for numbers with a fraction, or for gauges below zero.
+    pub(super) fn real<'a, const N: usize>(
+        &mut self,
+        kind: Kind,
+        name: &str,
+        help: &str,
+        labels: [&str; N],
+        values: impl Iterator<Item = ([&'a str; N], f64)>,
+    ) -> Written {
+        let options = Opts::new(format!("{PREFIX}{name}"), help);
+        match kind {
+            Kind::Counter => {
+                let family = CounterVec::new(options, &labels)?;
+                for (value, number) in values {
+                    family.get_metric_with_label_values(&value)?.inc_by(number);
+                }
+                self.add(family)
+            }
+            Kind::Gauge => {
+                let family = GaugeVec::new(options, &labels)?;
+                for (value, number) in values {
+                    family.get_metric_with_label_values(&value)?.set(number);
                 }
                 self.add(family)
             }

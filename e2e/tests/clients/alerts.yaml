@@ -298,3 +298,20 @@
   minute: 12
   fires: [MqttSchemaBroken]
   quiet: [MqttSchemaFailures]
+
+- name: some calls of an extension keep failing on one broker
+  series:
+    - 0 extension_failures_total{extension="modbus"} 0+3x20
+    - 1 extension_failures_total{extension="modbus"} 0x20
+    - 0,1 extension_up{extension="modbus"} 1x20
+  minute: 12
+  fires: [MqttExtensionFailures]
+  quiet: [MqttExtensionDown]
+- name: one broker can't load an extension, and failures have ended
+  series:
+    - 0,1 extension_failures_total{extension="modbus"} 0 5 9x18
+    - 0 extension_up{extension="modbus"} 0x20
+    - 1 extension_up{extension="modbus"} 1x20
+  minute: 12
+  fires: [MqttExtensionDown]
+  quiet: [MqttExtensionFailures]

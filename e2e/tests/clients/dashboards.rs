@@ -160,6 +160,17 @@ async fn check(prometheus: &Prometheus, up: &LocalUp) -> Result<()> {
     prometheus.first(r#"mqtt_broker_durable_queue_age_seconds{client="away"} > 0"#).await.map(drop)
 }
 
+/// An extension whose hook `publish` returns 0, and the ConfigMap with its module.
+fn extension() -> String {
+    let module = "AGFzbQEAAAABBQFgAAF/AwIBAAUDAQABByoDBm1lbW9yeQIADGR1bmxpbl9hYmlfMQAADmR1\
+                  bmxpbl9wdWJsaXNoAAAKBgEEAEEACw==";
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "passes"},
+        "binaryData": {"module.wasm": module}});
+    let spec = json!({"clusterRef": {"name": "fleet"}, "topics": ["extended"],
+        "module": {"configMapRef": {"name": "passes", "key": "module.wasm"}}});
+    format!("{map}\n---\n{}\n", e2e::archives::manifest("MqttExtension", "passes", spec))
+}
+
 #[test]
 fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     if !test_kit::has(&["prometheus"]) {
@@ -183,6 +194,7 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
         "versions": [{"version": 1, "jsonSchema": {"type": "object"}}]});
     let schema = e2e::archives::manifest("MqttSchema", "any", schema);
     std::fs::write(manifests.join("schema.yaml"), schema.to_string())?;
+    std::fs::write(manifests.join("extension.yaml"), extension())?;
     let (operator, address) =
         (binaries().join("mqtt-operator"), test_kit::free_address().to_string());
     let up = LocalUp::start_with(&operator, &manifests, &state, &["--http-listen", &address])?;

@@ -77,6 +77,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
         + "{{ with $labels.check }}, {{ . }} of {{ $labels.scope }}{{ end }}"
         + "{{ with $labels.kind }}, {{ . }} {{ $labels.name }}{{ end }}"
         + "{{ with $labels.schema }}, schema {{ . }}{{ end }}"
+        + "{{ with $labels.extension }}, extension {{ . }}{{ end }}"
         + "{{ with $labels.reason }}, reason {{ . }}{{ end }}";
     let mut alerts = Vec::new();
     if subject.is_founded {
@@ -92,6 +93,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     alerts.extend(revocation_checks());
     alerts.extend(integrations());
     alerts.extend(schemas());
+    alerts.extend(extensions());
     let rules = alerts.into_iter().map(|alert| {
         let expression =
             alert.expression.replace("$brokers", &brokers).replace("$cluster", &cluster);
@@ -374,6 +376,27 @@ fn schemas() -> [Alert; 2] {
             expression: "min by (schema) (mqtt_broker_schema_up{$brokers}) == 0".into(),
             pending_seconds: MINUTE,
             summary: "A broker can't compile a schema, and may refuse all its messages.",
+        },
+    ]
+}
+
+fn extensions() -> [Alert; 2] {
+    [
+        Alert {
+            name: "MqttExtensionFailures",
+            severity: WARNING,
+            expression:
+                "sum by (extension) (rate(mqtt_broker_extension_failures_total{$brokers}[5m])) > 0"
+                    .into(),
+            pending_seconds: 10 * MINUTE,
+            summary: "Calls of an extension keep failing.",
+        },
+        Alert {
+            name: "MqttExtensionDown",
+            severity: CRITICAL,
+            expression: "min by (extension) (mqtt_broker_extension_up{$brokers}) == 0".into(),
+            pending_seconds: MINUTE,
+            summary: "A broker has paused an extension or can't load it, and may refuse clients.",
         },
     ]
 }
