@@ -10,11 +10,29 @@ const FORMATS = {
   avro: { type: "record", name: "Flow", fields: [{ name: "litres", type: "int" }] },
 };
 
+/**
+ * (module (import "dunlin" "log" (func $log (param i32 i32 i32) (result i32)))
+ *   (memory (export "memory") 1) (data (i32.const 0) "<b>seen</b>") (func (export "dunlin_abi_1"))
+ *   (func (export "dunlin_publish") (result i32)
+ *     (drop (call $log (i32.const 1) (i32.const 0) (i32.const 11))) (i32.const 1)))
+ */
+const LOGS_AND_REFUSES =
+  "AGFzbQEAAAABDwNgA39/fwF/YAABf2AAAAIOAQZkdW5saW4DbG9nAAADAwICAQUDAQABByoDBm1lbW9yeQIADGR1bmxpbl9hYmlfMQABDmR1bmxpbl9wdWJsaXNoAAIKEgICAAsNAEEBQQBBCxAAGkEBCwsRAQBBAAsLPGI+c2VlbjwvYj4=";
+
+const GUARD = {
+  module: { configMapRef: { name: "guard", key: "module.wasm" } },
+  topics: ["guarded/#"],
+  settings: { password: "hunter2" },
+  allow: { log: true },
+};
+
 const cluster = withCluster(async (cluster) => {
   const schemas = Object.entries(FORMATS).map(([name, definition]) =>
     manifest("MqttSchema", name, { topics: [`flow/${name}`], versions: [{ version: 1, [name]: definition }] }),
   );
-  await cluster.start({}, schemas.join(""));
+  const binaryData = { "module.wasm": LOGS_AND_REFUSES };
+  const module = JSON.stringify({ apiVersion: "v1", kind: "ConfigMap", metadata: { name: "guard" }, binaryData });
+  await cluster.start({}, [...schemas, `---\n${module}\n`, manifest("MqttExtension", "guard", GUARD)].join(""));
   await cluster.addUser();
 });
 
@@ -187,4 +205,25 @@ test("payloads of Protobuf, Avro and Sparkplug B are shown decoded", async ({ pa
 test("the way of a message names the field that a schema refuses", async ({ page }) => {
   await cluster().open(page, "/explain?user=device&topic=flow/protobuf&payload=hi");
   await expect(card(page, "Its way")).toContainText(/schema protobuf: .*Nobody gets it/s);
+});
+
+test("an extension shows its calls and its place in a message's way, and only an operator its log", async ({
+  page,
+}) => {
+  await cluster().open(page, "/extensions", "viewer");
+  await expect(row(page, "guard")).toContainText(/Running\s*publish/);
+  const client = await cluster().connect("intruder", {}, 1);
+  await retried(() => expect(client.publishAsync("guarded/door", "x", { qos: 1 })).rejects.toThrow(/Not authorized/));
+  await expect(row(page, "guard")).toContainText(/\d [µm]?s/);
+  await expectUsable(page, "extensions");
+  await row(page, "guard").getByRole("link").click();
+  await expect(card(page, "Log")).toContainText("needs the role operator");
+  await expect(card(page, "Settings")).toContainText(/guarded\/#.*write to the log.*password/s);
+  await expect(page.getByRole("main")).not.toContainText(/hunter2|<b>/);
+  await cluster().open(page, "/extension?name=guard", "operator");
+  const read = () => card(page, "Log").getByRole("button", { name: /Show the log|Read again/ });
+  await repeatUntil(() => read().click(), row(card(page, "Log"), /fleet-1\s*info\s*<b>seen<\/b>/));
+  await expectUsable(page, "extension");
+  await cluster().open(page, "/explain?user=device&topic=guarded/door&payload=hi");
+  await expect(card(page, "Its way")).toContainText(/The extension guard sees it.*Nobody gets it/s);
 });

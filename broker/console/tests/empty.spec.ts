@@ -28,6 +28,7 @@ const SCREENS = {
   "/schemas/try": "temperature is above the maximum of 200",
   "/rules": "No rules, sinks or bridges",
   "/integration?name=none": "There is no such rule",
+  "/extensions": "No extensions",
   "/certificates?role=client": "No certificates",
   "/certificates/revoked": "No revoked certificates",
   "/audit?search=nobody": "No entries",

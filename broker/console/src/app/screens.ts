@@ -8,6 +8,8 @@ import { Bans } from "../screens/clients/Bans";
 import { Client } from "../screens/clients/Client";
 import { Clients } from "../screens/clients/Clients";
 import { Events, Flapping } from "../screens/clients/Events";
+import { Extension } from "../screens/extensions/Extension";
+import { ExtensionList } from "../screens/extensions/ExtensionList";
 import { Overview } from "../screens/Overview";
 import { Check } from "../screens/rights/Check";
 import { RecordPage } from "../screens/rights/Record";
@@ -102,6 +104,14 @@ export const SECTIONS: Section[] = [
       { path: "/rules", tab: "Rules, sinks and bridges", screen: Integrations },
       { path: "/rules/try", tab: "Try SQL", screen: Trial },
       { path: "/integration", screen: Integration },
+    ],
+  },
+  {
+    title: "Extensions",
+    icon: "plug",
+    views: [
+      { path: "/extensions", tab: "Extensions", screen: ExtensionList },
+      { path: "/extension", screen: Extension },
     ],
   },
   {

@@ -42,6 +42,7 @@ function placeOf({ subject, name }: Schemas["Problem"]): string | undefined {
     return name ? href("/integration", { kind: subject, name }) : href("/rules");
   }
   if (subject === "schema") return name ? href("/schema", { name }) : href("/schemas");
+  if (subject === "extension") return name ? href("/extension", { name }) : href("/extensions");
   if (subject === "certificate") return href("/certificates");
   return subject === "clients" ? href("/clients", { order: "drops" }) : undefined;
 }

@@ -36,6 +36,13 @@ export function duration(seconds: number): string {
   return days < 1000 ? `${days} days` : `${Math.round(days / 365.25)} years`;
 }
 
+/** A time in microseconds, such as `2.5 µs` or `40 ms`. */
+export function micros(value: number): string {
+  if (value >= 90e6) return duration(value / 1e6);
+  if (value >= 999_500) return `${short(value / 1e6)} s`;
+  return value >= 999.5 ? `${short(value / 1000)} ms` : `${short(value)} µs`;
+}
+
 export function relative(atMs: number, nowMs = Date.now()): string {
   const seconds = (atMs - nowMs) / 1000;
   if (Math.abs(seconds) < 2) return "now";

@@ -12,6 +12,7 @@ import { Card } from "../../ui/Layout";
 import { Empty, Loaded } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { ClientLink, Name, Sentence, Tag, type Tone } from "../../ui/Text";
+import { ExtensionLink } from "../extensions/ExtensionList";
 
 type Way = Schemas["GatheredMessageWay"];
 
@@ -97,6 +98,9 @@ function Step({ tone, title, why }: { tone: Tone; title: ComponentChildren; why?
 
 function Steps({ way }: { way: Way }) {
   const { right, rewritten_topic, delay_seconds, retained, drop_reason, counts } = way;
+  // A broker of an older version names no extensions.
+  const { extensions = [], deliver_hooks = [] } = way;
+  const isExplained = [right.why, way.schemas].includes(drop_reason) || extensions.some(({ passes }) => !passes);
   const outcomes = Object.entries(counts).filter(([, number]) => number > 0);
   return (
     <Card title="Its way">
@@ -119,6 +123,18 @@ function Steps({ way }: { way: Way }) {
         {way.schemas && (
           <Step tone={way.schemas === drop_reason ? "bad" : "info"} title="Its topic has a schema" why={way.schemas} />
         )}
+        {extensions.map(({ name, passes, why }) => (
+          <Step
+            key={name}
+            tone={passes ? "info" : "bad"}
+            title={
+              <>
+                The extension <ExtensionLink name={name} /> sees it
+              </>
+            }
+            why={why}
+          />
+        ))}
         {delay_seconds != null && <Step tone="info" title={`It waits for ${duration(delay_seconds)}`} />}
         {retained && <Step tone={retained === "refused" ? "warn" : "good"} title={RETAINED[retained]} />}
         {way.integrations.map(({ kind, name, outcome, why }) => (
@@ -139,13 +155,19 @@ function Steps({ way }: { way: Way }) {
             title={`Receivers: ${outcomes.map(([outcome, number]) => `${count(number)} ${outcome}`).join(", ")}`}
           />
         )}
-        {drop_reason && (
+        {deliver_hooks.map((name) => (
           <Step
-            tone="bad"
-            title="Nobody gets it"
-            why={[right.why, way.schemas].includes(drop_reason) ? undefined : drop_reason}
+            key={name}
+            tone="info"
+            title={
+              <>
+                The extension <ExtensionLink name={name} /> has the last word
+              </>
+            }
+            why="Its hook `deliver` may change or withhold the message for each receiver."
           />
-        )}
+        ))}
+        {drop_reason && <Step tone="bad" title="Nobody gets it" why={isExplained ? undefined : drop_reason} />}
       </ol>
     </Card>
   );
