@@ -30,7 +30,7 @@ BROWSER  = BINARIES=$(abspath $(or $(BINARIES),$(TARGET)/debug)) CHROMIUM=$${CHR
 # What `cargo clippy` does, for any command of cargo. So rustdoc takes the crates that clippy has checked.
 LINTED   = RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings $(CARGO)
 # The parts of `make verify`.
-CHECKS := $(addprefix check-,format clippy console without-drivers rustdoc tree licences charts workflows)
+CHECKS := $(addprefix check-,format clippy console without-drivers rustdoc tree licences charts workflows go)
 
 .PHONY: $(CHECKS) help build run example-fleet example-pipeline example-bridge example-schemas test test-console screenshot test-tools test-previous test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
 
@@ -68,7 +68,7 @@ screenshot: ## the README's picture of the console, from the example's fleet
 $(CONSOLE)/node_modules: $(CONSOLE)/package-lock.json
 	npm ci --silent --ignore-scripts --prefix $(CONSOLE) && touch $@
 
-test-tools: ## fetch Paho, MQTT.js, encoders of Protobuf and Avro, a login service and Kafka for the tests that use them
+test-tools: ## fetch Paho, MQTT.js, encoders of Protobuf and Avro, a login service, AssemblyScript and Kafka for the tests that use them
 	./e2e/tools.sh
 
 test-previous: ## build the previous version once, and test upgrades from it
@@ -145,6 +145,9 @@ check-charts:
 	./charts/golden.sh --check
 check-workflows:
 	@if command -v actionlint >/dev/null; then actionlint; else echo "actionlint is not installed: .github was not checked"; fi
+check-go:
+	@if command -v go >/dev/null; then cd examples/extension-login && ! gofmt -d . | grep . && GOOS=wasip1 GOARCH=wasm go vet -trimpath; \
+	else echo "go is not installed: examples/extension-login was not checked"; fi
 
 fix: ## format, and write the generated files anew
 	$(CARGO) fmt --all

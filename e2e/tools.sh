@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# `make test-tools`: fetches the clients and servers that come from PyPI, npm and Maven Central, into the user's cache folder.
+# `make test-tools`: fetches the clients, servers and compilers that come from PyPI, npm and Maven Central, into the user's cache folder.
 # What is there already stays. What lacks its package manager is skipped.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+wildcards=$PWD/examples/extension-no-wildcards
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/dunlin/tools
 mkdir -p "$tools"
 status=0
@@ -24,6 +25,7 @@ fetch() {
 
 fetch_python() { python3 -m venv . && echo "$1" >requirements.txt && bin/pip install --quiet --disable-pip-version-check -r requirements.txt; }
 fetch_node() { echo "$1" >package.json && npm install --no-audit --no-fund --silent; }
+fetch_assemblyscript() { cp "$wildcards"/package*.json . && npm ci --ignore-scripts --no-audit --no-fund --silent; }
 fetch_kafka() {
 	echo "<project><modelVersion>4.0.0</modelVersion><groupId>dunlin</groupId><artifactId>tests</artifactId><version>0</version>
 		<dependencies><dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>$1</version>
@@ -34,5 +36,6 @@ fetch_kafka() {
 # grpcio-tools brings protoc and Python's protobuf.
 fetch python python3 $'paho-mqtt>=2.1,<3\ngrpcio-tools>=1.70,<2\navro>=1.12,<2'
 fetch node npm "$(cat e2e/node/package.json)"
+fetch assemblyscript npm "$(cat "$wildcards/package-lock.json")"
 fetch kafka mvn 4.4.0
 exit $status

@@ -18,6 +18,8 @@ jobs:
       with: {fetch-depth: 0, persist-credentials: false}
     - uses: mamba-org/setup-micromamba@v2
       with: {environment-name: ci, create-args: kubernetes-server=1.34}
+    - uses: actions/setup-go@v5
+      with: {go-version: stable, cache: false}
     - name: Make room for the builds
       run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
     - name: Run the checks

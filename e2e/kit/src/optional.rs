@@ -8,11 +8,12 @@ use std::path::PathBuf;
 const LEFT_OUT_FILE: &str = "DUNLIN_TEST_LEFT_OUT";
 
 /// Programs whose Debian package has another name.
-const PACKAGES: [(&str, &[&str]); 11] = [
+const PACKAGES: [(&str, &[&str]); 12] = [
     ("age", &["age-keygen"]),
     ("default-jre-headless", &["java"]),
     ("etcd-server", &["etcd"]),
     ("ldap-utils", &["ldapmodify"]),
+    ("lld", &["wasm-ld"]),
     ("mariadb-server", &["mariadbd", "mariadb-install-db"]),
     ("mosquitto", &["mosquitto_ctrl", "mosquitto_passwd"]),
     ("mosquitto-clients", &["mosquitto_pub", "mosquitto_rr", "mosquitto_sub"]),
@@ -64,6 +65,7 @@ pub fn program(name: &str) -> Option<PathBuf> {
     let package = PACKAGES.iter().find(|(_, programs)| programs.contains(&name));
     let need = match name {
         "minio" => "conda-forge's minio-server".to_owned(),
+        "go" => "Go 1.24 or newer".to_owned(),
         "kubectl" => "kubectl, on PATH".to_owned(),
         _ => format!("apt install {}", package.map_or(name, |(package, _)| package)),
     };

@@ -1,0 +1,7 @@
+MODULE ?= module.wasm
+SDK    ?= ../../sdk/c
+
+# With the stack first in memory, an overflow traps and overwrites no globals.
+$(MODULE): timestamp.c $(SDK)/dunlin.h
+	clang --target=wasm32-wasi -mexec-model=reactor -O2 -Wall -Wextra -Werror -I$(SDK) \
+		-Wl,--stack-first,--strip-all -o $@ $<
