@@ -129,7 +129,7 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "listener 1\nplugin /lib/ldap.so",
-        "m:2: plugin{}\"/lib/ldap.so\" is none of the plugins that are known here: mosquitto_dynamic_security, mosquitto_password_file, mosquitto_acl_file, mosquitto_persist_sqlite, go-auth",
+        "m:2: plugin{}\"/lib/ldap.so\" is none of the plugins that are known here: mosquitto_dynamic_security, mosquitto_password_file, mosquitto_acl_file, mosquitto_persist_sqlite, go-auth. An extension can replace it: see docs/migrate/plugins.md",
     ),
     (
         "listener 1\nproxy_protocol_v2_require_tls true\nenable_proxy_protocol 1",

@@ -145,7 +145,8 @@ fn has_unknown_plugin(survey: &Survey, kept: &[usize], report: &mut Report) -> b
         let item = format!("{}: {}", plugin.at, plugin.path);
         report.about(
             Gap,
-            "A cluster loads no plugins. The users, rights and data of these are not imported",
+            "A cluster loads no plugins, but an MqttExtension can replace one \
+             (docs/migrate/plugins.md). The users, rights and data of these are not imported",
             &item,
         );
         if is_used && !WITHOUT_RIGHTS.contains(&plugin.file_stem()) {

@@ -224,7 +224,8 @@ impl Translator<'_> {
         for plugin in config.plugins.iter().filter(|plugin| !plugin.is_known()) {
             let why = format!(
                 "{:?} is none of the plugins that are known here: mosquitto_dynamic_security, \
-                 mosquitto_password_file, mosquitto_acl_file, mosquitto_persist_sqlite, go-auth",
+                 mosquitto_password_file, mosquitto_acl_file, mosquitto_persist_sqlite, go-auth. \
+                 An extension can replace it: see docs/migrate/plugins.md",
                 plugin.path
             );
             self.refuse(&plugin.at, "plugin", why);
