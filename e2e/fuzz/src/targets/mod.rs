@@ -2,6 +2,7 @@
 
 mod chain;
 mod decode;
+mod extension;
 mod mosquitto_conf;
 mod rule;
 mod schema;
@@ -35,6 +36,7 @@ pub const TARGETS: &[Target] = &[
     schema::PROTOBUF_TARGET,
     schema::AVRO_TARGET,
     schema::SPARKPLUG_TARGET,
+    extension::TARGET,
 ];
 
 /// What a client must not send.
