@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::fencing::Fencing;
 use super::history::Event;
 use super::ownership::Ownership;
+use super::versions::Versions;
 
 /// What a publisher knows of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +84,7 @@ pub(super) struct Checker {
     id_of: BTreeMap<(u32, u64), u64>,
     ownership: Ownership,
     fencing: Fencing,
+    pub(super) versions: Versions,
     acknowledged_at: Option<u64>,
     is_healed: bool,
     pub(super) counts: Counts,
@@ -96,6 +98,7 @@ impl Checker {
     pub(super) fn observe(&mut self, at: u64, event: &Event) -> Result<(), String> {
         self.ownership.observe(at, event)?;
         self.fencing.observe(at, event)?;
+        self.versions.observe(event)?;
         match event {
             Event::Connected { client, is_session_present, .. } => {
                 self.counts.connections += 1;
@@ -129,7 +132,7 @@ impl Checker {
                 self.counts.refused += 1;
                 self.answer(*stream, *number, Fate::Refused);
             }
-            Event::Received { client, stream, number } => {
+            Event::Received { client, stream, number, .. } => {
                 return self.receive(client, *stream, *number);
             }
             Event::Ready => {
@@ -141,6 +144,7 @@ impl Checker {
             Event::Ended => return self.end(),
             Event::Rejoining { .. } => self.counts.fenced = self.fencing.fenced,
             Event::Alive { .. }
+            | Event::Swapping { .. }
             | Event::Parted { .. }
             | Event::FaultBegan { .. }
             | Event::FaultEnded { .. } => {}

@@ -22,7 +22,7 @@ const fn refused(stream: u32, number: u64) -> Event {
 }
 
 fn received(client: &str, stream: u32, number: u64) -> Event {
-    Event::Received { client: client.into(), stream, number }
+    Event::Received { client: client.into(), stream, number, marks: Vec::new() }
 }
 
 fn alive(client: &str, connection: u64, seconds: u64) -> Event {

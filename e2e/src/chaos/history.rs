@@ -33,7 +33,16 @@ pub(super) enum Event {
     /// PUBACK or PUBREC that says no; the message may arrive or not.
     Refused { stream: u32, number: u64, code: u8 },
     /// A PUBLISH has come, which is no repetition that the client's session knows of.
-    Received { client: String, stream: u32, number: u64 },
+    Received {
+        client: String,
+        stream: u32,
+        number: u64,
+        /// Its User Properties: the hooks that it has passed, each with its module's version.
+        #[serde(default)]
+        marks: Vec<(String, u64)>,
+    },
+    /// This version of the extension is about to be written. The first is in force before any message.
+    Swapping { version: u64 },
     /// A rule or a bridge is in force. Its target gets all that is sent from now on.
     Integrated { route: String, is_ordered: bool },
     /// A message has reached the target of a rule, with its `${id}`, or the far side of a bridge.

@@ -12,7 +12,9 @@ mod network;
 mod ownership;
 mod random;
 mod run;
+mod swapper;
 mod targets;
+mod versions;
 
 #[cfg(test)]
 mod checker_test;

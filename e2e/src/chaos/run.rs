@@ -298,5 +298,7 @@ impl Run<'_> {
             "rules and the bridge: {} arrivals, {} repeated",
             counts.arrived, counts.arrived_again
         );
+        let (swaps, seen) = self.shared.history.look(|checker| checker.versions.counts());
+        println!("the extension: {swaps} swaps; messages have passed {seen} versions");
     }
 }

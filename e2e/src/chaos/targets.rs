@@ -19,6 +19,7 @@ use test_servers::{Request, Web};
 
 use super::client::{Shared, TOPICS};
 use super::history::{Event, History};
+use super::swapper::{self, Swapper};
 
 /// Each rule's name, and whether it is ordered.
 const RULES: [(&str, bool); 2] = [("spread-rule", false), ("ordered-rule", true)];
@@ -26,6 +27,7 @@ const BRIDGE: &str = "bridge";
 
 /// The targets. They stop when this is dropped.
 pub(super) struct Targets {
+    _swapper: Swapper,
     _far: Brokers,
     _web: Web,
 }
@@ -39,7 +41,7 @@ struct Row {
 }
 
 impl Targets {
-    /// Starts the targets on `host`, and gives `cluster` its rules and its bridge.
+    /// Starts the targets on `host`, and gives `cluster` its rules, its bridge and its extension.
     ///
     /// # Errors
     /// The far broker or an integration does not start.
@@ -66,11 +68,12 @@ impl Targets {
         for (name, is_ordered) in RULES {
             records.push(rule(name, is_ordered, TOPICS)?);
         }
-        cluster.integrate(records)?;
+        records.extend(swapper::records(0)?);
+        let swapper = Swapper::start(cluster, cluster.integrate(records)?, shared);
         for (route, is_ordered) in RULES.into_iter().chain([(BRIDGE, true)]) {
             shared.history.record(Event::Integrated { route: route.into(), is_ordered });
         }
-        Ok(Self { _far: far, _web: web })
+        Ok(Self { _swapper: swapper, _far: far, _web: web })
     }
 }
 

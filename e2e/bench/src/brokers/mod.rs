@@ -14,6 +14,7 @@ use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerState, BrokerStatus, PromoteRequest, Role, path,
 };
 use broker_policy::outside::EVERYONE;
+use broker_policy::records::CONTENT_KIND;
 use broker_policy::{
     Acl, AclType, Client, Group, PasswordHash, Policy, Record, Role as PolicyRole, RoleAssignment,
 };
@@ -177,14 +178,18 @@ impl Brokers {
         Ok(())
     }
 
-    /// Adds rules, sinks and bridges to a new cluster, and waits until they are in force.
+    /// Adds rules, sinks, bridges and extensions to a new cluster, and waits until they are in force.
+    /// Returns the cluster's policy.
     ///
     /// # Errors
     /// The cluster refuses them, or one does not start in time.
-    pub fn integrate(&self, records: Vec<Record>) -> Result<()> {
+    pub fn integrate(&self, records: Vec<Record>) -> Result<Policy> {
         use broker_admin_api::IntegrationState::{Running, Standby};
-        let (count, first) = (records.len(), self.nodes.first().context("no broker")?);
-        let change = policy(&self.login)?.change(records, Vec::new())?;
+        let is_piece =
+            |record: &Record| matches!(record, Record::Other(it) if it.kind == CONTENT_KIND);
+        let count = records.iter().filter(|record| !is_piece(record)).count();
+        let (first, before) = (self.nodes.first().context("no broker")?, policy(&self.login)?);
+        let change = before.change(records, Vec::new())?;
         accepted(first, path::POLICY_CHANGES, &serde_json::to_string(&change)?)?;
         self.nodes.iter().try_for_each(|node| {
             until(&format!("{} has its integrations", node.name), || {
@@ -193,7 +198,8 @@ impl Brokers {
                 ensure!(in_force.count() == count, "{all:?}");
                 Ok(())
             })
-        })
+        })?;
+        Ok(before.apply(&change)?)
     }
 
     /// The ordinal of the broker that leads, where one says so within `within`.

@@ -45,11 +45,11 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    fn is_healed(&self) -> bool {
+    pub(super) fn is_healed(&self) -> bool {
         self.is_healed.load(Ordering::Relaxed)
     }
 
-    fn is_stopped(&self) -> bool {
+    pub(super) fn is_stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
 }
