@@ -7,6 +7,7 @@ pub mod capacity;
 pub mod clients;
 pub mod cluster;
 pub mod compare;
+pub mod extensions;
 pub mod identity;
 pub mod idle;
 pub mod instructions;

@@ -31,6 +31,7 @@ enum Command {
     Storm(mqtt_bench::storm::StormArgs),
     Integrations(mqtt_bench::integrations::IntegrationsArgs),
     Schemas(mqtt_bench::schemas::SchemasArgs),
+    Extensions(mqtt_bench::extensions::ExtensionsArgs),
     Instructions(mqtt_bench::instructions::InstructionsArgs),
     Capacity(mqtt_bench::capacity::CapacityArgs),
 }
@@ -51,6 +52,7 @@ fn main() -> ExitCode {
         Command::Storm(args) => mqtt_bench::storm::main(&args),
         Command::Integrations(args) => mqtt_bench::integrations::main(&args),
         Command::Schemas(args) => mqtt_bench::schemas::main(&args),
+        Command::Extensions(args) => mqtt_bench::extensions::main(&args),
         Command::Instructions(args) => mqtt_bench::instructions::main(&args),
         Command::Capacity(args) => mqtt_bench::capacity::main(&args),
     };

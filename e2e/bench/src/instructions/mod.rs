@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use mqtt_client::QoS;
 
+use crate::extensions::guests;
 use crate::output::print_head;
 use crate::schemas::sample::Sample;
 use callgrind::Counted;
@@ -44,6 +45,9 @@ pub struct InstructionsArgs {
     /// Counts a message of QoS 0 without and with schemas instead: 1,000 on other topics, or one that checks it.
     #[arg(long, conflicts_with_all = ["beside", "views"])]
     schemas: bool,
+    /// Counts a message of QoS 0 without and with an extension instead: on other topics, or one that reads it.
+    #[arg(long, conflicts_with_all = ["beside", "views", "schemas"])]
+    extensions: bool,
 }
 
 /// Prints the table.
@@ -52,9 +56,9 @@ pub struct InstructionsArgs {
 /// valgrind is missing, a broker doesn't start, or a message doesn't arrive.
 pub fn main(args: &InstructionsArgs) -> Result<()> {
     let title = "Instructions of the broker (callgrind)";
-    if args.schemas {
+    if args.schemas || args.extensions {
         print_head(title, &["", "with", "without", "change"]);
-        return count_schemas(args);
+        return if args.schemas { count_schemas(args) } else { count_extensions(args) };
     }
     let other = args.beside.as_ref().map(|folder| folder.file_name().unwrap_or_default());
     match other.map(|name| name.to_string_lossy()) {
@@ -100,6 +104,25 @@ fn count_schemas(args: &InstructionsArgs) -> Result<()> {
         // A large message takes callgrind long, and a few show its cost.
         let rounds = args.rounds.div_ceil(if payload.len() > 10_000 { 20 } else { 1 });
         print(&name, &sample.table()?, work::TOPIC, Traffic::of(payload), rounds).context(name)?;
+    }
+    Ok(())
+}
+
+fn count_extensions(args: &InstructionsArgs) -> Result<()> {
+    let (program, work) = (args.binaries.join("mqtt-broker"), ROWS[0].1);
+    let (folder, other) = (tempfile::tempdir()?, "bench/other");
+    let (hooks, plain) = (guests::publish_and_deliver(), Traffic::default);
+    for (name, module, topic, traffic) in [
+        ("publish and deliver hooks on other topics", hooks.clone(), other, plain()),
+        ("the same, and its route is not cached", hooks, other, Traffic::uncached()),
+        (guests::BY_WORDS, guests::by_words(), work::TOPIC, plain()),
+        (guests::BY_BYTES, guests::by_bytes(), work::TOPIC, plain()),
+    ] {
+        let without = count(&Counted::start(&program, "")?, work, traffic.clone(), args.rounds)?;
+        let broker = Counted::start(&program, &guests::table(folder.path(), &module, topic)?)?;
+        guests::until_called(broker.address, topic).context(name)?;
+        let with = count(&broker, work, traffic, args.rounds).context(name)?;
+        println!("{}", row(name, with, Some(without)));
     }
     Ok(())
 }

@@ -20,11 +20,11 @@ pub(crate) const TOPIC: &str = "bench/a";
 const MANY_TOPICS: u32 = 100_000;
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-type Connection = BlockingConnection<TcpStream>;
+pub(crate) type Connection = BlockingConnection<TcpStream>;
 
 /// What a row counts.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Work {
+pub(crate) enum Work {
     Messages { qos: QoS, is_durable: bool },
     Connections,
 }
@@ -38,7 +38,7 @@ pub(crate) struct Traffic {
 }
 
 /// The clients of a row.
-pub(super) enum Clients {
+pub(crate) enum Clients {
     Pair { publisher: Box<Connection>, subscriber: Box<Connection>, qos: QoS, traffic: Traffic },
     Visitors(SocketAddr),
 }
@@ -76,7 +76,7 @@ impl Traffic {
 }
 
 impl Work {
-    pub(super) fn connect(self, address: SocketAddr, traffic: Traffic) -> Result<Clients> {
+    pub(crate) fn connect(self, address: SocketAddr, traffic: Traffic) -> Result<Clients> {
         let Self::Messages { qos, is_durable } = self else {
             return Ok(Clients::Visitors(address));
         };
@@ -89,7 +89,7 @@ impl Work {
 
 impl Clients {
     /// Runs rounds, and returns how many messages or connections they were.
-    pub(super) fn run(&mut self, rounds: u32) -> Result<u32> {
+    pub(crate) fn run(&mut self, rounds: u32) -> Result<u32> {
         match self {
             Self::Pair { publisher, subscriber, qos, traffic } => {
                 (0..rounds).map(|_| exchange(publisher, subscriber, *qos, traffic)).sum()

@@ -1,0 +1,225 @@
+//! What an extension costs, beside a plugin of Mosquitto, and whether a greedy one holds others up.
+
+pub(crate) mod guests;
+
+use std::any::Any;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::value_parser;
+use mqtt_client::ProtocolVersion::V5;
+use mqtt_client::{Message, Packet, PacketId, QoS, Session, request};
+
+use crate::at_rest;
+use crate::compare::alike::start_one;
+use crate::instructions::work::{self, Connection, TOPIC, Traffic, Work};
+use crate::output::print_head;
+use crate::process::{binaries, usage};
+use crate::queued::broker::Broker;
+use crate::tally::{Latency, Tally, median};
+use crate::target::Version;
+use guests::{EDITED, PAYLOAD};
+
+/// The topic of the greedy module.
+const GREEDY_TOPIC: &str = "bench/greedy";
+/// Between two round trips.
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// Measures the CPU time that an extension adds to a message, beside a plugin of Mosquitto.
+///
+/// One client publishes 64 bytes at QoS 0 to one subscriber, through a broker with one worker. Then another client's round trips
+/// are timed while a module uses nearly all its fuel. It starts its own brokers on loopback, and prints Markdown tables. It leaves
+/// out the rows whose programs are missing: clang with wasi-libc, and Mosquitto with its headers.
+#[derive(Clone, Debug, clap::Args)]
+pub struct ExtensionsArgs {
+    /// The folder with mqtt-broker; default: that of this program.
+    #[arg(long, value_name = "FOLDER")]
+    binaries: Option<PathBuf>,
+    /// The program of Mosquitto 2.0.
+    #[arg(long, default_value = "mosquitto", value_name = "FILE")]
+    mosquitto: PathBuf,
+    /// The length of one measurement. Round trips are timed for four times as long.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..=600))]
+    seconds: u64,
+    /// Rounds. The brokers take turns, and the median counts.
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..=100))]
+    rounds: u32,
+}
+
+/// A running broker, ended when dropped.
+struct Running {
+    address: SocketAddr,
+    pid: u32,
+    _broker: Box<dyn Any>,
+    _folder: tempfile::TempDir,
+}
+
+struct Row {
+    name: &'static str,
+    broker: Running,
+    idle_bytes: u64,
+    /// The CPU-µs of a message in each round.
+    micros: Vec<f64>,
+}
+
+/// `mqtt-bench extensions`.
+///
+/// # Errors
+/// Dunlin does not start or does not call its module, or a message does not arrive as it should.
+pub fn main(args: &ExtensionsArgs) -> Result<()> {
+    let (binaries, length) =
+        (binaries(args.binaries.as_deref())?, Duration::from_secs(args.seconds));
+    let mut groups = start_all(&binaries, &args.mosquitto)?;
+    for _ in 0..args.rounds {
+        for row in groups.iter_mut().flatten() {
+            row.micros.push(cpu_micros(&row.broker, length).context(row.name)?);
+        }
+    }
+    let columns = ["", "CPU-µs", "added", "idle anonymous memory, KiB"];
+    print_head("A message of 64 bytes at QoS 0", &columns);
+    for group in groups {
+        for row in &group {
+            let added =
+                row.micros.iter().zip(&group[0].micros).map(|(with, without)| with - without);
+            let (micros, added) = (median(&row.micros), median(&Vec::from_iter(added)));
+            println!("| {} | {micros:.2} | {added:.2} | {} |", row.name, row.idle_bytes >> 10);
+        }
+    }
+    println!();
+    beside_a_greedy_guest(&binaries, 4 * length)
+}
+
+/// The rows of Dunlin and those of Mosquitto. The first of each has nothing added.
+fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
+    let folder = tempfile::tempdir().context("make a temporary folder")?;
+    let with = |module: Vec<u8>| dunlin(binaries, Some((&module[..], TOPIC)));
+    let mut ours = vec![
+        Row::new("Dunlin without an extension", dunlin(binaries, None)?, PAYLOAD)?,
+        Row::new(guests::BY_WORDS, with(guests::by_words())?, PAYLOAD)?,
+        Row::new(guests::BY_BYTES, with(guests::by_bytes())?, PAYLOAD)?,
+    ];
+    match guests::edit_module(folder.path()) {
+        Ok(module) => ours.push(Row::new("a hook that edits JSON", with(module)?, EDITED)?),
+        Err(error) => println!("left out: the JSON edit: {error:#}\n"),
+    }
+    let start = |plugin: PathBuf| -> Result<[Running; 2]> {
+        Ok([
+            mosquitto(program, "")?,
+            mosquitto(program, &format!("plugin {}\n", plugin.display()))?,
+        ])
+    };
+    let theirs = match guests::edit_plugin(folder.path()).and_then(start) {
+        Ok([without, with]) => vec![
+            Row::new("Mosquitto without a plugin", without, PAYLOAD)?,
+            Row::new("a C plugin with the same JSON edit", with, EDITED)?,
+        ],
+        Err(error) => {
+            println!("left out: Mosquitto: {error:#}\n");
+            Vec::new()
+        }
+    };
+    Ok([ours, theirs])
+}
+
+/// Starts Dunlin, with a module on a topic or without any.
+fn dunlin(binaries: &Path, extension: Option<(&[u8], &str)>) -> Result<Running> {
+    let folder = tempfile::tempdir().context("make a temporary folder")?;
+    let mut broker = Broker::new(binaries, folder.path(), "workers = 1", 0)?;
+    if let Some((module, topic)) = extension {
+        broker.append(&guests::table(folder.path(), module, topic)?)?;
+    }
+    broker.start()?;
+    let (address, pid) = (broker.address(), broker.pid()?);
+    if let Some((_, topic)) = extension {
+        guests::until_called(address, topic)?;
+    }
+    Ok(Running { address, pid, _broker: Box::new(broker), _folder: folder })
+}
+
+/// Starts Mosquitto with further `lines` in its configuration.
+fn mosquitto(program: &Path, lines: &str) -> Result<Running> {
+    let folder = tempfile::tempdir().context("make a temporary folder")?;
+    let lines = format!("allow_anonymous true\nset_tcp_nodelay true\n{lines}");
+    let broker = start_one(Version::V5, "Mosquitto", program, folder.path(), &lines)?;
+    let (address, pid) = (broker.target.address, broker.pid);
+    Ok(Running { address, pid, _broker: Box::new(broker), _folder: folder })
+}
+
+impl Row {
+    /// Sees that a message arrives as `wanted`, and reads the memory before there is traffic.
+    fn new(name: &'static str, broker: Running, wanted: &str) -> Result<Self> {
+        let mut client = work::subscribed(broker.address, Session::Clean, QoS::AtMostOnce)?;
+        round_trip(&mut client, wanted).context(name)?;
+        drop(client);
+        let idle_bytes = at_rest::watch(broker.pid, Duration::from_secs(1))?.anonymous_bytes;
+        Ok(Self { name, broker, idle_bytes, micros: Vec::new() })
+    }
+}
+
+/// A subscriber publishes, and gets its own message.
+fn round_trip(client: &mut Connection, wanted: &str) -> Result<()> {
+    let message = Message::new(TOPIC, PAYLOAD.as_bytes(), QoS::AtMostOnce);
+    request::publish(V5, PacketId::MIN, message, client.output())?;
+    match client.receive()?.packet()? {
+        Packet::Publish(publish) if publish.payload == wanted.as_bytes() => Ok(()),
+        other => bail!("{wanted} should have come, and not {other:?}"),
+    }
+}
+
+/// The broker's CPU-µs for one message.
+fn cpu_micros(broker: &Running, length: Duration) -> Result<f64> {
+    let work = Work::Messages { qos: QoS::AtMostOnce, is_durable: false };
+    let mut clients = work.connect(broker.address, Traffic::of(PAYLOAD.into()))?;
+    clients.run(100)?;
+    let (before, start, mut messages) = (usage(broker.pid)?.cpu, Instant::now(), 0.0);
+    while start.elapsed() < length {
+        messages += f64::from(clients.run(10)?);
+    }
+    Ok(usage(broker.pid)?.cpu.saturating_sub(before).as_secs_f64() * 1e6 / messages)
+}
+
+fn beside_a_greedy_guest(binaries: &Path, length: Duration) -> Result<()> {
+    let broker = dunlin(binaries, Some((&guests::greedy()[..], GREEDY_TOPIC)))?;
+    let (address, is_over) = (broker.address, AtomicBool::new(false));
+    let alone = round_trips(address, length)?;
+    let (beside, calls) = std::thread::scope(|scope| {
+        let publishing = scope.spawn(|| publish_until(address, &is_over));
+        let beside = round_trips(address, length);
+        is_over.store(true, Relaxed);
+        (beside, publishing.join())
+    });
+    let Ok(calls) = calls else { bail!("the publisher has panicked") };
+    let columns = ["", "median", "99th percentile", "longest"];
+    print_head("Another client's round trip, in µs", &columns);
+    let busy = format!("beside {} calls that each use 95 % of their fuel", calls?);
+    for (name, Latency { p50, p99, max, .. }) in [("alone", alone), (busy.as_str(), beside?)] {
+        println!("| {name} | {p50:.0} | {p99:.0} | {max:.0} |");
+    }
+    Ok(())
+}
+
+/// Keeps the greedy module busy, and gives the number of its calls.
+fn publish_until(address: SocketAddr, is_over: &AtomicBool) -> Result<u32> {
+    let (mut publisher, mut calls) = (work::connect(address, "greedy", Session::Clean)?, 0);
+    while !is_over.load(Relaxed) {
+        let reason = guests::acknowledged(&mut publisher, GREEDY_TOPIC, PAYLOAD.as_bytes())?;
+        ensure!(!reason.is_error(), "the greedy module has failed: {reason:?}");
+        calls += 1;
+    }
+    Ok(calls)
+}
+
+fn round_trips(address: SocketAddr, length: Duration) -> Result<Latency> {
+    let mut client = work::subscribed(address, Session::Clean, QoS::AtMostOnce)?;
+    let (mut tally, start) = (Tally::new()?, Instant::now());
+    while start.elapsed() < length {
+        std::thread::sleep(PAUSE);
+        let sent = Instant::now();
+        round_trip(&mut client, PAYLOAD)?;
+        tally.record(sent.elapsed().as_nanos() as u64);
+    }
+    Ok(tally.latency())
+}
