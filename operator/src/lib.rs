@@ -2,6 +2,7 @@
 
 pub mod args;
 pub mod backup;
+mod beside;
 pub mod broker_admin;
 pub mod ctl;
 mod error_chain;

@@ -8,6 +8,7 @@ mod cluster;
 mod console;
 mod diagnostics;
 mod discovery;
+mod extensions;
 mod faults;
 mod import;
 mod install;
@@ -107,6 +108,7 @@ async fn under_faults(r: &Report, c: &Cluster) {
     let name = "integrations lose nothing with a new password and a deleted pod";
     r.scenario(name, minutes(8), rules::lose_nothing(c)).await;
     r.scenario("schemas refuse bad data", minutes(3), schemas::refuse_bad_data(c)).await;
+    r.scenario("an extension runs and is swapped", minutes(3), extensions::run_and_swap(c)).await;
     let name = "scaled from 3 to 5 and back under traffic";
     r.scenario(name, minutes(15), scale::up_and_down(c)).await;
 }

@@ -28,6 +28,7 @@ pub use integration::rule::{MqttRule, MqttRuleSpec};
 pub use integration::sink::{MqttSink, MqttSinkSpec};
 pub use integration::{Integration, IntegrationStatus};
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+pub use kinds::extension::{MqttExtension, MqttExtensionSpec, MqttExtensionStatus};
 pub use kinds::schema::{MqttSchema, MqttSchemaSpec, MqttSchemaStatus};
 pub use reference::{
     ClusterRef, ConfigMapKeyRef, IssuerRef, KeyAlgorithm, SecretKeyRef, SecretName,

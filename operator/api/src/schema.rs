@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 /// The longest topic filter that an ACL rule may hold, in characters.
 pub(crate) const TOPIC_LENGTH_MAX: u32 = 512;
 
-fn string(length_min: u32, length_max: u32, rules: &[(&str, &str)]) -> Schema {
+/// A string with bounds, and with CEL rules and their messages.
+pub(crate) fn string(length_min: u32, length_max: u32, rules: &[(&str, &str)]) -> Schema {
     let mut schema = json_schema!({ "type": "string", "maxLength": length_max });
     if length_min > 0 {
         schema.insert("minLength".into(), json!(length_min));

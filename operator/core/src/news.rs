@@ -14,8 +14,9 @@ const BURST: f64 = 50.0;
 const PER_SECOND: f64 = 0.2;
 
 /// Reasons why something is not ready that pass by themselves, so that nobody must act.
-const PASSING: [&str; 8] = [
+const PASSING: [&str; 9] = [
     "CertificatePending",
+    "ModulePending",
     "Connecting",
     "Propagating",
     "NoBrokerServes",

@@ -13,6 +13,7 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use rustls::ClientConfig;
 use tokio::time::timeout;
 
 use crate::error_chain::chain;
@@ -26,29 +27,12 @@ pub(super) const RETRIES: [Duration; 2] = [Duration::from_millis(200), Duration:
 pub(super) struct Https(Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
 
 impl Https {
-    /// A client for `url`. It trusts the PEM in `ca`, or without one the system's authorities.
+    /// A client for `url`, with the trust of [`tls_config`].
     pub(super) fn new(url: &str, ca: Option<&[u8]>) -> Result<Self, String> {
-        let trust = match ca {
-            Some(text) => {
-                let anchors = pem::authorities("ca.crt".as_ref(), &pem::without_marks(text));
-                Trust::of_servers(&anchors.map_err(|error| error.to_string())?)
-            }
-            None if url.starts_with("https:") => {
-                let mut anchors = rustls_native_certs::load_native_certs().certs;
-                anchors.retain(is_anchor);
-                if anchors.is_empty() {
-                    return Err("this system trusts no CA: add ca.crt to the Secret".to_owned());
-                }
-                Trust::strict(&anchors).map_err(|fault| fault.to_string())?
-            }
-            None => Trust::of_servers(&[]),
-        };
-        let tls = client_config(ServerCheck::ChainAndHost(trust.into()), None);
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_connect_timeout(Some(CONNECT_WITHIN));
-        let connector =
-            HttpsConnectorBuilder::new().with_tls_config(tls.map_err(|e| e.to_string())?);
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls_config(url, ca)?);
         let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
         Ok(Self(Client::builder(TokioExecutor::new()).build(connector)))
     }
@@ -74,6 +58,26 @@ impl Https {
             timeout(ANSWER_WITHIN, self.0.request(request)).await.map_err(|e| chain(&e))?;
         answer.map_err(|error| in_words(&error).unwrap_or_else(|| chain(&error)))
     }
+}
+
+/// TLS for `url`. It trusts the PEM in `ca`, or without one the system's authorities.
+pub(crate) fn tls_config(url: &str, ca: Option<&[u8]>) -> Result<ClientConfig, String> {
+    let trust = match ca {
+        Some(text) => {
+            let anchors = pem::authorities("ca.crt".as_ref(), &pem::without_marks(text));
+            Trust::of_servers(&anchors.map_err(|error| error.to_string())?)
+        }
+        None if url.starts_with("https:") => {
+            let mut anchors = rustls_native_certs::load_native_certs().certs;
+            anchors.retain(is_anchor);
+            if anchors.is_empty() {
+                return Err("this system trusts no CA: add ca.crt to the Secret".to_owned());
+            }
+            Trust::strict(&anchors).map_err(|fault| fault.to_string())?
+        }
+        None => Trust::of_servers(&[]),
+    };
+    client_config(ServerCheck::ChainAndHost(trust.into()), None).map_err(|error| error.to_string())
 }
 
 /// The body of an answer.

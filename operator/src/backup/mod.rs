@@ -6,7 +6,7 @@
 pub(crate) mod archive;
 mod encryption;
 mod folder;
-mod https;
+pub(crate) mod https;
 pub mod job;
 pub mod keys;
 pub mod manual;

@@ -25,6 +25,7 @@ pub(crate) mod expiry;
 mod given_certificates;
 mod in_use;
 pub(crate) mod membership_change;
+pub(crate) mod modules;
 pub(crate) mod revocation;
 pub(crate) mod rotation;
 

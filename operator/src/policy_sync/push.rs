@@ -8,7 +8,7 @@ use broker_policy::{
     BucketKeys, DiffError, PolicyChange, PolicyDigests, Record, RecordKey, RecordSet, Revision,
 };
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use operator_core::kinds::Kind;
+use operator_core::kinds::{Kind, is_of_module};
 use operator_core::policy::Provenances;
 use operator_core::rights::{Driver, FailureKind, PushFailure, Survey};
 
@@ -242,7 +242,7 @@ impl PolicySync {
         self.differing.as_ref()
     }
 
-    /// Reads the integrations that the changes would remove or must follow, unless the driver has seen them.
+    /// Reads the integrations that the changes would remove or must follow, with their modules, unless the driver has seen them.
     async fn check_unseen(
         &self,
         admin: &dyn BrokerAdmin,
@@ -255,7 +255,8 @@ impl PolicySync {
         let follows =
             |key: &RecordKey| Kind::of_record(key).is_some_and(|it| it.traits.follows_record);
         unseen.extend(replaced.filter(follows));
-        unseen.retain(|key| Kind::of_record(key).is_some() && !self.recalled.contains(key));
+        let is_declared = |key: &RecordKey| Kind::of_record(key).is_some() || is_of_module(key);
+        unseen.retain(|key| is_declared(key) && !self.recalled.contains(key));
         let mut running = Vec::new();
         for keys in unseen.chunks(RECORDS_PER_READ) {
             running.extend(admin.policy_records(broker, keys).await.map_err(classified)?);

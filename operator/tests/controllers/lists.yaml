@@ -41,3 +41,12 @@ spec:
   versions:
     - {version: 1, avro: {type: record, name: A, fields: [{name: b, type: ["null", int]}]}}
     - {version: 2, protobuf: {configMapRef: {name: protos}}}
+---
+apiVersion: mqtt.dunlin.io/v1alpha1
+kind: MqttExtension
+metadata: {name: lists}
+spec:
+  clusterRef: {name: lists}
+  module: {image: "registry.example/iot/modbus:1", pullSecrets: [{name: pull}]}
+  topics: ["a/#"]
+  allow: {publish: [b]}

@@ -27,6 +27,7 @@ mod device_keys;
 mod ending;
 mod enrolment;
 mod expiry;
+mod extensions;
 mod handover;
 mod idle;
 mod imported;

@@ -24,7 +24,7 @@ pub(super) fn path(key: &str) -> String {
 }
 
 pub(super) fn apply(world: &World, key: &str, fields: &str) {
-    let kind = ["Sink", "Rule", "Bridge", "Schema"]
+    let kind = ["Sink", "Rule", "Bridge", "Schema", "Extension"]
         .into_iter()
         .find(|k| key.starts_with(&k.to_lowercase()));
     let kind = format!("Mqtt{}", kind.expect("a kind"));
@@ -43,7 +43,7 @@ pub(super) fn record(world: &World, key: &str) -> Value {
     }
 }
 
-fn put_secret(world: &World, name: &str, entries: &[(&str, &str)]) {
+pub(super) fn put_secret(world: &World, name: &str, entries: &[(&str, &str)]) {
     world.server.put(&format!("/api/v1/namespaces/iot/secrets/{name}"), |secret| {
         secret["apiVersion"] = json!("v1");
         secret["kind"] = json!("Secret");

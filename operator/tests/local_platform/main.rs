@@ -9,6 +9,7 @@ mod broken_programs;
 mod capacity;
 mod enrolment;
 mod expiry;
+mod extensions;
 mod inspection;
 mod lifecycle;
 mod lost;

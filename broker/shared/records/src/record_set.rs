@@ -70,6 +70,12 @@ impl<R: Content> RecordSet<R> {
         Ok(self.with(entries_of(upserts)?, removals))
     }
 
+    /// The set with the records of `other` put in or replaced. They are shared, and not hashed again.
+    #[must_use]
+    pub fn joined(&self, other: &Self) -> Self {
+        self.with(other.all_entries().cloned(), [])
+    }
+
     pub(crate) fn with(
         &self,
         upserts: impl IntoIterator<Item = Arc<Entry<R>>>,

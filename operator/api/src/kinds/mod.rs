@@ -3,6 +3,7 @@
 //! A *declared* kind is one whose objects each become one record of the brokers. Clusters, users,
 //! ACLs and backups have code of their own. `docs/develop/adding-a-kind.md` shows how to add a kind.
 
+pub mod extension;
 pub mod schema;
 
 use std::fmt::Debug;
@@ -32,6 +33,7 @@ macro_rules! each_declared {
             { type $K = $crate::MqttRule; $value },
             { type $K = $crate::MqttBridge; $value },
             { type $K = $crate::MqttSchema; $value },
+            { type $K = $crate::MqttExtension; $value },
         ]
     };
 }

@@ -278,3 +278,13 @@
   manifest: {kind: MqttSchema, metadata: {name: a}, spec: {clusterRef: {name: fleet}, onFailure: {topic: bad}}}
 - says: "must be a whole level"
   manifest: {kind: MqttSchema, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: ["a/#/b"]}}
+- says: "exactly one of configMapRef, url, image and file"
+  manifest: {kind: MqttExtension, metadata: {name: a}, spec: {clusterRef: {name: fleet}, module: {file: a, image: b}}}
+- says: "url needs sha256"
+  manifest: {kind: MqttExtension, metadata: {name: a}, spec: {clusterRef: {name: fleet}, module: {url: "https://files.example/a.wasm"}}}
+- says: "64 hexadecimal digits"
+  manifest: {kind: MqttExtension, metadata: {name: a}, spec: {clusterRef: {name: fleet}, module: {file: a, sha256: abc}}}
+- says: "from 64Ki to 256Mi"
+  manifest: {kind: MqttExtension, metadata: {name: a}, spec: {clusterRef: {name: fleet}, module: {file: a}, limits: {memory: 257Mi}}}
+- says: "from 10ms to 5m"
+  manifest: {kind: MqttExtension, metadata: {name: a}, spec: {clusterRef: {name: fleet}, module: {file: a}, limits: {timeout: 1ms}}}

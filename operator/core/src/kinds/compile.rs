@@ -7,7 +7,7 @@ use broker_policy::{Record, RecordKey, records};
 use operator_api::admit::is_object_name;
 
 use super::copies::{Copies, named_by};
-use super::{DECLARED, Kind, Wanted};
+use super::{DECLARED, Kind, Stock, Wanted, is_of_module};
 use crate::cluster::REMOVE_CAP;
 use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason};
 use crate::rights::Survey;
@@ -95,6 +95,8 @@ pub(crate) struct Compiler {
     level_lowest: Option<u32>,
     /// The last valid record of each object.
     records: BTreeMap<RecordKey, Record>,
+    /// The modules that those records name.
+    pub(crate) stock: Stock,
     facts: BTreeMap<RecordKey, Facts>,
     /// The objects whose check need not run again until they change.
     settled: BTreeSet<RecordKey>,
@@ -142,6 +144,8 @@ impl Compiler {
 
     /// Takes records that the brokers have. Those of broken objects stay in the policy.
     pub(crate) fn recall(&mut self, running: Vec<Record>) {
+        let (mut parts, running): (Vec<_>, Vec<_>) =
+            running.into_iter().partition(|record| is_of_module(&record.key()));
         for record in running.into_iter().filter(|record| record.validate().is_ok()) {
             let key = record.key();
             let Some(Kind { traits, .. }) = Kind::of_record(&key) else { continue };
@@ -149,6 +153,7 @@ impl Compiler {
             // After a start, such a record was accepted without the comparison.
             if traits.follows_record || !self.records.contains_key(&key) {
                 self.settled.remove(&key);
+                self.stock.recall(&record, &mut parts);
                 self.records.insert(key, record);
             }
         }
@@ -165,6 +170,7 @@ impl Compiler {
         }
         let is_deleted = |key: &RecordKey| *is_complete || self.claimed.contains(key);
         self.records.retain(|key, _| keys.contains(key) || !is_deleted(key));
+        self.stock.modules.retain(|key, _| self.records.contains_key(key));
         let (naming, named): (Vec<_>, Vec<_>) = drafts.iter().partition(|it| it.names_others);
         // The second round is for an object that names a younger one of its own kind.
         for draft in named.iter().chain(&named).chain(&naming) {
@@ -187,6 +193,9 @@ impl Compiler {
                     }
                 }
             };
+            if let Some(module) = draft.module.as_ref().filter(|_| problem.is_none()) {
+                self.stock.modules.insert(key.clone(), module.clone());
+            }
             let (kind, editor) = (draft.kind, draft.editor.clone());
             self.facts.insert(key.clone(), Facts { kind, editor, problem, warnings, shortage });
         }
@@ -201,13 +210,15 @@ impl Compiler {
         };
         let others =
             policy.records.records().filter(|record| matches!(***record, Record::Other(_)));
-        let gone = others
-            .map(|record| record.key())
-            .filter(|key| Kind::of_record(key).is_some() && !is_sent(key));
+        let modules = self.stock.records(is_sent);
+        let gone = others.map(|record| record.key()).filter(|key| match is_of_module(key) {
+            true => modules.get(key).is_none(),
+            false => Kind::of_record(key).is_some() && !is_sent(key),
+        });
         let sent = self.records.iter().filter(|(key, _)| is_sent(key));
         // Each record was checked.
         if let Ok(records) = policy.records.derive(sent.map(|(_, record)| record.clone()), gone) {
-            policy.records = records;
+            policy.records = records.joined(&modules);
         }
         policy.integrations.clone_from(&self.facts);
         for (key, facts) in &mut policy.integrations {

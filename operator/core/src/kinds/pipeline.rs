@@ -1,7 +1,7 @@
 //! MqttSink, MqttBridge and MqttRule as declared kinds. Pure.
 
 use broker_admin_api::IntegrationStatus as Reported;
-use broker_config::{Cause, EntryError, Mistake, QueueSpec, Step};
+use broker_config::{Cause, EntryError, INTEGRATIONS_MAX, Mistake, QueueSpec, Step};
 use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord};
 use broker_policy::RecordKey;
 use heck::ToLowerCamelCase as _;
@@ -18,6 +18,7 @@ impl Declared for MqttSink {
     type Record = SinkRecord;
     const TRAITS: Traits = Traits {
         level: 5,
+        objects_max: INTEGRATIONS_MAX,
         names_others: false,
         has_queue: false,
         connects: true,
@@ -128,13 +129,17 @@ const FIELDS: &[(&str, &str)] = &[
     ("client_id", "clientID"),
     ("keep_alive_seconds", "keepAlive"),
     ("linger_milliseconds", "linger"),
+    ("memory_bytes", "memory"),
     ("password", "credentialsSecretRef"),
+    ("secrets", "secretRef"),
+    ("store_bytes", "store"),
     ("timeout_milliseconds", "timeout"),
+    ("timeout_ms", "timeout"),
     ("username", "credentialsSecretRef"),
 ];
 
 /// The brokers' complaint, with the key as a manifest writes it.
-fn invalid(error: EntryError) -> Problem {
+pub(super) fn invalid(error: EntryError) -> Problem {
     let Mistake { path, cause } = error.mistake;
     let field = path.spelled(|key| match FIELDS.iter().find(|(own, _)| *own == key) {
         Some((_, field)) => (*field).to_owned(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use broker_admin_api::{IntegrationStatus as Reported, SchemaFailure};
-use broker_config::Step;
+use broker_config::{INTEGRATIONS_MAX, Step};
 use broker_policy::RecordKey;
 use broker_schema::{Schema, SchemaError, SchemaRecord};
 use heck::ToLowerCamelCase as _;
@@ -25,6 +25,7 @@ impl Declared for MqttSchema {
     type Record = SchemaRecord;
     const TRAITS: Traits = Traits {
         level: 6,
+        objects_max: INTEGRATIONS_MAX,
         names_others: false,
         has_queue: false,
         connects: false,

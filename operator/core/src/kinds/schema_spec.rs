@@ -169,7 +169,10 @@ fn add_imports(schema: &mut config::ProtobufSchema, data: &ConfigMapData) {
     }
 }
 
-fn config_map(at: &ConfigMapKeyRef, find: FindConfigMap<'_>) -> Result<ConfigMapData, Problem> {
+pub(super) fn config_map(
+    at: &ConfigMapKeyRef,
+    find: FindConfigMap<'_>,
+) -> Result<ConfigMapData, Problem> {
     find(&at.name).ok_or_else(|| {
         let message = format!("this namespace has no ConfigMap {:?}: create it", at.name);
         Problem::new(ProblemReason::ConfigMapMissing, message)
@@ -177,7 +180,7 @@ fn config_map(at: &ConfigMapKeyRef, find: FindConfigMap<'_>) -> Result<ConfigMap
 }
 
 /// The named entry, or else the only one.
-fn entry(at: &ConfigMapKeyRef, data: &ConfigMapData) -> Result<Vec<u8>, Problem> {
+pub(super) fn entry(at: &ConfigMapKeyRef, data: &ConfigMapData) -> Result<Vec<u8>, Problem> {
     let found = match &at.key {
         Some(key) => data.get(key),
         None => data.values().next().filter(|_| data.len() == 1),

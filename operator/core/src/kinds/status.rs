@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 
 use super::Object;
 use crate::condition::{Finding, Verdict, is_true, set_conditions, stall};
-use crate::policy::{CompiledPolicy, Problem, Progress};
+use crate::policy::{CompiledPolicy, Problem, ProblemReason, Progress};
 use crate::rights::{Survey, is_serving};
 
 /// The condition that compares the limits of all queues with the brokers' volume and memory.
@@ -117,6 +117,9 @@ impl Reports {
         let (key, generation) = (object.key(), object.metadata().generation);
         let facts = policy.integrations.get(&key)?;
         let problem = facts.problem.as_ref();
+        if is_checked_again(problem, before, generation) {
+            return None;
+        }
         let all: Vec<_> = self.by_key.get(key.as_str()).into_iter().flatten().collect();
         let version = policy.records.get(&key).and_then(|record| match &**record {
             Record::Other(other) => Some(Digest::of(other.body.as_bytes()).to_string()),
@@ -177,6 +180,19 @@ impl Reports {
 /// Reports about one integration, each with its broker's name.
 type ByBroker<'a> = [(&'a String, &'a Reported)];
 
+/// Whether a module is checked for a generation that has its verdict. That holds until the next one,
+/// so a restart of the operator takes nothing back.
+fn is_checked_again(
+    problem: Option<&Problem>,
+    before: Option<&Status>,
+    generation: Option<i64>,
+) -> bool {
+    let is_verdict =
+        |one: &Condition| one.type_ == "Compiled" && one.observed_generation == generation;
+    problem.is_some_and(|problem| problem.reason == ProblemReason::ModulePending)
+        && before.is_some_and(|before| before.conditions.iter().any(is_verdict))
+}
+
 fn compiled(problem: Option<&Problem>, has_record: bool) -> Finding {
     let Some(Problem { reason, message }) = problem else {
         return Finding::new("Compiled", true, "Compiled", "the spec is valid");
@@ -218,7 +234,12 @@ fn connected(current: &ByBroker<'_>) -> Finding {
 /// The problem of the first broker that `has_problem`.
 fn complaint(reports: &ByBroker<'_>, has_problem: fn(&Reported) -> bool) -> Option<String> {
     let (broker, one) = reports.iter().find(|(_, one)| has_problem(one))?;
-    Some(format!("{broker}: {}", one.problem.as_deref().unwrap_or("see its log")))
+    let problem = one.problem.as_deref().unwrap_or("see its log");
+    let is_paused = one.extension.as_ref().is_some_and(|tally| tally.is_paused);
+    Some(match one.last_error.as_ref().filter(|it| is_paused && !problem.contains(&it.message)) {
+        Some(last) => format!("{broker}: {problem}; its last failure: {}", last.message),
+        None => format!("{broker}: {problem}"),
+    })
 }
 
 fn room(queue: &QueueStatus, before: &Status) -> Finding {

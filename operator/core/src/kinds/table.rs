@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::compile::Others;
 use super::credentials::FindSecret;
-use super::{FindConfigMap, Status};
+use super::{FindConfigMap, FindModule, Status};
 use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason};
 
@@ -29,6 +29,8 @@ pub struct Find<'a> {
     pub secret: FindSecret<'a>,
     /// Finds a ConfigMap.
     pub config_map: FindConfigMap<'a>,
+    /// Finds an extension's module.
+    pub module: FindModule<'a>,
 }
 
 impl Debug for Find<'_> {
@@ -82,6 +84,8 @@ pub trait Declared:
 pub struct Traits {
     /// The feature level from which brokers run it.
     pub level: u32,
+    /// The most objects of one cluster.
+    pub objects_max: usize,
     /// Whether it names objects of other kinds. It is then checked after them.
     pub names_others: bool,
     /// Whether messages wait in it. Its deletion then loses data.

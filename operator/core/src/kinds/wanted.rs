@@ -1,15 +1,15 @@
 //! The records that a cluster's objects ask for, with their Secrets and ConfigMaps read. Pure.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use broker_config::INTEGRATIONS_MAX;
 use broker_policy::RecordKey;
 use jiff::Timestamp;
 use operator_api::MqttCluster;
 
 use super::copies::{Copies, PREFIX};
-use super::{Find, Object, Unchecked, capacity};
+use super::{Find, Module, Object, Order, Traits, Unchecked, capacity};
 use crate::backup::CLAIM_WITHIN;
 use crate::cluster::{self, SecretFiles, ValidatedCluster};
 use crate::policy::{Editor, Problem, ProblemReason};
@@ -39,6 +39,8 @@ pub(super) struct Draft {
     pub(super) editor: Editor,
     pub(super) names_others: bool,
     pub(super) record: Result<Box<dyn Unchecked>, Problem>,
+    /// The module that the record names.
+    pub(super) module: Option<Module>,
 }
 
 impl Wanted {
@@ -60,15 +62,18 @@ impl Wanted {
             let (kind, editor) = (object.kind(), Editor::of(object.metadata()));
             let count = counts.entry(kind).or_insert(0);
             *count += 1;
-            let record = if *count > INTEGRATIONS_MAX {
-                let message =
-                    format!("a cluster runs at most {INTEGRATIONS_MAX} {kind}s: delete one");
+            let Traits { objects_max, names_others, .. } = object.traits();
+            let found = Cell::new(None);
+            let module =
+                |order: Order| (find.module)(order).inspect(|it| found.set(Some(it.clone())));
+            let record = if *count > objects_max {
+                let message = format!("a cluster runs at most {objects_max} {kind}s: delete one");
                 Err(Problem::new(ProblemReason::LimitReached, message))
             } else {
-                wanted.read(object, folder, find)
+                wanted.read(object, folder, Find { module: &module, ..find })
             };
-            let names_others = object.traits().names_others;
-            wanted.drafts.push(Draft { key: object.key(), kind, editor, names_others, record });
+            let (key, module) = (object.key(), found.take());
+            wanted.drafts.push(Draft { key, kind, editor, names_others, record, module });
         }
         wanted.shortage = capacity::shortage(cluster, &wanted.drafts);
         wanted
@@ -105,8 +110,8 @@ impl Wanted {
         read.retain(|file, _| !all.contains_key(file));
         if all.values().chain(read.values()).map(Vec::len).sum::<usize>() > COPIES_BYTES_MAX {
             let message = format!(
-                "the Secrets of a cluster's sinks and bridges hold at most {} KiB together: \
-                 share one Secret for a large CA bundle",
+                "the Secrets of a cluster's sinks, bridges and extensions hold at most {} KiB \
+                 together: share one Secret for a large CA bundle",
                 COPIES_BYTES_MAX >> 10
             );
             return Err(Problem::new(ProblemReason::LimitReached, message));

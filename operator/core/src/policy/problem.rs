@@ -75,13 +75,23 @@ pub enum ProblemReason {
     InvalidSchema,
     /// A version of an MqttSchema breaks its compatibility.
     Incompatible,
-    /// A ConfigMap of an MqttSchema is not there.
+    /// A ConfigMap of an MqttSchema or an MqttExtension is not there.
     ConfigMapMissing,
     /// Such a ConfigMap lacks an entry.
     ConfigMapIncomplete,
     /// The query of an MqttRule names a schema that is not in force.
     SchemaMissing,
-    /// Another field of a sink, a rule, a bridge or a schema is wrong.
+    /// The module of an MqttExtension is being fetched or checked.
+    ModulePending,
+    /// Its server or its file doesn't give it.
+    FetchFailed,
+    /// It doesn't have the digest that it must have.
+    DigestMismatch,
+    /// No broker could load it.
+    InvalidModule,
+    /// Its start fails.
+    StartFailed,
+    /// Another field of a declared object is wrong.
     InvalidSpec,
     /// An action names a sink or a bridge that is not in force.
     TargetMissing,
@@ -137,6 +147,11 @@ impl ProblemReason {
             Self::ConfigMapMissing => "ConfigMapMissing",
             Self::ConfigMapIncomplete => "ConfigMapIncomplete",
             Self::SchemaMissing => "SchemaMissing",
+            Self::ModulePending => "ModulePending",
+            Self::FetchFailed => "FetchFailed",
+            Self::DigestMismatch => "DigestMismatch",
+            Self::InvalidModule => "InvalidModule",
+            Self::StartFailed => "StartFailed",
             Self::InvalidSpec => "InvalidSpec",
             Self::TargetMissing => "TargetMissing",
             Self::SecretMissing => "SecretMissing",

@@ -8,6 +8,7 @@ use broker_revocation::Shard;
 
 use super::progress::{assignments, only_in};
 use super::{ANONYMOUS_GROUP, CompiledPolicy, Editor, acl_of_role};
+use crate::kinds::is_of_module;
 
 /// The MqttCluster of a policy.
 #[derive(Debug, Default)]
@@ -56,6 +57,9 @@ impl<'a> Provenances<'a> {
             (RecordKind::Group, None) => (format!("spec.groups of MqttUsers in {namespace}"), None),
             (RecordKind::Settings, _) => self.of_cluster(),
             (RecordKind::Other, _) if key.kind_name() == Shard::KIND => self.of_cluster(),
+            (RecordKind::Other, _) if is_of_module(key) => {
+                (format!("spec.module of MqttExtensions in {namespace}"), None)
+            }
             (RecordKind::Other, _) => {
                 let facts = self.compiled.integrations.get(key)?;
                 (format!("{} {namespace}/{}", facts.kind, key.name()), Some(&facts.editor))

@@ -11,7 +11,7 @@ use operator_api::{MqttAcl, MqttCluster};
 use super::revoked::{Declared, ListSource};
 use super::{Coverage, FailureKind, PushFailure, Report, RetrySchedule, Survey};
 use crate::cluster::ValidatedCluster;
-use crate::kinds::{self, Copies, Reports, Wanted};
+use crate::kinds::{self, Copies, Reports, Stock, Wanted};
 use crate::policy::{
     CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, Home, PolicyInput,
     Progress, Provenances, UserInput,
@@ -177,6 +177,12 @@ impl Driver {
         self.integrations.copies(self.enforced.is_settled())
     }
 
+    /// The modules of the extensions in the policy.
+    #[must_use]
+    pub const fn stock(&self) -> &Stock {
+        &self.integrations.stock
+    }
+
     fn want_again(&mut self) {
         if let Some(whole) = self.whole.take().or_else(|| self.compiled.take()) {
             self.want(whole);
@@ -256,6 +262,7 @@ impl Driver {
         if self.coverage.insert(survey.coverage(compiled.revision())).is_complete() {
             self.enforced.note(&compiled.records, true);
             self.sent = None;
+            self.integrations.stock.is_complete = true;
             self.forget_failure();
             return Standing::Enforced { took: self.behind_since.take().map(|since| now - since) };
         }
@@ -297,6 +304,7 @@ impl Driver {
     /// Notes that the brokers have committed the compiled policy.
     pub fn pushed(&mut self) {
         self.sent = self.compiled.as_ref().map(|compiled| compiled.records.clone());
+        self.integrations.stock.is_complete = true;
         self.forget_failure();
     }
 

@@ -18,7 +18,6 @@ use tokio::task::{Id, JoinSet};
 use super::dirty::DirtySet;
 use super::scope::{ClusterKey, Scope};
 
-mod beside;
 mod config_maps;
 mod credentials;
 mod crl;

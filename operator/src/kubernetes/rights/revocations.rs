@@ -13,7 +13,6 @@ use super::super::cluster::brokers::{Prepared, endpoint};
 use super::super::cluster::data_of;
 use super::super::events;
 use super::super::scope::Scope;
-use super::beside::Beside;
 use super::credentials::{Due, own_secret};
 use super::crl;
 use super::enforce::any_ready;
@@ -21,6 +20,7 @@ use super::kept::Place;
 use super::order::issuer_of;
 use super::statuses::Objects;
 use super::worker::Worker;
+use crate::beside::Beside;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 use crate::pass::revocation::{
     self, CrlInput, CrlSchedule, Follower, Keeper, Outcome, caught_up, certificates_of, is_listed,

@@ -20,7 +20,6 @@ use super::super::cluster::brokers::Prepared;
 use super::super::cluster::given_secret;
 use super::super::scope::{ClusterKey, Scope};
 use super::Permits;
-use super::beside::Beside;
 use super::config_maps::ConfigMaps;
 use super::credentials::{AllCredentials, Credentials};
 use super::enforce::Reached;
@@ -29,6 +28,8 @@ use super::issue::issue_all;
 use super::restored::Restored;
 use super::revocations::Revocations;
 use super::statuses::{Objects, Statuses};
+use crate::beside::Beside;
+use crate::pass::modules::Modules;
 use crate::policy_sync::{PolicySync, now};
 
 /// How long changes are collected before they are compiled together.
@@ -65,6 +66,7 @@ pub(super) struct Worker {
     pub(super) permits: Permits,
     credentials: AllCredentials,
     config_maps: ConfigMaps,
+    modules: Modules,
     pub(super) restored: Restored,
     pub(super) revocations: Revocations,
     /// Finalizers and Secrets that are being written.
@@ -131,6 +133,7 @@ impl Worker {
         Self {
             scope,
             key,
+            modules: Modules::new(Arc::clone(&wake), None),
             wake,
             permits,
             credentials: AllCredentials::default(),
@@ -359,12 +362,13 @@ impl Worker {
         let Some(integrations) = &objects.integrations else { return };
         let api = self.scope.api(&self.key.namespace);
         self.config_maps.follow(api, integrations, &self.wake).await;
-        let find = Find {
-            secret: &|name| given_secret(&self.scope, &self.key, name),
-            config_map: &|name| self.config_maps.get(name),
-        };
+        let secret = |name: &str| given_secret(&self.scope, &self.key, name);
+        let config_map = |name: &str| self.config_maps.get(name);
         let folder = Path::new(Placement::KUBERNETES_FOLDER);
-        let mut wanted = Wanted::of(&prepared.cluster, integrations, folder, find);
+        let mut wanted = self.modules.follow(self.driver.stock(), |module| {
+            let find = Find { secret: &secret, config_map: &config_map, module };
+            Wanted::of(&prepared.cluster, integrations, folder, find)
+        });
         wanted.await_restored(&prepared.cluster, object, self.scope.now());
         self.driver.integrate(wanted);
     }

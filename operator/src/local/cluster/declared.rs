@@ -8,15 +8,17 @@ use super::super::manifest::{Identity, Kind};
 use super::{ClusterTask, Edit, now};
 
 impl ClusterTask {
-    /// Compiles them if they, their Secrets or their ConfigMaps have changed.
+    /// Compiles them if they, their Secrets, their ConfigMaps or their modules have changed.
     pub(super) fn integrate(&mut self, cluster: &ValidatedCluster) {
         let name = cluster.names.integration_secret();
         let folder = self.platform.store.secret_dir(&self.namespace, &name);
-        let find = Find {
-            secret: &|name| self.given_secret(name),
-            config_map: &|name| self.desired.config_maps.get(name).map(|map| map.1.clone()),
-        };
-        let mut wanted = Wanted::of(cluster, &self.desired.integrations, &folder, find);
+        let desired = &self.desired;
+        let secret = |name: &str| desired.secrets.get(name).map(|secret| secret.1.clone());
+        let config_map = |name: &str| desired.config_maps.get(name).map(|map| map.1.clone());
+        let mut wanted = self.modules.follow(self.rights.driver().stock(), |module| {
+            let find = Find { secret: &secret, config_map: &config_map, module };
+            Wanted::of(cluster, &desired.integrations, &folder, find)
+        });
         wanted.await_restored(cluster, &self.desired.cluster, now());
         self.rights.integrate(wanted);
         // A failed write is tried again now.

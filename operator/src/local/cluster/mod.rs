@@ -49,6 +49,7 @@ use crate::broker_admin::HttpsAdmin;
 use crate::metrics::Metrics;
 use crate::pass::Certificates;
 use crate::pass::diagnosis::Diagnosed;
+use crate::pass::modules::Modules;
 use crate::pass::revocation::Revocations;
 
 /// Brokers that ended and were not looked at yet.
@@ -129,6 +130,7 @@ pub(crate) struct ClusterTask {
     brokers: Brokers,
     exits: mpsc::Receiver<Exited>,
     rights: Rights,
+    modules: Modules,
     revocations: Revocations,
     /// The copies for sinks and bridges that were written last.
     integration_copies: Option<Copies>,
@@ -157,6 +159,7 @@ impl ClusterTask {
         let namespace = desired.cluster.namespace().unwrap_or_default();
         let scoped_name = scoped(&namespace, &desired.cluster.name_any());
         Self {
+            modules: Modules::new(Arc::default(), Some(PathBuf::from(&platform.manifests))),
             platform,
             wishes,
             ending,
@@ -221,6 +224,7 @@ impl ClusterTask {
             wish = self.wishes.recv() => wish.map_or(Event::Stop, |wish| Event::Wish(Box::new(wish))),
             Some(exited) = self.exits.recv() => Event::Exit(exited),
             () = told(stop) => Event::Stop,
+            () = self.modules.wake.notified() => Event::Time,
             () = tokio::time::sleep(pause) => Event::Time,
         }
     }

@@ -47,6 +47,9 @@ impl ClusterTask {
             return UNDER_WAY;
         }
         self.prepare(&cluster).await;
+        if self.modules.is_due() {
+            self.integrate(&cluster);
+        }
         self.copy_integration_secrets(&cluster).await;
         self.brokers.start(&program(&self.platform, &self.namespace));
         let Some(admin) = self.admin.clone() else { return AT_REST };

@@ -1,4 +1,4 @@
-//! Work that goes on beside a worker's passes, so that no pass waits for the API server. IO.
+//! Work that goes on beside the passes, so that no pass waits for it. IO.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use tokio::task::AbortHandle;
 
 /// One piece of work at a time; it ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct Beside<T>(Option<(AbortHandle, Receiver<T>)>);
+pub(crate) struct Beside<T>(Option<(AbortHandle, Receiver<T>)>);
 
 impl<T> Default for Beside<T> {
     fn default() -> Self {
@@ -19,12 +19,12 @@ impl<T> Default for Beside<T> {
 
 impl<T: Send + 'static> Beside<T> {
     /// Whether there is none whose outcome was not taken yet.
-    pub(super) const fn is_free(&self) -> bool {
+    pub(crate) const fn is_free(&self) -> bool {
         self.0.is_none()
     }
 
     /// Begins work as soon as one of the `permits` is free; `wake` hears of its end.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
         permits: &Arc<Semaphore>,
         wake: &Arc<Notify>,
@@ -43,7 +43,7 @@ impl<T: Send + 'static> Beside<T> {
     }
 
     /// What came of work that has ended; work that failed is over, too.
-    pub(super) fn ended(&mut self) -> Option<T> {
+    pub(crate) fn ended(&mut self) -> Option<T> {
         let (_, receiver) = self.0.as_mut()?;
         let outcome = receiver.try_recv();
         if !matches!(outcome, Err(TryRecvError::Empty)) {
@@ -53,7 +53,7 @@ impl<T: Send + 'static> Beside<T> {
     }
 
     /// Waits for the end of work that is under way.
-    pub(super) async fn end(&mut self) -> Option<T> {
+    pub(crate) async fn end(&mut self) -> Option<T> {
         let (_, receiver) = self.0.as_mut()?;
         let outcome = receiver.await;
         self.0 = None;

@@ -1,0 +1,183 @@
+//! MqttExtension as a declared kind. Pure.
+
+use std::collections::BTreeSet;
+
+use broker_admin_api::IntegrationStatus as Reported;
+use broker_config::{ExtensionGrants, ExtensionLimits, ExtensionSpec, OnHookFailure};
+use broker_extension::ExtensionRecord;
+use broker_policy::records::Kind as _;
+use operator_api::kinds::extension::{self as api, OnFailure};
+use operator_api::{MqttExtension, MqttExtensionStatus, measure};
+
+use super::image::Image;
+use super::module::{Access, Order, Source};
+use super::pipeline::invalid;
+use super::schema_spec::{config_map, entry};
+use super::status::time;
+use super::{Declared, Find, Others, Traits};
+use crate::cluster::SecretFiles;
+use crate::cluster::authentication::tls;
+use crate::cluster::names::WATCH_LABEL;
+use crate::cluster::secret_files::Content;
+use crate::policy::{Problem, ProblemReason};
+use crate::user::SecretData;
+
+impl Declared for MqttExtension {
+    type Record = ExtensionRecord;
+    const TRAITS: Traits = Traits {
+        level: 6,
+        objects_max: 64,
+        names_others: false,
+        has_queue: false,
+        connects: false,
+        follows_record: false,
+    };
+
+    fn cluster(&self) -> &str {
+        &self.spec.cluster_ref.name
+    }
+
+    fn config_maps(&self) -> BTreeSet<&str> {
+        self.spec.module.config_map_ref.iter().map(|at| at.name.as_str()).collect()
+    }
+
+    fn compile(&self, files: &mut SecretFiles, find: Find<'_>) -> Result<ExtensionRecord, Problem> {
+        let (mut spec, mut secrets) = (extension_spec(self, files), SecretData::new());
+        if let Some(at) = &self.spec.secret_ref {
+            secrets = secret("secretRef", &at.name, find)?;
+            let file =
+                |key: &String| (key.clone(), files.entry(&at.name, key, Content::Optional("")));
+            spec.secrets = secrets.keys().map(file).collect();
+        }
+        spec.validate().map_err(invalid)?;
+        let given = self.spec.module.sha256.as_deref();
+        let sha256 = given.map(|given| given.trim_start_matches("sha256:").to_lowercase());
+        let source = source(&self.spec.module, find)?;
+        let module = (find.module)(Order { spec: spec.clone(), secrets, source, sha256 })?;
+        Ok(ExtensionRecord::new(&spec, module.facts))
+    }
+
+    fn check(record: &ExtensionRecord, _: &Others<'_>) -> Result<Vec<String>, Problem> {
+        let checked = record.check_hooks().map(|()| Vec::new());
+        checked.map_err(|mistake| invalid(mistake.of(ExtensionRecord::KIND, &record.spec.name)))
+    }
+
+    fn count(status: &mut MqttExtensionStatus, whole: &Reported) {
+        if let Some(last) = &whole.last_error {
+            status.last_error = Some(format!("{}: {}", time(last.at), last.message));
+        }
+        let Some(tally) = &whole.extension else { return };
+        status.digest = Some(tally.digest.clone()).filter(|digest| !digest.is_empty());
+        status.hooks.clone_from(&tally.hooks);
+        status.calls = Some(tally.calls);
+        status.refusals = Some(tally.refusals);
+        status.failures = Some(tally.failures);
+    }
+}
+
+/// The brokers' table without its secrets. An amount that can't be read becomes one that they refuse.
+fn extension_spec(object: &MqttExtension, files: &mut SecretFiles) -> ExtensionSpec {
+    let (spec, default) = (&object.spec, ExtensionLimits::DEFAULT);
+    let (allow, limits) = (&spec.allow, &spec.limits);
+    let bytes = |text: &str| measure::bytes(text).and_then(|it| u32::try_from(it).ok());
+    let millis = |text: &str| u32::try_from(measure::duration(text)?.as_millis()).ok();
+    let read = |text: &Option<String>, default: u32, parse: fn(&str) -> Option<u32>| {
+        text.as_deref().map_or(default, |text| parse(text).unwrap_or(u32::MAX))
+    };
+    ExtensionSpec {
+        name: object.metadata.name.clone().unwrap_or_default(),
+        topics: spec.topics.clone(),
+        events: spec.events.clone(),
+        timer_seconds: spec.timer_seconds,
+        settings: spec.settings.clone(),
+        allow: ExtensionGrants {
+            log: allow.log,
+            metrics: allow.metrics,
+            attributes: allow.attributes,
+            logins: allow.logins,
+            disconnect: allow.disconnect,
+            publish: allow.publish.clone(),
+            retained: allow.retained.clone(),
+            http: allow.http.clone(),
+            store_bytes: read(&allow.store, 0, bytes),
+        },
+        tls: tls(&spec.tls, files),
+        limits: ExtensionLimits {
+            memory_bytes: read(&limits.memory, default.memory_bytes, bytes),
+            fuel: limits.fuel.unwrap_or(default.fuel),
+            timeout_ms: read(&limits.timeout, default.timeout_ms, millis),
+            concurrency: limits.concurrency.unwrap_or(default.concurrency),
+        },
+        on_failure: match spec.on_failure {
+            OnFailure::Refuse => OnHookFailure::Refuse,
+            OnFailure::Continue => OnHookFailure::Continue,
+        },
+        order: spec.order,
+        ..ExtensionSpec::default()
+    }
+}
+
+fn source(module: &api::Module, find: Find<'_>) -> Result<Source, Problem> {
+    if let Some(at) = &module.config_map_ref {
+        let bytes = config_map(at, find.config_map).and_then(|data| entry(at, &data));
+        return bytes.map(Source::ConfigMap).map_err(|Problem { reason, message }| {
+            Problem::new(reason, format!("spec.module: {message}"))
+        });
+    }
+    if let Some(file) = &module.file {
+        return Ok(Source::File(file.clone()));
+    }
+    let mut access = Access { ca: None, allows_plaintext: module.acknowledge_plaintext };
+    if let Some(at) = &module.ca_secret_ref {
+        let key = at.key.as_deref().unwrap_or("ca.crt");
+        access.ca = Some(value("module.caSecretRef", &at.name, key, find)?);
+    }
+    let wrong = |message: String| Problem::new(ProblemReason::InvalidSpec, message);
+    match (&module.url, &module.sha256, &module.image) {
+        (Some(url), Some(_), _) => Ok(Source::Url(url.clone(), access)),
+        (None, _, Some(image)) => {
+            let image =
+                Image::parse(image).map_err(|why| wrong(format!("spec.module.image: {why}")))?;
+            let login = login(module, &image, find)?;
+            Ok(Source::Image { image, login, access })
+        }
+        _ => Err(wrong("spec.module: set configMapRef, url with sha256, image or file".into())),
+    }
+}
+
+/// The first login for the registry. Pull secrets without one are a mistake.
+fn login(module: &api::Module, image: &Image, find: Find<'_>) -> Result<Option<String>, Problem> {
+    for at in &module.pull_secrets {
+        let logins = value("module.pullSecrets", &at.name, ".dockerconfigjson", find)?;
+        if let Some(login) = image.login(&logins) {
+            return Ok(Some(login));
+        }
+    }
+    if module.pull_secrets.is_empty() {
+        return Ok(None);
+    }
+    let message = format!(
+        "spec.module.pullSecrets: none has a login for {0}: make one with `kubectl create secret \
+         docker-registry --docker-server {0}`",
+        image.registry
+    );
+    Err(Problem::new(ProblemReason::SecretIncomplete, message))
+}
+
+fn secret(field: &str, name: &str, find: Find<'_>) -> Result<SecretData, Problem> {
+    (find.secret)(name).ok_or_else(|| {
+        let message = format!(
+            "spec.{field}: the Secret {name:?} is not there: create it, with the label \
+             {WATCH_LABEL}=true"
+        );
+        Problem::new(ProblemReason::SecretMissing, message)
+    })
+}
+
+fn value(field: &str, name: &str, key: &str, find: Find<'_>) -> Result<Vec<u8>, Problem> {
+    secret(field, name, find)?.remove(key).ok_or_else(|| {
+        let message =
+            format!("spec.{field}: the Secret {name:?} needs a value under the key {key:?}");
+        Problem::new(ProblemReason::SecretIncomplete, message)
+    })
+}

@@ -1,0 +1,138 @@
+//! Gets the modules of a cluster's extensions, and tries them. IO.
+//!
+//! That work goes on beside the passes, so no edit of a right waits for it. A pass only compares each
+//! extension's order with the one before, and takes the outcome.
+
+mod registry;
+mod trial;
+mod web;
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use broker_backoff::Backoff;
+use operator_core::kinds::{FindModule, Module, Order, Source, Stock};
+use operator_core::policy::{Problem, ProblemReason};
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
+
+use crate::beside::Beside;
+
+/// The modules of one cluster that are fetched at the same time.
+const AT_ONCE: usize = 2;
+/// The pauses between the attempts at one module.
+const RETRIES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(5));
+
+/// The modules of one cluster.
+pub(crate) struct Modules {
+    /// By the extension's name.
+    slots: HashMap<String, Slot>,
+    /// The folder of the manifests; `None` on Kubernetes.
+    folder: Option<PathBuf>,
+    permits: Arc<Semaphore>,
+    /// It hears of the end of each attempt.
+    pub(crate) wake: Arc<Notify>,
+}
+
+/// The time and the size of a module's file.
+type Stamp = Option<(SystemTime, u64)>;
+
+/// One extension's order, and what has come of it.
+struct Slot {
+    order: Arc<Order>,
+    stamp: Stamp,
+    outcome: Result<Module, Problem>,
+    attempt: Beside<Result<Module, Problem>>,
+    backoff: Backoff,
+    /// When the next attempt is due; `None` if the outcome is final.
+    due_at: Option<Instant>,
+    /// Whether the present pass has asked for it.
+    is_wanted: bool,
+}
+
+impl Slot {
+    fn new(order: Order, stamp: Stamp) -> Self {
+        let doing = if order.is_remote() { "fetched, once a broker serves" } else { "checked" };
+        Self {
+            order: Arc::new(order),
+            stamp,
+            outcome: Err(problem(ProblemReason::ModulePending, &format!("it is being {doing}"))),
+            attempt: Beside::default(),
+            backoff: RETRIES,
+            due_at: Some(Instant::now()),
+            is_wanted: true,
+        }
+    }
+
+    fn is_due(&self) -> bool {
+        self.due_at.is_some_and(|at| at <= Instant::now())
+    }
+
+    fn end(&mut self, outcome: Result<Module, Problem>) {
+        use ProblemReason::{DigestMismatch, FetchFailed, LimitReached};
+        let may_pass =
+            |it: &Problem| matches!(it.reason, FetchFailed | DigestMismatch | LimitReached);
+        let is_retried = outcome.as_ref().is_err_and(may_pass);
+        self.due_at = is_retried.then(|| Instant::now() + self.backoff.pause());
+        self.outcome = outcome;
+    }
+}
+
+impl Modules {
+    pub(crate) fn new(wake: Arc<Notify>, folder: Option<PathBuf>) -> Self {
+        Self { slots: HashMap::new(), folder, permits: Arc::new(Semaphore::new(AT_ONCE)), wake }
+    }
+
+    /// Lets `read` give its orders, and drops all others with their attempts.
+    pub(crate) fn follow<T>(&mut self, stock: &Stock, read: impl FnOnce(FindModule<'_>) -> T) -> T {
+        let shared = RefCell::new(&mut *self);
+        let result = read(&|order: Order| shared.borrow_mut().find(order, stock));
+        self.slots.retain(|_, slot| std::mem::take(&mut slot.is_wanted));
+        result
+    }
+
+    /// Whether [`Self::follow`] has work although no object has changed.
+    pub(crate) fn is_due(&self) -> bool {
+        self.slots.values().any(|slot| slot.is_due() || slot.stamp != self.stamp(&slot.order))
+    }
+
+    fn find(&mut self, order: Order, stock: &Stock) -> Result<Module, Problem> {
+        let (name, stamp) = (order.spec.name.clone(), self.stamp(&order));
+        let mut slot = match self.slots.remove(&name) {
+            Some(slot) if *slot.order == order && slot.stamp == stamp => slot,
+            _ => Slot::new(order, stamp),
+        };
+        if let Some(outcome) = slot.attempt.ended() {
+            let coming = Vec::from_iter(self.slots.values().flat_map(|other| &other.outcome));
+            slot.end(outcome.and_then(|module| stock.admit(&name, module, &coming)));
+        }
+        // After a start, the brokers may have the module already.
+        let may_begin = stock.is_complete || !slot.order.is_remote();
+        if may_begin && slot.is_due() && slot.attempt.is_free() {
+            let (order, held) = (Arc::clone(&slot.order), stock.held(&slot.order).cloned());
+            let work = trial::attempt(order, held, self.folder.clone());
+            slot.attempt.begin(&self.permits, &self.wake, work);
+        }
+        slot.is_wanted = true;
+        let outcome = slot.outcome.clone();
+        self.slots.insert(name, slot);
+        outcome
+    }
+
+    fn stamp(&self, order: &Order) -> Stamp {
+        let Source::File(file) = &order.source else { return None };
+        let found = std::fs::metadata(self.folder.as_ref()?.join(file)).ok()?;
+        Some((found.modified().ok()?, found.len()))
+    }
+}
+
+fn problem(reason: ProblemReason, message: &str) -> Problem {
+    Problem { reason, message: format!("spec.module: {message}") }
+}
+
+fn failed(message: impl AsRef<str>) -> Problem {
+    problem(ProblemReason::FetchFailed, message.as_ref())
+}

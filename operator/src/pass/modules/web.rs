@@ -1,0 +1,214 @@
+//! GET requests for modules. IO.
+//!
+//! Whoever writes an MqttExtension chooses the server. So no message quotes an answer or more of a URL
+//! than its host, and no request goes to a link-local address, where clouds hand out credentials.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use broker_certificates::in_words;
+use broker_extension::MODULE_BYTES_MAX;
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use http::{HeaderMap, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
+use hyper::body::Incoming;
+use hyper_rustls::HttpsConnectorBuilder;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
+use hyper_util::rt::TokioExecutor;
+use operator_core::kinds::Access;
+use operator_core::policy::Problem;
+use url::{Host, Url};
+
+use super::failed;
+use crate::backup::https::tls_config;
+use crate::error_chain::chain;
+
+const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+const REDIRECTS_MAX: usize = 5;
+const LINK_LOCAL: &str =
+    "the operator fetches nothing from a link-local address: name another host";
+
+/// The requests of one attempt.
+pub(super) struct Web<'a> {
+    access: &'a Access,
+    /// Whether the spec itself names this machine.
+    is_on_loopback: bool,
+}
+
+/// The answer at the end of all redirects.
+pub(super) struct Reply {
+    pub(super) url: Url,
+    pub(super) status: StatusCode,
+    pub(super) headers: HeaderMap,
+    /// It is empty unless the status is one of success.
+    pub(super) body: Vec<u8>,
+}
+
+impl Reply {
+    /// The body of a success.
+    pub(super) fn success(self, advice: &str) -> Result<Vec<u8>, Problem> {
+        if self.status.is_success() {
+            return Ok(self.body);
+        }
+        Err(failed(format!("{} answers {}: {advice}", self.url.authority(), self.status)))
+    }
+}
+
+/// The content at a URL.
+pub(super) async fn download(url: &str, access: &Access) -> Result<Vec<u8>, Problem> {
+    let url = parse(url)?;
+    let reply = Web::new(&url, access).get(&url, "*/*", None, MODULE_BYTES_MAX).await?;
+    reply.success("check the URL, which must need no login")
+}
+
+pub(super) fn parse(url: &str) -> Result<Url, Problem> {
+    Url::parse(url).map_err(|error| failed(format!("a URL is malformed: {error}")))
+}
+
+impl<'a> Web<'a> {
+    /// `first` is the URL that the spec names.
+    pub(super) fn new(first: &Url, access: &'a Access) -> Self {
+        Self { access, is_on_loopback: is_loopback(first) }
+    }
+
+    /// Follows redirects. Only the origin of `first` gets the `authorization`.
+    pub(super) async fn get(
+        &self,
+        first: &Url,
+        accept: &str,
+        authorization: Option<&str>,
+        bytes_max: usize,
+    ) -> Result<Reply, Problem> {
+        let mut url = first.clone();
+        for _ in 0..=REDIRECTS_MAX {
+            let host = url.host_str().unwrap_or_default().to_owned();
+            let at = |why: String| failed(format!("{host:.253}: {why}"));
+            let authorization = authorization.filter(|_| url.origin() == first.origin());
+            let (head, body) =
+                self.send(&url, accept, authorization).await.map_err(at)?.into_parts();
+            let (status, headers) = (head.status, head.headers);
+            let location = headers.get(header::LOCATION).filter(|_| status.is_redirection());
+            if let Some(next) = location.and_then(|next| url.join(next.to_str().ok()?).ok()) {
+                url = next;
+                continue;
+            }
+            let body = match status.is_success() {
+                true => collect(body, bytes_max).await.map_err(at)?,
+                false => Vec::new(),
+            };
+            return Ok(Reply { url, status, headers, body });
+        }
+        Err(failed(format!("the server redirects more than {REDIRECTS_MAX} times")))
+    }
+
+    fn check(&self, url: &Url) -> Result<(), &'static str> {
+        let is_plain_allowed =
+            self.access.allows_plaintext || (self.is_on_loopback && is_loopback(url));
+        match url.scheme() {
+            _ if address(url).is_some_and(is_link_local) => Err(LINK_LOCAL),
+            _ if !url.username().is_empty() || url.password().is_some() => {
+                Err("the URL must hold no credentials")
+            }
+            "https" => Ok(()),
+            "http" if is_plain_allowed => Ok(()),
+            _ => Err("use https, or set module.acknowledgePlaintext for plain HTTP"),
+        }
+    }
+
+    async fn send(
+        &self,
+        url: &Url,
+        accept: &str,
+        authorization: Option<&str>,
+    ) -> Result<Response<Incoming>, String> {
+        self.check(url)?;
+        let mut tcp = HttpConnector::new_with_resolver(tower::service_fn(resolve));
+        tcp.enforce_http(false);
+        tcp.set_connect_timeout(Some(CONNECT_WITHIN));
+        let tls = tls_config(url.as_str(), self.access.ca.as_deref())?;
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls);
+        let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
+        let mut request = Request::get(url.as_str())
+            .header(header::ACCEPT, accept)
+            .header(header::USER_AGENT, "mqtt-operator");
+        if let Some(authorization) = authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        let request = request.body(Empty::<Bytes>::new()).map_err(|error| chain(&error))?;
+        let answer = Client::builder(TokioExecutor::new()).build(connector).request(request);
+        answer.await.map_err(|error| in_words(&error).unwrap_or_else(|| chain(&error)))
+    }
+}
+
+async fn collect(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, String> {
+    match Limited::new(body, bytes_max).collect().await {
+        Ok(body) => Ok(body.to_bytes().into()),
+        Err(error) if error.is::<LengthLimitError>() => {
+            Err(format!("the answer is larger than its limit of {} MiB", bytes_max >> 20))
+        }
+        Err(error) => Err(chain(&*error)),
+    }
+}
+
+/// The connection uses these very addresses, so a name can't change between check and use.
+fn resolve(name: Name) -> BoxFuture<'static, io::Result<std::vec::IntoIter<SocketAddr>>> {
+    async move {
+        let found =
+            Vec::from_iter(tokio::net::lookup_host((name.as_str().to_owned(), 0_u16)).await?);
+        if found.iter().any(|one| is_link_local(one.ip())) {
+            return Err(io::Error::other(LINK_LOCAL));
+        }
+        Ok(found.into_iter())
+    }
+    .boxed()
+}
+
+fn address(url: &Url) -> Option<IpAddr> {
+    match url.host()? {
+        Host::Domain(_) => None,
+        Host::Ipv4(address) => Some(address.into()),
+        Host::Ipv6(address) => Some(address.into()),
+    }
+}
+
+pub(super) fn is_loopback(url: &Url) -> bool {
+    url.host_str() == Some("localhost") || address(url).is_some_and(|it| it.is_loopback())
+}
+
+/// With IPv6, AWS has a private range for the same services.
+fn is_link_local(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => {
+            address.is_unicast_link_local() || address.segments()[..2] == [0xfd00, 0xec2]
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// It opens no socket.
+    fn allows(first: &str, next: &str, allows_plaintext: bool) -> bool {
+        let access = Access { ca: None, allows_plaintext };
+        Web::new(&parse(first).unwrap(), &access).check(&parse(next).unwrap()).is_ok()
+    }
+
+    #[test]
+    fn plain_http_needs_an_acknowledgement_or_a_spec_that_names_loopback() {
+        let (secure, plain, own) = ("https://a.example", "http://a.example", "http://[::1]:80");
+        assert!(allows(secure, secure, false) && allows(plain, plain, true));
+        assert!(allows("http://localhost", own, false));
+        assert!(!allows(plain, plain, false) && !allows(own, plain, false));
+        assert!(!allows(secure, plain, false) && !allows(secure, own, false));
+        for never in ["file:///a", "https://u:p@a.example", "https://[fe80::7]"] {
+            assert!(!allows(secure, never, true), "{never}");
+        }
+    }
+}
