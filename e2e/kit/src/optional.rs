@@ -78,6 +78,16 @@ pub fn has(programs: &[&str]) -> bool {
     programs.iter().filter(|name| program(name).is_none()).count() == 0
 }
 
+/// Whether Rust can build extensions. If it can't, the test is [`left_out`].
+#[must_use]
+pub fn has_rust_for_wasm() -> bool {
+    let mut rustc = std::process::Command::new("rustc");
+    rustc.args(["--print", "target-libdir", "--target", "wasm32-unknown-unknown"]);
+    let folder = rustc.output().ok().and_then(|output| String::from_utf8(output.stdout).ok());
+    let folder = folder.map(|line| PathBuf::from(line.trim())).filter(|folder| folder.is_dir());
+    or_left_out(folder, "rustup target add wasm32-unknown-unknown").is_some()
+}
+
 /// A file or folder that `make test-tools` has fetched. Without it, the test is [`left_out`].
 #[must_use]
 pub fn tool(name: &str) -> Option<PathBuf> {

@@ -17,8 +17,8 @@ Examples:
   kubectl mqtt -n iot can pump-17 publish fleet/pump-17/telemetry/flow
   kubectl mqtt -n iot subscribe -u control-room 'fleet/#'
 
-The exit status is 0 for success, 1 if status, why, can, rule test or schema test answers no or
-if export, forget, revoke or a replay is incomplete, and 2 for an error.";
+The exit status is 0 for success, 1 if status, why, can or the test of a rule, schema or extension
+answers no or if export, forget, revoke or a replay is incomplete, and 2 for an error.";
 
 /// Inspects and operates Dunlin's MQTT clusters.
 #[derive(Debug, Parser)]
@@ -77,6 +77,9 @@ pub(super) enum TopCommand {
     /// Try a schema on a sample or on live messages, learn one, or see what fails.
     #[command(subcommand, alias = "schemas")]
     Schema(super::schema::SchemaCommand),
+    /// Begin an extension, try a module on a sample, or see what the brokers run.
+    #[command(subcommand, alias = "extensions")]
+    Extension(super::extension::ExtensionCommand),
     /// Print a completion script. That for kubectl goes on your PATH as kubectl_complete-mqtt.
     Completion {
         /// The program that completes.

@@ -15,6 +15,7 @@ mod complete;
 mod console;
 mod drain;
 mod evidence;
+mod extension;
 mod files;
 #[cfg(test)]
 mod kubernetes_test;
@@ -101,6 +102,11 @@ async fn run(args: &CtlArgs, program: Program) -> Result<bool> {
         args::TopCommand::Schema(command) => {
             let answer = schema::schema(Session::open(&args.global, program), command).await?;
             return answer.print(args.global.output == args::Format::Json);
+        }
+        args::TopCommand::Extension(command) => {
+            let is_json = args.global.output == args::Format::Json;
+            let session = Session::open(&args.global, program);
+            return extension::extension(session, command, is_json).await;
         }
         args::TopCommand::Cluster(command) => command,
     };

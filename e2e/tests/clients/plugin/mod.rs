@@ -2,6 +2,7 @@
 
 mod clients;
 mod console;
+mod extensions;
 mod inspect;
 mod operate;
 mod person;

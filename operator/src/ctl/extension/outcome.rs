@@ -1,0 +1,238 @@
+//! What a trial has come to, as text and as JSON.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::PoisonError;
+
+use anyhow::{Error, Result};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_admin_api::ExtensionTally;
+use broker_config::ExtensionLimits;
+use broker_extension::{
+    Answer as Verdict, Deed, Ending, Event, Field, Hook, Number, Request, items,
+};
+use serde_json::{Map, Value, json};
+
+use super::level;
+use crate::ctl::output::{Answer, facts};
+
+/// An HTTP request, and the status of its canned answer.
+pub(super) struct Exchange {
+    pub(super) request: Request,
+    pub(super) url: String,
+    pub(super) status: Option<u16>,
+}
+
+/// The end of the hook's call, or of a start that has failed.
+pub(super) struct Outcome {
+    pub(super) ending: Ending,
+    pub(super) event: Box<Event>,
+    pub(super) exchanges: Vec<Exchange>,
+    /// The topics whose retained messages it has asked for.
+    pub(super) retained: BTreeSet<String>,
+    pub(super) tally: ExtensionTally,
+    pub(super) limits: ExtensionLimits,
+    pub(super) fuel: u64,
+    pub(super) start_fuel: u64,
+    pub(super) memory_bytes: usize,
+}
+
+/// Lines for a reader, and the same as fields.
+#[derive(Default, PartialEq)]
+pub(super) struct Facts {
+    lines: Vec<(&'static str, String)>,
+    fields: Map<String, Value>,
+}
+
+fn shown(bytes: &[u8]) -> String {
+    str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string(), str::to_owned)
+}
+
+impl Facts {
+    fn field(&mut self, key: &str, value: Value) {
+        self.fields.insert(key.to_owned(), value);
+    }
+
+    fn add(&mut self, label: &'static str, key: &str, value: Option<impl ToString + Into<Value>>) {
+        if let Some(value) = value {
+            self.lines.push((label, value.to_string()));
+            self.field(key, value.into());
+        }
+    }
+
+    fn bytes(&mut self, label: &'static str, event: &Event, field: Field) {
+        match (event.text(field), event.get(field)) {
+            (None, Some(bytes)) => {
+                self.lines.push((label, shown(bytes)));
+                self.field(&format!("{field}_base64"), json!(STANDARD.encode(bytes)));
+            }
+            (text, _) => self.add(label, field.name(), text),
+        }
+    }
+
+    fn message(event: &Event) -> Result<Self> {
+        let mut facts = Self::default();
+        facts.bytes("Topic", event, Field::Topic);
+        facts.bytes("Payload", event, Field::Payload);
+        facts.add("QoS", "qos", event.number(Number::Qos));
+        facts.add("Retain", "retain", (event.number(Number::Retain) > Some(0)).then_some(true));
+        facts.add("Expiry", "message_expiry", event.number(Number::Expiry));
+        facts.add("Format", "payload_format", event.number(Number::PayloadFormat));
+        facts.bytes("Content type", event, Field::ContentType);
+        facts.bytes("Response to", event, Field::ResponseTopic);
+        facts.bytes("Correlation", event, Field::CorrelationData);
+        let list = list(event, Field::Properties)?;
+        let pairs = list.as_chunks::<2>().0;
+        facts
+            .lines
+            .extend(pairs.iter().map(|[name, value]| ("Property", format!("{name}={value}"))));
+        facts.field("user_properties", json!(pairs));
+        Ok(facts)
+    }
+
+    fn login(&mut self, event: &Event) -> Result<()> {
+        if event.hook() == Hook::Authenticate {
+            let groups = list(event, Field::Groups)?;
+            self.bytes("Username", event, Field::Username);
+            self.lines.extend(groups.iter().map(|group| ("Group", (*group).to_owned())));
+            self.field("groups", json!(groups));
+            self.bytes("Reply", event, Field::Reply);
+            self.bytes("State", event, Field::State);
+        }
+        self.add("Lifetime", "lifetime", event.number(Number::Lifetime));
+        Ok(())
+    }
+
+    fn deeds(&mut self, deeds: &[Deed]) -> Result<()> {
+        let (mut published, mut disconnected) = (Vec::new(), Vec::new());
+        for deed in deeds {
+            match deed {
+                Deed::Publish(message) => {
+                    let Self { lines, fields } = Self::message(message)?;
+                    let parts = lines.iter().enumerate().map(|(at, (label, value))| match at {
+                        0 => value.clone(),
+                        _ => format!("{}: {value}", label.to_lowercase()),
+                    });
+                    self.lines.push(("Publishes", Vec::from_iter(parts).join(", ")));
+                    published.push(fields);
+                }
+                Deed::Disconnect(client_id) => {
+                    self.lines.push(("Disconnects", client_id.clone()));
+                    disconnected.push(client_id);
+                }
+            }
+        }
+        self.field("published", json!(published));
+        self.field("disconnected", json!(disconnected));
+        Ok(())
+    }
+}
+
+fn list(event: &Event, field: Field) -> Result<Vec<&str>> {
+    items(event.get(field).unwrap_or_default(), field).map_err(Error::msg)
+}
+
+impl Outcome {
+    /// Whether the message or the filter goes on, and the module has written to it.
+    pub(super) fn is_changed(&self) -> bool {
+        self.event.editor.is_some()
+    }
+
+    fn verdict(&self) -> (&'static str, bool) {
+        let is_login = matches!(self.event.hook(), Hook::Authenticate | Hook::Authorise);
+        match self.ending.answer {
+            Ok(Verdict::Pass) if is_login => ("undecided", false),
+            Ok(Verdict::Pass) if self.is_changed() => ("changed", true),
+            Ok(Verdict::Pass) => ("passed", true),
+            Ok(Verdict::Allow) => ("allowed", true),
+            Ok(Verdict::Challenge) => ("challenged", true),
+            Ok(Verdict::Refuse(..)) => ("refused", false),
+            Ok(Verdict::Discard) => ("discarded", false),
+            Err(_) => ("failed", false),
+        }
+    }
+
+    /// All that the module has done, without its cost.
+    pub(super) fn facts(&self) -> Result<Facts> {
+        let (mut facts, event) = (Facts::default(), &*self.event);
+        facts.add("Hook", "hook", Some(event.hook().name()));
+        facts.add("Verdict", "verdict", Some(self.verdict().0));
+        match &self.ending.answer {
+            Ok(Verdict::Refuse(code, reason)) => {
+                facts.lines.push(("Code", format!("{:#04x} {code:?}", code.as_u8())));
+                facts.field("code", json!(code.as_u8()));
+                facts.add("Reason", "reason", Some(reason.as_str()));
+            }
+            Ok(Verdict::Allow | Verdict::Challenge) => facts.login(event)?,
+            Ok(_) if self.is_changed() => {
+                let Facts { lines, fields } = Facts::message(event)?;
+                facts.lines.extend(lines);
+                facts.field("changed", Value::Object(fields));
+            }
+            Ok(_) => {}
+            Err(why) => facts.field("error", json!(why)),
+        }
+        facts.deeds(&self.ending.deeds)?;
+        self.add_services(&mut facts);
+        Ok(facts)
+    }
+
+    fn add_services(&self, facts: &mut Facts) {
+        let mut requests = Vec::new();
+        // Headers and bodies may hold the secrets of a manifest.
+        for Exchange { request, url, status } in &self.exchanges {
+            let answer = status.map_or("no --http answers it".to_owned(), |it| it.to_string());
+            facts.lines.push(("Requests", format!("{} {url}: {answer}", request.method)));
+            requests.push(json!({"method": request.method.as_str(), "url": url, "status": status}));
+        }
+        facts.field("requests", Value::Array(requests));
+        let mut attributes = BTreeMap::new();
+        if let Some(all) = &self.event.attributes {
+            let all = all.lock().unwrap_or_else(PoisonError::into_inner);
+            attributes.extend(all.iter().map(|(name, value)| (shown(name), shown(value))));
+        }
+        facts
+            .lines
+            .extend(attributes.iter().map(|(name, it)| ("Attribute", format!("{name}={it}"))));
+        facts.field("attributes", json!(attributes));
+        let metrics = &self.tally.metrics;
+        facts
+            .lines
+            .extend(metrics.iter().map(|(name, value)| ("Metric", format!("{name}={value}"))));
+        facts.field("metrics", json!(metrics));
+        let mut log = Vec::new();
+        for line in self.tally.log.iter().rev() {
+            facts.lines.push(("Log", format!("{}: {}", level(line.level), line.text)));
+            log.push(json!({"level": line.level, "text": line.text}));
+        }
+        facts.field("log", Value::Array(log));
+    }
+
+    /// `needs` are the grants that a manifest must give.
+    pub(super) fn answer(&self, needs: Option<Map<String, Value>>) -> Result<Answer> {
+        let Self { fuel, start_fuel, memory_bytes, limits, .. } = self;
+        let mut all = self.facts()?;
+        let start = match self.event.hook() {
+            Hook::Start => String::new(),
+            _ => format!(" of {}, after {start_fuel} for the start", limits.fuel),
+        };
+        all.lines.push(("Fuel", format!("{fuel}{start}")));
+        let (used, limit) = (memory_bytes >> 10, limits.memory_bytes >> 10);
+        all.lines.push(("Memory", format!("{used} KiB of {limit} KiB")));
+        all.field("fuel", json!(fuel));
+        all.field("start_fuel", json!(start_fuel));
+        all.field("memory_bytes", json!(memory_bytes));
+        if let Some(needs) = needs {
+            let grants = needs.iter().map(|(name, value)| format!("{name}: {value}"));
+            let grants = format!("allow: {{{}}}", Vec::from_iter(grants).join(", "));
+            all.lines
+                .push(("Needs", if needs.is_empty() { "no grant".to_owned() } else { grants }));
+            all.field("needs", Value::Object(needs));
+        }
+        let mut text = facts(all.lines);
+        if self.tally.log.iter().any(|line| line.text.ends_with("is not listed in allow.http")) {
+            text += "A test calls no server: --http URL STATUS BODY gives an answer.\n";
+        }
+        Ok(Answer { text, json: Value::Object(all.fields), is_yes: self.verdict().1 })
+    }
+}

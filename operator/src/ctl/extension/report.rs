@@ -1,0 +1,90 @@
+//! `extension list` and `log`: what the brokers say about their extensions.
+
+use anyhow::{Result, ensure};
+use broker_admin_api::{
+    ExtensionDetail, ExtensionLine, ExtensionList, ExtensionRequest, ExtensionSummary, Gathered,
+    path,
+};
+use jiff::Timestamp;
+use serde_json::json;
+
+use super::level;
+use crate::ctl::brokers::Brokers;
+use crate::ctl::output::{Answer, columns, or_dash, printable, relative, sections};
+use crate::ctl::session::Session;
+use crate::ctl::status::shortened;
+
+async fn all(session: &Session) -> Result<(Brokers, Gathered<ExtensionList>)> {
+    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
+    let all: Gathered<ExtensionList> =
+        brokers.read(brokers.newest().await?, path::EXTENSIONS).await?;
+    for silent in &all.silent {
+        session.progress.note(&format!("without {}: {}", silent.broker, silent.reason));
+    }
+    Ok((brokers, all))
+}
+
+pub(super) async fn list(session: &Session) -> Result<Answer> {
+    let (_, all) = all(session).await?;
+    Ok(Answer { text: table(&all.answer.extensions), json: json!(all), is_yes: true })
+}
+
+fn table(extensions: &[ExtensionSummary]) -> String {
+    if extensions.is_empty() {
+        return "the brokers have no extension\n".to_owned();
+    }
+    let rows = extensions.iter().map(|one| {
+        let tally = &one.tally;
+        [
+            one.name.clone(),
+            if tally.is_paused { "Paused".to_owned() } else { format!("{:?}", one.state) },
+            or_dash(tally.digest.get(..12)),
+            one.hooks.join(","),
+            if one.topics.is_empty() { "#".to_owned() } else { shortened(&one.topics.join(",")) },
+            tally.calls.to_string(),
+            tally.refusals.to_string(),
+            tally.failures.to_string(),
+            or_dash(tally.fuel.checked_div(tally.calls)),
+        ]
+    });
+    let notes = extensions.iter().filter_map(|one| {
+        let last = one.last_error.as_ref();
+        let last = last.map(|last| format!("last failure {}: {}", relative(last.at), last.message));
+        Some(printable(&format!("{}: {}", one.name, one.problem.clone().or(last)?)) + "\n")
+    });
+    let heads =
+        ["NAME", "STATE", "MODULE", "HOOKS", "TOPICS", "CALLS", "REFUSED", "FAILED", "FUEL A CALL"];
+    sections([columns(heads, rows), notes.collect()])
+}
+
+pub(super) async fn log(session: &Session, name: &str) -> Result<Answer> {
+    let (brokers, all) = all(session).await?;
+    // A broker's 404 would not tell a missing extension from a missing route.
+    ensure!(
+        all.answer.extensions.iter().any(|one| one.name == name),
+        "the brokers have no extension {name:?}: see `extension list`, or `why extension/{name}`"
+    );
+    let request = ExtensionRequest { name: name.to_owned(), without_log: false };
+    let found: Gathered<ExtensionDetail> =
+        brokers.ask(brokers.newest().await?, path::EXTENSION, &request).await?;
+    ensure!(
+        !found.answer.is_log_withheld,
+        "the log may quote payloads, so it needs the role operator"
+    );
+    let tally = found.answer.summary.tally;
+    let lines: Vec<_> = tally.log.iter().rev().collect();
+    let mut text: String = lines.iter().copied().map(line).collect();
+    if lines.is_empty() {
+        text += "the log is empty: an extension writes to it only with allow.log\n";
+    }
+    if tally.log_dropped > 0 {
+        text += &format!("{} lines were left out, because too many came\n", tally.log_dropped);
+    }
+    let json = json!({"lines": lines, "dropped": tally.log_dropped, "silent": found.silent});
+    Ok(Answer { text, json, is_yes: true })
+}
+
+fn line(line: &ExtensionLine) -> String {
+    let at = Timestamp::from_millisecond(line.at_ms).unwrap_or_default();
+    printable(&format!("{at:.3} {} {}: {}", line.broker, level(line.level), line.text)) + "\n"
+}

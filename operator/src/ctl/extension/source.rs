@@ -1,0 +1,123 @@
+//! The table and the secrets of a trial, from a manifest or from a broker's configuration.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context as _, Error, Result, anyhow, bail};
+use broker_config::{ExtensionSpec, text};
+use broker_extension::{ExtensionRecord, Hooks, ModuleFacts};
+use k8s_openapi::api::core::v1::Secret;
+use operator_api::MqttExtension;
+use operator_api::admit::Admission;
+use operator_core::cluster::SecretFiles;
+use operator_core::kinds::{Declared as _, Find, Module, Order};
+use operator_core::policy::{Problem, ProblemReason};
+use serde_json::Value;
+
+use crate::ctl::files;
+use crate::ctl::messages::read_file;
+
+pub(super) struct Source {
+    /// It has `file` if the module is one.
+    pub(super) spec: ExtensionSpec,
+    pub(super) secrets: BTreeMap<String, Vec<u8>>,
+}
+
+impl Source {
+    /// The named extension of the file, or its only one.
+    pub(super) fn read(path: &Path, name: Option<&str>) -> Result<Self> {
+        let text = text::decode(read_file(path)?);
+        let source = match files::is_toml(path) {
+            true => Self::of_table(&text, name),
+            false => Self::of_manifest(&text, name, path.parent().unwrap_or(path)),
+        };
+        source.with_context(|| path.display().to_string())
+    }
+
+    fn of_table(text: &str, name: Option<&str>) -> Result<Self> {
+        let tables = files::tables(text)?.extensions;
+        let spec = choose(&tables, name, |spec| spec.name.as_str(), "[[extension]]")?.clone();
+        spec.validate()?;
+        let mut secrets = BTreeMap::new();
+        for (name, file) in &spec.secrets {
+            secrets.insert(name.clone(), read_file(file)?);
+        }
+        Ok(Self { spec, secrets })
+    }
+
+    fn of_manifest(text: &str, name: Option<&str>, folder: &Path) -> Result<Self> {
+        let (extensions, others): (Vec<_>, Vec<_>) =
+            files::objects(text)?.into_iter().partition(|object| object["kind"] == "MqttExtension");
+        let object = choose(&extensions, name, name_of, "MqttExtension")?;
+        let admitted = Admission::of::<MqttExtension>().admit::<MqttExtension>(object, None);
+        let mut object = admitted.map_err(|refusals| {
+            anyhow!("{}", Vec::from_iter(refusals.iter().map(ToString::to_string)).join("\n"))
+        })?;
+        let secrets = match &object.spec.secret_ref {
+            Some(at) => secret(&others, &at.name)?,
+            None => BTreeMap::new(),
+        };
+        // The operator's own checks run up to its order of the module, which a trial doesn't fetch.
+        let given = std::mem::take(&mut object.spec.module);
+        object.spec.module.file = Some(String::new());
+        let ordered = RefCell::new(None);
+        let module = |order: Order| -> Result<Module, Problem> {
+            ordered.replace(Some(order.spec));
+            Err(Problem { reason: ProblemReason::FetchFailed, message: String::new() })
+        };
+        let secret = |_: &str| Some(secrets.clone());
+        let find = Find { secret: &secret, config_map: &|_| None, module: &module };
+        let problem = object.compile(&mut SecretFiles::default(), find).err();
+        let spec =
+            ordered.take().with_context(|| problem.map(|it| it.message).unwrap_or_default())?;
+        let file = given.file.map(|file| folder.join(file));
+        Ok(Self { spec: ExtensionSpec { file, sha256: given.sha256, ..spec }, secrets })
+    }
+
+    /// Refuses a module that the brokers would not take for this table.
+    pub(super) fn check(&self, module: &[u8], hooks: Hooks) -> Result<()> {
+        if let Some(given) = &self.spec.sha256 {
+            ModuleFacts::check_digest(module, given).map_err(Error::msg)?;
+        }
+        let facts = ModuleFacts { hooks: hooks.names(), ..ModuleFacts::default() };
+        ExtensionRecord::new(&self.spec, facts).check_hooks().map_err(|why| anyhow!("{why}"))
+    }
+}
+
+fn name_of(object: &Value) -> &str {
+    object["metadata"]["name"].as_str().unwrap_or_default()
+}
+
+fn choose<'a, T>(
+    all: &'a [T],
+    name: Option<&str>,
+    name_of: fn(&T) -> &str,
+    kind: &str,
+) -> Result<&'a T> {
+    let names = Vec::from_iter(all.iter().map(name_of)).join(", ");
+    match (all, name) {
+        ([], _) => bail!("it has no {kind}"),
+        (_, Some(name)) => {
+            let found = all.iter().find(|one| name_of(one) == name);
+            found.with_context(|| format!("it has no extension {name:?}, only {names}"))
+        }
+        ([only], None) => Ok(only),
+        _ => bail!("it has the extensions {names}: choose one with --name"),
+    }
+}
+
+/// The entries of a Secret of the same file. Without it there are only those of `--secret`.
+fn secret(objects: &[Value], name: &str) -> Result<BTreeMap<String, Vec<u8>>> {
+    let found = objects.iter().find(|it| it["kind"] == "Secret" && name_of(it) == name);
+    let Some(found) = found else { return Ok(BTreeMap::new()) };
+    // The parser's error could quote a value.
+    let secret = serde_json::from_value::<Secret>(found.clone()).ok();
+    let secret = secret.with_context(|| {
+        format!("the Secret {name} needs base64 in data, and texts in stringData")
+    })?;
+    let bytes = secret.data.into_iter().flatten().map(|(key, bytes)| (key, bytes.0));
+    let texts =
+        secret.string_data.into_iter().flatten().map(|(key, text)| (key, text.into_bytes()));
+    Ok(bytes.chain(texts).collect())
+}

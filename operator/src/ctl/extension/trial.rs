@@ -1,0 +1,258 @@
+//! `extension test`: the brokers' own host runs a module in this process. Nothing leaves it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Context as _, Error, Result, bail, ensure};
+use broker_admin_api::ExtensionLine;
+use broker_config::{ExtensionGrants, ExtensionSpec};
+use broker_extension::{
+    Deed, Event, Field, Guest, Hook, Hooks, Nowhere, Outside, Program, Request, Response, Setup,
+};
+use http::StatusCode;
+use jiff::Timestamp;
+use mqtt_protocol::codec::DecodeLimits;
+use parking_lot::Mutex;
+use serde_json::{Map, Value, json};
+use url::{Position, Url};
+
+use super::outcome::{Exchange, Outcome};
+use super::sample::{Sample, SampleArgs, pair};
+use super::source::Source;
+use crate::ctl::messages::read_file;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct TestArgs {
+    /// The .wasm file [default: the file that --file names].
+    #[arg(required_unless_present = "file")]
+    module: Option<PathBuf>,
+    /// Take topics, settings, secrets, grants and limits from this manifest, or from a broker's .toml file. Without one, everything is granted.
+    #[arg(short, long)]
+    file: Option<PathBuf>,
+    /// Which extension, if the file has several.
+    #[arg(long, requires = "file")]
+    name: Option<String>,
+    /// The hook that runs after start [default: publish, or the module's only one].
+    #[arg(long, value_parser = hook)]
+    hook: Option<Hook>,
+    /// A setting. May be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    setting: Vec<(String, String)>,
+    /// A secret. May be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    secret: Vec<(String, String)>,
+    /// A retained message. May be repeated.
+    #[arg(long, value_name = "TOPIC=PAYLOAD", value_parser = pair)]
+    retained: Vec<(String, String)>,
+    /// The answer to the requests whose URL begins so. No request leaves this program. May be repeated.
+    #[arg(long, num_args = 3, value_names = ["URL", "STATUS", "BODY"])]
+    http: Vec<String>,
+    #[command(flatten)]
+    sample: SampleArgs,
+}
+
+fn hook(name: &str) -> Result<Hook, String> {
+    let all = || Hook::ALL.iter().copied().collect::<Hooks>().names().join(", ");
+    Hook::named(name).ok_or_else(|| format!("the hooks are {}", all()))
+}
+
+/// Prints what the module does. A failure of the module is an error, after its log is printed.
+pub(super) fn test(args: &TestArgs, is_json: bool) -> Result<bool> {
+    let files = [&args.module, &args.file, &args.sample.payload_file].into_iter().flatten();
+    let stdin = files.filter(|path| path.as_os_str() == "-");
+    ensure!(stdin.count() <= 1, "standard input can be read only once: name a file");
+    let answers = answers(&args.http)?;
+    let source = match &args.file {
+        Some(file) => Source::read(file, args.name.as_deref())?,
+        None => Source { spec: granting_all(&answers), secrets: BTreeMap::new() },
+    };
+    let path = args.module.as_ref().or(source.spec.file.as_ref());
+    let path = path.context("the extension's module is no file: give the .wasm file as well")?;
+    let module = read_file(path)?;
+    let loaded = broker_wasm::load(&module).map_err(Error::msg);
+    let program = loaded.with_context(|| path.display().to_string())?;
+    if let Some(file) = &args.file {
+        source.check(&module, program.hooks()).with_context(|| file.display().to_string())?;
+    }
+    let Source { mut spec, mut secrets } = source;
+    spec.settings.extend(args.setting.iter().cloned());
+    secrets
+        .extend(args.secret.iter().map(|(name, value)| (name.clone(), value.clone().into_bytes())));
+    let sample = Sample::new(&args.sample, choose(args.hook, program.hooks())?, &spec)?;
+    let retained = args.retained.iter().cloned().collect();
+    let now_ms = Timestamp::now().as_millisecond().unsigned_abs();
+    let trial = Trial { program, now_ms, secrets, retained, answers, sample };
+    let outcome = trial.run(spec.clone())?;
+    let needs = match (&args.file, &outcome.ending.answer) {
+        (None, Ok(_)) => Some(trial.needs(&spec, &outcome)?),
+        _ => None,
+    };
+    let is_yes = outcome.answer(needs)?.print(is_json)?;
+    outcome.ending.answer.map(|_| is_yes).map_err(Error::msg)
+}
+
+fn answers(words: &[String]) -> Result<Vec<(Url, Response)>> {
+    let answer = |[url, status, body]: &[String; 3]| -> Result<(Url, Response)> {
+        let url = Url::parse(url).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
+        let url = url.context("the URL of --http must begin with https:// or http://")?;
+        let status: Option<StatusCode> = status.parse().ok();
+        let status = status.context("the STATUS of --http must be a number such as 200")?;
+        Ok((url, Response { status, body: body.clone().into(), ..Response::default() }))
+    };
+    words.as_chunks::<3>().0.iter().map(answer).collect()
+}
+
+fn granting_all(answers: &[(Url, Response)]) -> ExtensionSpec {
+    let allow = ExtensionGrants {
+        log: true,
+        metrics: true,
+        attributes: true,
+        logins: true,
+        disconnect: true,
+        publish: vec!["#".to_owned()],
+        retained: vec!["#".to_owned()],
+        http: answers.iter().map(|(url, _)| url[..Position::AfterPort].to_owned()).collect(),
+        store_bytes: 16 << 20,
+    };
+    ExtensionSpec { name: "test".to_owned(), allow, ..ExtensionSpec::default() }
+}
+
+fn choose(wanted: Option<Hook>, hooks: Hooks) -> Result<Hook> {
+    let others: Vec<_> = hooks.iter().filter(|hook| *hook != Hook::Start).collect();
+    let names = hooks.names().join(", ");
+    match (wanted, &others[..]) {
+        (Some(hook), _) if hooks.has(hook) => Ok(hook),
+        (Some(hook), _) => bail!("the module has no hook {hook}, only {names}"),
+        _ if hooks.has(Hook::Publish) => Ok(Hook::Publish),
+        (_, []) => Ok(Hook::Start),
+        (_, [only]) => Ok(*only),
+        _ => bail!("the module has the hooks {names}: choose one with --hook"),
+    }
+}
+
+/// A world with the retained messages of the command line.
+struct World {
+    nowhere: Nowhere,
+    retained: BTreeMap<String, String>,
+    /// The topics that were asked for.
+    read: Mutex<BTreeSet<String>>,
+}
+
+impl Outside for World {
+    fn broker(&self) -> &str {
+        self.nowhere.broker()
+    }
+
+    fn is_leader(&self) -> bool {
+        true
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.nowhere.now_ns()
+    }
+
+    fn random(&self, bytes: &mut [u8]) -> bool {
+        self.nowhere.random(bytes)
+    }
+
+    fn retained(&self, topic: &str) -> Option<Vec<u8>> {
+        self.read.lock().insert(topic.to_owned());
+        self.retained.get(topic).map(|payload| payload.clone().into())
+    }
+
+    fn log(&self, _: &str, _: &ExtensionLine) {}
+}
+
+/// Each run of it has the same clock and the same randomness.
+struct Trial<'a> {
+    program: Arc<dyn Program>,
+    now_ms: u64,
+    secrets: BTreeMap<String, Vec<u8>>,
+    retained: BTreeMap<String, String>,
+    answers: Vec<(Url, Response)>,
+    sample: Sample<'a>,
+}
+
+impl Trial<'_> {
+    /// Starts a new instance, and calls the hook.
+    fn run(&self, spec: ExtensionSpec) -> Result<Outcome> {
+        let (nowhere, retained) = (Nowhere::at(self.now_ms), self.retained.clone());
+        let world = Arc::new(World { nowhere, retained, read: Mutex::default() });
+        let setup = Arc::new(Setup {
+            spec,
+            secrets: self.secrets.clone(),
+            journal: Arc::default(),
+            outside: world.clone(),
+            limits: DecodeLimits::default(),
+        });
+        let mut guest = Guest::new(&*self.program, setup.clone()).map_err(Error::msg)?;
+        let (mut event, mut exchanges) = (Event::new(Hook::Start), Vec::new());
+        let mut fetch = |request: &Request| {
+            let scheme = if request.server.has_tls { "https" } else { "http" };
+            let url = format!("{scheme}://{}{}", request.server.authority, request.target());
+            let found = self.answers.iter().rfind(|(start, _)| url.starts_with(start.as_str()));
+            let response = found.map(|(_, response)| response.clone());
+            let status = response.as_ref().map(|response| response.status.as_u16());
+            let missing = format!("a test calls no server: give --http {url} STATUS BODY");
+            exchanges.push(Exchange { request: request.clone(), url, status });
+            response.ok_or(missing)
+        };
+        let mut ending = guest.call(&mut event, &mut fetch);
+        let start_fuel = guest.fuel();
+        if ending.answer.is_ok() && self.sample.hook != Hook::Start {
+            event = self.sample.event();
+            ending = guest.call(&mut event, &mut fetch);
+        }
+        let retained = world.read.lock().clone();
+        Ok(Outcome {
+            ending,
+            event,
+            exchanges,
+            retained,
+            tally: setup.journal.tally(true),
+            limits: setup.spec.limits,
+            fuel: guest.fuel(),
+            start_fuel,
+            memory_bytes: guest.memory_bytes(),
+        })
+    }
+
+    /// The `allow` of a manifest under which this sample has this outcome.
+    fn needs(&self, spec: &ExtensionSpec, outcome: &Outcome) -> Result<Map<String, Value>> {
+        let seen = outcome.facts()?;
+        // These services may leave no trace. But a broker that denies one says so in the log.
+        let misses = |deny: fn(&mut ExtensionGrants)| {
+            let mut spec = spec.clone();
+            deny(&mut spec.allow);
+            self.run(spec).and_then(|other| other.facts()).map(|facts| facts != seen)
+        };
+        let (mut publish, mut disconnects) = (BTreeSet::<&str>::new(), false);
+        for deed in &outcome.ending.deeds {
+            match deed {
+                Deed::Publish(message) => publish.extend(message.text(Field::Topic)),
+                Deed::Disconnect(_) => disconnects = true,
+            }
+        }
+        let topic = outcome.event.text(Field::Topic).filter(|_| outcome.is_changed());
+        publish
+            .extend(topic.filter(|it| self.sample.hook.has_message() && *it != self.sample.topic));
+        let servers = outcome.exchanges.iter().map(|it| &it.request.server).map(|server| {
+            format!("{}{}", if server.has_tls { "" } else { "http://" }, server.authority)
+        });
+        let grants = [
+            ("log", json!(misses(|allow| allow.log = false)?)),
+            ("metrics", json!(!outcome.tally.metrics.is_empty())),
+            ("attributes", json!(misses(|allow| allow.attributes = false)?)),
+            ("logins", json!(matches!(self.sample.hook, Hook::Authenticate | Hook::Authorise))),
+            ("disconnect", json!(disconnects)),
+            ("publish", json!(publish)),
+            ("retained", json!(outcome.retained)),
+            ("http", json!(servers.collect::<BTreeSet<_>>())),
+            ("store", json!(misses(|allow| allow.store_bytes = 0)?.then_some("1Mi"))),
+        ];
+        let nothing = [json!(false), json!([]), Value::Null];
+        let needed = grants.into_iter().filter(|(_, value)| !nothing.contains(value));
+        Ok(needed.map(|(name, value)| (name.to_owned(), value)).collect())
+    }
+}
