@@ -29,10 +29,13 @@ CONSOLE := broker/console
 BROWSER  = BINARIES=$(abspath $(or $(BINARIES),$(TARGET)/debug)) CHROMIUM=$${CHROMIUM:-$$(command -v chromium)}
 # What `cargo clippy` does, for any command of cargo. So rustdoc takes the crates that clippy has checked.
 LINTED   = RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings $(CARGO)
+# The SDK and its example are outside the workspace.
+ON_SDK   = for crate in sdk/rust examples/extension; do CARGO_TARGET_DIR=$(TARGET)/tmp/sdk $(CARGO) $(1) --manifest-path $$crate/Cargo.toml $(2); done
+WASM    := wasm32-unknown-unknown
 # The parts of `make verify`.
 CHECKS := $(addprefix check-,format clippy console without-drivers rustdoc tree licences charts workflows go)
 
-.PHONY: $(CHECKS) help build run example-fleet example-pipeline example-bridge example-schemas test test-console screenshot test-tools test-previous test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
+.PHONY: $(CHECKS) help build run example-fleet example-pipeline example-bridge example-schemas example-extension test test-console screenshot test-tools test-previous test-confined test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
 
 help: ## what there is
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -51,7 +54,8 @@ example-fleet: ## a few hundred simulated devices and the console on this machin
 example-pipeline: ## devices, a rule and PostgreSQL on this machine
 example-bridge: ## a bridge to Mosquitto on this machine
 example-schemas: ## schemas that check JSON and Protobuf on this machine
-example-pipeline example-bridge example-schemas:
+example-extension: ## an extension in Rust that turns binary frames into JSON on this machine
+example-pipeline example-bridge example-schemas example-extension:
 	$(CARGO) build --workspace --profile quick $(PROGRAMS)
 	./examples/$(@:example-%=%)/run.sh $(TARGET)/quick
 
@@ -75,8 +79,15 @@ test-previous: ## build the previous version once, and test upgrades from it
 	./e2e/previous.sh >/dev/null
 	ONLY=previous ./e2e/test.sh
 
+test-confined: ## extensions that misbehave, in the release build and in that of `make run`
+	for profile in quick release; do \
+		$(CARGO) build --workspace --profile $$profile --bin mqtt-broker; \
+		DUNLIN_TEST_BROKER=$(abspath $(TARGET))/$$profile/mqtt-broker CRATE=broker ONLY=confined ./e2e/test.sh; \
+	done
+
 test-long: ## the tests that CI has no time for: the installation from git, fuzzing, chaos and arm64; and upgrades
 	$(MAKE) test-previous
+	$(MAKE) test-confined
 	$(MAKE) install-test
 	$(MAKE) fuzz
 	$(MAKE) chaos FAULTS=30
@@ -122,8 +133,12 @@ endif
 
 check-format:
 	$(CARGO) fmt --all --check
+	$(call ON_SDK,fmt,--check)
 check-clippy:
 	$(LINTED) check --quiet --workspace --all-targets
+	$(call ON_SDK,clippy,--quiet --all-targets -- -D warnings)
+	@if [ -d "$$(rustc --print target-libdir --target $(WASM))" ]; then $(call ON_SDK,clippy,--quiet --target $(WASM) -- -D warnings); \
+	else echo "Rust lacks the target $(WASM): the SDK's imports were not checked"; fi
 check-console: $(CONSOLE)/node_modules
 	npm run --silent check --prefix $(CONSOLE)
 # In a build of the workspace, the simulation would switch the drivers on again.
@@ -151,6 +166,7 @@ check-go:
 
 fix: ## format, and write the generated files anew
 	$(CARGO) fmt --all
+	$(call ON_SDK,fmt)
 	$(CARGO) build --workspace --examples --bin xtask $(PROGRAMS)
 	$(TARGET)/debug/xtask crds
 	$(TARGET)/debug/xtask reference

@@ -59,6 +59,19 @@ fn the_schemas_refuse_bad_messages_turn_protobuf_into_json_and_refuse_a_breaking
 }
 
 #[test]
+fn the_extension_turns_frames_into_json_refuses_a_damaged_one_and_takes_a_new_setting() {
+    let texts = [
+        r#"receives plant/sensor-7/values {"celsius":21.5,"humidity":40,"millivolts":3300}"#,
+        "extension frames: the checksum is wrong",
+        r#"receives plant/sensor-7/values {"fahrenheit":70.7,"#,
+        "Running",
+    ];
+    if test_kit::has_rust_for_wasm() {
+        assert_prints("extension", &[], &texts);
+    }
+}
+
+#[test]
 fn the_fleet_connects_gives_the_console_something_to_show_and_stops() -> Result<()> {
     let _turn = turn();
     let (folder, log) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
