@@ -5,6 +5,8 @@
 mod bridges;
 mod cluster;
 mod console;
+#[cfg(feature = "extensions")]
+mod extensions;
 mod mosquitto;
 mod mqtt;
 mod nodes;

@@ -42,7 +42,12 @@ impl Single {
         self.alone.folder.path().join(name)
     }
 
-    fn write(&self, tables: &str) {
+    /// Changes the rest of the configuration, from the next [`Self::write`] on.
+    pub(crate) fn replace(&mut self, old: &str, new: &str) {
+        self.rest = self.rest.replace(old, new);
+    }
+
+    pub(crate) fn write(&self, tables: &str) {
         std::fs::write(self.path("broker.toml"), self.rest.replace("# tables", tables)).unwrap();
     }
 

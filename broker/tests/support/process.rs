@@ -45,9 +45,9 @@ pub(crate) fn write_config(pki: &Pki, config: &RawConfig, name: &str) -> PathBuf
 /// Today's program.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_mqtt-broker");
 
-/// The program, to be called with arguments.
+/// The program, to be called with arguments. `DUNLIN_TEST_BROKER` names another build of it.
 pub(crate) fn program() -> Command {
-    broker_command(PROGRAM)
+    broker_command(std::env::var_os("DUNLIN_TEST_BROKER").unwrap_or_else(|| PROGRAM.into()))
 }
 
 /// A running member of a cluster, whose log is JSON. Killed when dropped.

@@ -10,6 +10,7 @@
 //! | Shorthand | Meaning |
 //! |---|---|
 //! | `'text'` | Its pointer and its length. `\27` is the byte 0x27. |
+//! | `'{TOPIC} at {QOS}'` | The same, with the present value of each field or number. |
 //! | `TOPIC`, `QOS`, `PASS`, `NONE`, `ERROR` | The i32 of a field, a number, a verdict or a result. |
 //! | `7`, `0x97`, `7L` | An i32, or with `L` an i64. |
 //! | `(call $log 1 'text')` | Each of the [`IMPORTS`] has its own name. |
@@ -145,6 +146,15 @@ pub fn hook(name: &str, body: &str) -> Vec<u8> {
     Module::new().hook(name, body).bytes()
 }
 
+/// A hook's body. It returns what the case for this field's text gives, or else what `otherwise` gives.
+#[must_use]
+pub fn cases(field: &str, cases: &[(&str, &str)], otherwise: &str) -> String {
+    let case = |(text, then): &(&str, &str)| {
+        format!("(if (call $is {field} '{text}') (then {then} return))\n")
+    };
+    cases.iter().map(case).chain([otherwise.to_owned()]).collect()
+}
+
 /// Any module, from plain WebAssembly text. Panics if that is malformed.
 #[must_use]
 pub fn wasm(text: &str) -> Vec<u8> {
@@ -193,7 +203,7 @@ fn expand(mut text: &str, data: &mut Vec<u8>) -> String {
         };
         let (word, rest) = text.split_at(length);
         plain += &match first {
-            '\'' => literal(&word[1..length - 1], data),
+            '\'' => template(&word[1..length - 1], data),
             'A'..='Z' => format!("(i32.const {})", constant(word)),
             '0'..='9' | '-' if !last_word.ends_with(".const") => match word.strip_suffix('L') {
                 Some(number) => format!("(i64.const {number})"),
@@ -204,6 +214,21 @@ fn expand(mut text: &str, data: &mut Vec<u8>) -> String {
         (text, last_word) = (rest, if first.is_whitespace() { last_word } else { word });
     }
     plain
+}
+
+fn template(text: &str, data: &mut Vec<u8>) -> String {
+    for (at, _) in text.match_indices('{') {
+        let Some((name, rest)) = text[at + 1..].split_once('}') else { break };
+        let number = |names: &str| names.split(' ').position(|known| known == name);
+        let value = match (number(FIELDS), number(NUMBERS)) {
+            (Some(n), _) => format!("(call $get (i32.const {n}))"),
+            (_, Some(n)) => format!("(call $decimal (call $number (i32.const {n})))"),
+            _ => continue,
+        };
+        let (before, rest) = (literal(&text[..at], data), template(rest, data));
+        return format!("{before} {value} (call $join) {rest} (call $join)");
+    }
+    literal(text, data)
 }
 
 fn literal(text: &str, data: &mut Vec<u8>) -> String {

@@ -1,0 +1,154 @@
+//! Real modules on the real host, without a broker.
+
+mod answers;
+mod fuel;
+mod modules;
+mod services;
+mod wasi;
+mod web;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use broker_admin_api::ExtensionLine;
+use broker_config::ExtensionSpec;
+use broker_extension::{
+    Answer, Attributes, Ending, Event, Field, Guest, Hook, Number, Outside, Setup,
+};
+use mqtt_protocol::codec::DecodeLimits;
+use test_kit::guest::hook;
+
+use crate::load;
+
+/// A world whose clock only a test moves. It has no randomness for 13 bytes.
+#[derive(Default)]
+struct World {
+    now_ms: AtomicU64,
+}
+
+impl Outside for World {
+    fn broker(&self) -> &str {
+        "fleet-0"
+    }
+
+    fn is_leader(&self) -> bool {
+        true
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.now_ms.load(Relaxed) * 1_000_000
+    }
+
+    fn random(&self, bytes: &mut [u8]) -> bool {
+        bytes.fill(b'?');
+        bytes.len() != 13
+    }
+
+    fn retained(&self, topic: &str) -> Option<Vec<u8>> {
+        (topic == "config/a").then(|| b"kept".to_vec())
+    }
+
+    fn log(&self, _: &str, _: &ExtensionLine) {}
+}
+
+/// One guest, and what is around it.
+struct Bench {
+    guest: Guest,
+    setup: Arc<Setup>,
+    world: Arc<World>,
+}
+
+impl Bench {
+    /// `keys` are those of the extension's table. The guest has not started.
+    fn unstarted(module: &[u8], keys: &str) -> Result<Self, String> {
+        let spec: ExtensionSpec = toml::from_str(&format!("name = 'x'\n{keys}")).unwrap();
+        let world = Arc::<World>::default();
+        let setup = Arc::new(Setup {
+            spec,
+            secrets: [("key".to_owned(), b"s3cret".to_vec())].into(),
+            journal: Arc::default(),
+            outside: world.clone(),
+            limits: DecodeLimits::default(),
+        });
+        Ok(Self { guest: Guest::new(&*load(module)?, Arc::clone(&setup))?, setup, world })
+    }
+
+    fn new(module: &[u8], keys: &str) -> Self {
+        let mut this = Self::unstarted(module, keys).unwrap();
+        assert_eq!(this.call(&mut Event::new(Hook::Start)).answer, Ok(Answer::Pass));
+        this
+    }
+
+    /// A guest that is ready for its only hook.
+    fn with(which: Hook, body: &str, keys: &str) -> Self {
+        let module = hook(which.name(), body);
+        match which {
+            Hook::Start => Self::unstarted(&module, keys).unwrap(),
+            _ => Self::new(&module, keys),
+        }
+    }
+
+    fn call(&mut self, event: &mut Box<Event>) -> Ending {
+        self.guest.call(event, &mut |request| panic!("unexpected {request:?}"))
+    }
+
+    /// The lines of its log, the oldest first.
+    fn lines(&self) -> Vec<String> {
+        self.setup.journal.tally(true).log.into_iter().rev().map(|line| line.text).collect()
+    }
+
+    fn pass_time(&self, millis: u64) {
+        self.world.now_ms.fetch_add(millis, Relaxed);
+    }
+}
+
+/// An event of a connection, with a topic and a payload.
+fn event(which: Hook) -> Box<Event> {
+    let mut event = Event::new(which);
+    event.set(Field::Topic, Some("a/b"));
+    event.set(Field::Payload, Some("21"));
+    event.set_number(Number::Qos, Some(1));
+    event.attributes = Some(Attributes::default());
+    event
+}
+
+/// The answer of a hook with this body.
+fn answer(which: Hook, body: &str, keys: &str) -> Result<Answer, String> {
+    Bench::with(which, body, keys).call(&mut event(which)).answer
+}
+
+/// A body that runs this text, and tells its last value and the field RESULT. [`told`] reads that.
+fn telling(text: &str) -> String {
+    format!(
+        "{text} (local.set $j)
+         (call $write REASON (call $join (call $decimal (i64.extend_i32_s (local.get $j))) ' {{RESULT}}'))
+         FAIL"
+    )
+}
+
+fn told(ending: Ending) -> String {
+    ending.answer.unwrap_err().split_once(" failed: ").unwrap().1.to_owned()
+}
+
+/// What the last call in this text returns in the hook `publish`, and its result.
+fn served(text: &str, keys: &str) -> String {
+    told(Bench::with(Hook::Publish, &telling(text), keys).call(&mut event(Hook::Publish)))
+}
+
+/// The pointer and the length of so many bytes.
+fn zeros(bytes: usize) -> String {
+    format!("(call $allocate {bytes}) {bytes}")
+}
+
+/// Runs a text that leaves no value so many times, and counts in `$i` from 0.
+fn repeated(times: u32, text: &str) -> String {
+    format!(
+        "(loop $again {text}
+           (br_if $again (i32.lt_u (local.tee $i (i32.add (local.get $i) 1)) {times})))"
+    )
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{text:?} lacks {part:?}");
+}

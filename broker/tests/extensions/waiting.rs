@@ -1,0 +1,111 @@
+//! A hook that waits holds back its own connection, and no worker.
+
+use mqtt_client::{Options, request};
+use test_kit::guest::{Module, cases, hook};
+
+use super::peer::{Peer, reply};
+use super::{Rig, Service};
+
+/// Replaces the payload `ask` with the service's answer.
+fn asking(service: &Service) -> Vec<u8> {
+    let ask = service.post("'{CLIENT_ID}'") + "(call $write PAYLOAD '{RESULT}') PASS";
+    hook("publish", &cases("PAYLOAD", &[("ask", &ask)], "PASS"))
+}
+
+#[test]
+fn a_publisher_that_waits_keeps_its_order_while_others_go_on() {
+    let service = Service::start();
+    let rig = Rig::started(&[("ask", &asking(&service), &(service.grant() + "topics = ['t']"))]);
+    let (mut reader, mut slow) = (rig.reader("reader", "#"), rig.peer("slow"));
+    for qos in 0..=1 {
+        slow.send("t", "ask", qos);
+        slow.send("t", "second", qos);
+        slow.send("unhooked", "third", qos);
+        let held = service.asked("slow");
+        rig.peer("other").pass("t", "meanwhile", 1);
+        assert_eq!(reader.message(), "t meanwhile");
+        held.answer(200, "first");
+        assert_eq!(reader.messages(), ["t first", "t second", "unhooked third"]);
+        (0..3 * qos).for_each(|_| assert_eq!(slow.acknowledgement(), reply(0, "")));
+    }
+    slow.send("t", "ask", 2);
+    service.asked("slow").answer(200, "once");
+    assert_eq!((slow.acknowledgement(), reader.message()), (reply(0, ""), "t once".into()));
+
+    slow.send("t", "ask", 0);
+    slow.send("t", "last", 0);
+    slow.write(|out| out.extend(request::DISCONNECT));
+    drop(slow);
+    service.asked("slow").answer(200, "before it left");
+    assert_eq!(reader.messages(), ["t before it left", "t last"]);
+}
+
+#[test]
+fn calls_wait_side_by_side_and_further_ones_wait_for_an_instance() {
+    let service = Service::start();
+    let keys = service.grant() + "limits.concurrency = 2";
+    let rig = Rig::started(&[("ask", &asking(&service), &keys)]);
+    let mut reader = rig.reader("reader", "t");
+    let mut pumps = ["a", "b", "c", "d", "e"].map(|client_id| rig.peer(client_id));
+    pumps[0].send("t", "ask", 1);
+    let first = service.asked("a");
+    pumps[1..].iter_mut().for_each(|pump| pump.send("t", "ask", 1));
+    for _ in 1..pumps.len() {
+        let held = service.next();
+        let client_id = held.request.text();
+        held.answer(200, &client_id);
+    }
+    assert_eq!(reader.sorted_messages(), ["t b", "t c", "t d", "t e"]);
+    first.answer(200, "a");
+    assert_eq!(reader.message(), "t a");
+    pumps.iter_mut().for_each(|pump| assert_eq!(pump.acknowledgement(), reply(0, "")));
+}
+
+#[test]
+fn connect_and_subscribe_wait_before_the_packets_behind_them_and_nobody_waits_for_disconnect() {
+    let service = Service::start();
+    let hooks = ["connect", "subscribe", "unsubscribe", "disconnect"];
+    let module = hooks.iter().fold(Module::new(), |module, name| {
+        let ask =
+            format!("(select PASS REFUSE (i32.eq {} 200))", service.post(&format!("'{name}'")));
+        module.hook(name, &cases("CLIENT_ID", &[("slow", &ask)], "PASS"))
+    });
+    let rig = Rig::started(&[("ask", &module.bytes(), &service.grant())]);
+    let mut slow = Peer::open(rig.alone.address);
+    slow.begin(&Options::new("slow"));
+    slow.ask_for(&["t"]);
+    slow.send("t", "own", 0);
+    for (name, code) in [("connect", 0), ("subscribe", 2)] {
+        let held = service.asked(name);
+        rig.reader("other", "x").assert_quiet();
+        held.answer(200, "");
+        assert_eq!(slow.reply(), reply(code, ""));
+    }
+    assert_eq!(slow.message(), "t own");
+    std::thread::scope(|scope| {
+        scope.spawn(|| service.asked("unsubscribe").answer(403, ""));
+        assert_eq!(slow.unsubscribe("t").0, 0x87);
+    });
+
+    slow.leave();
+    let _held = service.asked("disconnect");
+    let mut again = Peer::open(rig.alone.address);
+    again.begin(&Options::new("slow"));
+    service.asked("connect").answer(403, "");
+    assert_eq!(again.reply().0, 0x87);
+}
+
+#[test]
+fn a_call_whose_server_never_answers_ends_at_its_timeout() {
+    let service = Service::start();
+    let keys = service.grant() + "topics = ['t']\nlimits.timeout_ms = 300";
+    let rig = Rig::started(&[("ask", &asking(&service), &keys)]);
+    let (mut reader, mut pump, mut old) =
+        (rig.reader("reader", "#"), rig.peer("pump"), rig.old_peer("old"));
+    old.send("t", "ask", 1);
+    assert_eq!(pump.publish("t", "ask"), reply(0x83, "extension ask has failed"));
+    old.assert_closed();
+    pump.pass("unhooked", "x", 1);
+    assert_eq!(reader.message(), "unhooked x");
+    rig.until_status("ask", |it| it.tally.failures + it.tally.skipped >= 2);
+}
