@@ -6,6 +6,7 @@ mod audit;
 mod console;
 mod control;
 pub mod enrolment;
+pub mod extensions;
 pub mod forwarding;
 mod history;
 mod http_api;

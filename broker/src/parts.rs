@@ -50,6 +50,8 @@ pub struct AdminParts {
     pub integrations: Integrations,
     /// The compiled schemas, and their counters.
     pub schemas: crate::schemas::InForce,
+    /// The loaded extensions, and their counters.
+    pub extensions: crate::extensions::InForce,
     /// The policy files of a broker that stands alone.
     pub(crate) files: Option<Arc<dyn crate::admin::RightsFiles>>,
 }

@@ -15,11 +15,13 @@ const FILE_LINES_MAX: usize = 500;
 const LONG_FILES: [(&str, usize); 0] = [];
 
 /// Crates that know no socket or runtime, not even through their dependencies.
-const PURE: [&str; 13] = [
+const PURE: [&str; 15] = [
     "broker-backoff",
     "broker-backup",
     "broker-certificates",
     "broker-control",
+    "broker-extension",
+    "broker-wasm",
     "broker-gate",
     "broker-logins",
     "broker-mosquitto",
@@ -32,7 +34,9 @@ const PURE: [&str; 13] = [
 ];
 
 /// Folders of pure code, and words that must not stand in it.
-const LAYERS: [(&str, &[&str]); 20] = [
+const LAYERS: [(&str, &[&str]); 22] = [
+    ("broker/shared/extension/src", PURE_FILE),
+    ("broker/shared/wasm/src", PURE_FILE),
     ("broker/shared/certificates/src", PURE_FILE),
     ("broker/shared/revocation/src", PURE_FILE),
     ("broker/drivers/bridge/src/relay", PURE_FILE),

@@ -108,7 +108,7 @@ pub enum Accepted {
     Yes,
     /// It has failed a schema for this reason, and is committed as diverted or flagged.
     Marked(String),
-    /// It has failed a schema for this reason, and nobody gets it.
+    /// A schema or an extension has refused it for this reason, and nobody gets it.
     Refused(String),
     /// The named feed is full and has counted it as dropped. Or it found no room among the retained
     /// messages, or in any of the durable sessions that want it; other receivers have it.
@@ -151,7 +151,7 @@ pub enum FeedError {
     #[error("a queued message can't be read from this broker's disk")]
     Unreadable,
     /// Nothing was proposed.
-    #[error("this broker is still compiling the schemas")]
+    #[error("this broker is still compiling schemas or extensions")]
     Compiling,
     /// The declaration does not fit into an entry of the log.
     #[error("the topic filters of all rules and bridges are too long together: remove some")]

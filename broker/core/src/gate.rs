@@ -1,6 +1,7 @@
 //! The gate that a message passes between the right to publish and its route. Pure.
 //!
-//! An engine knows only this trait. `broker-gate` implements it with the schemas.
+//! An engine knows only this trait. `broker-gate` implements it with the schemas. The
+//! [hooks](crate::hooks) of extensions come after it.
 
 use std::any::Any;
 use std::fmt;
@@ -8,8 +9,10 @@ use std::net::SocketAddr;
 
 use broker_admin_api::SchemaOutcome;
 
+use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::feed::Stamp;
+use crate::hooks::Ruling;
 use crate::router::Message;
 use crate::types::{Millis, QoS};
 
@@ -87,7 +90,7 @@ pub struct Passage {
 }
 
 /// What becomes of a message that does not simply pass.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Decision {
     /// What is published.
     pub verdict: Verdict,
@@ -95,12 +98,26 @@ pub struct Decision {
     pub failures: Vec<Failure>,
     /// Further messages to publish, such as the retained copy of a Sparkplug birth.
     pub also: Vec<Message>,
+    /// What an extension says, if it has had the last word.
+    pub remark: Option<Remark>,
+}
+
+/// Why an extension changes or ends something.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Remark {
+    /// It names the extension.
+    pub text: String,
+    /// What the client is told. With `Success` it hears of no error.
+    pub code: ReasonCode,
+    /// Whether the extension could not look at it now, so that another attempt may pass.
+    pub is_transient: bool,
 }
 
 /// What is published in the place of a message.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Verdict {
     /// The message itself.
+    #[default]
     Pass,
     /// This one: it is transformed, flagged or diverted, and has the same QoS.
     Changed(Message),
@@ -155,16 +172,57 @@ impl Failure {
 }
 
 impl Decision {
-    /// The failure that has decided, as a Reason String; empty without one.
+    /// Shows the message that the schemas leave to the extensions; `None` if they leave none.
+    pub fn outcome<T>(
+        decision: Option<&Self>,
+        now: Millis,
+        publish: &Publish<'_>,
+        look: impl FnOnce(&Publish<'_>) -> T,
+    ) -> Option<T> {
+        match decision.map(|decision| &decision.verdict) {
+            None | Some(Verdict::Pass) => Some(look(publish)),
+            Some(Verdict::Changed(made)) => Some(look(&made.publish_at(now)?)),
+            Some(Verdict::Refuse | Verdict::Disconnect) => None,
+        }
+    }
+
+    /// The decision of the schemas, with the ruling of the extensions.
+    #[must_use]
+    #[inline]
+    pub fn ruled(decision: Option<Box<Self>>, ruling: Ruling) -> Option<Box<Self>> {
+        let (verdict, remark) = match ruling {
+            Ruling::Pass | Ruling::Filter(..) => return decision,
+            Ruling::Message(made) => {
+                let (code, is_transient) = (ReasonCode::Success, false);
+                (Verdict::Changed(made.0), Remark { text: made.1, code, is_transient })
+            }
+            Ruling::Refused(remark) => (Verdict::Refuse, *remark),
+        };
+        let mut decision = decision.unwrap_or_default();
+        decision.also.retain(|_| verdict != Verdict::Refuse);
+        (decision.verdict, decision.remark) = (verdict, Some(remark));
+        Some(decision)
+    }
+
+    /// The remark or the failure that has decided, as a Reason String; empty without one.
     #[must_use]
     pub fn reason(&self) -> String {
-        self.failures.first().map(Failure::to_string).unwrap_or_default()
+        let remark = self.remark.as_ref().map(|remark| remark.text.clone());
+        remark.or_else(|| self.failures.first().map(Failure::to_string)).unwrap_or_default()
+    }
+
+    /// What the publisher of a message that nobody gets is told.
+    #[must_use]
+    pub fn code(&self) -> ReasonCode {
+        self.remark.as_ref().map_or(ReasonCode::PayloadFormatInvalid, |remark| remark.code)
     }
 
     /// What becomes of a message on `topic`, in words.
     #[must_use]
     pub fn words(&self, topic: &str) -> String {
-        let Verdict::Changed(made) = &self.verdict else { return self.reason() };
+        let (Verdict::Changed(made), None) = (&self.verdict, &self.remark) else {
+            return self.reason();
+        };
         match (self.failures.is_empty(), made.topic() == topic) {
             (true, true) => "a schema transforms it".to_owned(),
             (true, false) => format!("a schema moves it to {}", made.topic()),

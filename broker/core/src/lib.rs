@@ -13,6 +13,7 @@ pub mod feed;
 pub mod feeds;
 pub mod forward;
 pub mod gate;
+pub mod hooks;
 pub mod interest;
 pub mod memory_budget;
 pub mod person;

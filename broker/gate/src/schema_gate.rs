@@ -57,7 +57,7 @@ impl Gate for SchemaGate {
         memory: Option<&mut Memory>,
     ) -> Passage {
         let Some(checks) = checks.downcast_ref::<broker_schema::Checks>() else {
-            let decision = Decision { verdict: Verdict::Refuse, failures: vec![], also: vec![] };
+            let decision = Decision { verdict: Verdict::Refuse, ..Decision::default() };
             return Passage { steps: 0, decision: Some(decision.into()) };
         };
         let habits = memory.filter(|_| checks.needs_habits()).and_then(|memory| {
@@ -126,6 +126,7 @@ impl SchemaGate {
             verdict: Verdict::Pass,
             failures: failures.into_iter().map(failure_of).collect(),
             also: also.iter().filter_map(|made| for_engine(made, arrival)).collect(),
+            remark: None,
         };
         match verdict {
             broker_schema::Verdict::Pass => {}

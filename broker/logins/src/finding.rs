@@ -61,6 +61,19 @@ impl User {
         identity: Identity,
         hash: Option<PasswordHash>,
     ) -> Result<Self, UnusableIdentity> {
+        Self::of_source(&source.name, &source.groups, identity, hash)
+    }
+
+    /// As [`Self::new`], for a source of this name and with these groups.
+    ///
+    /// # Errors
+    /// [`UnusableIdentity`].
+    pub fn of_source(
+        source: &str,
+        own_groups: &[String],
+        identity: Identity,
+        hash: Option<PasswordHash>,
+    ) -> Result<Self, UnusableIdentity> {
         let Identity { name, mut groups, quotas, expires_at, mut grants, is_superuser, is_asked } =
             identity;
         if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
@@ -70,13 +83,13 @@ impl User {
             return Err(UnusableIdentity::ZeroRate);
         }
         groups.retain(|group| is_open_group(group));
-        groups.extend_from_slice(&source.groups);
+        groups.extend_from_slice(own_groups);
         groups.sort_unstable();
         groups.dedup();
         grants.retain(|grant| validate_filter(&grant.topic).is_ok());
         grants.sort_unstable();
         grants.dedup();
-        let source = source.name.clone();
+        let source = source.to_owned();
         let mut user = OutsideUser { source, groups, quotas, grants, is_superuser, is_asked };
         let mut rights = if is_asked { Rights::Remote } else { Rights::Stored };
         let mut stored_name = user.stored_name(&name);

@@ -65,7 +65,9 @@ fn define(view: &View, kind: IntegrationKind, name: &str) -> Option<IntegrationD
                 ..empty(RecordKey::of::<BridgeRecord>(name))?
             }
         }
-        IntegrationKind::Schema | IntegrationKind::Unknown => return None,
+        IntegrationKind::Schema | IntegrationKind::Extension | IntegrationKind::Unknown => {
+            return None;
+        }
     })
 }
 

@@ -23,12 +23,13 @@ pub(crate) fn socket_path(data_dir: &Path) -> PathBuf {
     data_dir.join("admin.sock")
 }
 
-/// Opens the socket with the console, or the first integration or schema. Serves until it is dropped.
+/// Opens the socket with the console, or the first integration, schema or extension. Serves until it is dropped.
 pub(crate) async fn serve_socket(path: PathBuf, has_console: bool, context: AdminContext) {
     if !has_console {
         tokio::select! {
             () = context.integrations.any() => {}
             () = context.schemas.any() => {}
+            () = context.extensions.any() => {}
         }
     }
     let file = SocketFile(path);

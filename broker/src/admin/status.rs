@@ -61,7 +61,12 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         uptime_seconds: context.facts.started.elapsed().as_secs(),
         usage: Some(super::usage::read(context)),
         failing_sources: context.logins.failing(),
-        integrations: [context.integrations.status(), super::schemas::own(context, None)].concat(),
+        integrations: [
+            context.integrations.status(),
+            super::schemas::own(context, None),
+            context.extensions.status(&context.meta, None),
+        ]
+        .concat(),
     }
 }
 

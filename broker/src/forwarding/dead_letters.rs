@@ -99,7 +99,9 @@ impl Integrations {
 
     /// Queues the letters that fit, so that no waiting message is pushed out. Gives their numbers.
     async fn replay(&self, key: &Key, page: &[Queued]) -> Result<Vec<u64>, FeedError> {
-        let mut queue = self.queue(&self.site.feeds.specs(), &key.feed()).ok_or(FeedError::Lost)?;
+        let mut queue =
+            super::queue_status(&self.site.feeds, &self.site.feeds.specs(), &key.feed())
+                .ok_or(FeedError::Lost)?;
         let fitting = page.iter().map(|kept| letter::replay(key, kept)).take_while(|letter| {
             queue.messages += 1;
             // The stored form of a stamp is shorter than its JSON.

@@ -109,7 +109,7 @@ impl Letters {
 
 /// The user property for a message that follows from an undelivered one. If this one is not delivered
 /// either, the engine makes no further event. Hops can't end that loop, since an event starts at 0.
-pub(super) fn loop_guard(cause: &Publish<'_>) -> Option<(&'static str, &'static str)> {
+pub(crate) fn loop_guard(cause: &Publish<'_>) -> Option<(&'static str, &'static str)> {
     let mut names = cause.properties.user_properties.iter().map(|(name, _)| name);
     let is_guarded =
         cause.topic == UNDELIVERED_TOPIC || names.any(|name| name == LOOP_GUARD_PROPERTY);

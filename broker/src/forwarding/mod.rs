@@ -36,6 +36,7 @@ use thread::Thread;
 
 pub(crate) use dead_letters::{DeadLetterError, Disposal};
 pub(crate) use flagged::review_feed;
+pub(crate) use letter::loop_guard;
 pub(crate) use plan::{records_in, records_of};
 pub(crate) use thread::STACK_BYTES;
 
@@ -116,8 +117,8 @@ impl Integrations {
         let (entries, declared) = (Arc::clone(&self.entries.borrow()), self.site.feeds.specs());
         let status = |Entry { version, health, .. }: &Entry| IntegrationStatus {
             version: version.clone(),
-            queue: self.queue(&declared, &health.key.feed()),
-            dead_letters: self.queue(&declared, &health.key.dead_feed()),
+            queue: queue_status(&self.site.feeds, &declared, &health.key.feed()),
+            dead_letters: queue_status(&self.site.feeds, &declared, &health.key.dead_feed()),
             ..health.status()
         };
         entries.iter().map(status).collect()
@@ -126,21 +127,26 @@ impl Integrations {
     /// Tells how full each feed is that is declared now.
     pub(crate) fn queues(&self) -> impl Fn(&str) -> Option<QueueStatus> {
         let declared = self.site.feeds.specs();
-        move |feed| self.queue(&declared, feed)
+        move |feed| queue_status(&self.site.feeds, &declared, feed)
     }
+}
 
-    fn queue(&self, declared: &[FeedSpec], feed: &str) -> Option<QueueStatus> {
-        let spec = &declared[declared.binary_search_by_key(&feed, |spec| &spec.name).ok()?];
-        let lag = self.site.feeds.lag(feed)?;
-        Some(QueueStatus {
-            messages: lag.messages,
-            bytes: lag.bytes,
-            messages_max: spec.messages_max,
-            bytes_max: spec.bytes_max,
-            oldest_at: lag.oldest.map(seconds),
-            dropped: lag.dropped,
-        })
-    }
+/// How full a feed is; `None` unless it is among the `declared` ones.
+pub(crate) fn queue_status(
+    feeds: &Feeds,
+    declared: &[FeedSpec],
+    feed: &str,
+) -> Option<QueueStatus> {
+    let spec = &declared[declared.binary_search_by_key(&feed, |spec| &spec.name).ok()?];
+    let lag = feeds.lag(feed)?;
+    Some(QueueStatus {
+        messages: lag.messages,
+        bytes: lag.bytes,
+        messages_max: spec.messages_max,
+        bytes_max: spec.bytes_max,
+        oldest_at: lag.oldest.map(seconds),
+        dropped: lag.dropped,
+    })
 }
 
 const fn seconds(time: Millis) -> i64 {

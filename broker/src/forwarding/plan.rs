@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_admin_api::IntegrationKind;
 use broker_config::{ActionSpec, BridgeSpec, Integrations, QueueSpec, RuleSpec, Secret, SinkSpec};
 use broker_core::feed::{FeedSpec, Stamp, WhenFull};
+use broker_extension::ExtensionRecord;
 use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord};
 use broker_policy::{Policy, Record};
 use broker_records::{Digest, InvalidOpaque, Opaque, RecordKey};
@@ -13,6 +14,7 @@ use broker_schema::SchemaRecord;
 use broker_sql::Query;
 
 use super::flagged;
+use crate::extensions;
 
 /// Names an integration.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -118,6 +120,13 @@ impl Plan {
                 }
                 continue;
             }
+            if kind == IntegrationKind::Extension {
+                match extensions::feed_of(record) {
+                    Some(feed) => plan.feeds.extend(feed),
+                    None => plan.kept.extend([key.feed()]),
+                }
+                continue;
+            }
             let definition = plan.read(record, file).unwrap_or(Definition::Unreadable);
             if let Some(feed) = feed_of(&key, &definition) {
                 let FeedSpec { messages_max, bytes_max, when_full, .. } = feed;
@@ -153,10 +162,11 @@ impl Plan {
     }
 }
 
-/// The records of integrations and schemas. Rules come last, because they name the others.
+/// The records of integrations, schemas and extensions. Rules come last, because they name the others.
 pub(crate) fn records_in(policy: &Policy) -> impl Iterator<Item = (IntegrationKind, &Opaque)> {
     let kinds = [
         (IntegrationKind::Schema, RecordKey::of::<SchemaRecord>("")),
+        (IntegrationKind::Extension, RecordKey::of::<ExtensionRecord>("")),
         (IntegrationKind::Sink, RecordKey::of::<SinkRecord>("")),
         (IntegrationKind::Bridge, RecordKey::of::<BridgeRecord>("")),
         (IntegrationKind::Rule, RecordKey::of::<RuleRecord>("")),
@@ -182,6 +192,7 @@ pub(crate) fn records_of(file: &Integrations) -> Result<Vec<Record>, InvalidOpaq
     });
     let schemas = file.schemas.iter().map(|schema| Opaque::of(&SchemaRecord(schema.clone())));
     let all = rules.chain(sinks).chain(bridges).chain(schemas);
+    let all = all.chain(extensions::files::records_of(&file.extensions)?.into_iter().map(Ok));
     all.map(|opaque| opaque.map(Record::Other)).collect()
 }
 

@@ -29,7 +29,7 @@ impl Warnings {
         let names = declared.iter().map(|feed| &feed.name);
         for queue in names.filter(|name| !name.starts_with(REVIEW_FEED_PREFIX)) {
             let QueueStatus { messages, bytes, messages_max, bytes_max, dropped, .. } =
-                integrations.queue(&declared, queue).unwrap_or_default();
+                super::queue_status(&integrations.site.feeds, &declared, queue).unwrap_or_default();
             let mut told = before.remove(queue).unwrap_or(Told { dropped, ..Told::default() });
             let percent =
                 (messages * 100 / messages_max.max(1)).max(bytes * 100 / bytes_max.max(1));

@@ -7,7 +7,7 @@ use broker_cluster::threads::WorkerReading;
 type Count = fn(&WorkerReading) -> u64;
 
 /// The reasons why messages are dropped. The history's file has this order, so add new ones at the end.
-pub(crate) const DROPS: [(&str, Count); 12] = [
+pub(crate) const DROPS: [(&str, Count); 13] = [
     ("publish_denied", |r| r.engine.dropped.publish_denied),
     ("receive_denied", |r| r.engine.dropped.receive_denied),
     ("queue_full", |r| r.engine.dropped.queue_full),
@@ -20,6 +20,7 @@ pub(crate) const DROPS: [(&str, Count); 12] = [
     ("disk_full", |r| r.engine.dropped.disk_full),
     ("retained_withheld", |r| r.engine.dropped.retained_withheld),
     ("schema_refused", |r| r.engine.dropped.schema_refused),
+    ("extension_refused", |r| r.engine.dropped.extension_refused),
 ];
 
 impl Metrics {

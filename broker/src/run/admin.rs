@@ -29,6 +29,7 @@ pub(super) async fn start(
     console: Option<ConsolePort>,
 ) -> Result<Addresses, StartError> {
     let (tasks, context) = (&mut broker.tasks, admin::context(parts));
+    tasks.spawn(admin::disconnect_for(context.clone()));
     if context.history.is_on() {
         tasks.spawn(Arc::clone(&context.history).run());
     }
@@ -81,6 +82,7 @@ pub(super) fn parts(
         logins: broker.workers.logins(),
         integrations: broker.integrations.clone(),
         schemas: broker.workers.schemas.clone(),
+        extensions: broker.workers.extensions.clone(),
         files: broker.policy.clone().map(|files| Arc::new(files) as _),
         listeners,
         admission: Arc::clone(&watch.admission),

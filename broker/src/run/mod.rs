@@ -273,12 +273,10 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let http_api = HttpApi::new(&shared, &cluster.meta, sys_tree.clone(), version);
     let workers = Workers::start(shared, handles, inboxes)?;
     let mut tasks = JoinSet::new();
-    let (meta, schemas) = (&cluster.meta, &workers.schemas);
-    tasks.spawn(schemas.clone().follow(meta.clone(), pipelines::site(&config, &cluster.links)));
-    tasks.spawn(schemas.clone().log_failures());
-    let integrations = pipelines::start(&mut tasks, &config, meta, schemas, clock, &gate);
+    let integrations =
+        pipelines::start(&mut tasks, &config, (&cluster, &workers), clock, &gate, watch.budget);
     let (policy, records) = policy.unzip();
-    let policy = policy.map(|files| FileStore::new(files, meta, integrations.clone()));
+    let policy = policy.map(|files| FileStore::new(files, &cluster.meta, integrations.clone()));
     let keeps = config.durability != Durability::Memory;
     let admission = Arc::clone(&watch.admission);
     let mut broker =

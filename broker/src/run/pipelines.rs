@@ -1,16 +1,15 @@
-//! Checks and starts rules, sinks, bridges and schemas.
+//! Checks and starts rules, sinks, bridges, schemas and extensions.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use broker_config::Config;
 use tokio::task::JoinSet;
 
-use super::LoadError;
+use super::{Cluster, LoadError, Workers};
 use crate::forwarding::{Integrations, Site};
-use crate::schemas::InForce;
 use broker_cluster::Links;
 use broker_cluster::feeds::Feeds;
-use broker_cluster::meta::MetaGroup;
 use broker_cluster::threads::{Clock, Gate};
 
 /// Checks a file's SQL and templates, and that this build has the drivers. It connects to nothing.
@@ -26,7 +25,7 @@ pub(super) fn check(config: &Config, path: &Path) -> Result<(), LoadError> {
 }
 
 /// What the schemas know of this broker.
-pub(super) fn site(config: &Config, links: &Links) -> broker_gate::Site {
+fn site(config: &Config, links: &Links) -> broker_gate::Site {
     let node_id = links.node_id().0;
     broker_gate::Site {
         node: links.name().to_owned(),
@@ -37,19 +36,32 @@ pub(super) fn site(config: &Config, links: &Links) -> broker_gate::Site {
     }
 }
 
-/// Starts the supervisor as one of `tasks`. It starts no thread until there is an integration.
+/// Starts the tasks that follow the records. They start no thread until a record needs one.
 pub(super) fn start(
     tasks: &mut JoinSet<()>,
-    config: &Config,
-    meta: &MetaGroup,
-    schemas: &InForce,
+    config: &Arc<Config>,
+    (Cluster { meta, links, .. }, workers): (&Cluster, &Workers),
     clock: Clock,
     gate: &Gate,
+    budget: Option<u64>,
 ) -> Integrations {
+    let Workers { schemas, extensions, .. } = workers;
+    tasks.spawn(schemas.clone().follow(meta.clone(), site(config, links)));
+    tasks.spawn(schemas.clone().log_failures());
     let feeds = Feeds::new(meta.clone(), clock)
         .checking_retained_source(config.retained.check_source)
-        .with_gates(schemas.gates(meta));
+        .with_gates(extensions.after(schemas.gates(meta), meta));
     tasks.spawn(feeds.clone().judge_due());
+    tasks.spawn(extensions.clone().follow(crate::extensions::Site {
+        config: Arc::clone(config),
+        name: links.name().to_owned(),
+        workers: workers.count(),
+        budget,
+        clock,
+        meta: meta.clone(),
+        feeds: feeds.clone(),
+        gate: gate.clone(),
+    }));
     let (integrations, supervisor) = Integrations::new(Site {
         meta: meta.clone(),
         feeds,

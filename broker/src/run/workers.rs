@@ -50,6 +50,7 @@ pub(super) fn shared(
         secret: meta.secret(),
         policy,
         schemas: InForce::default(),
+        extensions: Default::default(),
         retained: meta.retained(),
         sessions: (config.durability != Durability::Memory).then(|| meta.sessions()),
         feeds: meta.sessions(),
@@ -65,6 +66,7 @@ pub(super) struct Workers {
     threads: Vec<JoinHandle<io::Result<()>>>,
     logins: Arc<Logins>,
     pub(super) schemas: InForce,
+    pub(super) extensions: crate::extensions::InForce,
     /// Closed when the hub has ended.
     hub: mpsc::Sender<ToHub>,
 }
@@ -82,7 +84,8 @@ impl Workers {
             .map(|(handle, inbox)| worker::start(shared.clone(), handle.clone(), inbox))
             .collect::<io::Result<_>>()
             .map_err(|source| StartError::Thread { name: "worker", source })?;
-        Ok(Self { handles, threads, logins: shared.logins, schemas: shared.schemas, hub })
+        let WorkerShared { logins, schemas, extensions, .. } = shared;
+        Ok(Self { handles, threads, logins, schemas, extensions, hub })
     }
 
     pub(super) fn logins(&self) -> Arc<Logins> {
@@ -139,10 +142,16 @@ mod tests {
         let (second, _first) = (inboxes.remove(1), inboxes.remove(0));
         let idle = std::thread::spawn(|| Ok(()));
         let threads = vec![idle, std::thread::spawn(move || work(&second))];
-        wait(Workers { handles, threads, logins: Arc::default(), schemas: InForce::default(), hub })
+        wait(handles, threads, hub)
     }
 
-    fn wait(mut workers: Workers) -> String {
+    fn wait(
+        handles: Arc<[WorkerHandle]>,
+        threads: Vec<JoinHandle<io::Result<()>>>,
+        hub: mpsc::Sender<ToHub>,
+    ) -> String {
+        let (logins, schemas, extensions) = Default::default();
+        let mut workers = Workers { handles, threads, logins, schemas, extensions, hub };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(workers.failure())
     }
@@ -159,15 +168,6 @@ mod tests {
         let (handles, _inboxes) = WorkerHandle::queues(1);
         let (hub, queue) = mpsc::channel(1);
         drop(queue);
-        assert_eq!(
-            wait(Workers {
-                handles,
-                threads: Vec::new(),
-                logins: Arc::default(),
-                schemas: InForce::default(),
-                hub
-            }),
-            "the hub has ended"
-        );
+        assert_eq!(wait(handles, Vec::new(), hub), "the hub has ended");
     }
 }

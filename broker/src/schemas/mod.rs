@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::SchemaFailure;
-use broker_cluster::feeds::Gates;
+use broker_cluster::feeds::{Gates, Judge};
 use broker_cluster::meta::MetaGroup;
 use broker_core::feed::FeedError;
 use broker_gate::Site;
@@ -68,7 +68,9 @@ impl InForce {
         Arc::new(move || {
             let policy = Arc::clone(&policies.borrow().policy);
             let current = Arc::clone(&compiled.borrow());
-            current.covers(&policy).then(|| current.gate()).ok_or(FeedError::Compiling)
+            let gate =
+                current.covers(&policy).then(|| current.gate()).ok_or(FeedError::Compiling)?;
+            Ok(gate.map(|mut gate| -> Judge { Box::new(move |arrival, _| gate.decide(arrival)) }))
         })
     }
 

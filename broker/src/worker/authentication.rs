@@ -32,6 +32,10 @@ impl Proofs {
         }
     }
 
+    pub(super) const fn checks_passwords(self) -> bool {
+        self.password && !self.word && !self.none
+    }
+
     fn is_certificate_all(self) -> bool {
         self.certificate && !self.password && !self.word
     }
@@ -130,16 +134,38 @@ pub(super) fn is_for_password_sources(
     request: &AuthRequest,
     own: &Decision,
 ) -> bool {
-    let is_open = matches!(
-        own,
-        Decision::Refused(RefusalReason::UnknownUser | RefusalReason::AnonymousRefused)
-            | Decision::Done(AuthOutcome::Accepted { proof: AuthProof::None, .. })
-    );
     let named = request.username.as_ref().filter(|name| !name.is_empty());
-    let checks_passwords = proofs.password && !proofs.word && !proofs.none;
-    is_open
-        && checks_passwords
+    own.is_open()
+        && proofs.checks_passwords()
         && named.map_or(request.password.is_some(), |name| !has_record(realm, request, name))
+}
+
+/// Whether extensions are asked before the decision `own` stands. They are for a client whose name has no
+/// record, where the listener checks passwords or has verified its certificate.
+pub(super) fn is_for_extensions(
+    proofs: Proofs,
+    realm: Option<&str>,
+    request: &AuthRequest,
+    own: &Decision,
+) -> bool {
+    let certified = request.certificate_name.as_ref().filter(|_| proofs.certificate);
+    let named = request.username.as_ref().filter(|name| !name.is_empty());
+    let is_certified = certified.is_some_and(|name| named.is_none_or(|named| named == name));
+    let is_guest = matches!(own, Decision::Done(AuthOutcome::Accepted { .. }));
+    named.or(certified).is_none_or(|name| !has_record(realm, request, name))
+        && (own.is_open() || is_guest && is_certified)
+        && (proofs.checks_passwords() || is_certified)
+}
+
+impl Decision {
+    /// Whether the broker's own records know nothing of the client.
+    const fn is_open(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused(RefusalReason::UnknownUser | RefusalReason::AnonymousRefused)
+                | Self::Done(AuthOutcome::Accepted { proof: AuthProof::None, .. })
+        )
+    }
 }
 
 fn has_record(realm: Option<&str>, request: &AuthRequest, name: &Arc<str>) -> bool {

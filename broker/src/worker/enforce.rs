@@ -1,26 +1,33 @@
-//! Puts a new policy and its schemas into force, in portions between the worker's other work.
+//! Puts a new policy, its schemas and its extensions into force, in portions between the worker's other work.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use broker_policy::Policy;
+use tokio::sync::mpsc;
 
 use super::state::Worker;
+use crate::extensions::Loaded;
 use crate::schemas::Compiled;
 use broker_cluster::threads::ToHub;
+
+/// Rulings that wait for the worker, which takes them in one turn. Further calls wait for room.
+const RULINGS_MAX: usize = 256;
 
 /// The policies whose rights hold already, and of which the hub has not heard yet.
 #[derive(Default)]
 pub(super) struct Enforcing {
     /// The serials of those for which sessions are still looked at, oldest first.
     serials: RefCell<Vec<u64>>,
-    /// The serials of those that wait only for their schemas, oldest first.
+    /// The serials of those that wait only for their schemas and extensions, oldest first.
     swept: RefCell<Vec<u64>>,
     /// The newest policy.
     policy: RefCell<Option<Arc<Policy>>>,
     /// The schemas of the engine's gate.
     schemas: RefCell<Arc<Compiled>>,
+    /// The extensions of its hooks.
+    pub(super) extensions: RefCell<Arc<Loaded>>,
 }
 
 /// Gives the engine a new gate whenever the schemas change.
@@ -33,6 +40,31 @@ pub(super) async fn follow_schemas(worker: Rc<Worker>) {
         worker.report_if_checked();
         if changes.changed().await.is_err() {
             return;
+        }
+    }
+}
+
+/// Gives the engine new hooks whenever the extensions change, and the rulings that they have left open.
+pub(super) async fn follow_extensions(worker: Rc<Worker>) {
+    let (mut changes, mut taken) = (worker.shared.extensions.watch(), Vec::new());
+    let (rulings, mut queue) = mpsc::channel(RULINGS_MAX);
+    changes.mark_changed();
+    loop {
+        tokio::select! {
+            biased;
+            Ok(()) = changes.changed() => {
+                let loaded = Arc::clone(&changes.borrow_and_update());
+                worker.engine.borrow_mut().set_hooks(loaded.hooks(worker.id().0.into(), &rulings));
+                worker.enforcing.extensions.replace(loaded);
+                worker.report_if_checked();
+            }
+            _ = queue.recv_many(&mut taken, RULINGS_MAX) => {
+                for (ticket, ruling) in taken.drain(..) {
+                    worker.engine.borrow_mut().ruled(worker.now(), ticket, ruling);
+                }
+                worker.flush.set();
+                tokio::task::yield_now().await;
+            }
         }
     }
 }
@@ -82,8 +114,11 @@ impl Worker {
     }
 
     fn report_if_checked(&self) {
-        let Enforcing { swept, policy, schemas, .. } = &self.enforcing;
-        if policy.borrow().as_ref().is_some_and(|policy| schemas.borrow().covers(policy)) {
+        let Enforcing { swept, policy, schemas, extensions, .. } = &self.enforcing;
+        let is_covered = |policy: &Arc<Policy>| {
+            schemas.borrow().covers(policy) && extensions.borrow().covers(policy)
+        };
+        if policy.borrow().as_ref().is_some_and(is_covered) {
             for serial in swept.take() {
                 self.hub.push(ToHub::PolicyEnforced { worker: self.id(), serial });
             }

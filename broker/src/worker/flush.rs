@@ -8,7 +8,7 @@ use broker_core::codec::ReasonCode;
 use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest, Effect, Profile};
 use broker_core::types::{ClientId, ConnectionId};
 use broker_policy::realm::{name_of, without_attributes};
-use broker_policy::{PasswordHash, RefusalReason, VerificationCost};
+use broker_policy::{PasswordHash, RefusalReason, VerificationCost, scram};
 use zeroize::Zeroizing;
 
 use super::authentication::{
@@ -133,12 +133,13 @@ impl Worker {
             Effect::Ask { connection, action, topics } => {
                 self.ask_about_topics(connection, (action, topics))
             }
-            Effect::BeginExchange { connection, request } => {
+            Effect::BeginExchange { connection, request } if &*request.method == scram::METHOD => {
                 self.begin_exchange(connection, *request);
             }
-            Effect::ContinueExchange { connection, data } => {
-                self.continue_exchange(connection, &data);
+            Effect::BeginExchange { connection, request } => {
+                self.begin_extension_exchange(connection, *request);
             }
+            Effect::ContinueExchange { connection, data } => self.take_data(connection, data),
             Effect::Resume { connection } => {
                 if let Some(socket) = self.socket(connection) {
                     socket.resume();
@@ -184,6 +185,14 @@ impl Worker {
         }
     }
 
+    /// Gives a client's Authentication Data to whoever leads its exchange.
+    fn take_data(self: &Rc<Self>, connection: ConnectionId, data: Box<[u8]>) {
+        match self.extension_logins.take_step(connection) {
+            Some(step) => drop(step.send(data)),
+            None => self.continue_exchange(connection, &data),
+        }
+    }
+
     fn authenticate(self: &Rc<Self>, connection: ConnectionId, mut request: AuthRequest) {
         let Some(socket) = self.socket(connection) else { return };
         let proofs = self.proofs.borrow().get(usize::from(socket.listener.0)).copied();
@@ -203,12 +212,13 @@ impl Worker {
         }
         ignore_given_name(proofs, self.shared.engine.mqtt.profile, &mut request);
         let decision = decide(proofs, realm, &request);
+        let login = self.login_event(&socket, proofs, &request, &decision);
         if logins.serves(socket.listener)
             && is_for_password_sources(proofs, realm, &request, &decision)
         {
-            return self.ask_sources(&socket, request, decision);
+            return self.ask_sources(&socket, request, decision, login);
         }
-        self.follow(connection, request, decision);
+        self.ask_extensions(&socket, request, decision, login);
     }
 
     /// Carries out a decision that rests on the broker's own records.

@@ -66,7 +66,7 @@ async fn stop(worker: &Rc<Worker>) {
     worker.engine.borrow_mut().drain(worker.now());
     worker.flush.set();
     let gone = async {
-        while worker.socket_count() > 0 {
+        while worker.socket_count() > 0 || worker.engine.borrow().holds_due() {
             tokio::time::sleep(STOP_POLL).await;
         }
     };

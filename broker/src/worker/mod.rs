@@ -13,6 +13,8 @@ mod connection_log;
 mod control;
 mod drain;
 mod enforce;
+mod extension_login;
+mod extension_rights;
 mod flush;
 mod handshake;
 mod http_login;
@@ -83,6 +85,8 @@ pub struct WorkerShared {
     pub policy: Arc<Policy>,
     /// The schemas to check messages by.
     pub schemas: crate::schemas::InForce,
+    /// The extensions to ask.
+    pub extensions: crate::extensions::InForce,
     /// The retained messages.
     pub retained: Arc<dyn RetainedSource>,
     /// The durable sessions; `None` where sessions live in the workers' memory alone.
@@ -133,6 +137,7 @@ async fn run(
     };
     let worker = Rc::new(Worker::new(shared, handle, engine));
     worker.spawn_service("schemas", enforce::follow_schemas(Rc::clone(&worker)));
+    worker.spawn_service("extensions", enforce::follow_extensions(Rc::clone(&worker)));
     worker.spawn_service("readers", readers::run(Rc::clone(&worker)));
     worker.spawn_service("flush", flush::run(Rc::clone(&worker)));
     worker.spawn_service("timer", timer::run(Rc::clone(&worker)));

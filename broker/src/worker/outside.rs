@@ -18,13 +18,14 @@ use broker_process::telemetry::LineLimit;
 static ENDED: LineLimit = LineLimit::new("more logins have ended");
 
 impl Worker {
-    /// Asks the sources. `otherwise` holds if none knows the client. The engine's connect time-out
+    /// Asks the sources. If none knows the client, the extensions are asked, and then `otherwise` holds. The engine's connect time-out
     /// bounds the wait.
     pub(super) fn ask_sources(
         self: &Rc<Self>,
         socket: &Socket,
         mut request: AuthRequest,
         otherwise: Decision,
+        for_extensions: Option<Box<broker_extension::Event>>,
     ) {
         let password = request.password.take().filter(|password| !password.is_empty());
         let question = Question {
@@ -48,7 +49,9 @@ impl Worker {
             let Some(socket) = socket else { return };
             socket.place.waits_for_broker();
             match login {
-                Err(RefusalReason::UnknownUser) => worker.follow(connection, request, otherwise),
+                Err(RefusalReason::UnknownUser) => {
+                    worker.ask_extensions(&socket, request, otherwise, for_extensions)
+                }
                 login => worker.admit(&socket, &request, login, AuthProof::Source),
             }
         });

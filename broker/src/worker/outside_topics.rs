@@ -18,7 +18,7 @@ use crate::login::{Login, TopicChecks};
 use broker_cluster::threads::ListenerId;
 
 /// The engine has one open question for each direction of a connection, so the queue is never full.
-const QUESTIONS_MAX: usize = 2;
+pub(super) const QUESTIONS_MAX: usize = 2;
 
 type Question = (Action, Vec<Box<str>>);
 

@@ -104,7 +104,7 @@ impl Worker {
         self.go_on(id, ExchangeOutcome::Refused { reason_code });
     }
 
-    fn go_on(&self, connection: ConnectionId, outcome: ExchangeOutcome) {
+    pub(super) fn go_on(&self, connection: ConnectionId, outcome: ExchangeOutcome) {
         self.engine.borrow_mut().exchanged(self.now(), connection, outcome);
         self.flush.set();
     }

@@ -13,6 +13,7 @@ use super::WorkerShared;
 use super::authentication::Proofs;
 use super::drain::Pace;
 use super::enforce::Enforcing;
+use super::extension_login::ExtensionLogins;
 use super::outbox::Outbox;
 use super::readers::Woken;
 use super::revoked::Sweep;
@@ -39,6 +40,7 @@ pub(super) struct Worker {
     pub(super) timer: Timer,
     pub(super) pace: Pace,
     pub(super) enforcing: Enforcing,
+    pub(super) extension_logins: ExtensionLogins,
     pub(super) sweep: Sweep,
     pub(super) hub: Outbox<ToHub>,
     /// By worker id; `None` at this worker's own.
@@ -92,6 +94,7 @@ impl Worker {
             timer: Timer::default(),
             pace: Pace::default(),
             enforcing: Enforcing::default(),
+            extension_logins: ExtensionLogins::default(),
             sweep: Sweep::default(),
             is_stopping: Cell::new(false),
             failure: Failure::default(),
@@ -183,6 +186,7 @@ impl Worker {
         }
         tracing::debug!(address = self.address(socket.connection), "connection ended");
         socket.let_go();
+        self.extension_logins.forget(socket.connection);
         {
             let mut sockets = self.sockets.borrow_mut();
             sockets.slots[slot_of(socket.connection)] = None;

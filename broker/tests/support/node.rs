@@ -150,6 +150,7 @@ impl Node {
             secret: Arc::default(),
             policy: Arc::new(options.policy),
             schemas: Default::default(),
+            extensions: Default::default(),
             retained: options.retained,
             sessions: None,
             feeds: Arc::default(),

@@ -10,7 +10,7 @@ use broker_core::durable_sessions::{MessageForm, Operation, OperationOutcome, Un
 use broker_core::engine::Reach;
 use broker_core::feed::{Accepted, FeedError, Publication, Stamp};
 use broker_core::feeds::FeedOperation;
-use broker_core::gate::{Arrival, Decision, FAILURE_TOPIC, Gate, Purpose, Verdict};
+use broker_core::gate::{Arrival, Decision, FAILURE_TOPIC, Purpose, Verdict};
 use broker_core::router::Message;
 use broker_core::types::Millis;
 use openraft::AsyncRuntime;
@@ -24,9 +24,12 @@ const DUE_AT_ONCE: usize = 1_024;
 /// Wait before due messages are judged again, after a failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Gives a gate with all schemas that this broker has applied; `None` if there are none. It fails with
-/// [`FeedError::Compiling`] until they are compiled.
-pub type Gates = Arc<dyn Fn() -> Result<Option<Box<dyn Gate>>, FeedError> + Send + Sync>;
+/// Decides about a message with this stamp. `None`: it passes as it is. It may wait for an extension.
+pub type Judge = Box<dyn FnMut(&Arrival<'_>, &Stamp) -> Option<Box<Decision>>>;
+
+/// Gives a judge with all schemas and extensions that this broker has applied; `None` if there are none.
+/// It fails with [`FeedError::Compiling`] until they are compiled.
+pub type Gates = Arc<dyn Fn() -> Result<Option<Judge>, FeedError> + Send + Sync>;
 
 /// What the gate has made of a message that does not simply pass.
 pub(super) struct Judged {
@@ -65,7 +68,8 @@ impl Judged {
 pub(super) enum Answer {
     /// It is the outcome at this place. The reason is that of a diverted or flagged message.
     At(usize, Option<String>),
-    Refused(String),
+    /// The gate has ended it.
+    Given(Accepted),
 }
 
 impl Answer {
@@ -83,14 +87,17 @@ impl Answer {
         operations.extend(judged.others().map(|other| published(None, stamp, other)));
         operations.extend(judged.notes());
         match &judged.decision {
-            decision if decision.is_refusal() => Self::Refused(decision.reason()),
+            decision if decision.is_refusal() => Self::Given(match decision.code().is_error() {
+                true => Accepted::Refused(decision.reason()),
+                false => Accepted::Yes,
+            }),
             decision => Self::At(place, decision.failures.first().map(ToString::to_string)),
         }
     }
 
     pub(super) fn given(self, outcomes: &[OperationOutcome]) -> Accepted {
         match self {
-            Self::Refused(reason) => Accepted::Refused(reason),
+            Self::Given(accepted) => accepted,
             Self::At(place, reason) => match (outcomes.get(place).copied().map(accepted), reason) {
                 (Some(Accepted::Yes), Some(reason)) => Accepted::Marked(reason),
                 (answer, _) => answer.unwrap_or(Accepted::Invalid),
@@ -114,28 +121,26 @@ impl<E: Environment> Feeds<E> {
     ) -> Result<Vec<Option<Judged>>, FeedError> {
         let gates = self.gates.as_ref().filter(|_| messages.clone().any(|it| it.is_some()));
         let (mut gate, now) = (gates.map_or(Ok(None), |gates| gates())?, self.clock.now());
-        let judge = |message: Option<_>| self.judge_one(gate.as_deref_mut()?, now, message?);
+        let judge = |message: Option<_>| self.judge_one(gate.as_mut()?, now, message?);
         Ok(messages.map(judge).collect())
     }
 
     fn judge_one(
         &self,
-        gate: &mut dyn Gate,
+        gate: &mut Judge,
         now: Millis,
         (stamp, message): (&Stamp, &Message),
     ) -> Option<Judged> {
-        let mut publish = message.publish()?;
-        let expires_at = Some(message.expires_at()).filter(|at| *at != Millis::NEVER);
-        publish.properties.message_expiry_seconds =
-            expires_at.map(|at| u32::try_from(at.since(now).div_ceil(1_000)).unwrap_or(u32::MAX));
-        let decision = gate.decide(&Arrival {
+        let publish = message.publish_at(now)?;
+        let arrival = Arrival {
             publish: &publish,
             client_id: &stamp.client_id,
             username: stamp.username.as_deref(),
             address: stamp.address,
             now,
             purpose: Purpose::Publish,
-        })?;
+        };
+        let decision = gate(&arrival, stamp)?;
         let mut notes = Vec::new();
         for failure in &decision.failures {
             if let Some((feed, stamp)) = failure.review(stamp) {
@@ -191,7 +196,7 @@ impl<E: Environment> Feeds<E> {
         let outcomes = self.propose_operations(operations, Reach::AppliedHere).await?;
         for (number, place) in numbers.into_iter().zip(places) {
             if outcomes.get(place) == Some(&OperationOutcome::Malformed) {
-                tracing::warn!("a due message is dropped, because its schema made it too large");
+                tracing::warn!("a due message is dropped, because the gate made it too large");
                 let dropped = Operation::Judged { number, is_passed: false, others: Vec::new() };
                 self.propose_operations(vec![dropped], Reach::AppliedHere).await?;
             }

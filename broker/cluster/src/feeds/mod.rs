@@ -22,7 +22,7 @@ use futures::future::join_all;
 use tokio::runtime::Handle;
 
 use gate::Answer;
-pub use gate::Gates;
+pub use gate::{Gates, Judge};
 pub use member::Member;
 
 use super::meta::{MetaGroup, ProposeError};

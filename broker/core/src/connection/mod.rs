@@ -2,6 +2,7 @@
 
 mod asked;
 mod exchange;
+mod hooked;
 mod origin;
 mod outbound_alias;
 mod output;
@@ -17,6 +18,7 @@ use slab::Slab;
 pub(crate) use asked::Asked;
 pub use asked::TopicAnswer;
 pub(crate) use exchange::{Exchange, ExchangeStep};
+pub(crate) use hooked::{Held, Hooked};
 pub use origin::{AuthProof, ConnectionOrigin};
 pub(crate) use outbound_alias::OutboundAliases;
 pub(crate) use output::{BufferPool, Output};
@@ -166,6 +168,8 @@ pub(crate) struct Connection {
     pub(crate) exchange: Option<Box<Exchange>>,
     /// `None` unless the client's source of identity decides about topics.
     pub(crate) asked: Option<Box<Asked>>,
+    /// The bytes of messages that wait for a hook before they join `output`.
+    pub(crate) held_bytes: u32,
     /// When its entry in the timers is due.
     pub(crate) timer_at: Millis,
 }
@@ -204,8 +208,15 @@ impl Connection {
             refusal,
             exchange: None,
             asked: None,
+            held_bytes: 0,
             timer_at: Millis::NEVER,
         }
+    }
+
+    /// The bytes that the client has yet to take.
+    #[inline]
+    pub(crate) fn owed_bytes(&self) -> usize {
+        self.output.len() + self.held_bytes as usize
     }
 
     pub(crate) const fn is_open(&self) -> bool {
@@ -243,6 +254,8 @@ pub(crate) struct Connections {
     pub(crate) pool: BufferPool,
     /// `None` while nobody looks. They are here because every step of the engine can reach this.
     pub(crate) taps: Option<Box<Taps>>,
+    /// `None` until the engine first has extensions. It is here for the same reason.
+    pub(crate) hooked: Option<Box<Hooked>>,
 }
 
 /// The slot that an identifier names.

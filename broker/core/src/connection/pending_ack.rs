@@ -31,8 +31,8 @@ pub(crate) struct PendingAcks {
     queue: VecDeque<PendingAck>,
     /// How many of them are PUBACKs: QoS 1 messages that count against the Receive Maximum.
     pubacks: usize,
-    /// The Reason Strings of those that have the code 0x99, in their order.
-    reasons: VecDeque<String>,
+    /// The Reason Strings of those that the gate has refused, in their order.
+    reasons: VecDeque<(PacketId, String)>,
 }
 
 impl PendingAcks {
@@ -44,12 +44,12 @@ impl PendingAcks {
     /// Adds one with the code 0x99.
     pub(crate) fn push_explained(&mut self, ack: PendingAck, reason: String) {
         self.push(ack);
-        self.reasons.push_back(reason);
+        self.reasons.push_back((ack.packet_id, reason));
     }
 
-    /// The Reason String of the one with the code 0x99 that was due last.
-    pub(crate) fn pop_reason(&mut self) -> Option<String> {
-        self.reasons.pop_front()
+    /// The Reason String of the refusal that was due last, if it has one of its own.
+    pub(crate) fn pop_reason(&mut self, packet_id: PacketId) -> Option<String> {
+        self.reasons.pop_front_if(|(id, _)| *id == packet_id).map(|(_, reason)| reason)
     }
 
     /// Whether nothing is left to send.

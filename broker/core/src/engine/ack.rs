@@ -66,7 +66,7 @@ impl Engine {
     /// Ends an exchange; room in the window lets the next message go. An identifier that is not
     /// in flight is no error: the acknowledgement may have crossed a reconnect.
     #[inline]
-    fn settle(
+    pub(super) fn settle(
         &mut self,
         now: Millis,
         slot: ConnectionSlot,

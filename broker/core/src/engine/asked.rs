@@ -13,8 +13,10 @@ use super::{Effect, Engine};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, Subscribe};
 use crate::connection::{Asked, Connection, ConnectionSlot, TopicAnswer, slot_of};
+use crate::engine::hooks::ruled_subscriptions;
 use crate::engine::parts::Deliveries;
 use crate::engine::trace::Lost;
+use crate::hooks::Ruling;
 use crate::session::{Delivery, Session, SessionSlot};
 use crate::types::{ConnectionId, Millis};
 
@@ -90,18 +92,20 @@ impl Engine {
         id: ConnectionId,
         slot: SessionSlot,
         subscribe: &Subscribe<'_>,
+        rulings: &[Ruling],
     ) -> Result<(), Fault> {
         let Some(session) = self.sessions.get(slot) else { return Ok(()) };
         let (client, listener) = (&session.authorizer, self.listeners().options_of(slot_of(id)));
-        let topics: Vec<Box<str>> =
-            (subscribe.filters.iter().take(self.config.sessions.subscriptions_max as usize))
-                .map(|one| {
-                    self.config
-                        .own_filter(listener, one.filter)
-                        .map_or_else(|| one.filter.into(), String::into_boxed_str)
-                })
-                .filter(|filter| client.is_asked(Action::Subscribe, filter))
-                .collect();
+        let topics: Vec<Box<str>> = ruled_subscriptions(subscribe, rulings)
+            .take(self.config.sessions.subscriptions_max as usize)
+            .flatten()
+            .map(|one| {
+                self.config
+                    .own_filter(listener, one.filter)
+                    .map_or_else(|| one.filter.into(), String::into_boxed_str)
+            })
+            .filter(|filter| client.is_asked(Action::Subscribe, filter))
+            .collect();
         let asked = self.connections.get_mut(id).and_then(|state| state.asked.as_mut());
         let Some(asked) = asked else { return Ok(()) };
         if topics.iter().all(|one| asked.answer(now, client, Action::Subscribe, one).is_some()) {

@@ -93,6 +93,9 @@ impl Engine {
         if let Some(slot) = session {
             self.counters.clients_connected -= 1;
             self.leave_gate(now, id, slot);
+        }
+        self.leave_hooks(id);
+        if let Some(slot) = session {
             self.detach(now, slot, will);
         }
     }

@@ -42,18 +42,20 @@ impl Deliveries<'_> {
             if ack.kind == AckKind::PubRec && ack.reason_code.is_error() {
                 self.forget_qos2(id, ack);
             }
-            match ack.reason_code {
-                ReasonCode::PayloadFormatInvalid => self.send_gate_refusal(id, ack),
-                _ => self.outputs().send_publish_ack(slot_of(id), ack),
+            match ack.reason_code.is_error() {
+                true => self.send_due_refusal(id, ack),
+                false => self.outputs().send_publish_ack(slot_of(id), ack),
             }
         }
     }
 
     #[cold]
-    fn send_gate_refusal(&mut self, id: ConnectionId, ack: PendingAck) {
+    fn send_due_refusal(&mut self, id: ConnectionId, ack: PendingAck) {
         let acks = self.connections.get_mut(id).and_then(|state| state.pending_acks.as_mut());
-        let reason = acks.and_then(|acks| acks.pop_reason()).unwrap_or_default();
-        self.outputs().send_explained_ack(slot_of(id), ack, &reason);
+        match acks.and_then(|acks| acks.pop_reason(ack.packet_id)) {
+            Some(reason) => self.outputs().send_explained_ack(slot_of(id), ack, &reason),
+            None => self.outputs().send_publish_ack(slot_of(id), ack),
+        }
     }
 
     /// A PUBREC that refuses ends the exchange, so its identifier is free.

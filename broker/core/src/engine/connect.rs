@@ -21,6 +21,7 @@ use crate::codec::{DecodeError, ReasonCode, SubscriptionIds};
 use crate::connection::{
     Connections, Identity, OutboundAliases, PendingConnect, Stage, Will, slot_of,
 };
+use crate::hooks::{Ruling, Subject, Ticket};
 use crate::router::Message;
 use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion};
 
@@ -90,7 +91,7 @@ impl Engine {
         self.listeners()
             .options_of(slot_of(id))
             .check_connect(connect, self.config.mqtt.profile)?;
-        check_method(connect)?;
+        check_method(connect, self.connections.wants(|hooks| hooks.authenticate))?;
         self.config.check_keep_alive(connect)?;
         let is_v5 = connect.version.is_v5();
         let is_client_id_assigned = connect.client_id.is_empty();
@@ -153,17 +154,43 @@ impl Engine {
             };
             pending.client_id = ClientId::new(name);
         }
-        let (client_id, clean_start) = (pending.client_id.clone(), pending.clean_start);
+        let client_id = pending.client_id.clone();
+        let subject = Subject::Connect(pending.clean_start, pending.keep_alive_seconds);
         if let Err(fault) = self.check_bans(now, connection, &client_id, Some(&identity)) {
             return self.refuse_user(now, connection, identity.username, fault);
         }
-        let Some(state) = self.connections.get_mut(connection) else { return };
-        let stage = std::mem::replace(&mut state.stage, Stage::AwaitConnect);
-        if let Stage::Authenticating(mut pending) = stage {
+        if let Some(Stage::Authenticating(pending)) =
+            self.connections.get_mut(connection).map(|state| &mut state.stage)
+        {
             pending.identity = Some(identity);
-            state.stage = Stage::Claiming(pending);
         }
-        self.effects.push(Effect::Claim { connection, client_id, clean_start });
+        if !self.connections.wants(|hooks| hooks.connect) {
+            self.claim_identifier(connection);
+        } else if let Some(ruling) =
+            self.ask_hooks(now, slot_of(connection), Ticket::Connect, subject)
+        {
+            self.connect_ruled(now, connection, &ruling);
+        }
+    }
+
+    pub(super) fn connect_ruled(&mut self, now: Millis, id: ConnectionId, ruling: &Ruling) {
+        match ruling.refusal() {
+            Some((code, text)) => self.refuse_saying(now, id, code, text),
+            None => self.claim_identifier(id),
+        }
+    }
+
+    #[inline]
+    fn claim_identifier(&mut self, connection: ConnectionId) {
+        let Some(state) = self.connections.get_mut(connection) else { return };
+        state.stage = match std::mem::replace(&mut state.stage, Stage::Closing) {
+            Stage::Authenticating(pending) => {
+                let (client_id, clean_start) = (pending.client_id.clone(), pending.clean_start);
+                self.effects.push(Effect::Claim { connection, client_id, clean_start });
+                Stage::Claiming(pending)
+            }
+            other => other,
+        };
     }
 
     /// Answers bytes that are no CONNECT, if their version can be made out.

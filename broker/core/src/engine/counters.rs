@@ -103,6 +103,8 @@ pub struct Dropped {
     pub retained_withheld: u64,
     /// A schema has refused it.
     pub schema_refused: u64,
+    /// An extension has refused it or failed on it, for all receivers or for one.
+    pub extension_refused: u64,
 }
 
 /// Times that a limit refused something or granted less than was asked for, by limit. What is
@@ -192,6 +194,7 @@ pub(crate) enum DropReason {
     DelayedRefused,
     DiskFull,
     SchemaRefused,
+    ExtensionRefused,
 }
 
 impl Dropped {
@@ -207,6 +210,7 @@ impl Dropped {
             DropReason::DelayedRefused => &mut self.delayed_refused,
             DropReason::DiskFull => &mut self.disk_full,
             DropReason::SchemaRefused => &mut self.schema_refused,
+            DropReason::ExtensionRefused => &mut self.extension_refused,
         };
         *counter += 1;
     }

@@ -125,7 +125,7 @@ impl Deliveries<'_> {
             return;
         };
         let slot = connection.id.0 as ConnectionSlot;
-        let is_behind = connection.output.len() > self.config.mqtt.output_bytes_max as usize;
+        let is_behind = connection.owed_bytes() > self.config.mqtt.output_bytes_max as usize;
         if let Some(asked) = &connection.asked
             && asked.stops(now, session, outgoing.publish.topic)
         {
@@ -329,14 +329,20 @@ impl Deliveries<'_> {
 
 impl Outputs<'_> {
     /// Appends a PUBLISH to a connection's output.
-    fn send_publish(
+    pub(super) fn send_publish(
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
-        outgoing: &Outgoing<'_>,
+        outgoing: &mut Outgoing<'_>,
         header: PublishHeader,
         ids: &[SubscriptionId],
     ) -> Sent {
+        if self.may_hold(outgoing)
+            && let Some(sent) = self.hold(now, slot, outgoing, header, ids)
+        {
+            return sent;
+        }
+        let outgoing = &*outgoing;
         let Some(Outlet { version, listener, packet_bytes_max, aliases, counts, out }) =
             self.connections.outlet(slot)
         else {
@@ -391,7 +397,7 @@ impl Outputs<'_> {
     pub(super) fn has_room(&self, connection: ConnectionSlot) -> bool {
         self.connections.at(connection).is_some_and(|connection| {
             connection.is_open()
-                && connection.output.len() <= self.config.mqtt.output_bytes_max as usize
+                && connection.owed_bytes() <= self.config.mqtt.output_bytes_max as usize
         })
     }
 
@@ -409,7 +415,7 @@ impl Outputs<'_> {
         outgoing.share.clone_from(&delivery.share);
         let header = PublishHeader { dup, qos, retain, packet_id };
         self.frames.clear();
-        self.send_publish(now, connection, &outgoing, header, delivery.ids())
+        self.send_publish(now, connection, &mut outgoing, header, delivery.ids())
     }
 }
 

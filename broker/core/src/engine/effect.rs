@@ -58,7 +58,7 @@ pub enum Effect {
     BeginExchange {
         /// The connection.
         connection: ConnectionId,
-        /// What the client presents. Its method is SCRAM-SHA-256.
+        /// What the client presents.
         request: Box<ExchangeRequest>,
     },
     /// The client goes on: answer as before.
@@ -261,6 +261,8 @@ pub struct ExchangeRequest {
     /// The policy to check against, to the exchange's end. If another one holds by then, the engine
     /// looks whether the answer still does.
     pub policy: Arc<Policy>,
+    /// Authentication Method: SCRAM-SHA-256, or one that extensions may know.
+    pub method: Arc<str>,
     /// Client Identifier.
     pub client_id: ClientId,
     /// User Name of CONNECT, or of the user that is in already: the exchange must prove that one.

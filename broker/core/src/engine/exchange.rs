@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use broker_policy::scram;
+use broker_policy::{realm, scram};
 
 use super::close::WillFate;
 use super::connect::recheck;
@@ -19,12 +19,18 @@ use crate::connection::{
 use crate::engine::parts::Deliveries;
 use crate::types::{ConnectionId, Millis};
 
-/// Whether the method that a CONNECT names, if any, is offered. [MQTT-4.12.0-1]
-pub(super) fn check_method(connect: &Connect<'_>) -> Result<(), ReasonCode> {
+/// Whether the method that a CONNECT names, if any, is offered. Extensions may know any. [MQTT-4.12.0-1]
+pub(super) fn check_method(connect: &Connect<'_>, takes_any: bool) -> Result<(), ReasonCode> {
     match connect.properties.authentication_method {
         None | Some(scram::METHOD) => Ok(()),
+        Some(_) if takes_any => Ok(()),
         Some(_) => Err(ReasonCode::BadAuthenticationMethod),
     }
+}
+
+/// An outside user has no credential in the policy.
+fn proof_of(username: &str) -> AuthProof {
+    realm::split(Some(username)).source.map_or(AuthProof::Exchange, |_| AuthProof::Source)
 }
 
 impl Engine {
@@ -82,6 +88,7 @@ impl Engine {
                 let Some(session) = session else { return Ok(()) };
                 let request = Box::new(ExchangeRequest {
                     policy: Arc::clone(&self.policy),
+                    method: Arc::clone(&exchange.method),
                     client_id: session.client_id.clone(),
                     username: session.identity.username.clone(),
                     data,
@@ -118,7 +125,7 @@ impl Engine {
                 if let Stage::Authenticating(pending) = &mut state.stage {
                     pending.authentication_data = Some(data);
                 }
-                let proof = AuthProof::Exchange;
+                let proof = proof_of(&username);
                 let outcome = AuthOutcome::Accepted { username: Some(username), proof };
                 self.authenticated(now, connection, outcome);
             }
@@ -138,7 +145,7 @@ impl Engine {
         let slot = connection.and_then(|state| state.session);
         let Some(session) = slot.and_then(|slot| self.sessions.get_mut(slot)) else { return };
         let identity =
-            Identity { username: session.identity.username.clone(), proof: AuthProof::Exchange };
+            Identity { username: session.identity.username.clone(), proof: proof_of(username) };
         let is_same = identity.username.as_deref() == Some(username);
         if !is_same
             || recheck(&self.policy, &exchange.policy, &identity, &session.client_id).is_err()
@@ -184,6 +191,7 @@ impl Deliveries<'_> {
         }));
         let request = Box::new(ExchangeRequest {
             policy: Arc::clone(&pending.policy),
+            method: method.into(),
             client_id: pending.client_id.clone(),
             username: connect.user_name.map(Arc::from),
             data: connect.properties.authentication_data.map_or_else(Box::default, |d| d.0.into()),

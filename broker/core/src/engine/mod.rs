@@ -12,6 +12,7 @@
 //! | `handover`, `redirect`, `moves` | move sessions between engines, and clients to other servers |
 //! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements |
 //! | `gate` | has schemas judge each message that enters |
+//! | `hooks` | asks extensions, and holds back what waits for them |
 //! | `deliver`, `frames` | send messages to clients |
 //! | `asked` | holds back what waits for the answer of a source of identity |
 //! | `shared`, `redispatch` | choose members of Shared Subscriptions |
@@ -48,6 +49,7 @@ mod forwarding;
 mod frames;
 mod gate;
 mod handover;
+mod hooks;
 mod inspect;
 mod listener;
 mod moves;
@@ -234,6 +236,7 @@ impl Engine {
 
     /// Appends the effects since the last call to `into`.
     pub fn take_effects(&mut self, into: &mut Vec<Effect>) {
+        self.release_held();
         while let Some((seq, changes)) = self.router.issue_interest() {
             self.effects.push(Effect::Interest { seq, changes });
         }

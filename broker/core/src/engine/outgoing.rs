@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::durable::ForState;
 use crate::codec::packet::Publish;
 use crate::router::Message;
+pub(super) use crate::router::seconds_left;
 use crate::session::{Delivery, Since};
 use crate::types::{Millis, QoS, SubscriptionId};
 
@@ -21,11 +22,33 @@ pub(super) struct Outgoing<'a> {
     kept: Option<Arc<Message>>,
     /// What the replicated state is to do with it.
     pub(super) for_state: ForState,
+    /// What is known of the hook for its deliveries.
+    pub(super) exit: Exit,
+}
+
+/// Whether a message passes a hook on its way to a client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Exit {
+    /// Its topic decides.
+    Unknown,
+    /// Its route knows that it doesn't. It still waits behind those that do.
+    Plain,
+    /// It has had its turn.
+    Released,
 }
 
 impl<'a> Outgoing<'a> {
     pub(super) const fn new(publish: &'a Publish<'a>, expires_at: Millis) -> Self {
-        Self { publish, expires_at, share: None, number: 0, kept: None, for_state: ForState::NONE }
+        let for_state = ForState::NONE;
+        Self {
+            publish,
+            expires_at,
+            share: None,
+            number: 0,
+            kept: None,
+            for_state,
+            exit: Exit::Unknown,
+        }
     }
 
     /// The same under its number.
@@ -39,7 +62,7 @@ impl<'a> Outgoing<'a> {
         Self { kept, ..Self::new(publish, message.expires_at()) }
     }
 
-    fn kept(&mut self) -> Option<Arc<Message>> {
+    pub(super) fn kept(&mut self) -> Option<Arc<Message>> {
         if self.kept.is_none() {
             self.kept = Message::new(self.publish, self.expires_at).ok().map(Arc::new);
         }
@@ -57,12 +80,6 @@ impl<'a> Outgoing<'a> {
         let (message, since) = (self.kept()?, Since::UNKNOWN);
         Some(Delivery { message, qos, retain, subscription_ids, share, number, since })
     }
-}
-
-/// The Message Expiry Interval to send: what is left of it. [MQTT-3.3.2-6]
-pub(super) fn seconds_left(now: Millis, expires_at: Millis) -> Option<u32> {
-    let millis = expires_at.since(now);
-    (expires_at != Millis::NEVER).then(|| u32::try_from(millis.div_ceil(1000)).unwrap_or(u32::MAX))
 }
 
 /// What became of an attempt to send.

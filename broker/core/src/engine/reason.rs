@@ -1,6 +1,6 @@
 //! What a refusal tells the client to change: its reason code and Reason String.
 //!
-//! All texts stand here, but for the gate's and those of packets that can't be read, which are
+//! All texts stand here, but for the gate's, the extensions' and those of packets that can't be read, which are
 //! [`DecodeError`]'s. Spec: MQTT 5.0 section 4.13.
 
 use std::borrow::Cow;
@@ -9,7 +9,7 @@ use broker_admin_api::BanKind;
 use broker_policy::outside::LoginEnd;
 
 use super::{EngineConfig, Profile};
-use crate::codec::packet::Packet;
+use crate::codec::packet::{Packet, SubAck, UnsubAck};
 use crate::codec::{DecodeError, PacketType, ReasonCode};
 use crate::connection::ConnectionSlot;
 use crate::engine::parts::Outputs;
@@ -243,7 +243,14 @@ impl Outputs<'_> {
             self.send(slot, &packet);
             return;
         }
-        let text = fault.text(packet.packet_type(), self.config);
+        let remark = match &packet {
+            Packet::SubAck(SubAck { packet_id, .. })
+            | Packet::UnsubAck(UnsubAck { packet_id, .. }) => {
+                self.connections.take_remark(slot, Some(*packet_id))
+            }
+            _ => self.connections.take_remark(slot, None),
+        };
+        let text = remark.map(Cow::Owned).or_else(|| fault.text(packet.packet_type(), self.config));
         self.send_with_reason(slot, packet, text.as_deref());
     }
 

@@ -64,7 +64,10 @@ impl Engine {
             let handled = self.handle(now, id, &packet);
             self.gating.has_waited = false;
             match handled {
-                Ok(()) => used = consumed,
+                Ok(()) => {
+                    used = consumed;
+                    self.forget_rulings(id);
+                }
                 Err(_) if self.holds_packet(id) => {}
                 Err(fault) => self.fail(now, id, fault),
             }
@@ -170,7 +173,7 @@ impl Engine {
         match packet {
             Packet::Connect(connect) => self.handle_connect(now, id, connect),
             Packet::Subscribe(subscribe) => self.handle_subscribe(now, id, subscribe)?,
-            Packet::Unsubscribe(unsubscribe) => self.handle_unsubscribe(now, id, unsubscribe),
+            Packet::Unsubscribe(unsubscribe) => self.handle_unsubscribe(now, id, unsubscribe)?,
             Packet::PingReq => {
                 self.outputs().send(slot_of(id), &Packet::PingResp);
             }

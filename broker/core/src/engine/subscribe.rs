@@ -5,6 +5,7 @@
 use broker_policy::Action;
 
 use super::events::Event;
+use super::hooks::{ruled_filter, ruled_subscriptions};
 use super::listener::ListenerRules as _;
 use super::reason::Fault;
 use super::{Claim, Effect, Engine, InterestSeq};
@@ -15,6 +16,7 @@ use crate::codec::packet::{
 use crate::codec::{ReasonCode, UserProperties};
 use crate::connection::slot_of;
 use crate::engine::parts::{Deliveries, Outputs, Registry};
+use crate::hooks::Subject;
 use crate::router::Subscriber;
 use crate::session::{RetainedCursor, SessionSlot, Sessions, Subscription};
 use crate::topic::{TopicFilter, is_shared};
@@ -64,24 +66,38 @@ impl Engine {
     ) -> Result<(), Fault> {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let session = session.ok_or(ReasonCode::ProtocolError)?;
-        if self.connections.get(id).is_some_and(|connection| connection.asked.is_some()) {
-            self.ask_about_filters(now, id, session, subscribe)?;
+        let mut rulings = Vec::new();
+        if self.connections.wants(|hooks| hooks.subscribe) {
+            let filters = subscribe.filters.iter();
+            let subjects = filters.map(|one| Subject::Subscribe(one.filter, one.options.qos));
+            rulings = self.rule_filters(now, slot_of(id), subjects)?;
         }
+        if self.connections.get(id).is_some_and(|connection| connection.asked.is_some())
+            && let Err(fault) = self.ask_about_filters(now, id, session, subscribe, &rulings)
+        {
+            if !rulings.is_empty() {
+                self.connections.hooked_client(slot_of(id)).rulings = rulings;
+            }
+            return Err(fault);
+        }
+        self.connections.explain(slot_of(id), subscribe.packet_id, &rulings);
         if self.sessions.get(session).is_some_and(|session| session.durable.is_some()) {
-            self.propose_subscribe(now, id, session, subscribe);
+            self.propose_subscribe(now, id, session, subscribe, &rulings);
             return Ok(());
         }
         let mut reason_codes = Vec::new();
         let mut cursors = Vec::new();
         let mut seq = InterestSeq::default();
-        for (position, filter) in subscribe.filters.iter().enumerate() {
+        for (position, filter) in ruled_subscriptions(subscribe, &rulings).enumerate() {
             if position >= self.config.sessions.subscriptions_max as usize {
                 // More than a session may hold: not worth a look.
                 self.counters.limits.subscriptions += 1;
                 reason_codes.push(ReasonCode::QuotaExceeded);
                 continue;
             }
-            match self.subscribe_one(now, session, &filter, subscribe.subscription_id) {
+            match filter
+                .and_then(|it| self.subscribe_one(now, session, &it, subscribe.subscription_id))
+            {
                 Ok(added) => {
                     reason_codes.push(ReasonCode::granted(added.subscription.options.qos));
                     seq = seq.max(added.seq);
@@ -189,23 +205,31 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         unsubscribe: &Unsubscribe<'_>,
-    ) {
+    ) -> Result<(), Fault> {
         let Some(slot) = self.connections.get(id).and_then(|state| state.session) else {
-            return;
+            return Ok(());
         };
+        let mut rulings = Vec::new();
+        if self.connections.wants(|hooks| hooks.unsubscribe) {
+            let subjects = unsubscribe.filters.iter().map(Subject::Unsubscribe);
+            rulings = self.rule_filters(now, slot_of(id), subjects)?;
+            self.connections.explain(slot_of(id), unsubscribe.packet_id, &rulings);
+        }
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
-            self.proposals().propose_client_unsubscribe(id, slot, unsubscribe);
-            return;
+            self.proposals().propose_client_unsubscribe(id, slot, unsubscribe, &rulings);
+            return Ok(());
         }
         let mut reason_codes = Vec::new();
         for (position, filter) in unsubscribe.filters.iter().enumerate() {
             // A session holds no more than that; the rest is not worth a look.
             reason_codes.push(match position < self.config.sessions.subscriptions_max as usize {
-                true => self.unsubscribe_one(now, slot, filter),
+                true => ruled_filter(filter, rulings.get(position))
+                    .map_or_else(|code| code, |filter| self.unsubscribe_one(now, slot, filter)),
                 false => ReasonCode::ImplementationSpecificError,
             });
         }
         self.outputs().answer_unsubscribe(id, unsubscribe.packet_id, &reason_codes);
+        Ok(())
     }
 
     fn unsubscribe_one(&mut self, now: Millis, slot: SessionSlot, filter: &str) -> ReasonCode {

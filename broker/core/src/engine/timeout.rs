@@ -43,7 +43,7 @@ impl Engine {
     pub fn next_timeout(&self) -> Option<Millis> {
         let others = [
             self.searches.next(),
-            self.gating.next(),
+            self.next_turn(),
             self.newcomers.next(),
             self.delayed.next(),
             self.durable.next_lost(),

@@ -165,6 +165,14 @@ impl Message {
         Some(Publish { qos: self.qos, retain: self.retain, ..publish })
     }
 
+    /// As [`Self::publish`], with what is left of its Message Expiry Interval.
+    #[must_use]
+    pub fn publish_at(&self, now: Millis) -> Option<Publish<'_>> {
+        let mut publish = self.publish()?;
+        publish.properties.message_expiry_seconds = seconds_left(now, self.expires_at);
+        Some(publish)
+    }
+
     /// Topic Name; empty for bytes from elsewhere that hold none.
     #[must_use]
     pub fn topic(&self) -> &str {
@@ -182,6 +190,13 @@ impl fmt::Debug for Message {
             .field("bytes", &self.bytes())
             .finish()
     }
+}
+
+/// The Message Expiry Interval to send: what is left of it. [MQTT-3.3.2-6]
+#[inline]
+pub(crate) fn seconds_left(now: Millis, expires_at: Millis) -> Option<u32> {
+    let millis = expires_at.since(now);
+    (expires_at != Millis::NEVER).then(|| u32::try_from(millis.div_ceil(1000)).unwrap_or(u32::MAX))
 }
 
 /// Appends the message in the form described at [`Message`].

@@ -25,7 +25,7 @@ pub(crate) use durability::DurabilityRules;
 pub use durability::{AcknowledgeWhen, DurabilityRule};
 pub(crate) use entry::Subscriber;
 pub use message::{Author, Message};
-pub(crate) use message::{FRAME_LIMITS, decode_at_rest, encode_at_rest};
+pub(crate) use message::{FRAME_LIMITS, decode_at_rest, encode_at_rest, seconds_left};
 pub(crate) use route::{OwnMessages, Route, RouteChecks, Target, merge};
 pub(crate) use route_cache::hash_topic;
 pub(crate) use shared::{GroupIndex, MemberHolder, MemberPlace, Turn};
@@ -57,6 +57,8 @@ pub(crate) struct Router {
     matched: Vec<Subscriber>,
     interest: Interest,
     durability: DurabilityRules,
+    /// The filters of the extensions that see deliveries.
+    hooked_exits: Vec<String>,
 }
 
 /// What others are told of this engine's filters.
@@ -83,6 +85,7 @@ impl Router {
             matched: Vec::new(),
             interest: Interest::default(),
             durability: DurabilityRules::new(&[], seed),
+            hooked_exits: Vec::new(),
         }
     }
 
@@ -94,6 +97,15 @@ impl Router {
     /// Rights or the identity of a session have changed: routes are to be made anew.
     pub(crate) fn forget_routes(&mut self) {
         self.changes.concern_all();
+    }
+
+    /// From now on routes know whether their topics match these filters.
+    pub(crate) fn set_hooked_exits(&mut self, filters: Vec<String>) {
+        for route in self.cache.routes() {
+            route.has_hooked_exit =
+                filters.iter().any(|it| crate::topic::matches(it, &route.topic));
+        }
+        self.hooked_exits = filters;
     }
 
     /// The gate has changed: each topic's checks are to be looked up anew.
@@ -286,6 +298,8 @@ impl Router {
             route.topic = topic.into();
             (route.durable_version, route.feeds_version) = (None, 0);
             route.checks = RouteChecks::Unknown;
+            route.has_hooked_exit =
+                self.hooked_exits.iter().any(|it| crate::topic::matches(it, topic));
             // The rules never change: once for each topic will do.
             route.is_acknowledged_at_once = self.durability.acknowledges_at_once(topic);
         } else if self.changes.spare(route.epoch, topic) {

@@ -41,7 +41,8 @@ pub(crate) enum RouteChecks {
     #[default]
     Unknown,
     None,
-    Some(Checks),
+    /// The checks of its schemas, and whether extensions see it.
+    Some(Option<Checks>, bool),
 }
 
 /// Where messages of one topic go, as long as no Subscription and no policy changes.
@@ -71,6 +72,8 @@ pub(crate) struct Route {
     /// Whether messages of QoS 1 and 2 are acknowledged before they are committed.
     pub(crate) is_acknowledged_at_once: bool,
     pub(crate) checks: RouteChecks,
+    /// Whether an extension sees each delivery.
+    pub(crate) has_hooked_exit: bool,
 }
 
 impl Route {

@@ -1,4 +1,4 @@
-//! The state of rules, sinks, bridges and schemas, and dead letters.
+//! The state of rules, sinks, bridges, schemas and extensions, and dead letters.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -6,7 +6,7 @@ use std::ops::AddAssign;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::SchemaTally;
+use crate::{ExtensionTally, SchemaTally};
 
 /// The kinds of integration.
 #[derive(
@@ -34,6 +34,8 @@ pub enum IntegrationKind {
     Bridge,
     /// Checks payloads. Only a broker's status lists it among the integrations.
     Schema,
+    /// A WebAssembly module. Only a broker's status lists it among the integrations.
+    Extension,
     /// A kind that a newer broker knows.
     #[serde(other)]
     Unknown,
@@ -48,6 +50,7 @@ impl IntegrationKind {
             Self::Sink => "sink",
             Self::Bridge => "bridge",
             Self::Schema => "schema",
+            Self::Extension => "extension",
             Self::Unknown => "unknown",
         }
     }
@@ -100,6 +103,9 @@ pub struct IntegrationStatus {
     /// A schema's counters on this broker. A broker's status has only the newest failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema: Option<SchemaTally>,
+    /// An extension's counters on this broker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub extension: Option<ExtensionTally>,
 }
 
 impl IntegrationStatus {
@@ -128,6 +134,9 @@ impl IntegrationStatus {
         self.counts += other.counts;
         if let Some(tally) = &other.schema {
             self.schema.get_or_insert_default().add(tally);
+        }
+        if let (Some(ours), Some(theirs)) = (&mut self.extension, &other.extension) {
+            ours.add(theirs);
         }
         // A broker that lags has counted fewer drops.
         let later = |both: [Option<QueueStatus>; 2]| {

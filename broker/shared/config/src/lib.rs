@@ -15,6 +15,7 @@ mod control;
 mod discovery;
 mod enrolment;
 mod error;
+mod extension;
 mod features;
 mod files;
 mod go_auth;
@@ -71,6 +72,9 @@ pub use enrolment::{
     Enrolment, EnrolmentLimits, TokenFileError, TokenLine, TokenSecret, token_lines,
 };
 pub use error::{ConfigError, ParseError};
+pub use extension::{
+    ExtensionGrants, ExtensionLimits, ExtensionSpec, ModuleFile, OnHookFailure, http_server,
+};
 pub use features::{Delayed, Redirect, Sys};
 pub use files::{PolicyPaths, TlsPaths};
 pub use go_auth::GoAuthPolicy;

@@ -114,6 +114,9 @@ pub struct RawConfig {
     /// The schemas of a broker that stands alone.
     #[serde(default, rename = "schema", skip_serializing_if = "Vec::is_empty")]
     pub schemas: Vec<crate::SchemaSpec>,
+    /// The extensions of a broker that stands alone.
+    #[serde(default, rename = "extension", skip_serializing_if = "Vec::is_empty")]
+    pub extensions: Vec<crate::ExtensionSpec>,
 }
 
 /// `[cluster]`.

@@ -7,8 +7,13 @@ use std::fmt;
 use crate::RedisSink;
 use crate::path::{KeyPath, Step};
 use crate::remote::{RemoteTls, Secret, host_and_port};
+use crate::topics::wildcards;
 
 pub(crate) const ADDRESSES_MAX: usize = 16;
+const FILTERS_MAX: usize = 64;
+/// No message that a schema or an extension sees has such a first level.
+const RESERVED_ROOTS: [&str; 7] =
+    ["$share", "$queue", "$exclusive", "$delayed", "$events", "$SYS", "$CONTROL"];
 
 /// Why a key must change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +124,23 @@ impl Table {
     ) -> Checked {
         let holds = value.is_none_or(|value| (u64::from(min)..=max.into()).contains(&value.into()));
         self.need(holds, key, &format!("use a number from {min} to {max}"))
+    }
+
+    /// Up to 64 filters of topics that clients publish to. `why` ends the advice about another one.
+    pub(crate) fn filters(&self, key: &'static str, filters: &[String], why: &str) -> Checked {
+        let advice = format!("give at most {FILTERS_MAX} topic filters; use wildcards");
+        self.need(filters.len() <= FILTERS_MAX, key, &advice)?;
+        for (number, filter) in (1..).zip(filters) {
+            let advice = format!(
+                "make entry {number} a topic filter of 1 to 1024 bytes, with + and # only as whole \
+                 levels and # only at the end"
+            );
+            self.need(wildcards(filter).is_some(), key, &advice)?;
+            let root = filter.split('/').next().unwrap_or_default();
+            let advice = format!("give a filter without {root}: {why}");
+            self.need(!RESERVED_ROOTS.contains(&root), key, &advice)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn url(&self, key: &'static str, url: Option<&str>, tls: &RemoteTls) -> Checked {

@@ -6,13 +6,8 @@ use crate::schema::{
     Behaviour, FailureAction, ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion,
 };
 use crate::table::{Checked, EntryError, Table};
-use crate::topics::wildcards;
 
-const TOPICS_MAX: usize = 64;
 const VERSIONS_MAX: usize = 32;
-/// No message that a schema sees has such a first level.
-const UNCHECKED_ROOTS: [&str; 7] =
-    ["$share", "$queue", "$exclusive", "$delayed", "$events", "$SYS", "$CONTROL"];
 
 impl SchemaSpec {
     /// Checks the keys. `broker-schema` checks the definitions, the SQL and the template.
@@ -25,7 +20,7 @@ impl SchemaSpec {
 
     fn check(&self, table: &Table) -> Checked {
         table.name(&self.name)?;
-        self.check_topics(table)?;
+        table.filters("topics", &self.topics, "a schema checks plain topics")?;
         self.check_versions(table)?;
         let (diverts, has_topic) =
             (self.on_failure.action == FailureAction::Divert, self.on_failure.topic.is_some());
@@ -41,22 +36,6 @@ impl SchemaSpec {
         table.need(!self.topics.is_empty() || !acts_on_messages, "topics", advice)?;
         let advice = "give a version, a transformation or a behaviour";
         table.need(has_definition || acts_on_messages, "versions", advice)
-    }
-
-    fn check_topics(&self, table: &Table) -> Checked {
-        let advice = format!("give at most {TOPICS_MAX} topic filters; use wildcards");
-        table.need(self.topics.len() <= TOPICS_MAX, "topics", &advice)?;
-        for (number, filter) in (1..).zip(&self.topics) {
-            let advice = format!(
-                "make entry {number} a topic filter of 1 to 1024 bytes, with + and # only as whole \
-                 levels and # only at the end"
-            );
-            table.need(wildcards(filter).is_some(), "topics", &advice)?;
-            let root = filter.split('/').next().unwrap_or_default();
-            let advice = format!("give a filter without {root}: a schema checks plain topics");
-            table.need(!UNCHECKED_ROOTS.contains(&root), "topics", &advice)?;
-        }
-        Ok(())
     }
 
     fn check_versions(&self, table: &Table) -> Checked {

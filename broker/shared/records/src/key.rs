@@ -26,6 +26,9 @@ pub enum RecordKind {
 /// Longest name of a kind.
 pub(crate) const KIND_BYTES_MAX: usize = 63;
 
+/// The kind of the records that hold content for other records, such as the pieces of a module.
+pub const CONTENT_KIND: &str = "code";
+
 const CLIENT: &str = "client";
 const GROUP: &str = "group";
 const ROLE: &str = "role";
@@ -97,9 +100,11 @@ impl RecordKey {
     }
 
     /// The order of a change that takes several steps. Revocations go first. Rules come before the
-    /// clients that have them, and leave after them.
+    /// clients that have them, and leave after them. So does content, for the records that name it.
     pub(crate) fn rank(&self, is_removal: bool) -> u8 {
         match (self.kind(), is_removal) {
+            (_, false) if self.kind_name() == CONTENT_KIND => 3,
+            (_, true) if self.kind_name() == CONTENT_KIND => 6,
             (RecordKind::Client, true) => 0,
             (RecordKind::Role, false) => 1,
             (RecordKind::Group, false) => 2,

@@ -63,7 +63,7 @@ impl Schema {
             None => (Verdict::Refuse, SchemaOutcome::Refused),
         };
         let failure = Failure { schema: self.name.clone(), reason: "a multiple".into(), outcome };
-        Some(Box::new(Decision { verdict, failures: vec![failure], also: Vec::new() }))
+        Some(Box::new(Decision { verdict, failures: vec![failure], ..Decision::default() }))
     }
 }
 

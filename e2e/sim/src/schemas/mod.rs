@@ -112,7 +112,12 @@ impl Ledger {
 /// The way of a process's rules and bridges into the cluster.
 pub(crate) fn entry_of(node: &Node, clock: SimClock) -> Feeds<Simulated> {
     let policy = node.meta.policy();
-    let gates = Arc::new(move || Ok(gate_of(&policy.borrow().policy)));
+    let gates = Arc::new(move || {
+        let gate = gate_of(&policy.borrow().policy);
+        Ok(gate.map(|mut gate| -> broker_cluster::feeds::Judge {
+            Box::new(move |it, _| gate.decide(it))
+        }))
+    });
     Feeds::new(node.meta.clone(), clock).with_gates(gates)
 }
 

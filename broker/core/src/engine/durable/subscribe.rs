@@ -11,7 +11,9 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, Unsubscribe};
 use crate::durable_sessions::{Operation, SessionRef};
 use crate::engine::events::Event;
+use crate::engine::hooks::{ruled_filter, ruled_subscriptions};
 use crate::engine::parts::Proposals;
+use crate::hooks::Ruling;
 use crate::session::{DurableView, SessionSlot, Sessions, Subscription, SubscriptionState};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis, PacketId};
@@ -40,13 +42,14 @@ impl Engine {
         id: ConnectionId,
         slot: SessionSlot,
         subscribe: &Subscribe<'_>,
+        rulings: &[Ruling],
     ) {
         let mut filters = Vec::new();
-        for (position, filter) in subscribe.filters.iter().enumerate() {
+        for (position, filter) in ruled_subscriptions(subscribe, rulings).enumerate() {
             filters.push(match position < self.config.sessions.subscriptions_max as usize {
-                true => {
+                true => filter.and_then(|filter| {
                     self.deliveries().check_subscription(slot, &filter, subscribe.subscription_id)
-                }
+                }),
                 // More than a session may hold: not worth a look.
                 false => Err(ReasonCode::QuotaExceeded),
             });
@@ -180,9 +183,17 @@ impl Proposals<'_> {
         id: ConnectionId,
         slot: SessionSlot,
         unsubscribe: &Unsubscribe<'_>,
+        rulings: &[Ruling],
     ) {
         let mut filters: Vec<Result<Box<str>, ReasonCode>> = Vec::new();
         for (position, filter) in unsubscribe.filters.iter().enumerate() {
+            let filter = match ruled_filter(filter, rulings.get(position)) {
+                Ok(filter) => filter,
+                Err(reason_code) => {
+                    filters.push(Err(reason_code));
+                    continue;
+                }
+            };
             let other = self.config.own_filter(self.listeners().options_of_session(slot), filter);
             let filter = other.as_deref().unwrap_or(filter);
             filters.push(match position < self.config.sessions.subscriptions_max as usize {

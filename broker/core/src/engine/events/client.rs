@@ -11,6 +11,7 @@ use crate::engine::Engine;
 use crate::engine::connect::asked_expiry_seconds;
 use crate::engine::reason::Fault;
 use crate::feed::Stamp;
+use crate::hooks::{Subject, Ticket};
 use crate::session::{SessionSlot, Subscription};
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
@@ -89,8 +90,15 @@ impl Engine {
         id: ConnectionId,
         reason: impl FnOnce() -> String,
     ) {
-        let Some(stamp) = self.stamp_of_open(now, Event::Disconnected, id) else { return };
-        let fields = json!({"reason": reason(), "disconnected_at": now.0});
+        let is_hooked = self.connections.wants(|hooks| hooks.disconnect)
+            && self.connections.get(id).is_some_and(|state| state.is_open());
+        let stamp = self.stamp_of_open(now, Event::Disconnected, id);
+        let Some(reason) = (is_hooked || stamp.is_some()).then(reason) else { return };
+        if is_hooked {
+            self.ask_hooks(now, slot_of(id), |_| Ticket::Nobody, Subject::Disconnect(&reason));
+        }
+        let Some(stamp) = stamp else { return };
+        let fields = json!({"reason": reason, "disconnected_at": now.0});
         self.emit_of_connection(Event::Disconnected, id, stamp, fields);
     }
 

@@ -1,24 +1,23 @@
 //! A client's PUBLISH at the gate, and the end of its connection.
 
+use std::task::Poll;
+
 use broker_admin_api::{ClientEventKind, TraceVerdict};
 use broker_policy::realm::name_of;
 
 use super::visitor;
-use crate::codec::ReasonCode;
 use crate::codec::packet::{Disconnect, Packet, Publish};
 use crate::connection::{ConnectionSlot, slot_of};
+use crate::engine::Engine;
 use crate::engine::close::WillFate;
 use crate::engine::events::disconnect_reason;
 use crate::engine::publish::{Outcome, Verdict as Admitted};
 use crate::engine::reason::Fault;
-use crate::engine::{DropReason, Engine};
 use crate::gate::{Arrival, Checks, Decision, Purpose, Verdict};
+use crate::hooks::{Subject, Ticket};
 use crate::router::{Author, Route, RouteChecks};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
-
-/// The code of every refusal by the gate.
-const REFUSED: ReasonCode = ReasonCode::PayloadFormatInvalid;
 
 impl Engine {
     /// Admits a message whose route is not known to be without checks.
@@ -32,20 +31,61 @@ impl Engine {
         mut route: Box<Route>,
     ) -> Result<Admitted, Fault> {
         if matches!(route.checks, RouteChecks::Unknown) {
-            let checks = self.gating.gate.as_ref().and_then(|gate| gate.checks(&route.topic));
-            route.checks = checks.map_or(RouteChecks::None, RouteChecks::Some);
+            route.checks = self.gating.checks(&route.topic);
         }
-        let RouteChecks::Some(checks) = &route.checks else { return Ok(Admitted::Accept(route)) };
-        if self.waits_for_turn(now, slot) {
-            self.router.put_route(route);
-            return Err(self.hold_back(slot, publish));
-        }
-        let Some(decision) = self.judge(now, session, publish, checks, Purpose::Publish) else {
+        let RouteChecks::Some(checks, is_hooked) = &route.checks else {
             return Ok(Admitted::Accept(route));
         };
-        self.router.put_route(route);
-        self.report_of(now, session, &decision, publish);
-        Ok(Admitted::Decided(decision))
+        match self.decide(now, (slot, session), publish, checks.as_ref(), *is_hooked) {
+            Poll::Ready(None) => Ok(Admitted::Accept(route)),
+            Poll::Ready(Some(decision)) => {
+                self.router.put_route(route);
+                Ok(Admitted::Decided(decision))
+            }
+            Poll::Pending => {
+                self.router.put_route(route);
+                Err(self.hold_back(slot, publish))
+            }
+        }
+    }
+
+    /// Asks the schemas and then the extensions, each once however often the packet waits.
+    #[inline]
+    fn decide(
+        &mut self,
+        now: Millis,
+        (slot, session): (ConnectionSlot, SessionSlot),
+        publish: &Publish<'_>,
+        checks: Option<&Checks>,
+        is_hooked: bool,
+    ) -> Poll<Option<Box<Decision>>> {
+        if self.gating.has_waited
+            && let Some(client) = self.connections.hooked_mut(slot)
+            && let Some(ruling) = client.rulings.pop()
+        {
+            return Poll::Ready(Decision::ruled(client.decision.take(), ruling));
+        }
+        if self.waits_for_turn(now, slot) {
+            return Poll::Pending;
+        }
+        let decision =
+            checks.and_then(|it| self.judge(now, session, publish, it, Purpose::Publish));
+        match &decision {
+            Some(decision) => self.report_of(now, session, decision, publish),
+            None if is_hooked => {}
+            None => return Poll::Ready(None),
+        }
+        let ask =
+            |made: &Publish<'_>| self.ask_hooks(now, slot, Ticket::Packet, Subject::Publish(made));
+        match Decision::outcome(decision.as_deref(), now, publish, ask) {
+            None => Poll::Ready(decision),
+            Some(Some(ruling)) => Poll::Ready(Decision::ruled(decision, ruling)),
+            Some(None) => {
+                let client = self.connections.hooked_client(slot);
+                (client.is_waiting, client.decision) = (true, decision);
+                Poll::Pending
+            }
+        }
     }
 
     /// Admits a message to a `$delayed` topic. Its publisher hears of a refusal now. Everything else is
@@ -156,20 +196,26 @@ impl Engine {
         publish: &Publish<'_>,
         decision: &Decision,
     ) {
-        let reason = decision.reason();
-        self.counters.dropped.count(DropReason::SchemaRefused);
-        self.outputs().tap(|tap| tap.taken(session, publish, TraceVerdict::Refused, &reason));
-        self.emit_dropped(now, session, publish, REFUSED);
-        if decision.verdict != Verdict::Disconnect {
-            return self.acknowledge_refusal(id, session, publish, reason);
+        let (code, reason) = (decision.code(), decision.reason());
+        let verdict = self.count_refusal(decision);
+        self.outputs().tap(|tap| tap.taken(session, publish, verdict, &reason));
+        if code.is_error() {
+            self.emit_dropped(now, session, publish, code);
+        }
+        // MQTT 3 has one way to ask for the message again.
+        let is_for_later = decision.remark.as_ref().is_some_and(|remark| remark.is_transient)
+            && publish.packet_id.is_some()
+            && !self.connections.version(slot_of(id)).is_v5();
+        if decision.verdict != Verdict::Disconnect && !is_for_later {
+            return self.acknowledge_refusal(id, session, publish, (code, reason));
         }
         if self.connections.version(slot_of(id)).is_v5() {
-            let packet = Packet::Disconnect(Disconnect::new(REFUSED));
+            let packet = Packet::Disconnect(Disconnect::new(code));
             self.outputs().send_explained(slot_of(id), packet, &reason);
         }
         self.note(now, id, ClientEventKind::Disconnected, reason);
-        self.outputs().tap(move |tap| tap.closed(id, Some(REFUSED.into())));
-        self.emit_disconnected(now, id, || disconnect_reason(Some(REFUSED.into())));
+        self.outputs().tap(move |tap| tap.closed(id, Some(code.into())));
+        self.emit_disconnected(now, id, || disconnect_reason(Some(code.into())));
         self.hang_up(now, id, WillFate::Published);
     }
 

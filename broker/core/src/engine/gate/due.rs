@@ -1,15 +1,34 @@
 //! Wills and delayed messages at the gate.
 
+use std::collections::VecDeque;
+
 use broker_admin_api::TraceVerdict;
 
 use crate::codec::packet::Publish;
-use crate::engine::publish::{Publisher, Scope};
+use crate::engine::Engine;
+use crate::engine::publish::{Publisher, Scope, expiry};
 use crate::engine::trace::Source;
-use crate::engine::{DropReason, Engine};
 use crate::feed::Stamp;
 use crate::gate::{Decision, Purpose, Verdict};
+use crate::hooks::{Ruling, Ticket};
 use crate::router::{Author, Message};
-use crate::types::Millis;
+use crate::types::{ClientId, Millis};
+
+/// Due messages that wait for a ruling, or behind one that does. The hooks' time limit bounds them.
+#[derive(Debug, Default)]
+pub(super) struct Line {
+    /// The number of the first one.
+    first: u64,
+    waiting: VecDeque<Waiting>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    message: Message,
+    source: (&'static str, ClientId, Option<Box<str>>),
+    decision: Option<Box<Decision>>,
+    ruling: Option<Ruling>,
+}
 
 impl Engine {
     /// Publishes a will or a delayed message whose rights are checked, as far as the gate lets it.
@@ -20,13 +39,66 @@ impl Engine {
         publisher: Publisher,
         source: Source<'_>,
     ) {
-        let Source(_, client_id, username) = source;
+        let Source(kind, client_id, username) = source;
         let author = Author { client_id, username };
-        let Some(decision) = self.gating.judge_alone(now, author, publish, Purpose::Publish) else {
+        let decision = self.gating.judge_alone(now, author, publish, Purpose::Publish);
+        if let Some(decision) = &decision {
+            self.report(&decision.failures, &Stamp::of(now, client_id, username), Some(publish));
+        }
+        let Line { first, waiting } = &self.gating.due;
+        let (ticket, is_first) = (Ticket::Due(first + waiting.len() as u64), waiting.is_empty());
+        let ask = |made: &Publish<'_>| {
+            let is_seen = self.gating.hooks.as_ref().is_some_and(|hooks| hooks.sees(made.topic));
+            is_seen.then(|| self.ask_hooks_alone(now, ticket, author, made))
+        };
+        match Decision::outcome(decision.as_deref(), now, publish, ask).flatten() {
+            None => self.follow_due(now, publish, publisher, source, decision),
+            Some(Some(ruling)) if is_first => {
+                self.follow_due(now, publish, publisher, source, Decision::ruled(decision, ruling));
+            }
+            Some(ruling) => {
+                // It has been a packet, so it fits into one.
+                let Ok(message) = Message::new(publish, expiry(now, publish)) else { return };
+                let source = (kind, ClientId::new(client_id), username.map(Box::from));
+                self.gating.due.waiting.push_back(Waiting { message, source, decision, ruling });
+            }
+        }
+    }
+
+    /// Whether a will or a delayed message waits for an extension. It is lost if the engine ends now.
+    #[must_use]
+    pub fn holds_due(&self) -> bool {
+        !self.gating.due.waiting.is_empty()
+    }
+
+    pub(in crate::engine) fn due_ruled(&mut self, now: Millis, number: u64, ruling: Ruling) {
+        let Line { first, waiting } = &mut self.gating.due;
+        if let Some(one) = number.checked_sub(*first).and_then(|at| waiting.get_mut(at as usize)) {
+            one.ruling = Some(ruling);
+        }
+        while let Some(one) = self.gating.due.waiting.pop_front_if(|one| one.ruling.is_some()) {
+            self.gating.due.first += 1;
+            let Waiting { message, source: (kind, client_id, username), decision, ruling } = one;
+            let (Some(publish), Some(ruling)) = (message.publish_at(now), ruling) else { continue };
+            let source = Source(kind, client_id.as_str(), username.as_deref());
+            let decision = Decision::ruled(decision, ruling);
+            self.follow_due(now, &publish, Publisher::gone(&client_id), source, decision);
+        }
+    }
+
+    fn follow_due(
+        &mut self,
+        now: Millis,
+        publish: &Publish<'_>,
+        publisher: Publisher,
+        source: Source<'_>,
+        decision: Option<Box<Decision>>,
+    ) {
+        let author = Author { client_id: source.1, username: source.2 };
+        let Some(decision) = decision else {
             return self.enter(now, publish, publisher, source, Some(author));
         };
-        let Decision { verdict, failures, also } = &*decision;
-        self.report(failures, &Stamp::of(now, client_id, username), Some(publish));
+        let Decision { verdict, also, .. } = &*decision;
         match verdict {
             Verdict::Pass => self.enter(now, publish, publisher, source, Some(author)),
             Verdict::Changed(made) => {
@@ -37,9 +109,8 @@ impl Engine {
                 self.enter(now, &made, publisher, source, author);
             }
             Verdict::Refuse | Verdict::Disconnect => {
-                self.counters.dropped.count(DropReason::SchemaRefused);
-                let why = || decision.reason();
-                self.outputs().tap(|tap| tap.judged(source, publish, TraceVerdict::Refused, why));
+                let (verdict, why) = (self.count_refusal(&decision), || decision.reason());
+                self.outputs().tap(|tap| tap.judged(source, publish, verdict, why));
             }
         }
         self.publish_further(now, also, author);
@@ -55,7 +126,7 @@ impl Engine {
         }
     }
 
-    /// A retained message has no `author` on a topic that a schema chose: nobody has the right to it.
+    /// A retained message has no `author` on a topic that the gate chose: nobody has the right to it.
     fn enter(
         &mut self,
         now: Millis,

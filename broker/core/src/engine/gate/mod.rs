@@ -6,36 +6,44 @@ mod turns;
 
 use std::collections::VecDeque;
 
+use broker_admin_api::TraceVerdict;
 use broker_policy::realm::name_of;
 
-use super::Engine;
-use super::outgoing::seconds_left;
+pub(super) use turns::PASS_STEPS_MAX;
+
+use super::{DropReason, Engine};
 use crate::codec::packet::Publish;
+use crate::connection::ConnectionSlot;
 use crate::feed::Stamp;
 use crate::gate::{Arrival, Decision, Failure, Gate, Memory, Purpose};
-use crate::router::{Author, Message};
+use crate::hooks::Hooks;
+use crate::router::{Author, Message, RouteChecks};
 use crate::types::{ConnectionId, Millis};
 
 /// An engine's gate, and those who use it. It holds no memory until a message is checked.
 #[derive(Debug, Default)]
 pub(super) struct Gating {
     gate: Option<Box<dyn Gate>>,
+    pub(super) hooks: Option<Box<dyn Hooks>>,
     /// By the slot of the connection.
     visitors: Vec<Visitor>,
     /// The gate's work since the last round of turns.
-    steps: u64,
+    pub(super) steps: u64,
     /// Connections whose next PUBLISH waits for its turn, each once.
     waiting: VecDeque<ConnectionId>,
     /// When the first of them began to wait.
     since: Millis,
     /// Whether the present packet has waited already, and so waits no more.
     pub(super) has_waited: bool,
+    /// Wills and delayed messages that wait for extensions.
+    due: due::Line,
 }
 
-/// A connection that has published to a checked topic.
+/// A connection that has published to a checked topic, or that extensions remember.
 #[derive(Debug, Default)]
 struct Visitor {
     memory: Memory,
+    hooks_memory: Memory,
     is_waiting: bool,
 }
 
@@ -62,6 +70,18 @@ impl Engine {
         self.gating.judge_alone(now, author, publish, Purpose::Trial)
     }
 
+    /// Counts a message that nobody gets, and says how a trace shows it. A discarded one is no error.
+    fn count_refusal(&mut self, decision: &Decision) -> TraceVerdict {
+        match &decision.remark {
+            None => self.counters.dropped.count(DropReason::SchemaRefused),
+            Some(it) if it.code.is_error() => {
+                self.counters.dropped.count(DropReason::ExtensionRefused)
+            }
+            Some(_) => return TraceVerdict::None,
+        }
+        TraceVerdict::Refused
+    }
+
     /// Tells rules of failures, and keeps a flagged message for review.
     fn report(&mut self, failures: &[Failure], stamp: &Stamp, publish: Option<&Publish<'_>>) {
         for failure in failures {
@@ -75,9 +95,9 @@ impl Engine {
     }
 
     /// A message that the gate has made, as a packet. Its expiry keeps to the configuration's limit.
-    fn packet_of<'a>(&self, now: Millis, made: &'a Message) -> Option<Publish<'a>> {
-        let mut publish = made.publish()?;
-        let seconds = seconds_left(now, made.expires_at());
+    pub(super) fn packet_of<'a>(&self, now: Millis, made: &'a Message) -> Option<Publish<'a>> {
+        let mut publish = made.publish_at(now)?;
+        let seconds = publish.properties.message_expiry_seconds;
         publish.properties.message_expiry_seconds =
             match self.config.mqtt.message_expiry_max_seconds {
                 0 => seconds,
@@ -88,6 +108,29 @@ impl Engine {
 }
 
 impl Gating {
+    /// The extensions, with what they remember of the connection in this slot.
+    #[inline]
+    pub(super) fn hooks_with(
+        &mut self,
+        slot: Option<ConnectionSlot>,
+    ) -> (Option<&mut Box<dyn Hooks>>, Option<&mut Memory>) {
+        (self.hooks.as_mut(), slot.map(|slot| &mut visitor(&mut self.visitors, slot).hooks_memory))
+    }
+
+    /// Forgets a connection that ends.
+    pub(super) fn forget(&mut self, slot: ConnectionSlot) {
+        self.visitors.get_mut(slot as usize).map(std::mem::take);
+    }
+
+    /// What is to be checked on a topic.
+    fn checks(&self, topic: &str) -> RouteChecks {
+        let checks = self.gate.as_ref().and_then(|gate| gate.checks(topic));
+        match (checks, self.hooks.as_ref().is_some_and(|hooks| hooks.sees(topic))) {
+            (None, false) => RouteChecks::None,
+            (checks, is_hooked) => RouteChecks::Some(checks, is_hooked),
+        }
+    }
+
     /// Judges a message that comes without a connection.
     fn judge_alone(
         &mut self,

@@ -9,20 +9,23 @@ use crate::engine::Engine;
 use crate::types::{ConnectionId, Millis};
 
 /// The gate's work in one pass, in steps of the meter. The message that reaches it is finished.
-const PASS_STEPS_MAX: u64 = 500_000;
+pub(in crate::engine) const PASS_STEPS_MAX: u64 = 500_000;
 
 impl Gating {
     pub(in crate::engine) const fn is_spent(&self) -> bool {
         self.steps >= PASS_STEPS_MAX
     }
-
-    /// When those who wait go on: at once, in a pass of their own.
-    pub(in crate::engine) fn next(&self) -> Option<Millis> {
-        (!self.waiting.is_empty()).then_some(self.since)
-    }
 }
 
 impl Engine {
+    /// When the next share begins, if anybody needs it: at once, in a pass of its own. Hooks that find the
+    /// share used up don't wait for it, but run elsewhere until then.
+    pub(in crate::engine) fn next_turn(&self) -> Option<Millis> {
+        let hooked = self.connections.hooked.as_ref();
+        let is_wanted = hooked.is_some_and(|it| !it.ready.is_empty() || self.gating.is_spent());
+        (is_wanted || !self.gating.waiting.is_empty()).then_some(self.gating.since)
+    }
+
     /// Whether the connection's present PUBLISH must wait for its turn. It is in the line then.
     pub(super) fn waits_for_turn(&mut self, now: Millis, slot: ConnectionSlot) -> bool {
         let gating = &mut self.gating;
@@ -39,16 +42,21 @@ impl Engine {
         true
     }
 
-    /// Whether the connection's next packet waits for a source of identity or for its turn.
+    /// Whether the connection's next packet waits for a source of identity, an extension or its turn.
     #[must_use]
     pub fn holds_packet(&self, id: ConnectionId) -> bool {
         let visitor = self.gating.visitors.get(slot_of(id) as usize);
-        visitor.is_some_and(|visitor| visitor.is_waiting) || self.awaits_answer(id)
+        visitor.is_some_and(|visitor| visitor.is_waiting)
+            || self.awaits_answer(id)
+            || self.awaits_ruling(id)
     }
 
     /// Begins a new share of work, and gives it to those who wait.
     pub(in crate::engine) fn take_turns(&mut self, now: Millis) {
         (self.gating.steps, self.gating.since) = (0, now);
+        if let Some(hooked) = &mut self.connections.hooked {
+            (hooked.steps, hooked.now) = (0, now);
+        }
         while !self.gating.is_spent()
             && let Some(id) = self.gating.waiting.pop_front()
         {

@@ -48,19 +48,18 @@ impl Engine {
         id: ConnectionId,
         session: SessionSlot,
         publish: &Publish<'_>,
-        reason: String,
+        (reason_code, reason): (ReasonCode, String),
     ) {
         let (Some(packet_id), Some(connection)) = (publish.packet_id, self.connections.get_mut(id))
         else {
             return;
         };
-        if !connection.version.is_v5() {
+        if !connection.version.is_v5() || !reason_code.is_error() {
             let reason_code = ReasonCode::Success;
             let outcome = Outcome { reason_code, proposal: None, is_awaited: true };
             return self.acknowledge_publish(id, session, publish, outcome);
         }
-        let (kind, reason_code) = (kind_of(publish.qos), ReasonCode::PayloadFormatInvalid);
-        let ack = PendingAck { kind, packet_id, reason_code, proposal: None };
+        let ack = PendingAck { kind: kind_of(publish.qos), packet_id, reason_code, proposal: None };
         match &mut connection.pending_acks {
             Some(acks) => acks.push_explained(ack, reason),
             None => self.outputs().send_explained_ack(slot_of(id), ack, &reason),

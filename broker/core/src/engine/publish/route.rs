@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::super::durable::{ForState, Proposed, Published};
-use super::super::outgoing::{Outgoing, seconds_left};
+use super::super::outgoing::{Exit, Outgoing, seconds_left};
 use super::super::{DropReason, Engine};
 use super::{Outcome, expiry};
 use crate::codec::ReasonCode;
@@ -248,6 +248,7 @@ impl Deliveries<'_> {
             return;
         }
         self.frames.clear();
+        outgoing.exit = if route.has_hooked_exit { Exit::Unknown } else { Exit::Plain };
         let is_retained = outgoing.publish.retain;
         for target in &route.targets {
             if is_retained {

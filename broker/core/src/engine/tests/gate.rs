@@ -55,7 +55,10 @@ impl Gate for ByPayload {
             _ => return Passage { steps, decision: None },
         };
         let failures = outcome.map(|outcome| failure(text, outcome)).into_iter().collect();
-        Passage { steps, decision: Some(Box::new(Decision { verdict, failures, also })) }
+        Passage {
+            steps,
+            decision: Some(Box::new(Decision { verdict, failures, also, remark: None })),
+        }
     }
 
     fn part(&mut self, _: Millis, _: &str, memory: Memory) -> Vec<Failure> {

@@ -34,6 +34,8 @@ pub(in crate::engine) enum Lost<'a> {
     Unmounted,
     /// This group has no member that may have it.
     NoMember(&'a str),
+    /// An extension keeps it from this receiver, in these words.
+    Withheld(&'a str),
 }
 
 impl Lost<'_> {
@@ -275,6 +277,7 @@ impl<'a> Probe<'a> {
                     "the client reads too slowly, and QoS 0 is not queued"
                 }
                 Lost::Undelivered(Loss::Expired) => "the message or its session has expired",
+                Lost::Withheld(why) => why,
                 Lost::Offline => "the client is not connected, and QoS 0 is not queued",
                 Lost::TooLarge => "it is larger than the client's Maximum Packet Size",
                 Lost::Unmounted => "the topic lies outside the listener's mount point",

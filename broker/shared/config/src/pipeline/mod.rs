@@ -34,6 +34,8 @@ pub struct Integrations {
     pub bridges: Vec<BridgeSpec>,
     /// `[[schema]]`. `broker-schema` checks them, once their files are read.
     pub schemas: Vec<crate::SchemaSpec>,
+    /// `[[extension]]`, each with its module once the file is read.
+    pub extensions: Vec<(crate::ExtensionSpec, Option<crate::ModuleFile>)>,
 }
 
 /// The limits of the queue of a rule or a bridge.

@@ -28,6 +28,8 @@ impl TryFrom<&RawConfig> for Integrations {
         list("sink", raw.sinks.iter().map(|sink| &sink.name), is_alone)?;
         list("bridge", raw.bridges.iter().map(|bridge| &bridge.name), is_alone)?;
         list("schema", raw.schemas.iter().map(|schema| &schema.name), is_alone)?;
+        list("extension", raw.extensions.iter().map(|extension| &extension.name), is_alone)?;
+        raw.extensions.iter().try_for_each(crate::ExtensionSpec::validate)?;
         raw.rules.iter().try_for_each(RuleSpec::validate)?;
         raw.sinks.iter().try_for_each(SinkSpec::validate)?;
         raw.bridges.iter().try_for_each(BridgeSpec::validate)?;
@@ -36,6 +38,7 @@ impl TryFrom<&RawConfig> for Integrations {
             sinks: raw.sinks.clone(),
             bridges: raw.bridges.clone(),
             schemas: raw.schemas.clone(),
+            extensions: raw.extensions.iter().map(|spec| (spec.clone(), None)).collect(),
         })
     }
 }
@@ -50,7 +53,7 @@ fn list<'a>(
         let need = |holds, key, advice: &str| {
             Table::default().need(holds, key, advice).map_err(|mistake| mistake.of(kind, name))
         };
-        let advice = "remove it; a cluster takes MqttRule, MqttSink, MqttBridge and MqttSchema";
+        let advice = "remove it; a cluster takes MqttRule, MqttSink, MqttBridge, MqttSchema and MqttExtension";
         need(is_alone, "its table", advice)?;
         need(names.insert(name), "name", "give each its own name")?;
         let advice = format!("give at most {INTEGRATIONS_MAX} of this kind");

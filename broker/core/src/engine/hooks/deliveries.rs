@@ -1,0 +1,146 @@
+//! Messages for clients at the hooks.
+//!
+//! Such a message counts as sent: it has its Packet Identifier, and its session keeps it as usual. It is
+//! only held before the connection's output, and counts towards that output's limit. A message that the
+//! hooks withhold is settled as if the client had acknowledged it.
+
+use crate::codec::PublishHeader;
+use crate::codec::packet::Publish;
+use crate::connection::{ConnectionSlot, Held, slot_of};
+use crate::engine::gate::PASS_STEPS_MAX;
+use crate::engine::outgoing::{Exit, Outgoing, Sent};
+use crate::engine::parts::Outputs;
+use crate::engine::trace::Lost;
+use crate::engine::{DropReason, Engine};
+use crate::hooks::{Ruling, Subject, Ticket};
+use crate::session::InFlight;
+use crate::topic::matches;
+use crate::types::{Millis, QoS, SubscriptionId};
+
+/// The work for a held message beside its hooks, in steps.
+const RELEASE_STEPS: u64 = 1_000;
+
+impl Outputs<'_> {
+    /// Whether the message has to be held, for its own hook or behind another message.
+    #[inline(always)]
+    pub(in crate::engine) fn may_hold(&self, outgoing: &Outgoing<'_>) -> bool {
+        self.connections.hooked.as_ref().is_some_and(|hooked| match outgoing.exit {
+            Exit::Plain => hooked.held > 0,
+            Exit::Unknown => hooked.held > 0 || !hooked.interest.deliver.is_empty(),
+            Exit::Released => false,
+        })
+    }
+
+    /// Holds the message if it has to wait.
+    #[cold]
+    #[inline(never)]
+    pub(in crate::engine) fn hold(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        outgoing: &mut Outgoing<'_>,
+        header: PublishHeader,
+        ids: &[SubscriptionId],
+    ) -> Option<Sent> {
+        let (filters, topic) =
+            (&self.connections.hooked.as_ref()?.interest.deliver, outgoing.publish.topic);
+        let is_hooked = outgoing.exit != Exit::Plain && filters.iter().any(|it| matches(it, topic));
+        let connection =
+            self.connections.at_mut(slot).filter(|it| is_hooked || it.held_bytes > 0)?;
+        let Some(message) = outgoing.kept() else { return Some(Sent::TooLarge) };
+        let held =
+            Held { message, header, ids: ids.into(), share: outgoing.share.clone(), is_hooked };
+        let (id, is_first) = (connection.id, connection.held_bytes == 0);
+        connection.held_bytes = connection.held_bytes.saturating_add(held.bytes());
+        self.connections.hooked_client(slot).held.push_back(held);
+        let hooked = self.connections.hooked.as_mut()?;
+        (hooked.held, hooked.now) = (hooked.held + 1, now);
+        hooked.ready.extend(is_first.then_some(id));
+        Some(Sent::Yes)
+    }
+}
+
+impl Engine {
+    /// Shows held messages to the hooks, one of each connection in turn, for one share of work.
+    #[inline]
+    pub(in crate::engine) fn release_held(&mut self) {
+        while let Some(hooked) = &mut self.connections.hooked
+            && hooked.steps < PASS_STEPS_MAX
+            && let Some(id) = hooked.ready.pop_front()
+        {
+            hooked.steps += RELEASE_STEPS;
+            let now = hooked.now;
+            if self.connections.get(id).is_some_and(|connection| connection.is_open())
+                && let Some(ruling) = self.show_first(now, slot_of(id))
+            {
+                self.release(now, slot_of(id), ruling);
+            }
+        }
+    }
+
+    fn show_first(&mut self, now: Millis, slot: ConnectionSlot) -> Option<Ruling> {
+        let held = self.connections.hooked_mut(slot)?.held.front()?;
+        let (message, PublishHeader { qos, retain, .. }) = (held.message.clone(), held.header);
+        match message.publish_at(now).filter(|_| held.is_hooked) {
+            Some(publish) => {
+                let subject = Subject::Deliver(&Publish { qos, retain, ..publish });
+                self.ask_hooks(now, slot, Ticket::Delivery, subject)
+            }
+            None => Some(Ruling::Pass),
+        }
+    }
+
+    /// Sends or withholds the connection's first held message.
+    pub(super) fn release(&mut self, now: Millis, slot: ConnectionSlot, ruling: Ruling) {
+        let Some(Held { message, header, ids, share, .. }) = self.take_first(now, slot, &ruling)
+        else {
+            return;
+        };
+        let message = match &ruling {
+            Ruling::Message(made) => &made.0,
+            _ => &*message,
+        };
+        let Some(publish) = message.publish() else { return };
+        let is_sent = if let Some((code, why)) = ruling.refusal() {
+            if code.is_error() {
+                self.counters.dropped.count(DropReason::ExtensionRefused);
+            }
+            self.outputs().tap(|tap| tap.unsent(slot, &publish, Lost::Withheld(why)));
+            false
+        } else {
+            let mut outgoing = Outgoing::new(&publish, message.expires_at());
+            (outgoing.share, outgoing.exit) = (share, Exit::Released);
+            self.frames.clear();
+            self.outputs().send_publish(now, slot, &mut outgoing, header, &ids) == Sent::Yes
+        };
+        if let Some(packet_id) = header.packet_id.filter(|_| !is_sent) {
+            let end = if header.qos == QoS::ExactlyOnce {
+                InFlight::refuse
+            } else {
+                InFlight::acknowledge
+            };
+            // An error says that the client has answered what it never got.
+            let _ = self.settle(now, slot, packet_id, end);
+        }
+        if let Some(session) = self.connections.at(slot).and_then(|connection| connection.session) {
+            self.pump(now, session);
+        }
+    }
+
+    /// Takes the first held message out, and puts the connection back in line. A message that was promised
+    /// stays if the extension could not look at it. The hooks pace such rulings.
+    fn take_first(&mut self, now: Millis, slot: ConnectionSlot, ruling: &Ruling) -> Option<Held> {
+        let is_for_later = matches!(ruling, Ruling::Refused(remark) if remark.is_transient);
+        let held = &mut self.connections.hooked_mut(slot)?.held;
+        let first = held.pop_front_if(|first| !is_for_later || first.header.qos == QoS::AtMostOnce);
+        let has_more = !held.is_empty();
+        let connection = self.connections.at_mut(slot)?;
+        let left = connection.held_bytes.saturating_sub(first.as_ref().map_or(0, Held::bytes));
+        connection.held_bytes = if has_more { left.max(1) } else { 0 };
+        let id = connection.id;
+        let hooked = self.connections.hooked.as_mut()?;
+        (hooked.held, hooked.now) = (hooked.held - usize::from(first.is_some()), now);
+        hooked.ready.extend(has_more.then_some(id));
+        first
+    }
+}

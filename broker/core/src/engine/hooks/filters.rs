@@ -1,0 +1,80 @@
+//! The filters of SUBSCRIBE and UNSUBSCRIBE at the hooks: one ruling for each, before any of them counts.
+
+use crate::codec::ReasonCode;
+use crate::codec::packet::{Subscribe, SubscribeFilter};
+use crate::connection::{ConnectionSlot, Connections};
+use crate::engine::Engine;
+use crate::engine::asked::unanswered;
+use crate::engine::reason::Fault;
+use crate::hooks::{Ruling, Subject, Ticket};
+use crate::types::{Millis, PacketId};
+
+impl Engine {
+    /// The rulings on a packet's filters, as far as a session could hold them.
+    ///
+    /// # Errors
+    /// [`unanswered`]. The packet comes here again with one more ruling.
+    #[cold]
+    pub(in crate::engine) fn rule_filters<'a>(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        subjects: impl Iterator<Item = Subject<'a>>,
+    ) -> Result<Vec<Ruling>, Fault> {
+        let earlier = self.connections.hooked_mut(slot).map(|it| std::mem::take(&mut it.rulings));
+        let mut rulings = earlier.unwrap_or_default();
+        for subject in
+            subjects.take(self.config.sessions.subscriptions_max as usize).skip(rulings.len())
+        {
+            let Some(ruling) = self.ask_hooks(now, slot, Ticket::Packet, subject) else {
+                let client = self.connections.hooked_client(slot);
+                (client.is_waiting, client.rulings) = (true, rulings);
+                return Err(unanswered());
+            };
+            rulings.push(ruling);
+        }
+        Ok(rulings)
+    }
+}
+
+impl Connections {
+    /// Has the packet's answer give the reason of the first refusal.
+    pub(in crate::engine) fn explain(
+        &mut self,
+        slot: ConnectionSlot,
+        id: PacketId,
+        rulings: &[Ruling],
+    ) {
+        if let Some((_, text)) = rulings.iter().find_map(Ruling::refusal) {
+            self.remark(slot, Some(id), text);
+        }
+    }
+}
+
+/// A filter as the hooks have left it.
+pub(in crate::engine) fn ruled_filter<'a>(
+    filter: &'a str,
+    ruling: Option<&'a Ruling>,
+) -> Result<&'a str, ReasonCode> {
+    match ruling {
+        Some(Ruling::Filter(other, _)) => Ok(other),
+        Some(Ruling::Refused(remark)) => Err(remark.code),
+        _ => Ok(filter),
+    }
+}
+
+/// Each filter of a SUBSCRIBE as the hooks have left it. A client gets no higher QoS than it asked for.
+pub(in crate::engine) fn ruled_subscriptions<'a>(
+    subscribe: &Subscribe<'a>,
+    rulings: &'a [Ruling],
+) -> impl Iterator<Item = Result<SubscribeFilter<'a>, ReasonCode>> + use<'a> {
+    subscribe.filters.iter().enumerate().map(|(position, mut one)| {
+        one.filter = ruled_filter(one.filter, rulings.get(position))?;
+        if let Some(Ruling::Filter(_, qos)) = rulings.get(position) {
+            one.options.qos = one.options.qos.min(*qos);
+            // [MQTT-3.8.3-4]
+            one.options.no_local &= !crate::topic::is_shared(one.filter);
+        }
+        Ok(one)
+    })
+}

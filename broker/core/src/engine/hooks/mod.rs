@@ -1,0 +1,172 @@
+//! The engine's side of the [hooks](crate::hooks): what it asks, and what waits meanwhile.
+//!
+//! A packet waits at the front of its connection's input, as it does for a source of identity. A message
+//! for a client waits before its output. A PUBLISH meets the hooks in `gate`.
+
+mod deliveries;
+mod filters;
+
+use broker_policy::realm::name_of;
+
+pub(super) use filters::{ruled_filter, ruled_subscriptions};
+
+use super::{Effect, Engine};
+use crate::codec::ReasonCode;
+use crate::codec::packet::Publish;
+use crate::connection::{ConnectionSlot, slot_of};
+use crate::gate::Memory;
+use crate::hooks::{Hooks, Interest, Link, Question, Ruling, Subject, Ticket};
+use crate::router::Author;
+use crate::types::{ConnectionId, Millis};
+
+impl Engine {
+    /// From now on these extensions are asked. The rulings that earlier ones owe still count.
+    pub fn set_hooks(&mut self, hooks: Option<Box<dyn Hooks>>) {
+        if hooks.is_none() && self.gating.hooks.is_none() {
+            return;
+        }
+        let interest = hooks.as_ref().map_or_else(Interest::default, |hooks| hooks.interest());
+        self.router.set_hooked_exits(interest.deliver.clone());
+        self.router.forget_checks();
+        self.connections.hooked.get_or_insert_default().interest = interest;
+        self.gating.hooks = hooks;
+    }
+
+    /// Gives the ruling that [`Hooks::ask`] has left open. What has waited goes on, if it is still there.
+    pub fn ruled(&mut self, now: Millis, ticket: Ticket, ruling: Ruling) {
+        let is_open = |id| self.connections.get(id).is_some_and(|state| state.is_open());
+        match ticket {
+            Ticket::Connect(id) => self.connect_ruled(now, id, &ruling),
+            Ticket::Packet(id) if is_open(id) => {
+                let client = self.connections.hooked_client(slot_of(id));
+                client.is_waiting = false;
+                client.rulings.push(ruling);
+                if let Some(connection) = self.connections.get_mut(id) {
+                    // It was not read, so its silence says nothing.
+                    connection.last_received = now;
+                }
+                self.handle_held(now, id);
+            }
+            Ticket::Delivery(id) if is_open(id) => self.release(now, slot_of(id), ruling),
+            Ticket::Due(number) => self.due_ruled(now, number, ruling),
+            Ticket::Packet(_) | Ticket::Delivery(_) | Ticket::Nobody => {}
+        }
+    }
+
+    /// What a login's hooks are told of a connection, and what extensions remember of it.
+    pub fn link_of(&mut self, id: ConnectionId) -> Option<(Link<'_>, Option<&mut Memory>)> {
+        self.connections.get(id).filter(|connection| !connection.is_closing())?;
+        let slot = Some(slot_of(id)).filter(|_| self.connections.wants(|it| it.memory));
+        Some((self.connections.link(slot_of(id))?, self.gating.hooks_with(slot).1))
+    }
+
+    /// Refuses a client that is not in yet, or ends the connection of one that is, in an extension's words.
+    pub fn refuse_saying(&mut self, now: Millis, id: ConnectionId, code: ReasonCode, text: &str) {
+        let Some(connection) = self.connections.get(id).filter(|one| !one.is_closing()) else {
+            return;
+        };
+        let (is_open, pending) = (connection.is_open(), connection.stage.pending());
+        let client_id = pending.map(|pending| pending.client_id.clone());
+        let username = pending.and_then(|pending| match &pending.identity {
+            Some(identity) => identity.username.clone(),
+            None => pending.given_username.clone(),
+        });
+        self.connections.remark(slot_of(id), None, text);
+        if is_open {
+            return self.fail(now, id, ReasonCode::NotAuthorized);
+        }
+        let reason = text.to_owned().into();
+        self.effects.push(Effect::Refused { connection: id, client_id, username, reason });
+        self.turn_away(now, id, code);
+    }
+
+    /// Asks about a connection's packet or message. `None`: the ruling follows.
+    #[inline]
+    pub(super) fn ask_hooks(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        ticket: fn(ConnectionId) -> Ticket,
+        subject: Subject<'_>,
+    ) -> Option<Ruling> {
+        let Some(connection) = self.connections.at(slot) else { return Some(Ruling::Pass) };
+        let session = connection.session.and_then(|slot| self.sessions.get(slot));
+        let (client_id, identity) = match (session, connection.stage.pending()) {
+            (Some(session), _) => (&session.client_id, Some(&session.identity)),
+            (None, Some(pending)) => (&pending.client_id, pending.identity.as_ref()),
+            (None, None) => return Some(Ruling::Pass),
+        };
+        // Messages take turns instead, in either direction.
+        let takes_turns = matches!(subject, Subject::Publish(_) | Subject::Deliver(_));
+        let question = Question {
+            subject,
+            client_id: client_id.as_str(),
+            username: name_of(identity.and_then(|identity| identity.username.as_deref())),
+            connection: self.connections.link(slot),
+            ticket: ticket(connection.id),
+            now,
+            is_pressed: !takes_turns && self.gating.is_spent(),
+        };
+        let remembered = Some(slot).filter(|_| self.connections.wants(|it| it.memory));
+        let (Some(hooks), memory) = self.gating.hooks_with(remembered) else {
+            return Some(Ruling::Pass);
+        };
+        let (ruling, steps) = hooks.ask(&question, memory);
+        match (subject, &mut self.connections.hooked) {
+            (Subject::Deliver(_), Some(hooked)) => hooked.steps += steps,
+            _ => self.gating.steps += steps,
+        }
+        ruling
+    }
+
+    /// Asks about a message that comes without a connection.
+    pub(super) fn ask_hooks_alone(
+        &mut self,
+        now: Millis,
+        ticket: Ticket,
+        Author { client_id, username }: Author<'_>,
+        publish: &Publish<'_>,
+    ) -> Option<Ruling> {
+        let (subject, username) = (Subject::Publish(publish), name_of(username));
+        let is_pressed = self.gating.is_spent();
+        let question =
+            Question { subject, client_id, username, connection: None, ticket, now, is_pressed };
+        let Some(hooks) = &mut self.gating.hooks else { return Some(Ruling::Pass) };
+        let (ruling, steps) = hooks.ask(&question, None);
+        self.gating.steps += steps;
+        ruling
+    }
+
+    pub(super) fn awaits_ruling(&self, id: ConnectionId) -> bool {
+        let client = self.connections.hooked.as_ref().and_then(|it| it.clients.get(&slot_of(id)));
+        client.is_some_and(|client| client.is_waiting)
+    }
+
+    /// The packet that has waited is dealt with, whether it has used its rulings or not.
+    pub(super) fn forget_rulings(&mut self, id: ConnectionId) {
+        if let Some(client) = self.connections.hooked_mut(slot_of(id)) {
+            (client.rulings, client.decision) = (Vec::new(), None);
+        }
+    }
+
+    /// A connection ends. Its session still has the messages that were held for it.
+    #[inline]
+    pub(super) fn leave_hooks(&mut self, id: ConnectionId) {
+        if let Some(hooked) = &mut self.connections.hooked {
+            hooked.held -= hooked.clients.remove(&slot_of(id)).map_or(0, |it| it.held.len());
+            self.gating.forget(slot_of(id));
+        }
+    }
+}
+
+impl crate::connection::Connections {
+    #[inline]
+    fn link(&self, slot: ConnectionSlot) -> Option<Link<'_>> {
+        self.at(slot).map(|connection| Link {
+            address: self.address(connection.id),
+            listener: connection.listener,
+            version: connection.version,
+            certificate_name: connection.certificate_name.as_deref(),
+        })
+    }
+}

@@ -1,0 +1,261 @@
+//! What a hook is told, and what it has changed. One event passes all extensions in turn.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use mqtt_protocol::codec::UserProperties;
+use mqtt_protocol::codec::packet::{Publish, PublishProperties};
+use mqtt_protocol::types::QoS;
+
+use crate::abi::{Field, Hook, NONE, Number};
+
+/// An event that is used again gives a larger buffer back.
+const KEPT_BYTES_MAX: usize = 64 << 10;
+
+/// The attributes of one connection. All extensions with the grant share them.
+pub type Attributes = Arc<Mutex<BTreeMap<Box<[u8]>, Box<[u8]>>>>;
+
+/// The places of the fields in the buffer, and the numbers.
+#[derive(Debug, Clone, Copy)]
+struct Values {
+    /// Start and end. The buffer's first byte is in no field, so an absent one starts at 0.
+    spans: [(u32, u32); Field::ALL.len()],
+    numbers: [i64; Number::ALL.len()],
+}
+
+const EMPTY: Values =
+    Values { spans: [(0, 0); Field::ALL.len()], numbers: [NONE; Number::ALL.len()] };
+
+/// The fields of one call. Its buffer is used again, so a call allocates nothing.
+#[derive(Debug)]
+pub struct Event {
+    hook: Hook,
+    bytes: Vec<u8>,
+    values: Values,
+    /// The values and the buffer's length before the running call first wrote.
+    before: Option<(Values, usize)>,
+    /// The client's address. It becomes text only if a module reads it.
+    pub address: Option<SocketAddr>,
+    /// `None` without a connection.
+    pub attributes: Option<Attributes>,
+    /// How many rules, bridges and extensions the message has passed.
+    pub hops: u8,
+    /// The extension that has published the message.
+    pub author: Option<String>,
+    /// The last extension that has changed the message or the filter.
+    pub editor: Option<String>,
+}
+
+impl Event {
+    /// An event without fields.
+    #[must_use]
+    pub fn new(hook: Hook) -> Box<Self> {
+        Box::new(Self {
+            hook,
+            bytes: vec![0],
+            values: EMPTY,
+            before: None,
+            address: None,
+            attributes: None,
+            hops: 0,
+            author: None,
+            editor: None,
+        })
+    }
+
+    /// Makes it an event without fields again.
+    #[inline]
+    pub fn reset(&mut self, hook: Hook) {
+        self.bytes.truncate(1);
+        self.bytes.shrink_to(KEPT_BYTES_MAX);
+        (self.hook, self.values, self.before, self.hops) = (hook, EMPTY, None, 0);
+        (self.address, self.attributes, self.author, self.editor) = (None, None, None, None);
+    }
+
+    /// The hook that it is for.
+    #[must_use]
+    pub const fn hook(&self) -> Hook {
+        self.hook
+    }
+
+    /// The size of all fields.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// A field; `None` if it is absent.
+    #[must_use]
+    #[inline]
+    pub fn get(&self, field: Field) -> Option<&[u8]> {
+        let (start, end) = self.values.spans[field as usize];
+        (start > 0).then(|| &self.bytes[start as usize..end as usize])
+    }
+
+    /// A field; `None` if it is absent or no UTF-8.
+    #[must_use]
+    #[inline]
+    pub fn text(&self, field: Field) -> Option<&str> {
+        str::from_utf8(self.get(field)?).ok()
+    }
+
+    /// A number; `None` if it is absent.
+    #[must_use]
+    pub fn number(&self, number: Number) -> Option<u64> {
+        u64::try_from(self.values.numbers[number as usize]).ok()
+    }
+
+    /// Replaces a field, or removes it.
+    #[inline]
+    pub fn set(&mut self, field: Field, value: Option<&(impl AsRef<[u8]> + ?Sized)>) {
+        self.values.spans[field as usize] = value.map_or((0, 0), |value| {
+            let start = self.bytes.len() as u32;
+            self.bytes.extend_from_slice(value.as_ref());
+            (start, self.bytes.len() as u32)
+        });
+    }
+
+    /// Adds an item to a list.
+    pub fn append(&mut self, field: Field, item: &[u8]) {
+        let (mut start, end) = self.values.spans[field as usize];
+        if end as usize != self.bytes.len() {
+            let earlier = start as usize..end as usize;
+            start = self.bytes.len() as u32;
+            self.bytes.extend_from_within(earlier);
+        }
+        push_item(&mut self.bytes, item);
+        self.values.spans[field as usize] = (start, self.bytes.len() as u32);
+    }
+
+    /// Replaces a number, or removes it.
+    #[inline]
+    pub fn set_number(&mut self, number: Number, value: Option<impl Into<i64>>) {
+        self.values.numbers[number as usize] = value.map_or(NONE, |value| value.into().max(NONE));
+    }
+
+    /// Sets the fields of a message.
+    #[inline]
+    pub fn set_message(&mut self, publish: &Publish<'_>) {
+        let properties = &publish.properties;
+        self.set(Field::Topic, Some(publish.topic));
+        self.set(Field::Payload, Some(publish.payload));
+        self.set(Field::ContentType, properties.content_type);
+        self.set(Field::ResponseTopic, properties.response_topic);
+        self.set(Field::CorrelationData, properties.correlation_data);
+        if !properties.user_properties.is_empty() {
+            for (name, value) in properties.user_properties {
+                self.append(Field::Properties, name.as_bytes());
+                self.append(Field::Properties, value.as_bytes());
+            }
+        }
+        self.set_number(Number::Qos, Some(publish.qos.as_u8()));
+        self.set_number(Number::Retain, Some(publish.retain));
+        self.set_number(Number::Expiry, properties.message_expiry_seconds);
+        self.set_number(Number::PayloadFormat, properties.payload_is_utf8);
+    }
+
+    /// The QoS; `None` if it is absent or above 2.
+    #[must_use]
+    pub fn qos(&self) -> Option<QoS> {
+        QoS::from_u8(u8::try_from(self.number(Number::Qos)?).ok()?)
+    }
+
+    /// Shows the message as it is now, without a Packet Identifier.
+    ///
+    /// # Errors
+    /// A text is no UTF-8, or the properties are no list of pairs.
+    pub fn with_message<T>(&self, look: impl FnOnce(&Publish<'_>) -> T) -> Result<T, String> {
+        let text = |field| self.get(field).map(|bytes| utf8(bytes, field)).transpose();
+        let user = pairs(self.get(Field::Properties).unwrap_or_default(), Field::Properties)?;
+        let expiry = self.number(Number::Expiry);
+        Ok(look(&Publish {
+            dup: false,
+            qos: self.qos().unwrap_or_default(),
+            retain: self.number(Number::Retain).is_some_and(|retain| retain > 0),
+            topic: text(Field::Topic)?.unwrap_or_default(),
+            packet_id: None,
+            properties: PublishProperties {
+                payload_is_utf8: self.number(Number::PayloadFormat).map(|format| format > 0),
+                message_expiry_seconds: expiry.map(|it| u32::try_from(it).unwrap_or(u32::MAX)),
+                response_topic: text(Field::ResponseTopic)?,
+                correlation_data: self.get(Field::CorrelationData),
+                user_properties: UserProperties::from_pairs(&user),
+                content_type: text(Field::ContentType)?,
+                ..PublishProperties::default()
+            },
+            payload: self.get(Field::Payload).unwrap_or_default(),
+        }))
+    }
+
+    /// Comes before each write of a guest. Gives the bytes that the call has written so far.
+    pub(crate) fn open(&mut self) -> usize {
+        self.bytes.len() - self.before.get_or_insert((self.values, self.bytes.len())).1
+    }
+
+    /// Whether the running call has written anything.
+    pub(crate) const fn is_written(&self) -> bool {
+        self.before.is_some()
+    }
+
+    /// A field as it was before the running call.
+    pub(crate) fn earlier(&self, field: Field) -> Option<&[u8]> {
+        let values = self.before.as_ref().map_or(&self.values, |(values, _)| values);
+        let (start, end) = values.spans[field as usize];
+        (start > 0).then(|| &self.bytes[start as usize..end as usize])
+    }
+
+    /// Keeps what the call has written. Reason and code were for its own answer.
+    pub(crate) fn keep(&mut self) {
+        if let Some((values, _)) = self.before.take() {
+            self.values.spans[Field::Reason as usize] = values.spans[Field::Reason as usize];
+            self.values.numbers[Number::Code as usize] = NONE;
+        }
+    }
+
+    /// Takes back what a call has written that failed or was given up.
+    pub fn undo(&mut self) {
+        if let Some((values, length)) = self.before.take() {
+            self.values = values;
+            self.bytes.truncate(length);
+        }
+    }
+}
+
+pub(crate) fn push_item(list: &mut Vec<u8>, item: &[u8]) {
+    list.extend_from_slice(&(item.len() as u32).to_le_bytes());
+    list.extend_from_slice(item);
+}
+
+pub(crate) fn utf8(bytes: &[u8], what: impl std::fmt::Display) -> Result<&str, String> {
+    str::from_utf8(bytes).map_err(|_| format!("the {what} must be UTF-8"))
+}
+
+/// The texts of a list.
+///
+/// # Errors
+/// An item is cut off, or is no UTF-8. The message calls the list `what`.
+pub fn items(mut list: &[u8], what: impl std::fmt::Display + Copy) -> Result<Vec<&str>, String> {
+    let mut items = Vec::new();
+    while !list.is_empty() {
+        let parts = list.split_first_chunk();
+        let parts =
+            parts.and_then(|(n, rest)| rest.split_at_checked(u32::from_le_bytes(*n) as usize));
+        let (item, rest) = parts.ok_or_else(|| {
+            format!("the {what} must be a list, with a length of four bytes before each item")
+        })?;
+        items.push(utf8(item, what)?);
+        list = rest;
+    }
+    Ok(items)
+}
+
+pub(crate) fn pairs(
+    list: &[u8],
+    what: impl std::fmt::Display + Copy,
+) -> Result<Vec<(&str, &str)>, String> {
+    match items(list, what)?.as_chunks() {
+        (pairs, []) => Ok(pairs.iter().map(|&[name, value]| (name, value)).collect()),
+        _ => Err(format!("the {what} must have a value for each name")),
+    }
+}

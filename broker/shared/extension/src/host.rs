@@ -1,0 +1,236 @@
+//! The host's side of one instance: it serves the imports, on the guest's memory.
+
+use std::sync::Arc;
+
+use crate::abi::{ARGUMENTS_MAX, ERROR, Field, Hook, Import, NONE, Number};
+use crate::answer::Deed;
+use crate::event::Event;
+use crate::setup::Setup;
+use crate::web::Request;
+
+/// The fuel of an import that only copies, beside its bytes.
+const COPY_FUEL: u64 = 20;
+/// The fuel of a service, beside its bytes. It may take a lock and allocate.
+const SERVICE_FUEL: u64 = 1_000;
+
+/// Why an import does not return.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Halt {
+    /// The call waits for an HTTP response, and can go on afterwards.
+    Waits,
+    /// The guest has broken a rule of the ABI, or has given up. The call fails.
+    Fault(String),
+}
+
+/// What the imports of one instance work on.
+pub struct Host {
+    pub(crate) setup: Arc<Setup>,
+    /// The event of the running call.
+    pub(crate) event: Box<Event>,
+    pub(crate) result: Vec<u8>,
+    pub(crate) headers: Vec<u8>,
+    pub(crate) deeds: Vec<Deed>,
+    /// The bytes of the messages among them.
+    pub(crate) deed_bytes: usize,
+    pub(crate) request: Option<Request>,
+    /// The start of what the call has written to standard error. A runtime says there why it gives up.
+    pub(crate) complaint: Vec<u8>,
+    /// What was printed since the last line break.
+    pub(crate) line: Vec<u8>,
+    /// The fuel that imports have used, until the interpreter takes it.
+    pub(crate) fuel: u64,
+}
+
+/// The arguments of an import. An i32 is sign-extended.
+pub(crate) type Arguments = [i64; ARGUMENTS_MAX];
+
+/// A guest's memory. Each access is checked and paid for.
+pub(crate) struct Memory<'a> {
+    bytes: &'a mut [u8],
+    touched: std::cell::Cell<u64>,
+}
+
+impl Memory<'_> {
+    #[inline]
+    fn range(&self, start: i64, length: i64) -> Result<std::ops::Range<usize>, Halt> {
+        let (start, length) = (start as u32 as usize, length as u32 as usize);
+        if start + length > self.bytes.len() {
+            return Err(outside(start, length, self.bytes.len()));
+        }
+        self.touched.update(|bytes| bytes + length as u64);
+        Ok(start..start + length)
+    }
+
+    pub(crate) fn get(&self, start: i64, length: i64) -> Result<&[u8], Halt> {
+        Ok(&self.bytes[self.range(start, length)?])
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, start: i64, length: i64) -> Result<&mut [u8], Halt> {
+        let range = self.range(start, length)?;
+        Ok(&mut self.bytes[range])
+    }
+
+    #[inline]
+    pub(crate) fn put(&mut self, start: i64, bytes: &[u8]) -> Result<(), Halt> {
+        self.get_mut(start, bytes.len() as i64).map(|place| place.copy_from_slice(bytes))
+    }
+
+    /// The first `N` pairs of pointer and length.
+    pub(crate) fn parts<const N: usize>(&self, arguments: &[i64]) -> Result<[&[u8]; N], Halt> {
+        let mut parts = [&[][..]; N];
+        for (part, &[start, length]) in parts.iter_mut().zip(arguments.as_chunks().0) {
+            *part = self.get(start, length)?;
+        }
+        Ok(parts)
+    }
+}
+
+#[cold]
+fn outside(start: usize, length: usize, size: usize) -> Halt {
+    Halt::Fault(format!(
+        "it passed {length} bytes at {start}, which lie outside its memory of {size} bytes"
+    ))
+}
+
+fn field(number: i64) -> Result<Field, Halt> {
+    Field::numbered(number)
+        .ok_or_else(|| Halt::Fault(format!("it named the unknown field {number}")))
+}
+
+fn number(number: i64) -> Result<Number, Halt> {
+    Number::numbered(number)
+        .ok_or_else(|| Halt::Fault(format!("it named the unknown number {number}")))
+}
+
+impl Host {
+    /// The host of a new instance.
+    #[must_use]
+    pub fn new(setup: Arc<Setup>) -> Self {
+        Self {
+            setup,
+            event: Event::new(Hook::Start),
+            result: Vec::new(),
+            headers: Vec::new(),
+            deeds: Vec::new(),
+            deed_bytes: 0,
+            request: None,
+            complaint: Vec::new(),
+            line: Vec::new(),
+            fuel: 0,
+        }
+    }
+
+    /// The most memory of the instance.
+    #[must_use]
+    pub fn memory_bytes_max(&self) -> usize {
+        self.setup.spec.limits.memory_bytes as usize
+    }
+
+    /// The fuel that imports have used since the last call of this.
+    #[inline]
+    pub fn take_fuel(&mut self) -> u64 {
+        std::mem::take(&mut self.fuel)
+    }
+
+    /// Carries out an import, and gives its result.
+    ///
+    /// # Errors
+    /// The call must stop.
+    pub fn serve(
+        &mut self,
+        import: Import,
+        arguments: &[i64; ARGUMENTS_MAX],
+        memory: &mut [u8],
+    ) -> Result<i64, Halt> {
+        let mut memory = Memory { bytes: memory, touched: 0.into() };
+        let [first, second, third, ..] = *arguments;
+        let result = match import {
+            Import::Read => self.read(field(first)?, second, third, &mut memory),
+            Import::Write | Import::Append | Import::Remove => {
+                self.write(import, field(first)?, memory.get(second, third)?).map(|()| 0)
+            }
+            Import::Number => Ok(self.number(number(first)?)),
+            Import::SetNumber => self.set_number(number(first)?, second).map(|()| 0),
+            _ => {
+                self.fuel += SERVICE_FUEL;
+                let result = self.service(import, arguments, &mut memory);
+                // Services check and hash their bytes.
+                self.fuel += memory.touched.get();
+                result
+            }
+        };
+        self.fuel += COPY_FUEL + memory.touched.get() / 8;
+        result
+    }
+
+    /// Copies as much of a field as fits, and gives its whole length.
+    #[inline]
+    fn read(&self, field: Field, to: i64, room: i64, memory: &mut Memory<'_>) -> Result<i64, Halt> {
+        let address;
+        let value = match field {
+            Field::Result => Some(&self.result[..]),
+            Field::Headers => Some(&self.headers[..]),
+            Field::Broker => Some(self.setup.outside.broker().as_bytes()),
+            Field::Address => {
+                address = self.event.address.map(|address| address.to_string());
+                address.as_deref().map(str::as_bytes)
+            }
+            _ => self.event.get(field),
+        };
+        let Some(value) = value else { return Ok(NONE) };
+        memory.put(to, &value[..value.len().min(room as u32 as usize)])?;
+        Ok(value.len() as i64)
+    }
+
+    fn write(&mut self, import: Import, field: Field, value: &[u8]) -> Result<(), Halt> {
+        let hook = self.event.hook();
+        if !hook.may_write(field) {
+            return Err(Halt::Fault(format!("it wrote the {field}, which this hook can't change")));
+        }
+        // Earlier values stay in the buffer, and a list may be copied to its end.
+        let max = self.setup.limits.packet_bytes_max.saturating_mul(4).clamp(1 << 20, 1 << 29);
+        let before = self.event.bytes();
+        if self.event.open() + value.len() > max || before > 1 << 30 {
+            return Err(Halt::Fault(format!("it wrote more than {max} bytes in one call")));
+        }
+        match import {
+            Import::Append => self.event.append(field, value),
+            _ => self.event.set(field, (import == Import::Write).then_some(value)),
+        }
+        self.fuel += (self.event.bytes() - before) as u64 / 8;
+        Ok(())
+    }
+
+    fn number(&self, number: Number) -> i64 {
+        match number {
+            Number::Time => self.setup.now_ms().cast_signed(),
+            Number::Leader => self.setup.outside.is_leader().into(),
+            _ => self.event.number(number).map_or(NONE, u64::cast_signed),
+        }
+    }
+
+    fn set_number(&mut self, number: Number, value: i64) -> Result<(), Halt> {
+        if !self.event.hook().may_set(number) {
+            return Err(Halt::Fault(format!("it set the {number}, which this hook can't change")));
+        }
+        self.event.open();
+        self.event.set_number(number, Some(value));
+        Ok(())
+    }
+
+    /// What a service returns: the length of its result, or that there is none, or that it has failed.
+    pub(crate) fn give(&mut self, result: Result<Option<Vec<u8>>, String>) -> i64 {
+        let returned = match &result {
+            Ok(value) => value.as_ref().map_or(NONE, |value| value.len() as i64),
+            Err(why) => {
+                // The guest may ignore the error, and its author would never learn of it.
+                self.setup.hint(why);
+                ERROR
+            }
+        };
+        self.result = result.map_or_else(String::into_bytes, Option::unwrap_or_default);
+        self.fuel += self.result.len() as u64 / 8;
+        returned
+    }
+}

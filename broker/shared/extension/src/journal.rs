@@ -1,0 +1,217 @@
+//! What one broker remembers of an extension: counters, log, numbers and store. All its threads share it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use broker_admin_api::{ExtensionLevel, ExtensionLine, ExtensionTally, IntegrationError};
+
+use crate::breaker::Breaker;
+use crate::one_line;
+use crate::store::Store;
+
+pub(crate) const LINE_BYTES_MAX: usize = 1_024;
+/// The lines of one window. Further ones are only counted.
+const WINDOW_LINES_MAX: u32 = 100;
+const WINDOW_MILLIS: u64 = 10_000;
+/// The different hints of one minute.
+const HINTS_MAX: usize = 16;
+const METRICS_MAX: usize = 32;
+const METRIC_NAME_BYTES_MAX: usize = 64;
+
+/// The counters of some threads. They have a cache line of their own.
+#[derive(Debug, Default)]
+#[repr(align(64))]
+struct Stripe {
+    calls: AtomicU64,
+    refusals: AtomicU64,
+    nanos: AtomicU64,
+    fuel: AtomicU64,
+}
+
+/// The memory of an extension on one broker. A call that succeeds takes no lock here.
+#[derive(Debug, Default)]
+pub struct Journal {
+    stripes: [Stripe; 16],
+    /// Whether the last call has failed.
+    is_failing: AtomicBool,
+    notes: Mutex<Notes>,
+    store: Mutex<Store>,
+}
+
+#[derive(Debug, Default)]
+struct Notes {
+    breaker: Breaker,
+    failures: u64,
+    skipped: u64,
+    last_error: Option<IntegrationError>,
+    /// The newest first.
+    lines: VecDeque<ExtensionLine>,
+    dropped: u64,
+    /// When the window of lines ends, and its lines so far.
+    window: (u64, u32),
+    /// The minute, and its hints.
+    hints: (u64, Vec<String>),
+    metrics: BTreeMap<String, i64>,
+}
+
+/// Why a call does not begin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Pause {
+    /// When to ask again, in Unix milliseconds.
+    pub until_ms: u64,
+    /// The last failure.
+    pub why: String,
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Journal {
+    /// Whether the last call has failed. Only then need [`Self::admit`] be asked.
+    #[inline]
+    pub fn is_failing(&self) -> bool {
+        self.is_failing.load(Relaxed)
+    }
+
+    /// Whether a call for this client may begin. One that may not is counted.
+    ///
+    /// # Errors
+    /// The extension is paused.
+    pub fn admit(&self, now_ms: u64, client: Option<&[u8]>) -> Result<(), Pause> {
+        let mut notes = lock(&self.notes);
+        notes.breaker.admit(now_ms, client).map_err(|until_ms| {
+            notes.skipped += 1;
+            let why = notes.last_error.as_ref().map(|error| error.message.clone());
+            Pause { until_ms, why: why.unwrap_or_default() }
+        })
+    }
+
+    /// Counts a call that was left out for another reason than a pause.
+    pub fn skip(&self) {
+        lock(&self.notes).skipped += 1;
+    }
+
+    /// Counts a call that has ended in any way. Threads with different `stripe`s don't slow each other.
+    #[inline]
+    pub fn count(&self, stripe: usize, nanos: u64, fuel: u64, is_refusal: bool) {
+        let stripe = &self.stripes[stripe % self.stripes.len()];
+        stripe.calls.fetch_add(1, Relaxed);
+        stripe.nanos.fetch_add(nanos, Relaxed);
+        stripe.fuel.fetch_add(fuel, Relaxed);
+        if is_refusal {
+            stripe.refusals.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Ends a row of failures, and its pause.
+    #[inline]
+    pub fn recover(&self) {
+        if self.is_failing() {
+            let mut notes = lock(&self.notes);
+            notes.breaker = Breaker::default();
+            self.is_failing.store(false, Relaxed);
+        }
+    }
+
+    pub(crate) fn fail(&self, now_ms: u64, client: Option<&[u8]>, why: &str) -> Option<Duration> {
+        let mut notes = lock(&self.notes);
+        self.is_failing.store(true, Relaxed);
+        notes.failures += 1;
+        let (message, at) = (one_line(why.as_bytes(), LINE_BYTES_MAX), now_ms / 1_000);
+        notes.last_error = Some(IntegrationError { message, at: at.cast_signed() });
+        notes.breaker.fail(now_ms, client)
+    }
+
+    /// Keeps a line and gives it back; `None` if it is only counted.
+    pub(crate) fn log(
+        &self,
+        now_ms: u64,
+        broker: &str,
+        level: ExtensionLevel,
+        text: &[u8],
+    ) -> Option<ExtensionLine> {
+        let mut notes = lock(&self.notes);
+        if now_ms >= notes.window.0 {
+            notes.window = (now_ms + WINDOW_MILLIS, 0);
+        }
+        notes.window.1 = notes.window.1.saturating_add(1);
+        notes.dropped += u64::from(notes.window.1 > WINDOW_LINES_MAX);
+        let (level, text) = match notes.window.1.saturating_sub(WINDOW_LINES_MAX) {
+            0 => (level, one_line(text, LINE_BYTES_MAX)),
+            1 => (
+                ExtensionLevel::Warning,
+                format!("more than {WINDOW_LINES_MAX} lines in 10 s: the others are only counted"),
+            ),
+            _ => return None,
+        };
+        let line =
+            ExtensionLine { at_ms: now_ms.cast_signed(), broker: broker.into(), level, text };
+        notes.lines.truncate(ExtensionTally::LINES_MAX - 1);
+        notes.lines.push_front(line.clone());
+        Some(line)
+    }
+
+    pub(crate) fn is_new_hint(&self, now_ms: u64, text: &str) -> bool {
+        let (minute, hints) = &mut lock(&self.notes).hints;
+        if std::mem::replace(minute, now_ms / 60_000) != now_ms / 60_000 {
+            hints.clear();
+        }
+        let is_new = hints.len() < HINTS_MAX && !hints.iter().any(|hint| hint == text);
+        hints.extend(is_new.then(|| text.to_owned()));
+        is_new
+    }
+
+    /// Changes one of the extension's own numbers. A new one is 0.
+    pub(crate) fn measure(&self, name: &[u8], change: impl Fn(i64) -> i64) -> Result<(), String> {
+        let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_.-".contains(byte);
+        if !(1..=METRIC_NAME_BYTES_MAX).contains(&name.len()) || !name.iter().all(is_plain) {
+            return Err(format!(
+                "the name of a metric has 1 to {METRIC_NAME_BYTES_MAX} letters, digits, _, . or -"
+            ));
+        }
+        let (name, metrics) = (String::from_utf8_lossy(name), &mut lock(&self.notes).metrics);
+        if let Some(value) = metrics.get_mut(&*name) {
+            *value = change(*value);
+        } else if metrics.len() < METRICS_MAX {
+            metrics.insert(name.into_owned(), change(0));
+        } else {
+            return Err(format!("an extension has at most {METRICS_MAX} metrics: use fewer names"));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn store(&self) -> MutexGuard<'_, Store> {
+        lock(&self.store)
+    }
+
+    /// The latest failure. It stays after the recovery.
+    pub fn last_error(&self) -> Option<IntegrationError> {
+        lock(&self.notes).last_error.clone()
+    }
+
+    /// The counters, without the module's digest and hooks.
+    pub fn tally(&self, with_log: bool) -> ExtensionTally {
+        let sum = |one: fn(&Stripe) -> &AtomicU64| {
+            self.stripes.iter().map(|stripe| one(stripe).load(Relaxed)).fold(0, u64::wrapping_add)
+        };
+        let store_bytes = self.store().bytes() as u64;
+        let notes = lock(&self.notes);
+        ExtensionTally {
+            is_paused: notes.breaker.is_paused(),
+            calls: sum(|it| &it.calls),
+            refusals: sum(|it| &it.refusals),
+            failures: notes.failures,
+            skipped: notes.skipped,
+            micros: sum(|it| &it.nanos) / 1_000,
+            fuel: sum(|it| &it.fuel),
+            store_bytes,
+            metrics: notes.metrics.clone(),
+            log: notes.lines.iter().filter(|_| with_log).cloned().collect(),
+            log_dropped: notes.dropped,
+            ..ExtensionTally::default()
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Extensions: the host's side of their ABI, their services and limits, and their records. Pure.
+//!
+//! A [`Guest`] is one instance of a module. It gets an [`Event`], runs for as much fuel as its caller
+//! gives, and ends with an [`Answer`]. It never waits: it hands an HTTP request out, and goes on with the
+//! response. So a call may begin on one thread and end on another.
+//!
+//! The interpreter is behind [`Program`], and clock and randomness are behind [`Outside`].
+//! `docs/reference/extension-abi.md` describes the ABI.
+
+pub mod abi;
+mod answer;
+mod breaker;
+mod event;
+mod guest;
+mod host;
+mod journal;
+mod record;
+#[cfg(test)]
+mod reference_test;
+mod rehearsal;
+mod services;
+mod setup;
+mod store;
+mod wasi;
+mod web;
+
+pub use abi::{Field, Hook, Hooks, Number};
+pub use answer::{Answer, Deed, Publication};
+pub use event::{Attributes, Event, items};
+pub use guest::{Ending, Entry, Guest, Instance, Program, Progress, Step};
+pub use host::{Halt, Host};
+pub use journal::{Journal, Pause};
+pub use record::{ExtensionRecord, MODULE_BYTES_MAX, ModuleFacts, Piece};
+pub use rehearsal::{Nowhere, rehearse};
+pub use setup::{Outside, Setup};
+pub use web::{BODY_BYTES_MAX, Request, Response, Server};
+
+/// The start of a text as one line: a guest chooses its length and its characters.
+fn one_line(bytes: &[u8], bytes_max: usize) -> String {
+    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(bytes_max)]);
+    // MQTT forbids the noncharacters too, and the text may become a Reason String.
+    let is_odd = |c: char| {
+        c.is_control() || ('\u{fdd0}'..='\u{fdef}').contains(&c) || c as u32 & 0xfffe == 0xfffe
+    };
+    let mut line = text.trim().replace(is_odd, " ");
+    line.truncate(line.floor_char_boundary(bytes_max));
+    line
+}

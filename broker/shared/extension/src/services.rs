@@ -1,0 +1,221 @@
+//! The services of the ABI. Each begins with a look at its grant.
+
+use broker_admin_api::ExtensionLevel;
+
+use crate::abi::{Field, Hook, Import, Number};
+use crate::answer::{Deed, check_message, shown};
+use crate::event::{Event, utf8};
+use crate::host::{Arguments, Halt, Host, Memory};
+use crate::journal::lock;
+use crate::setup::any_matches;
+use crate::store::end_after;
+use crate::web::Request;
+
+/// The names and values of one connection's attributes, with 64 bytes for each.
+const ATTRIBUTE_BYTES_MAX: usize = 4 << 10;
+/// The messages and disconnections of one call.
+const DEEDS_MAX: usize = 64;
+/// The bytes of a call's messages before its last one.
+const DEED_BYTES_MAX: usize = 1 << 20;
+/// A message that has passed so many rules, bridges and extensions causes no further one.
+const HOPS_MAX: u8 = 3;
+
+/// A service's result, or that it found nothing, or why it failed.
+type Served = Result<Option<Vec<u8>>, String>;
+
+const DONE: Served = Ok(Some(Vec::new()));
+
+fn need(is_granted: bool, service: &str, grant: &str) -> Result<(), String> {
+    match is_granted {
+        true => Ok(()),
+        false => Err(format!("the extension may not {service}: set allow.{grant}")),
+    }
+}
+
+impl Host {
+    pub(crate) fn service(
+        &mut self,
+        import: Import,
+        arguments: &Arguments,
+        memory: &mut Memory<'_>,
+    ) -> Result<i64, Halt> {
+        let [first, second, third, fourth, fifth, ..] = *arguments;
+        let name = || memory.get(first, second);
+        let served = match import {
+            Import::Log => self.log(first, memory.get(second, third)?),
+            Import::Count => self.measure(name()?, |value| value.saturating_add(third)),
+            Import::Gauge => self.measure(name()?, |_| third),
+            Import::Setting => {
+                let setting = self.setup.spec.settings.get(&*String::from_utf8_lossy(name()?));
+                Ok(setting.map(|text| text.clone().into_bytes()))
+            }
+            Import::Secret => {
+                Ok(self.setup.secrets.get(&*String::from_utf8_lossy(name()?)).cloned())
+            }
+            Import::Attribute => self.attribute(name()?, None),
+            Import::SetAttribute => self.attribute(name()?, Some(memory.get(third, fourth)?)),
+            Import::StoreGet | Import::StoreDelete => self.stored(name()?, import),
+            Import::StoreSet => self.store(name()?, memory.get(third, fourth)?, fifth as u32),
+            Import::StoreAdd => self.add(name()?, third, fourth as u32),
+            Import::Retained => self.retained(name()?),
+            Import::Publish => self.publish(memory.parts(arguments)?, arguments[10], arguments[11]),
+            Import::Disconnect => self.disconnect(name()?),
+            Import::Http => {
+                match Request::new(memory.parts(arguments)?, &self.setup.spec.allow.http) {
+                    Ok(request) => {
+                        self.request = Some(request);
+                        return Err(Halt::Waits);
+                    }
+                    Err(why) => Err(why),
+                }
+            }
+            Import::Random => match self.setup.outside.random(memory.get_mut(first, second)?) {
+                true => DONE,
+                false => Err("the system gives no random bytes".into()),
+            },
+            _ => return self.wasi(import, arguments, memory),
+        };
+        Ok(self.give(served))
+    }
+
+    pub(crate) fn log(&self, level: i64, text: &[u8]) -> Served {
+        need(self.setup.spec.allow.log, "write to the log", "log")?;
+        let level = match level {
+            ..=0 => ExtensionLevel::Debug,
+            1 => ExtensionLevel::Info,
+            2 => ExtensionLevel::Warning,
+            _ => ExtensionLevel::Error,
+        };
+        self.setup.log(level, text);
+        DONE
+    }
+
+    fn measure(&self, name: &[u8], change: impl Fn(i64) -> i64) -> Served {
+        need(self.setup.spec.allow.metrics, "keep metrics", "metrics")?;
+        self.setup.journal.measure(name, change).and(DONE)
+    }
+
+    /// Reads an attribute, or writes it. An empty value removes it.
+    fn attribute(&self, name: &[u8], value: Option<&[u8]>) -> Served {
+        need(self.setup.spec.allow.attributes, "use attributes", "attributes")?;
+        let attributes = self.event.attributes.as_deref().map(lock);
+        let Some(value) = value else {
+            return Ok(attributes.and_then(|all| all.get(name).map(|value| value.to_vec())));
+        };
+        let mut attributes =
+            attributes.ok_or("this call has no connection, so it has no attributes")?;
+        if value.is_empty() {
+            attributes.remove(name);
+            return DONE;
+        }
+        let others = attributes.iter().filter(|(other, _)| ***other != *name);
+        let all = others.map(|(name, value)| (&**name, &**value)).chain([(name, value)]);
+        if all.map(|(name, value)| 64 + name.len() + value.len()).sum::<usize>()
+            > ATTRIBUTE_BYTES_MAX
+        {
+            return Err("a connection's attributes have at most 4 KiB together: store less".into());
+        }
+        attributes.insert(name.into(), value.into());
+        DONE
+    }
+
+    /// The size of the store, and the time.
+    fn room(&self) -> Result<(usize, u64), String> {
+        let bytes = self.setup.spec.allow.store_bytes as usize;
+        let denied = "the extension has no store: give it a size in allow";
+        (bytes > 0).then(|| (bytes, self.setup.now_ms())).ok_or_else(|| denied.to_owned())
+    }
+
+    fn stored(&self, key: &[u8], import: Import) -> Served {
+        let ((_, now), mut store) = (self.room()?, self.setup.journal.store());
+        if import == Import::StoreDelete {
+            store.remove(key);
+            return DONE;
+        }
+        Ok(store.get(now, key).map(|(value, _)| value.to_vec()))
+    }
+
+    fn store(&self, key: &[u8], value: &[u8], seconds: u32) -> Served {
+        let (bytes_max, now) = self.room()?;
+        let entry = (value, end_after(now, seconds));
+        self.setup.journal.store().set(now, key, entry, bytes_max).and(DONE)
+    }
+
+    /// Adds to a number of eight bytes. Only a new one gets the lifetime, so it can count in windows.
+    fn add(&self, key: &[u8], amount: i64, seconds: u32) -> Served {
+        let ((bytes_max, now), mut store) = (self.room()?, self.setup.journal.store());
+        let (value, end) = store.get(now, key).unwrap_or((&[0; 8], end_after(now, seconds)));
+        let value = value.try_into().map_err(|_| "the key's value is no number of eight bytes")?;
+        let sum = i64::from_le_bytes(value).saturating_add(amount).to_le_bytes();
+        store.set(now, key, (&sum, end), bytes_max).map(|()| Some(sum.to_vec()))
+    }
+
+    fn retained(&self, topic: &[u8]) -> Served {
+        let topic = utf8(topic, Field::Topic)?;
+        if !any_matches(&self.setup.spec.allow.retained, topic) {
+            return Err(format!(
+                "the extension may not read {}: add it to allow.retained",
+                shown(topic)
+            ));
+        }
+        Ok(self.setup.outside.retained(topic))
+    }
+
+    fn publish(&mut self, parts: [&[u8]; 5], qos: i64, retain: i64) -> Served {
+        let [topic, payload, properties, content_type, correlation_data] = parts;
+        let name = utf8(topic, Field::Topic)?;
+        if !any_matches(&self.setup.spec.allow.publish, name) {
+            let name = shown(name);
+            return Err(format!(
+                "the extension may not publish to {name}: add it to allow.publish"
+            ));
+        }
+        self.may_act()?;
+        if self.event.hook() == Hook::Deliver {
+            return Err("the hook deliver can't publish, since it would feed itself".into());
+        }
+        if self.event.author.is_some() || self.event.hops >= HOPS_MAX {
+            return Err(format!(
+                "it can't publish because of a message that an extension made, or that has passed \
+                 {HOPS_MAX} rules, bridges and extensions: they would feed each other"
+            ));
+        }
+        let mut message = Event::new(Hook::Publish);
+        message.set(Field::Topic, Some(topic));
+        message.set(Field::Payload, Some(payload));
+        message.set(Field::Properties, Some(properties));
+        message.set(Field::ContentType, Some(content_type).filter(|it| !it.is_empty()));
+        message.set(Field::CorrelationData, Some(correlation_data).filter(|it| !it.is_empty()));
+        message.set_number(Number::Qos, Some(qos));
+        message.set_number(Number::Retain, Some(retain != 0));
+        message.qos().ok_or("the QoS must be 0, 1 or 2")?;
+        check_message(&self.setup, &message)?;
+        self.deed_bytes += message.bytes();
+        self.deeds.push(Deed::Publish(message));
+        DONE
+    }
+
+    fn disconnect(&mut self, client_id: &[u8]) -> Served {
+        need(self.setup.spec.allow.disconnect, "disconnect clients", "disconnect")?;
+        self.may_act()?;
+        if client_id.len() > usize::from(u16::MAX) {
+            return Err("a client identifier has at most 65,535 bytes".into());
+        }
+        self.deeds.push(Deed::Disconnect(utf8(client_id, Field::ClientId)?.to_owned()));
+        DONE
+    }
+
+    fn may_act(&self) -> Result<(), String> {
+        if self.event.hook() == Hook::Start {
+            return Err(
+                "start runs for each instance, so it can't publish or disconnect: use timer".into(),
+            );
+        }
+        if self.deeds.len() >= DEEDS_MAX || self.deed_bytes >= DEED_BYTES_MAX {
+            return Err(format!(
+                "one call publishes or disconnects at most {DEEDS_MAX} times, and up to 1 MiB"
+            ));
+        }
+        Ok(())
+    }
+}

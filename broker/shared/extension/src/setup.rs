@@ -1,0 +1,93 @@
+//! One version of an extension as its guests see it: settings, grants and the world around them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_admin_api::{ExtensionLevel, ExtensionLine};
+use broker_config::ExtensionSpec;
+use mqtt_protocol::codec::DecodeLimits;
+use mqtt_protocol::topic::matches;
+
+use crate::journal::Journal;
+
+/// What a guest can learn of the world, and where its lines go.
+pub trait Outside: Send + Sync {
+    /// The broker's name.
+    fn broker(&self) -> &str;
+
+    /// Whether the broker leads its cluster.
+    fn is_leader(&self) -> bool;
+
+    /// Unix nanoseconds. They never go back.
+    fn now_ns(&self) -> u64;
+
+    /// Fills the bytes with random ones; `false` if there are none.
+    fn random(&self, bytes: &mut [u8]) -> bool;
+
+    /// The payload of a topic's retained message.
+    fn retained(&self, topic: &str) -> Option<Vec<u8>>;
+
+    /// Shows a line that the extension's journal has taken.
+    fn log(&self, extension: &str, line: &ExtensionLine);
+}
+
+/// What all guests of one version share.
+pub struct Setup {
+    /// Its table.
+    pub spec: ExtensionSpec,
+    /// The content of its secrets.
+    pub secrets: BTreeMap<String, Vec<u8>>,
+    /// Its counters, log and store. They outlive the version.
+    pub journal: Arc<Journal>,
+    /// The world.
+    pub outside: Arc<dyn Outside>,
+    /// What a message that it makes must keep to.
+    pub limits: DecodeLimits,
+}
+
+impl Setup {
+    /// Whether the hooks `publish` and `deliver` get the topic's messages.
+    #[must_use]
+    #[inline]
+    pub fn sees(&self, topic: &str) -> bool {
+        match &self.spec.topics[..] {
+            [] => !topic.starts_with('$'),
+            filters => any_matches(filters, topic),
+        }
+    }
+
+    /// The present time in Unix milliseconds.
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
+        self.outside.now_ns() / 1_000_000
+    }
+
+    /// Writes a line to the extension's log, unless too many come.
+    pub fn log(&self, level: ExtensionLevel, text: &[u8]) {
+        if let Some(line) = self.journal.log(self.now_ms(), self.outside.broker(), level, text) {
+            self.outside.log(&self.spec.name, &line);
+        }
+    }
+
+    /// Tells the extension's author of a mistake, once a minute at most.
+    pub fn hint(&self, text: &str) {
+        if self.journal.is_new_hint(self.now_ms(), text) {
+            self.log(ExtensionLevel::Warning, text.as_bytes());
+        }
+    }
+
+    /// Notes a failed call. `client` tells who caused it.
+    pub fn fail(&self, client: Option<&[u8]>, why: &str) {
+        let pause = self.journal.fail(self.now_ms(), client, why);
+        self.log(ExtensionLevel::Error, why.as_bytes());
+        if let Some(pause) = pause {
+            let text = format!("it keeps failing, and is paused for {} s", pause.as_secs());
+            self.log(ExtensionLevel::Warning, text.as_bytes());
+        }
+    }
+}
+
+#[inline]
+pub(crate) fn any_matches(filters: &[String], topic: &str) -> bool {
+    filters.iter().any(|filter| matches(filter, topic))
+}

@@ -1,0 +1,97 @@
+//! What the runtimes of languages need: WASI with clock, randomness and output only, and the `abort`
+//! of AssemblyScript.
+
+use crate::abi::Import;
+use crate::host::{Arguments, Halt, Host, Memory};
+use crate::journal::LINE_BYTES_MAX;
+
+const SUCCESS: i64 = 0;
+const BAD_FILE: i64 = 8;
+const IO_ERROR: i64 = 29;
+const STDOUT: i64 = 1;
+const STDERR: i64 = 2;
+/// The `fdstat` of a character device with only the right to write. C flushes lines only to a terminal.
+const TERMINAL: [u8; 24] = {
+    let mut status = [0; 24];
+    (status[0], status[8]) = (2, 1 << 6);
+    status
+};
+/// The buffers of one write. The guest repeats the write for the others.
+const BUFFERS_MAX: i64 = 16;
+/// The fuel of one printed line.
+const LINE_FUEL: u64 = 1_000;
+
+impl Host {
+    pub(crate) fn wasi(
+        &mut self,
+        import: Import,
+        arguments: &Arguments,
+        memory: &mut Memory<'_>,
+    ) -> Result<i64, Halt> {
+        let [first, second, third, fourth, ..] = *arguments;
+        match import {
+            Import::Clock => memory.put(third, &self.setup.outside.now_ns().to_le_bytes())?,
+            Import::RandomGet if self.setup.outside.random(memory.get_mut(first, second)?) => {}
+            Import::RandomGet => return Ok(IO_ERROR),
+            Import::Print if matches!(first, STDOUT | STDERR) => {
+                let mut written = 0_u32;
+                for buffer in memory.get(second, third.clamp(0, BUFFERS_MAX) * 8)?.as_chunks().0 {
+                    let place = u64::from_le_bytes(*buffer);
+                    let bytes = memory.get(place as i64, (place >> 32) as i64)?;
+                    written += self.print(first, bytes) as u32;
+                    if bytes.len() > LINE_BYTES_MAX {
+                        break;
+                    }
+                }
+                memory.put(fourth, &written.to_le_bytes())?;
+            }
+            Import::Describe if matches!(first, STDOUT | STDERR) => {
+                memory.put(second, &TERMINAL)?
+            }
+            Import::ArgumentSizes | Import::VariableSizes => {
+                memory.put(first, &[0; 4])?;
+                memory.put(second, &[0; 4])?;
+            }
+            // Nothing ever happens, so a guest that sleeps uses its fuel.
+            Import::Poll => memory.put(fourth, &[0; 4])?,
+            Import::Arguments | Import::Variables | Import::Yield => {}
+            Import::Exit => return Err(Halt::Fault(format!("it exited with code {first}"))),
+            Import::Abort => {
+                let (text, file) = (utf16(memory, first), utf16(memory, second));
+                return Err(Halt::Fault(format!("it aborted at {file}:{third}: {text}")));
+            }
+            _ => return Ok(BAD_FILE),
+        }
+        Ok(SUCCESS)
+    }
+
+    /// Takes the start of these bytes, and logs each line that they complete. Gives how many it took.
+    fn print(&mut self, file: i64, bytes: &[u8]) -> usize {
+        let bytes = &bytes[..bytes.len().min(LINE_BYTES_MAX)];
+        if file == STDERR && self.complaint.len() < LINE_BYTES_MAX {
+            self.complaint.extend_from_slice(bytes);
+        }
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            if self.line.len() < LINE_BYTES_MAX {
+                self.line.extend_from_slice(part);
+            }
+            if part.ends_with(b"\n") {
+                self.fuel += LINE_FUEL;
+                // The number of the file is that of the level: info, or warning.
+                if let Err(why) = self.log(file, &self.line) {
+                    self.setup.hint(&why);
+                }
+                self.line.clear();
+            }
+        }
+        bytes.len()
+    }
+}
+
+/// A string of AssemblyScript. Its length in bytes stands before it.
+fn utf16(memory: &Memory<'_>, start: i64) -> String {
+    let length = memory.get(start - 4, 4).ok().and_then(|bytes| bytes.try_into().ok());
+    let length = length.map_or(0, u32::from_le_bytes).min(LINE_BYTES_MAX as u32);
+    let units = memory.get(start, length.into()).unwrap_or_default().as_chunks().0;
+    String::from_utf16_lossy(&units.iter().copied().map(u16::from_le_bytes).collect::<Vec<_>>())
+}

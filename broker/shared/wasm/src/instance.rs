@@ -1,0 +1,181 @@
+//! An instance whose calls can stop and go on.
+
+use broker_extension::abi::PREFIX;
+use broker_extension::{Entry, Halt, Hook, Host, Instance, Progress};
+use wasmi::{
+    Error, Linker, Memory, Module, Store, StoreLimits, StoreLimitsBuilder, TrapCode, TypedFunc,
+    TypedResumableCall, Val, ValType, WasmResults,
+};
+
+/// An optimised wasmi keeps its native stack flat by tail calls, which the compiler does not promise.
+/// The stack unwinds after this much fuel in any case.
+const SLICE_FUEL: u64 = 10_000;
+const TABLES_MAX: usize = 4;
+const TABLE_ELEMENTS_MAX: usize = 100_000;
+
+/// What imports can reach.
+pub(crate) struct Data {
+    pub(crate) host: Host,
+    pub(crate) memory: Option<Memory>,
+    /// The fuel that an import has used beyond the slice.
+    pub(crate) overdrawn: u64,
+    /// The result of that import. The call stops there, and gets the result when it goes on.
+    pub(crate) owed: Option<i64>,
+    /// Why an import has stopped the call.
+    pub(crate) halt: Option<Halt>,
+    limits: StoreLimits,
+}
+
+pub(crate) struct Running {
+    store: Store<Data>,
+    initialize: Option<TypedFunc<(), ()>>,
+    hooks: Vec<Option<TypedFunc<(), i32>>>,
+    /// The call that has stopped. It is one of the two.
+    stopped_initialize: Option<TypedResumableCall<()>>,
+    stopped_hook: Option<TypedResumableCall<i32>>,
+    /// The least fuel of its next slice.
+    needs: u64,
+}
+
+impl Running {
+    pub(crate) fn new(module: &Module, linker: &Linker<Data>, host: Host) -> Result<Self, String> {
+        let max = host.memory_bytes_max();
+        let pages = module.get_export("memory").and_then(|it| Some(it.memory()?.minimum()));
+        if let Some(bytes) = pages.map(|pages| pages << 16).filter(|bytes| *bytes > max as u64) {
+            let kib = bytes >> 10;
+            return Err(format!(
+                "the module starts with {kib} KiB of memory: raise its limit of memory"
+            ));
+        }
+        let limits = StoreLimitsBuilder::new().memory_size(max).trap_on_grow_failure(true);
+        let limits = limits.tables(TABLES_MAX).table_elements(TABLE_ELEMENTS_MAX).build();
+        let data = Data { host, memory: None, overdrawn: 0, owed: None, halt: None, limits };
+        let mut store = Store::new(module.engine(), data);
+        store.limiter(|data| &mut data.limits);
+        let instance = linker.instantiate_and_start(&mut store, module);
+        let instance = instance.map_err(|error| format!("the module can't be set up: {error}"))?;
+        store.data_mut().memory = instance.get_memory(&store, "memory");
+        let hook = |hook| instance.get_typed_func(&store, &format!("{PREFIX}{hook}")).ok();
+        Ok(Self {
+            hooks: Hook::ALL.iter().map(hook).collect(),
+            initialize: instance.get_typed_func(&store, "_initialize").ok(),
+            store,
+            stopped_initialize: None,
+            stopped_hook: None,
+            needs: 0,
+        })
+    }
+
+    /// Runs for the fuel that the store has.
+    #[inline]
+    fn slice(&mut self, entry: Entry) -> Progress {
+        let store = &mut self.store;
+        match entry {
+            Entry::Hook(hook) => self.hooks[hook as usize].map_or(Progress::Returned(0), |hook| {
+                settle(hook.call_resumable(&mut *store, ()), store, &mut self.stopped_hook, |it| it)
+            }),
+            Entry::Initialize => self.initialize.map_or(Progress::Returned(0), |initialize| {
+                let call = initialize.call_resumable(&mut *store, ());
+                settle(call, store, &mut self.stopped_initialize, |()| 0)
+            }),
+            Entry::Resume | Entry::Return(_) => {
+                if let Entry::Return(value) = entry {
+                    store.data_mut().owed = Some(value.into());
+                }
+                match (self.stopped_hook.take(), self.stopped_initialize.take()) {
+                    (Some(call), _) => {
+                        settle(resume(call, store), store, &mut self.stopped_hook, |it| it)
+                    }
+                    (_, Some(call)) => {
+                        settle(resume(call, store), store, &mut self.stopped_initialize, |()| 0)
+                    }
+                    (None, None) => Progress::Trapped("no call is under way".into()),
+                }
+            }
+        }
+    }
+}
+
+impl Instance for Running {
+    fn host(&mut self) -> &mut Host {
+        &mut self.store.data_mut().host
+    }
+
+    fn run(&mut self, mut entry: Entry, fuel: u64) -> (Progress, u64) {
+        let mut used = 0;
+        loop {
+            let slice = SLICE_FUEL.max(self.needs).min(fuel.saturating_sub(used));
+            // Both fail only where fuel is switched off.
+            let _ = self.store.set_fuel(slice);
+            let progress = self.slice(entry);
+            let left = self.store.get_fuel().unwrap_or(0);
+            used +=
+                slice.saturating_sub(left) + std::mem::take(&mut self.store.data_mut().overdrawn);
+            self.needs = if let Progress::Needs(needs) = progress { needs } else { 0 };
+            if self.needs == 0 || used.saturating_add(self.needs) > fuel {
+                return (progress, used);
+            }
+            entry = Entry::Resume;
+        }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.store.data().memory.map_or(0, |memory| memory.data_size(&self.store))
+    }
+}
+
+fn resume<R: WasmResults>(
+    call: TypedResumableCall<R>,
+    store: &mut Store<Data>,
+) -> Result<TypedResumableCall<R>, Error> {
+    match call {
+        TypedResumableCall::OutOfFuel(call) => call.resume(store),
+        TypedResumableCall::HostTrap(call) => {
+            let value = store.data_mut().owed.take().unwrap_or_default();
+            let function = call.host_func().ty(&*store);
+            let result = function.results().first().map(|kind| match kind {
+                ValType::I64 => Val::I64(value),
+                _ => Val::I32(value as i32),
+            });
+            call.resume(store, result.as_slice())
+        }
+        finished => Ok(finished),
+    }
+}
+
+/// Tells how a slice has ended, and keeps a call that can go on.
+#[inline]
+fn settle<R>(
+    call: Result<TypedResumableCall<R>, Error>,
+    store: &mut Store<Data>,
+    stopped: &mut Option<TypedResumableCall<R>>,
+    returned: fn(R) -> i32,
+) -> Progress {
+    let data = store.data_mut();
+    let (progress, call) = match (call, data.halt.take()) {
+        (Ok(TypedResumableCall::Finished(value)), _) => return Progress::Returned(returned(value)),
+        (_, Some(Halt::Fault(why))) => return Progress::Trapped(why),
+        (Err(error), _) => return Progress::Trapped(in_words(&error, &data.host)),
+        (Ok(TypedResumableCall::OutOfFuel(call)), _) => {
+            (Progress::Needs(call.required_fuel().max(1)), TypedResumableCall::OutOfFuel(call))
+        }
+        (Ok(call), _) if data.owed.is_some() => (Progress::Needs(1), call),
+        (Ok(call), _) => (Progress::Waits, call),
+    };
+    *stopped = Some(call);
+    progress
+}
+
+#[cold]
+fn in_words(error: &Error, host: &Host) -> String {
+    match error.as_trap_code() {
+        Some(TrapCode::GrowthOperationLimited) => format!(
+            "it wanted more than its {} KiB of memory: look for a leak, or raise its limit of memory",
+            host.memory_bytes_max() >> 10
+        ),
+        Some(TrapCode::StackOverflow) => {
+            "its calls are nested too deeply: look for an endless recursion".into()
+        }
+        _ => format!("it trapped: {error}"),
+    }
+}

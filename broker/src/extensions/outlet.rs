@@ -1,0 +1,101 @@
+//! The way of extensions' messages into the cluster: one queue, in order, a batch at a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_cluster::feeds::Feeds;
+use broker_core::feed::{Accepted, FeedError, Publication};
+use broker_extension::Setup;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+
+/// The calls whose messages wait, and their bytes. Further calls wait for room.
+const PARCELS_MAX: usize = 1_024;
+const BYTES_MAX: usize = 8 << 20;
+/// The wait for a change of schemas or extensions.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Why a message is not published.
+pub(super) struct Unpublished {
+    pub(super) why: String,
+    /// Whether another attempt may succeed.
+    pub(super) is_transient: bool,
+}
+
+/// The messages of one call.
+struct Parcel {
+    setup: Arc<Setup>,
+    publications: Vec<Publication>,
+    done: oneshot::Sender<Result<(), Unpublished>>,
+    _room: OwnedSemaphorePermit,
+}
+
+pub(super) struct Outlet {
+    parcels: mpsc::Sender<Parcel>,
+    room: Arc<Semaphore>,
+}
+
+impl Outlet {
+    pub(super) fn start(threads: &Handle, feeds: Feeds) -> Self {
+        let (parcels, queue) = mpsc::channel(PARCELS_MAX);
+        threads.spawn(run(feeds, queue));
+        Self { parcels, room: Arc::new(Semaphore::new(BYTES_MAX)) }
+    }
+
+    /// Queues the messages of a call. It waits for their commit unless all have QoS 0.
+    pub(super) async fn publish(
+        &self,
+        setup: &Arc<Setup>,
+        publications: Vec<Publication>,
+    ) -> Result<(), Unpublished> {
+        let ended = || Unpublished { why: "the broker stops".into(), is_transient: true };
+        let bytes: usize = publications.iter().map(|it| it.message.bytes()).sum();
+        let is_awaited = publications.iter().any(|it| it.message.qos().as_u8() > 0);
+        let room = Arc::clone(&self.room).acquire_many_owned(bytes.min(BYTES_MAX) as u32).await;
+        let (setup, (done, result)) = (Arc::clone(setup), oneshot::channel());
+        let parcel = Parcel { setup, publications, done, _room: room.map_err(|_| ended())? };
+        self.parcels.send(parcel).await.map_err(|_| ended())?;
+        if is_awaited { result.await.map_err(|_| ended())? } else { Ok(()) }
+    }
+}
+
+async fn run(feeds: Feeds, mut queue: mpsc::Receiver<Parcel>) {
+    let mut parcels = Vec::new();
+    while queue.recv_many(&mut parcels, PARCELS_MAX).await > 0 {
+        let all: Arc<[_]> = parcels.iter().flat_map(|it| it.publications.iter().cloned()).collect();
+        let mut answers = publish(&feeds, &all).await.map(Vec::into_iter);
+        for Parcel { setup, publications, done, .. } in parcels.drain(..) {
+            let refusals = publications.iter().filter_map(|publication| {
+                let (why, is_transient) = match answers.as_mut().map(Iterator::next) {
+                    Ok(Some(Accepted::Yes | Accepted::Marked(_))) => return None,
+                    Ok(Some(Accepted::Refused(reason))) => (reason, false),
+                    Ok(Some(Accepted::Full)) => {
+                        ("the queues or the retained messages are full".into(), true)
+                    }
+                    Ok(_) => ("it is too large, or its topic is reserved".into(), false),
+                    Err(error) => (error.to_string(), true),
+                };
+                let why = format!(
+                    "its message to {:?} is not published: {why}",
+                    publication.message.topic()
+                );
+                Some(Unpublished { why, is_transient })
+            });
+            if let Err(Err(unheard)) = done.send(refusals.last().map_or(Ok(()), Err)) {
+                setup.hint(&unheard.why);
+            }
+        }
+    }
+}
+
+async fn publish(feeds: &Feeds, all: &Arc<[Publication]>) -> Result<Vec<Accepted>, FeedError> {
+    loop {
+        let (feeds, all) = (feeds.clone(), Arc::clone(all));
+        // The gate may wait for other extensions.
+        let judging = tokio::task::spawn_blocking(move || feeds.publish(all.iter()));
+        match judging.await.map_err(|_| FeedError::Unavailable)?.await {
+            Err(FeedError::Compiling) => tokio::time::sleep(RETRY_PAUSE).await,
+            result => return result,
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! Extensions as a source of identity: by password, certificate or AUTH, and the topics of their users.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::future::pending;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::codec::ReasonCode;
+use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest, ExchangeOutcome, ExchangeRequest};
+use broker_core::types::{ClientId, ConnectionId};
+use broker_extension::{Answer, Event, Field, Hook, Number, items};
+use broker_logins::{Identity, User};
+use broker_policy::Policy;
+use broker_policy::outside::{LoginEnd, OutsideUser, in_realm};
+use broker_policy::realm::name_of;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, sleep_until};
+
+use super::authentication::{Decision, Proofs, is_for_extensions};
+use super::refused::QUOTA_USED;
+use super::socket::{Phase, Socket};
+use super::state::Worker;
+use crate::extensions::{Conclusion, Outcome, refusal};
+
+/// A client's next Authentication Data go here.
+type NextStep = oneshot::Sender<Box<[u8]>>;
+
+/// The connections whose logins extensions look after.
+#[derive(Default)]
+pub(super) struct ExtensionLogins(RefCell<HashMap<ConnectionId, Login>>);
+
+#[derive(Default)]
+struct Login {
+    step: Option<NextStep>,
+    /// When it ends. Another exchange may move that.
+    end: watch::Sender<Option<Instant>>,
+}
+
+/// A user whom an extension has let in.
+pub(super) struct Admitted {
+    pub(super) extension: String,
+    /// As sessions store it.
+    pub(super) username: Arc<str>,
+    /// Whether the extension decides about the user's topics.
+    pub(super) is_asked: bool,
+}
+
+/// What a client that is not let in is told.
+pub(super) type Refusal = (ReasonCode, String);
+
+impl ExtensionLogins {
+    pub(super) fn take_step(&self, connection: ConnectionId) -> Option<NextStep> {
+        self.0.borrow_mut().get_mut(&connection)?.step.take()
+    }
+
+    pub(super) fn forget(&self, connection: ConnectionId) {
+        let mut logins = self.0.borrow_mut();
+        if !logins.is_empty() {
+            logins.remove(&connection);
+        }
+    }
+
+    /// Sets the end of a login by the answer's lifetime.
+    fn renew(&self, connection: ConnectionId, answer: &Event) -> watch::Receiver<Option<Instant>> {
+        let lifetime = answer.number(Number::Lifetime).map(Duration::from_secs);
+        let mut logins = self.0.borrow_mut();
+        let end = &logins.entry(connection).or_default().end;
+        end.send_replace(lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime)));
+        end.subscribe()
+    }
+}
+
+impl Worker {
+    /// An event about a connection; `None` if it is gone.
+    pub(super) fn event_of(
+        &self,
+        hook: Hook,
+        connection: ConnectionId,
+        client_id: &ClientId,
+        username: Option<&str>,
+    ) -> Option<Box<Event>> {
+        let mut engine = self.engine.borrow_mut();
+        let (link, memory) = engine.link_of(connection)?;
+        let mut event = self.enforcing.extensions.borrow().event(hook, link, memory);
+        event.set(Field::ClientId, Some(client_id.as_str()));
+        event.set(Field::Username, name_of(username));
+        Some(event)
+    }
+
+    /// The question to the extensions about a CONNECT; `None` if they have no say in it.
+    #[inline]
+    pub(super) fn login_event(
+        &self,
+        socket: &Socket,
+        proofs: Proofs,
+        request: &AuthRequest,
+        own: &Decision,
+    ) -> Option<Box<Event>> {
+        if !self.enforcing.extensions.borrow().has(Hook::Authenticate, None)
+            || !is_for_extensions(proofs, self.realm_of(socket.listener), request, own)
+        {
+            return None;
+        }
+        let name = request.username.as_deref().filter(|name| !name.is_empty());
+        let name = name.or(request.certificate_name.as_deref());
+        let mut event =
+            self.event_of(Hook::Authenticate, socket.connection, &request.client_id, name)?;
+        event.set(Field::Password, request.password.as_ref().filter(|_| proofs.checks_passwords()));
+        Some(event)
+    }
+
+    /// Asks the extensions, if there is a question. `otherwise` holds if none knows the client.
+    pub(super) fn ask_extensions(
+        self: &Rc<Self>,
+        socket: &Socket,
+        request: AuthRequest,
+        otherwise: Decision,
+        question: Option<Box<Event>>,
+    ) {
+        let (worker, connection) = (Rc::clone(self), socket.connection);
+        let Some(event) = question else { return self.follow(connection, request, otherwise) };
+        // A slow extension must not keep the listeners from accepting other clients.
+        socket.place.waits_for_client();
+        self.spawn_login(socket, async move {
+            let (event, conclusion) = worker.shared.extensions.ask(None, event).await;
+            let who = (&*request.policy, &request.client_id);
+            let admitted = worker.admitted(connection, who, &event, conclusion).await;
+            let Some(socket) = worker.open_socket(connection) else { return };
+            socket.place.waits_for_broker();
+            match admitted {
+                None => worker.follow(connection, request, otherwise),
+                Some(Err(refusal)) => worker.turn_away(connection, &refusal),
+                Some(Ok(admitted)) => {
+                    let (username, proof) =
+                        (Some(Arc::clone(&admitted.username)), AuthProof::Source);
+                    worker.look_after(&socket, &request.client_id, admitted, &event);
+                    worker.accept(connection, &request, AuthOutcome::Accepted { username, proof });
+                }
+            }
+        });
+    }
+
+    /// An exchange of AUTH packets with a method that only an extension can know.
+    pub(super) fn begin_extension_exchange(
+        self: &Rc<Self>,
+        id: ConnectionId,
+        request: ExchangeRequest,
+    ) {
+        let Some(socket) = self.socket(id) else { return };
+        let proofs = self.proofs.borrow().get(usize::from(socket.listener.0)).copied();
+        let worker = Rc::clone(self);
+        self.spawn("exchange", async move {
+            let outcome = match proofs.is_some_and(|proofs| proofs.password) {
+                true => worker.exchange(id, &request).await,
+                false => None,
+            };
+            match outcome {
+                Some(Ok(proved)) => worker.go_on(id, proved),
+                Some(Err(refusal)) => worker.turn_away(id, &refusal),
+                None => {
+                    let text = "no extension knows this authentication method on this listener";
+                    worker.turn_away(id, &(ReasonCode::BadAuthenticationMethod, text.to_owned()));
+                }
+            }
+        });
+    }
+
+    /// `None`: no extension knows the method, or the client has gone.
+    async fn exchange(
+        self: &Rc<Self>,
+        id: ConnectionId,
+        request: &ExchangeRequest,
+    ) -> Option<Result<ExchangeOutcome, Refusal>> {
+        let ExchangeRequest { policy, client_id, username, .. } = request;
+        let (mut data, mut state, mut only) = (request.data.clone(), None, None);
+        let (event, conclusion) = loop {
+            let mut event =
+                self.event_of(Hook::Authenticate, id, client_id, username.as_deref())?;
+            event.set(Field::Method, Some(&*request.method));
+            event.set(Field::Password, Some(&data));
+            event.set(Field::State, state.as_ref());
+            let (event, conclusion) = self.shared.extensions.ask(only.as_deref(), event).await;
+            let Some((extension, Outcome::Answered(Answer::Challenge))) = &conclusion else {
+                break (event, conclusion);
+            };
+            self.open_socket(id)?;
+            (state, only) =
+                (event.get(Field::State).map(<[u8]>::to_vec), Some(extension.name().to_owned()));
+            let (step, next) = oneshot::channel();
+            self.extension_logins.0.borrow_mut().entry(id).or_default().step = Some(step);
+            let challenge = event.get(Field::Reply).unwrap_or_default().into();
+            self.go_on(id, ExchangeOutcome::Continue { data: challenge });
+            data = next.await.ok()?;
+        };
+        let admitted = match self.admitted(id, (policy, client_id), &event, conclusion).await? {
+            Ok(admitted) => admitted,
+            Err(refusal) => return Some(Err(refusal)),
+        };
+        let (socket, data) =
+            (self.open_socket(id)?, event.get(Field::Reply).unwrap_or_default().into());
+        // Only the name of a client that is in has a source.
+        if let Some((username, before)) =
+            username.as_ref().and_then(|it| Some((it, OutsideUser::of(it)?)))
+        {
+            let now = OutsideUser::of(&admitted.username)?;
+            let is_same = name_of(Some(username)) == name_of(Some(&admitted.username))
+                && (before.source, before.groups) == (now.source, now.groups);
+            if !is_same {
+                return Some(Err((ReasonCode::NotAuthorized, LoginEnd::Changed.text().to_owned())));
+            }
+            self.extension_logins.renew(id, &event);
+            return Some(Ok(ExchangeOutcome::Proved { username: Arc::clone(username), data }));
+        }
+        let username = Arc::clone(&admitted.username);
+        if !self.may_enter(&socket, &username, client_id) {
+            return Some(Err((ReasonCode::QuotaExceeded, QUOTA_USED.to_owned())));
+        }
+        self.look_after(&socket, client_id, admitted, &event);
+        Some(Ok(ExchangeOutcome::Proved { username, data }))
+    }
+
+    /// The user whom the extensions have let in; `None` if none knows the client.
+    async fn admitted(
+        &self,
+        connection: ConnectionId,
+        (policy, client_id): (&Policy, &ClientId),
+        answer: &Event,
+        conclusion: Conclusion,
+    ) -> Option<Result<Admitted, Refusal>> {
+        let (extension, outcome) = conclusion?;
+        let name = extension.name();
+        if outcome != Outcome::Answered(Answer::Allow) {
+            let remark = refusal(name, Hook::Authenticate, outcome);
+            return Some(Err((remark.code, remark.text)));
+        }
+        let groups = items(answer.get(Field::Groups).unwrap_or_default(), Field::Groups);
+        let identity = Identity {
+            groups: groups.unwrap_or_default().into_iter().map(str::to_owned).collect(),
+            is_asked: extension.has(Hook::Authorise),
+            ..Identity::named(answer.text(Field::Username).unwrap_or_default())
+        };
+        let (is_asked, realm) =
+            (identity.is_asked, self.realm_of(self.socket(connection)?.listener));
+        let user =
+            User::of_source(&extension.source(), &[], identity, None).map_err(|it| it.to_string());
+        let username = user.map(|user| in_realm(realm, &user.stored_name)).and_then(|username| {
+            let admitted = policy.admits(Some(&username), client_id.as_str());
+            admitted.map(|()| username).map_err(|reason| reason.to_string())
+        });
+        Some(match username {
+            Err(why) => {
+                Err((ReasonCode::NotAuthorized, format!("extension {name} lets it in, but {why}")))
+            }
+            Ok(username) => {
+                let admitted = Admitted { extension: name.to_owned(), username, is_asked };
+                self.with_will(connection, (policy, client_id), admitted).await
+            }
+        })
+    }
+
+    /// Answers the engine's questions about the user's topics, and ends the connection with its login.
+    fn look_after(
+        self: &Rc<Self>,
+        socket: &Socket,
+        client_id: &ClientId,
+        user: Admitted,
+        answer: &Event,
+    ) {
+        let (worker, connection) = (Rc::clone(self), socket.connection);
+        let (mut end, name) =
+            (self.extension_logins.renew(connection, answer), user.extension.clone());
+        let answering = self.serve_rights(socket, client_id.clone(), user);
+        self.spawn_login(socket, async move {
+            let mut extensions = worker.shared.extensions.watch();
+            let removed = async {
+                let _ = extensions.wait_for(|all| !all.has(Hook::Authenticate, Some(&name))).await;
+            };
+            let expired = async {
+                loop {
+                    let at = *end.borrow_and_update();
+                    tokio::select! {
+                        () = sleep_until(at.unwrap_or_else(Instant::now)), if at.is_some() => return,
+                        Ok(()) = end.changed() => {}
+                        else => return pending().await,
+                    }
+                }
+            };
+            let end = tokio::select! {
+                end = Box::pin(answering) => end,
+                () = removed => LoginEnd::Revoked,
+                () = expired => LoginEnd::Expired,
+            };
+            worker.engine.borrow_mut().end_login(worker.now(), connection, end);
+            worker.flush.set();
+        });
+    }
+
+    fn open_socket(&self, connection: ConnectionId) -> Option<Rc<Socket>> {
+        self.socket(connection).filter(|socket| socket.phase() == Phase::Open)
+    }
+
+    fn turn_away(&self, connection: ConnectionId, (code, text): &Refusal) {
+        if self.open_socket(connection).is_some() {
+            self.handle.counters.authentication_refused();
+            self.engine.borrow_mut().refuse_saying(self.now(), connection, *code, text);
+            self.flush.set();
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The topics of the users whom an extension has let in: its hook `authorise` decides where no rule does.
+
+use std::rc::Rc;
+
+use broker_core::codec::ReasonCode;
+use broker_core::engine::TopicAnswer;
+use broker_core::types::{ClientId, ConnectionId};
+use broker_extension::{Answer, Field, Hook, Number};
+use broker_policy::outside::{LoginEnd, OutsideUser, in_realm, with_will};
+use broker_policy::{Action, Policy, realm};
+use tokio::sync::mpsc;
+
+use super::extension_login::{Admitted, Refusal};
+use super::outside_topics::QUESTIONS_MAX;
+use super::socket::Socket;
+use super::state::Worker;
+use crate::extensions::Outcome;
+
+/// How long an answer holds that names no lifetime.
+const LIFETIME_SECONDS: u32 = 60;
+
+impl Worker {
+    /// Adds the right to the will to the user's name, since other brokers may have to publish it.
+    pub(super) async fn with_will(
+        &self,
+        connection: ConnectionId,
+        (policy, client_id): (&Policy, &ClientId),
+        mut user: Admitted,
+    ) -> Result<Admitted, Refusal> {
+        let client = policy.authorizer(Some(&user.username), client_id.as_str());
+        let topic = self.engine.borrow().will_topic(connection);
+        let Some(topic) = topic.filter(|topic| client.is_asked(Action::Publish, topic)) else {
+            return Ok(user);
+        };
+        let failed =
+            (ReasonCode::ServerUnavailable, format!("extension {} has failed", user.extension));
+        let question = (Action::Publish, topic.into());
+        let answer = self.authorise(connection, client_id, &user, question).await.ok_or(failed)?;
+        if let Some(name) = with_will(&user.username, &answer.topic).filter(|_| answer.is_allowed) {
+            user.username = in_realm(realm::split(Some(&user.username)).realm, &name);
+        }
+        Ok(user)
+    }
+
+    /// Has the engine ask. What it returns answers the questions, until the connection must end.
+    pub(super) fn serve_rights(
+        self: &Rc<Self>,
+        socket: &Socket,
+        client_id: ClientId,
+        user: Admitted,
+    ) -> impl Future<Output = LoginEnd> + use<> {
+        let (worker, connection) = (Rc::clone(self), socket.connection);
+        let mut questions = user.is_asked.then(|| {
+            let (sender, questions) = mpsc::channel(QUESTIONS_MAX);
+            self.engine.borrow_mut().leave_topics_to_source(connection, None);
+            socket.questions.replace(Some(sender));
+            questions
+        });
+        async move {
+            while let Some(questions) = &mut questions
+                && let Some((action, topics)) = questions.recv().await
+            {
+                let mut answers = Vec::new();
+                for topic in topics {
+                    match worker.authorise(connection, &client_id, &user, (action, topic)).await {
+                        Some(answer) => answers.push(answer),
+                        // A refusal in place of an answer would lose a message.
+                        None => return LoginEnd::Unconfirmed,
+                    }
+                }
+                worker.engine.borrow_mut().answered(worker.now(), connection, action, answers);
+                worker.flush.set();
+            }
+            std::future::pending().await
+        }
+    }
+
+    /// `None`: the extension has failed.
+    async fn authorise(
+        &self,
+        connection: ConnectionId,
+        client_id: &ClientId,
+        user: &Admitted,
+        (action, topic): (Action, Box<str>),
+    ) -> Option<TopicAnswer> {
+        let mut event =
+            self.event_of(Hook::Authorise, connection, client_id, Some(&user.username))?;
+        event.set(Field::Topic, Some(&*topic));
+        event.set_number(Number::Action, Some(action as u8));
+        for group in OutsideUser::of(&user.username)?.groups {
+            event.append(Field::Groups, group.as_bytes());
+        }
+        let (event, conclusion) = self.shared.extensions.ask(Some(&user.extension), event).await;
+        let is_allowed = match conclusion.map(|(_, outcome)| outcome) {
+            Some(Outcome::Failed | Outcome::Unavailable) => return None,
+            outcome => outcome == Some(Outcome::Answered(Answer::Allow)),
+        };
+        let seconds =
+            event.number(Number::Lifetime).map(|it| u32::try_from(it).unwrap_or(u32::MAX));
+        let until = self.shared.clock.now().plus_seconds(seconds.unwrap_or(LIFETIME_SECONDS));
+        Some(TopicAnswer { topic, is_allowed, until })
+    }
+}
