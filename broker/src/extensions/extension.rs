@@ -245,7 +245,11 @@ impl Extension {
             }
             Err(why) => (Err(why), true),
         };
-        event.undo();
+        if answer.is_ok() {
+            event.keep()
+        } else {
+            event.undo()
+        }
         match self.count(0, event, (at, fuel), answer) {
             Outcome::Failed if is_transient => Outcome::Unavailable,
             outcome => outcome,

@@ -141,10 +141,11 @@ impl Loader {
                     since: policy.serial(),
                     journal: earlier.map(|it| Arc::clone(&it.journal)).unwrap_or_default(),
                     running: earlier.and_then(|it| it.running.clone()),
-                    problem: Some(String::new()),
+                    problem: Some("it has not started yet".to_owned()),
                 },
             };
-            self.renew(&mut entry, opaque, policy).await;
+            let is_new = earlier.is_none_or(|earlier| earlier.record != entry.record);
+            self.renew(&mut entry, is_new, opaque, policy).await;
             entries.push(entry);
         }
         self.retries.retain(|version, _| entries.iter().any(|entry| entry.version == *version));
@@ -161,7 +162,14 @@ impl Loader {
     }
 
     /// Starts the entry's version if it does not run, or if its secrets have changed.
-    async fn renew(&mut self, entry: &mut Entry, opaque: &Opaque, policy: &Arc<Policy>) {
+    async fn renew(
+        &mut self,
+        entry: &mut Entry,
+        is_new: bool,
+        opaque: &Opaque,
+        policy: &Arc<Policy>,
+    ) {
+        entry.extension().inspect(|it| entry.journal.forgive(it.setup.now_ms()));
         let runs = entry.extension().filter(|_| entry.problem.is_none());
         let (failures, due) = self.retries.get(&entry.version).copied().unzip();
         if runs.is_some_and(|it| it.setup.spec.secrets.is_empty()) || due > Some(Instant::now()) {
@@ -190,7 +198,7 @@ impl Loader {
             Some(true) => "the previous version stays in force",
             None if is_awaited => "it is not in force yet",
             _ => {
-                if entry.running.is_none() || entry.problem.as_deref() == Some("") {
+                if is_new || entry.running.is_none() {
                     entry.running = Some(running(self.stand_in(entry, record)));
                 }
                 "its hooks fail until it loads"

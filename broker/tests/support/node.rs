@@ -127,9 +127,8 @@ impl Node {
     pub(crate) fn start(options: Options) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let pki = Pki::new(folder.path(), 1);
-        let files =
-            TlsFiles::new(Some(&pki.paths()), Some(&pki.cluster_paths()), "fleet-0").unwrap();
-        let tls = Arc::new(TlsStore::load(files).unwrap());
+        let files = TlsFiles::new(Some(&pki.paths()), Some(&pki.cluster_paths()), "fleet-0");
+        let tls = Arc::new(TlsStore::load(files.unwrap()).unwrap());
         let listeners = listeners(&options);
         let (hub, hub_queue) = mpsc::channel(options.hub_queue);
         let worker = |number| {

@@ -1,12 +1,5 @@
 //! Small extensions for tests, as WebAssembly text with some shorthand.
 //!
-//! ```
-//! let module = test_kit::guest::Module::new()
-//!     .hook("publish", "(call $write PAYLOAD (call $join 'from ' (call $get CLIENT_ID))) PASS")
-//!     .bytes();
-//! assert!(module.starts_with(b"\0asm"));
-//! ```
-//!
 //! | Shorthand | Meaning |
 //! |---|---|
 //! | `'text'` | Its pointer and its length. `\27` is the byte 0x27. |

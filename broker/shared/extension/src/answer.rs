@@ -66,7 +66,6 @@ pub(crate) fn read(setup: &Setup, event: &mut Event, returned: i32) -> Result<An
         Some(verdict) => return Err(format!("it returned {verdict}, which has no meaning here")),
         None => return Err(format!("it returned {returned}, which is no verdict")),
     };
-    event.keep();
     Ok(answer)
 }
 

@@ -23,6 +23,11 @@ impl Breaker {
         self.pauses > 0
     }
 
+    /// Whether its pause has ended long ago, and no call has come to try it.
+    pub(crate) const fn is_untried(&self, now: u64) -> bool {
+        self.is_paused() && now > self.until + PAUSE_MAX.as_millis() as u64
+    }
+
     /// Whether a call may begin; otherwise when to ask again. One client's failures pause only that
     /// client, so that no device can switch an extension off for the others.
     pub(crate) fn admit(&mut self, now: u64, client: Option<&[u8]>) -> Result<(), u64> {
@@ -71,6 +76,7 @@ mod tests {
         assert_eq!((breaker.admit(1_000, A), breaker.admit(1_000, B)), (Ok(()), Err(2_000)));
         assert_eq!(breaker.fail(1_500, A), Some(PAUSE_FIRST * 2));
         assert_eq!(breaker.admit(3_499, B), Err(3_500));
+        assert!(!breaker.is_untried(33_500) && breaker.is_untried(33_501));
     }
 
     #[test]

@@ -206,7 +206,7 @@ impl Event {
     }
 
     /// Keeps what the call has written. Reason and code were for its own answer.
-    pub(crate) fn keep(&mut self) {
+    pub fn keep(&mut self) {
         if let Some((values, _)) = self.before.take() {
             self.values.spans[Field::Reason as usize] = values.spans[Field::Reason as usize];
             self.values.numbers[Number::Code as usize] = NONE;

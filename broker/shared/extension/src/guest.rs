@@ -82,7 +82,8 @@ pub enum Step {
 pub struct Ending {
     /// Its answer, or the sentence that says how it has failed.
     pub answer: Result<Answer, String>,
-    /// What the broker is to do for it. A call that has failed has nothing.
+    /// What the broker is to do for it. A call that has failed has nothing. Whoever does it then
+    /// [keeps](Event::keep) the call's changes or [takes them back](Event::undo).
     pub deeds: Vec<Deed>,
 }
 
@@ -223,7 +224,10 @@ impl Guest {
                     let response = fetch(&request);
                     self.respond(*request, response);
                 }
-                Step::Ended(ending) => return ending,
+                Step::Ended(ending) => {
+                    event.keep();
+                    return ending;
+                }
             }
         }
     }
@@ -252,7 +256,12 @@ impl Guest {
         let host = self.instance.host();
         let deeds = std::mem::take(&mut host.deeds);
         match answer::read(&host.setup, event, verdict) {
-            Ok(answer) => Step::Ended(Ending { answer: Ok(answer), deeds }),
+            Ok(answer) => {
+                if deeds.is_empty() {
+                    event.keep();
+                }
+                Step::Ended(Ending { answer: Ok(answer), deeds })
+            }
             Err(why) => self.failed(event, &why),
         }
     }

@@ -48,6 +48,8 @@ pub(crate) type Arguments = [i64; ARGUMENTS_MAX];
 pub(crate) struct Memory<'a> {
     bytes: &'a mut [u8],
     touched: std::cell::Cell<u64>,
+    /// The most that one import may touch. It pays afterwards, so this bounds its time.
+    touched_max: u64,
 }
 
 impl Memory<'_> {
@@ -58,6 +60,9 @@ impl Memory<'_> {
             return Err(outside(start, length, self.bytes.len()));
         }
         self.touched.update(|bytes| bytes + length as u64);
+        if self.touched.get() > self.touched_max {
+            return Err(too_much(self.touched_max));
+        }
         Ok(start..start + length)
     }
 
@@ -91,6 +96,11 @@ fn outside(start: usize, length: usize, size: usize) -> Halt {
     Halt::Fault(format!(
         "it passed {length} bytes at {start}, which lie outside its memory of {size} bytes"
     ))
+}
+
+#[cold]
+fn too_much(max: u64) -> Halt {
+    Halt::Fault(format!("it passed more than {max} bytes to one function of the broker"))
 }
 
 fn field(number: i64) -> Result<Field, Halt> {
@@ -143,7 +153,8 @@ impl Host {
         arguments: &[i64; ARGUMENTS_MAX],
         memory: &mut [u8],
     ) -> Result<i64, Halt> {
-        let mut memory = Memory { bytes: memory, touched: 0.into() };
+        let touched_max = self.bytes_max() as u64;
+        let mut memory = Memory { bytes: memory, touched: 0.into(), touched_max };
         let [first, second, third, ..] = *arguments;
         let result = match import {
             Import::Read => self.read(field(first)?, second, third, &mut memory),
@@ -162,6 +173,12 @@ impl Host {
         };
         self.fuel += COPY_FUEL + memory.touched.get() / 8;
         result
+    }
+
+    /// The most bytes that one import takes, and that one call writes.
+    #[inline]
+    fn bytes_max(&self) -> usize {
+        self.setup.limits.packet_bytes_max.saturating_mul(4).clamp(2 << 20, 1 << 29)
     }
 
     /// Copies as much of a field as fits, and gives its whole length.
@@ -189,7 +206,7 @@ impl Host {
             return Err(Halt::Fault(format!("it wrote the {field}, which this hook can't change")));
         }
         // Earlier values stay in the buffer, and a list may be copied to its end.
-        let max = self.setup.limits.packet_bytes_max.saturating_mul(4).clamp(1 << 20, 1 << 29);
+        let max = self.bytes_max();
         let before = self.event.bytes();
         if self.event.open() + value.len() > max || before > 1 << 30 {
             return Err(Halt::Fault(format!("it wrote more than {max} bytes in one call")));

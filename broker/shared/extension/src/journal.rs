@@ -116,6 +116,13 @@ impl Journal {
         }
     }
 
+    /// Ends a pause that no call has come to end, so that an unused extension does not count as down.
+    pub fn forgive(&self, now_ms: u64) {
+        if self.is_failing() && lock(&self.notes).breaker.is_untried(now_ms) {
+            self.recover();
+        }
+    }
+
     pub(crate) fn fail(&self, now_ms: u64, client: Option<&[u8]>, why: &str) -> Option<Duration> {
         let mut notes = lock(&self.notes);
         self.is_failing.store(true, Relaxed);

@@ -37,9 +37,11 @@ impl Host {
                 let mut written = 0_u32;
                 for buffer in memory.get(second, third.clamp(0, BUFFERS_MAX) * 8)?.as_chunks().0 {
                     let place = u64::from_le_bytes(*buffer);
-                    let bytes = memory.get(place as i64, (place >> 32) as i64)?;
-                    written += self.print(first, bytes) as u32;
-                    if bytes.len() > LINE_BYTES_MAX {
+                    let length = (place >> 32) as usize;
+                    let bytes = memory.get(place as i64, length.min(LINE_BYTES_MAX) as i64)?;
+                    self.print(first, bytes);
+                    written += bytes.len() as u32;
+                    if length > LINE_BYTES_MAX {
                         break;
                     }
                 }
@@ -65,9 +67,8 @@ impl Host {
         Ok(SUCCESS)
     }
 
-    /// Takes the start of these bytes, and logs each line that they complete. Gives how many it took.
-    fn print(&mut self, file: i64, bytes: &[u8]) -> usize {
-        let bytes = &bytes[..bytes.len().min(LINE_BYTES_MAX)];
+    /// Logs each line that these bytes complete.
+    fn print(&mut self, file: i64, bytes: &[u8]) {
         if file == STDERR && self.complaint.len() < LINE_BYTES_MAX {
             self.complaint.extend_from_slice(bytes);
         }
@@ -84,7 +85,6 @@ impl Host {
                 self.line.clear();
             }
         }
-        bytes.len()
     }
 }
 

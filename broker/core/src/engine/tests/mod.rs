@@ -22,6 +22,7 @@ mod exchange;
 mod feeds;
 mod gate;
 mod handover;
+mod hooks;
 mod inspect;
 mod limits;
 mod listener;

@@ -1,0 +1,161 @@
+//! What waits for extensions. These hooks leave every ruling open, and the test gives them.
+
+use std::sync::{Arc, Mutex};
+
+use super::rig::*;
+use crate::codec::ReasonCode;
+use crate::codec::packet::*;
+use crate::engine::EngineConfig;
+use crate::gate::{Memory, Remark};
+use crate::hooks::*;
+use crate::types::{ConnectionId, QoS};
+
+/// It sees the topics below `in/` as they enter, and those below `out/` as they leave.
+#[derive(Debug, Clone, Default)]
+struct Open(Arc<Mutex<Vec<Ticket>>>);
+
+impl Hooks for Open {
+    fn interest(&self) -> Interest {
+        Interest { deliver: vec!["out/#".into()], ..Interest::default() }
+    }
+
+    fn sees(&self, topic: &str) -> bool {
+        topic.starts_with("in/")
+    }
+
+    fn ask(&mut self, question: &Question<'_>, _: Option<&mut Memory>) -> (Option<Ruling>, u64) {
+        match question.subject {
+            Subject::Deliver(Publish { payload: b"heavy", .. }) => (Some(Ruling::Pass), 200_000),
+            _ => {
+                self.0.lock().unwrap().push(question.ticket);
+                (None, 1)
+            }
+        }
+    }
+}
+
+impl Open {
+    fn tickets(&self) -> Vec<Ticket> {
+        std::mem::take(&mut self.0.lock().unwrap())
+    }
+
+    /// Answers the one question that is open.
+    fn rule(&self, rig: &mut Rig, ruling: Ruling) {
+        let [ticket] = self.tickets()[..] else { panic!("not exactly one question is open") };
+        rule(rig, ticket, ruling);
+    }
+}
+
+fn rule(rig: &mut Rig, ticket: Ticket, ruling: Ruling) {
+    rig.engine.ruled(rig.now, ticket, ruling);
+    rig.settle();
+}
+
+fn refused(is_transient: bool) -> Ruling {
+    let code = ReasonCode::ImplementationSpecificError;
+    Ruling::Refused(Box::new(Remark { text: "no".into(), code, is_transient }))
+}
+
+/// Adds the hooks, a subscriber to everything, and a publisher.
+fn hooked(mut rig: Rig) -> (Rig, Open, ConnectionId, ConnectionId) {
+    let open = Open::default();
+    rig.engine.set_hooks(Some(Box::new(open.clone())));
+    let (to, from) = (rig.client("to"), rig.client("from"));
+    rig.subscribe(to, "#", ExactlyOnce);
+    (rig, open, to, from)
+}
+
+fn send(rig: &mut Rig, from: ConnectionId, topic: &str, qos: QoS, id: u16) {
+    rig.send(from, &Packet::Publish(publish(topic, qos, id, "x")));
+}
+
+/// The topics of what a client has got.
+fn topics(rig: &mut Rig, to: ConnectionId) -> String {
+    let packets = rig.received(to);
+    let words = packets.iter().flat_map(|packet| packet.split(' '));
+    words.filter(|word| word.contains('/')).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_ruling_counts_for_its_own_packet_also_when_the_extension_is_gone() {
+    let (mut rig, open, to, from) = hooked(Rig::new());
+    (1..=2).for_each(|id| send(&mut rig, from, &format!("in/{id}"), AtLeastOnce, id));
+    let [first] = open.tickets()[..] else { panic!() };
+    rig.engine.set_hooks(None);
+    rule(&mut rig, first, refused(false));
+    rig.engine.set_hooks(Some(Box::new(open.clone())));
+    (3..=4).for_each(|id| send(&mut rig, from, &format!("in/{id}"), AtLeastOnce, id));
+    open.rule(&mut rig, Ruling::Pass);
+    open.rule(&mut rig, refused(false));
+    assert_eq!(rig.received(from), ["PUBACK #1", "PUBACK #2", "PUBACK #3", "PUBACK #4 0x83"]);
+    assert_eq!(topics(&mut rig, to), "in/1 in/2 in/3");
+    assert_eq!(rig.engine.counters().publishes_received[1], 4);
+}
+
+#[test]
+fn a_late_ruling_does_nothing_to_the_next_connection_in_the_slot() {
+    let (mut rig, open, to, from) = hooked(Rig::new());
+    send(&mut rig, from, "in/old", AtMostOnce, 0);
+    let [late] = open.tickets()[..] else { panic!() };
+    rig.lose(from);
+    let next = rig.client("next");
+    send(&mut rig, next, "in/new", AtMostOnce, 0);
+    rule(&mut rig, late, Ruling::Pass);
+    assert_eq!(topics(&mut rig, to), "");
+    open.rule(&mut rig, Ruling::Pass);
+    assert_eq!(topics(&mut rig, to), "in/new");
+}
+
+#[test]
+fn wills_keep_their_order_whichever_ruling_comes_first() {
+    let (mut rig, open, to, _) = hooked(Rig::new());
+    for topic in ["in/1", "in/2", "in/3"] {
+        let client = rig.connect(Connect { will: Some(will(topic, 0)), ..connect("gone") });
+        rig.lose(client);
+    }
+    let [first, second, third] = open.tickets()[..] else { panic!() };
+    rule(&mut rig, third, Ruling::Pass);
+    rule(&mut rig, second, refused(false));
+    assert_eq!((topics(&mut rig, to), rig.engine.holds_due()), (String::new(), true));
+    rule(&mut rig, first, Ruling::Pass);
+    assert_eq!((topics(&mut rig, to), rig.engine.holds_due()), ("in/1 in/3".to_owned(), false));
+}
+
+#[test]
+fn a_promised_delivery_stays_first_until_the_extension_has_looked_at_it() {
+    let (mut rig, open, to, from) = hooked(Rig::new());
+    send(&mut rig, from, "out/0", AtMostOnce, 0);
+    send(&mut rig, from, "out/1", AtLeastOnce, 1);
+    send(&mut rig, from, "plain/2", AtMostOnce, 0);
+    (0..3).for_each(|_| open.rule(&mut rig, refused(true)));
+    assert_eq!(topics(&mut rig, to), "");
+    open.rule(&mut rig, Ruling::Pass);
+    assert_eq!(topics(&mut rig, to), "out/1 plain/2");
+    assert_eq!(rig.engine.counters().dropped.extension_refused, 1);
+}
+
+#[test]
+fn held_deliveries_keep_to_the_limit_of_the_output() {
+    let config = EngineConfig::default().with(|it| it.mqtt.output_bytes_max = 4_096);
+    let (mut rig, open, to, from) = hooked(Rig::with(config, open_policy()));
+    (0..1_000).for_each(|_| send(&mut rig, from, "out/0", AtMostOnce, 0));
+    send(&mut rig, from, "out/kept", AtLeastOnce, 1);
+    let counters = *rig.engine.counters();
+    assert!(counters.dropped.slow_consumer > 900 && counters.queued_messages == 1, "{counters:?}");
+    (counters.dropped.slow_consumer..1_000).for_each(|_| open.rule(&mut rig, refused(false)));
+    open.rule(&mut rig, Ruling::Pass);
+    assert_eq!(topics(&mut rig, to), "out/kept");
+}
+
+#[test]
+fn a_message_to_many_receivers_takes_several_passes() {
+    let (mut rig, _, _, from) = hooked(Rig::new());
+    for number in 1..30 {
+        let client = rig.client(&format!("c{number}"));
+        rig.subscribe(client, "#", AtMostOnce);
+    }
+    rig.send(from, &Packet::Publish(publish("out/a", AtMostOnce, 0, "heavy")));
+    assert_eq!(rig.engine.counters().publishes_sent[0], 3);
+    rig.wait(1);
+    assert_eq!(rig.engine.counters().publishes_sent[0], 30);
+}
