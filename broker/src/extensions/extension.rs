@@ -47,7 +47,7 @@ pub(crate) struct Extension {
     pub(super) program: Option<(Arc<dyn Program>, String)>,
     pub(super) platform: Arc<Platform>,
     /// One for each instance that there may be.
-    pub(super) slots: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     waiting: Semaphore,
     idle: Mutex<Vec<Guest>>,
     web: Web,
@@ -160,8 +160,8 @@ impl Extension {
             journal.skip();
             return None;
         }
-        let is_paused = journal.is_failing()
-            && journal.admit(self.setup.now_ms(), event.get(Field::ClientId)).is_err();
+        let is_paused =
+            journal.is_failing(event.hook()) && !journal.admit(self.setup.now_ms(), event);
         (!is_paused).then(|| Begun { at: Instant::now(), running: None })
     }
 
@@ -172,23 +172,31 @@ impl Extension {
         Some(Lease { guest, extension: Arc::clone(self), _slot: slot })
     }
 
-    /// Waits for an instance, or starts one.
-    pub(super) async fn lease(self: &Arc<Self>) -> Result<Lease, String> {
-        let slot = {
-            let _place =
-                self.waiting.try_acquire().map_err(|_| "too many calls wait for an instance")?;
-            Arc::clone(&self.slots).acquire_owned().await.map_err(|error| error.to_string())?
-        };
-        let guest = lock(&self.idle).pop();
-        let mut lease = Lease { guest, extension: Arc::clone(self), _slot: slot };
-        if let (None, Some((program, _))) = (&lease.guest, &self.program) {
-            lease.guest = Some(Guest::new(&**program, Arc::clone(&self.setup))?);
-            self.drive(&mut lease, &mut Event::new(Hook::Start), Step::Needs(0)).await.answer?;
-        }
-        Ok(lease)
+    /// Waits for a place among the instances, within the time limit. The lease may be empty.
+    async fn lease(self: &Arc<Self>) -> Option<Lease> {
+        let _place = self.waiting.try_acquire().ok()?;
+        let slot =
+            timeout(self.timeout(), Arc::clone(&self.slots).acquire_owned()).await.ok()?.ok()?;
+        Some(Lease { guest: lock(&self.idle).pop(), extension: Arc::clone(self), _slot: slot })
     }
 
-    pub(super) fn timeout(&self) -> Duration {
+    /// Starts an instance, unless the lease has one.
+    async fn fill(&self, lease: &mut Lease) -> Result<(), String> {
+        if let (None, Some((program, _))) = (&lease.guest, &self.program) {
+            lease.guest = Some(Guest::new(&**program, Arc::clone(&self.setup))?);
+            self.drive(lease, &mut Event::new(Hook::Start), Step::Needs(0)).await.answer?;
+        }
+        Ok(())
+    }
+
+    /// Starts the first instance.
+    pub(super) async fn start(self: Arc<Self>) -> Result<Arc<Self>, String> {
+        let mut lease = self.lease().await.ok_or("it has no instance")?;
+        let started = timeout(self.timeout(), self.fill(&mut lease)).await;
+        started.unwrap_or_else(|_| Err(self.late(Hook::Start))).map(|()| self)
+    }
+
+    fn timeout(&self) -> Duration {
         Duration::from_millis(self.setup.spec.limits.timeout_ms.into())
     }
 
@@ -220,21 +228,30 @@ impl Extension {
         event: &mut Box<Event>,
         begun: Option<Begun>,
     ) -> Outcome {
-        let Some(Begun { at, running }) = begun.or_else(|| self.admit(event)) else {
+        let Some(Begun { mut at, mut running }) = begun.or_else(|| self.admit(event)) else {
             return Outcome::Unavailable;
         };
-        let (mut lease, step) = running.unzip();
+        if running.is_none() {
+            (running, at) = (self.lease().await.map(|it| (it, Step::Needs(0))), Instant::now());
+        }
+        let Some((mut lease, step)) = running else {
+            // Other calls are to blame, so this one leads to no pause.
+            self.setup.journal.skip();
+            self.setup.hint(
+                "calls are left out, because no instance is free in time: make it quicker, or raise \
+                 its concurrency",
+            );
+            return Outcome::Unavailable;
+        };
         let run = async {
-            let lease = match &mut lease {
-                Some(lease) => lease,
-                none => none.insert(self.lease().await?),
-            };
-            Ok(self.drive(lease, event, step.unwrap_or(Step::Needs(0))).await)
+            self.fill(&mut lease).await?;
+            Ok(self.drive(&mut lease, event, step).await)
         };
         let ending =
             timeout(self.timeout(), run).await.unwrap_or_else(|_| Err(self.late(event.hook())));
         // Its messages may have to pass other extensions, so it keeps no instance while it waits for them.
-        let fuel = lease.map_or(0, |lease| lease.fuel());
+        let fuel = lease.fuel();
+        drop(lease);
         let (answer, is_transient) = match ending {
             Ok(Ending { answer, deeds }) => {
                 match timeout(self.timeout(), self.act(event, deeds)).await {
@@ -256,10 +273,10 @@ impl Extension {
         }
     }
 
-    pub(super) fn late(&self, hook: Hook) -> String {
+    fn late(&self, hook: Hook) -> String {
         let millis = self.setup.spec.limits.timeout_ms;
         format!(
-            "{hook} failed: it did not end within {millis} ms: make it quicker, or raise its time limit or its concurrency"
+            "{hook} failed: it did not end within {millis} ms: make it quicker, or raise its time limit"
         )
     }
 
@@ -276,11 +293,11 @@ impl Extension {
         journal.count(stripe, at.elapsed().as_nanos() as u64, fuel, is_refusal);
         match answer {
             Ok(answer) => {
-                journal.recover();
+                journal.recover(event.hook());
                 Outcome::Answered(answer)
             }
             Err(why) => {
-                self.setup.fail(event.get(Field::ClientId), &why);
+                self.setup.fail(event, &why);
                 Outcome::Failed
             }
         }

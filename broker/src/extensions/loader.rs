@@ -181,7 +181,7 @@ impl Loader {
             Ok(Some(extension)) => {
                 tracing::info!(extension = entry.name, "an extension runs on this broker");
                 self.retries.remove(&entry.version);
-                entry.journal.recover();
+                Hook::ALL.iter().for_each(|hook| entry.journal.recover(*hook));
                 return (entry.running, entry.problem) = (Some(running(extension)), None);
             }
             Err(Obstacle::Files(why)) => (why, true),
@@ -245,11 +245,7 @@ impl Loader {
         let (hooks, program) = (program.hooks(), Some((program, module.sha256.clone())));
         let setup = Setup { secrets, ..self.setup(entry, spec.clone()) };
         let extension = Extension::new(setup, hooks, program, &self.platform, count);
-        let first = async move {
-            let lease = timeout(extension.timeout(), extension.lease()).await;
-            lease.unwrap_or_else(|_| Err(extension.late(Hook::Start))).map(|_| Some(extension))
-        };
-        threads.spawn(first).await.map_err(lost)?.map_err(Obstacle::Module)
+        threads.spawn(extension.start()).await.map_err(lost)?.map(Some).map_err(Obstacle::Module)
     }
 
     /// Fails at the record's hooks. If nobody can tell those, it refuses all messages.

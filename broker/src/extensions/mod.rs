@@ -22,7 +22,9 @@ use std::sync::Arc;
 use broker_cluster::feeds::{Gates, Judge};
 use broker_cluster::meta::MetaGroup;
 use broker_core::feed::FeedError;
-use broker_extension::{Event, Hook, Program};
+use broker_extension::{Event, Hook};
+#[cfg(feature = "extensions")]
+use broker_wasm::load as compile;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
 pub(crate) use chain::Conclusion;
@@ -110,16 +112,7 @@ impl InForce {
     }
 }
 
-/// Checks and compiles a module.
-#[cfg(feature = "extensions")]
-fn compile(module: &[u8]) -> Result<Arc<dyn Program>, String> {
-    // Every broker compiles the same record, also at its start. A panic would end them all.
-    std::panic::catch_unwind(|| broker_wasm::load(module)).unwrap_or_else(|panic| {
-        Err(format!("its compiler has panicked: {}", broker_process::vital::panic_message(&*panic)))
-    })
-}
-
 #[cfg(not(feature = "extensions"))]
-fn compile(_: &[u8]) -> Result<Arc<dyn Program>, String> {
+fn compile(_: &[u8]) -> Result<Arc<dyn broker_extension::Program>, String> {
     Err("this broker is built without extensions: build it with the feature extensions".into())
 }

@@ -14,7 +14,7 @@ use broker_core::codec::DecodeLimits;
 use broker_extension::Outside;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 
 use super::Disconnection;
 use super::outlet::Outlet;
@@ -42,6 +42,8 @@ pub(super) struct Platform {
     pub(super) threads: Handle,
     pub(super) outlet: Outlet,
     pub(super) disconnects: mpsc::Sender<Disconnection>,
+    /// Trials take turns, since each has an instance and a thread of its own.
+    pub(super) trials: Arc<Mutex<()>>,
     retained: Arc<RetainedStore>,
     /// One moment by both clocks, in Unix nanoseconds.
     origin: (Instant, u64),
@@ -61,7 +63,8 @@ impl Platform {
         let outlet = Outlet::start(&threads, site.feeds.clone());
         let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let origin = (Instant::now(), unix.as_nanos() as u64);
-        Ok(Self { retained: site.meta.retained(), site, threads, outlet, disconnects, origin })
+        let (retained, trials) = (site.meta.retained(), Arc::default());
+        Ok(Self { site, threads, outlet, disconnects, trials, retained, origin })
     }
 
     /// What an extension's message must keep to.
@@ -75,19 +78,19 @@ impl Platform {
     }
 }
 
-/// The instances of an extension. Each worker may keep one, so there is at least one more. The others may
-/// take a quarter of the `budget`.
+/// The instances of an extension. Each worker may keep one, so there is at least one more. Those must
+/// fit into half of the `budget`. There are further ones as long as all fit into a quarter.
 pub(super) fn instances(
     limits: &ExtensionLimits,
     workers: usize,
     budget: Option<u64>,
 ) -> Result<usize, String> {
     let fit = budget.map_or(usize::MAX, |bytes| (bytes / u64::from(limits.memory_bytes)) as usize);
-    if fit <= workers {
+    if fit / 2 <= workers {
         let (count, mib) = (workers + 1, limits.memory_bytes >> 20);
         return Err(format!(
-            "{count} instances of {mib} MiB don't fit into the broker's memory: lower the extension's \
-             limit of memory, or give the broker more"
+            "{count} instances of {mib} MiB don't fit into half of the broker's memory: lower the \
+             extension's limit of memory, or give the broker more"
         ));
     }
     Ok((fit / 4).clamp(workers + 1, workers + limits.concurrency as usize))
@@ -129,6 +132,6 @@ impl Outside for Platform {
 #[test]
 fn instances_keep_to_a_quarter_of_the_memory_and_outnumber_the_workers() {
     let count = |mib: u64| instances(&ExtensionLimits::DEFAULT, 2, Some(mib << 20));
-    assert_eq!([count(4_096), count(256), count(48)], [Ok(10), Ok(4), Ok(3)]);
-    assert!(count(47).unwrap_err().starts_with("3 instances of 16 MiB don't fit"));
+    assert_eq!([count(4_096), count(256), count(96)], [Ok(10), Ok(4), Ok(3)]);
+    assert!(count(95).unwrap_err().starts_with("3 instances of 16 MiB don't fit"));
 }

@@ -37,13 +37,10 @@ impl InForce {
                 continue;
             }
             let tried = Arc::clone(extension);
-            // It counts as one of the extension's instances.
-            let slots = Some(Arc::clone(&tried.slots)).filter(|_| tried.program.is_some());
-            let slot =
-                futures::future::OptionFuture::from(slots.map(|it| it.acquire_owned())).await;
+            let turn = Arc::clone(&chain.platform.trials).lock_owned().await;
             let trial = chain.platform.threads.spawn_blocking(move || {
                 let result = try_one(&tried, &mut event);
-                drop(slot);
+                drop(turn);
                 (event, result)
             });
             let Ok((after, (words, outcome))) = trial.await else { return (said, None) };

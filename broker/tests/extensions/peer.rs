@@ -44,7 +44,7 @@ pub(super) fn shown(publish: &Publish<'_>) -> String {
     format!("{} {}", publish.topic, String::from_utf8_lossy(publish.payload))
 }
 
-fn reply_of(packet: &Packet<'_>) -> Reply {
+pub(super) fn reply_of(packet: &Packet<'_>) -> Reply {
     let (code, reason) = match packet {
         Packet::ConnAck(it) => (it.reason_code, it.properties.reason_string),
         Packet::PubAck(it) | Packet::PubRec(it) | Packet::PubComp(it) => {

@@ -1,9 +1,12 @@
 //! A hook that waits holds back its own connection, and no worker.
 
+use std::collections::BTreeSet;
+
+use broker_core::codec::packet::Packet;
 use mqtt_client::{Options, request};
 use test_kit::guest::{Module, cases, hook};
 
-use super::peer::{Peer, reply};
+use super::peer::{Peer, reply, reply_of, shown};
 use super::{Rig, Service};
 
 /// Replaces the payload `ask` with the service's answer.
@@ -75,13 +78,18 @@ fn connect_and_subscribe_wait_before_the_packets_behind_them_and_nobody_waits_fo
     slow.begin(&Options::new("slow"));
     slow.ask_for(&["t"]);
     slow.send("t", "own", 0);
-    for (name, code) in [("connect", 0), ("subscribe", 2)] {
+    for name in ["connect", "subscribe"] {
         let held = service.asked(name);
         rig.reader("other", "x").assert_quiet();
         held.answer(200, "");
-        assert_eq!(slow.reply(), reply(code, ""));
     }
-    assert_eq!(slow.message(), "t own");
+    assert_eq!(slow.reply(), reply(0, ""));
+    // A message may come before the SUBACK of its subscription.
+    let mut next = || match slow.packet() {
+        Packet::Publish(publish) => shown(&publish),
+        other => format!("SUBACK {}", reply_of(&other).0),
+    };
+    assert_eq!(BTreeSet::from([next(), next()]), ["SUBACK 2".into(), "t own".into()].into());
     std::thread::scope(|scope| {
         scope.spawn(|| service.asked("unsubscribe").answer(403, ""));
         assert_eq!(slow.unsubscribe("t").0, 0x87);

@@ -38,7 +38,7 @@ pub const IMPORTS: [(&str, &str); 3] = [
     ("env", "abort:iiii:"),
     (
         "wasi_snapshot_preview1",
-        "clock_time_get:iIi:i random_get:ii:i fd_write:iiii:i proc_exit:i: args_sizes_get:ii:i \
+        "clock_time_get:iIi:i random_get:ii:i fd_write:iiii:i fd_fdstat_get:ii:i proc_exit:i: args_sizes_get:ii:i \
          args_get:ii:i environ_sizes_get:ii:i environ_get:ii:i poll_oneoff:iiii:i sched_yield::i",
     ),
 ];

@@ -12,6 +12,8 @@ use crate::types::{ConnectionId, Millis, PacketId, SubscriptionId};
 
 /// The reasons that one connection keeps for answers that are still to be sent. The oldest goes.
 const REMARKS_MAX: usize = 16;
+/// Bounds the copies of a large message with many receivers. Further receivers wait.
+const SHOWN_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug, Default)]
 pub(crate) struct Hooked {
@@ -21,6 +23,8 @@ pub(crate) struct Hooked {
     pub(crate) ready: VecDeque<ConnectionId>,
     /// The held messages of all connections.
     pub(crate) held: usize,
+    /// The bytes of those that the hooks have a copy of, until they rule.
+    pub(crate) shown_bytes: usize,
     /// When the last of them came.
     pub(crate) now: Millis,
     /// The work for held messages since the last round of turns.
@@ -37,6 +41,8 @@ pub(crate) struct HookedClient {
     pub(crate) decision: Option<Box<Decision>>,
     /// Messages for the client, in order. They have their place in its window already.
     pub(crate) held: VecDeque<Held>,
+    /// Its share of [`Hooked::shown_bytes`].
+    pub(crate) shown_bytes: usize,
     /// The Reason Strings of answers, by Packet Identifier. CONNACK and DISCONNECT have none.
     remarks: VecDeque<(Option<PacketId>, String)>,
 }
@@ -50,6 +56,21 @@ pub(crate) struct Held {
     pub(crate) share: Option<Arc<str>>,
     /// Whether a hook wants it. Otherwise it only keeps its place.
     pub(crate) is_hooked: bool,
+}
+
+impl Hooked {
+    /// Whether a held message can be shown to the hooks now.
+    pub(crate) fn has_ready(&self) -> bool {
+        !self.ready.is_empty() && self.shown_bytes < SHOWN_BYTES_MAX
+    }
+
+    /// Notes the bytes that the hooks have of a connection's first message.
+    pub(crate) fn set_shown(&mut self, slot: ConnectionSlot, bytes: usize) {
+        if let Some(client) = self.clients.get_mut(&slot) {
+            self.shown_bytes += bytes;
+            self.shown_bytes -= std::mem::replace(&mut client.shown_bytes, bytes);
+        }
+    }
 }
 
 impl Held {

@@ -348,7 +348,7 @@ impl Connections {
 
     /// Bytes in buffers of connections. Costs a pass over all of them.
     pub(crate) fn buffered_bytes(&self) -> u64 {
-        let bytes = |state: &Connection| state.input.capacity() + state.output.len();
+        let bytes = |state: &Connection| state.input.capacity() + state.owed_bytes();
         self.slots.iter().map(|(_, state)| bytes(state) as u64).sum()
     }
 

@@ -207,8 +207,9 @@ impl Engine {
     /// Publishes what is due.
     pub(super) fn publish_delayed(&mut self, now: Millis) {
         for _ in 0..PASS_MESSAGES_MAX {
+            let has_room = self.takes_due();
             let Some(entry) = self.delayed.messages.first_entry() else { return };
-            if entry.key().0 > now {
+            if entry.key().0 > now || !has_room {
                 return;
             }
             let held = entry.remove();

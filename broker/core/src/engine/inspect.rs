@@ -216,7 +216,7 @@ fn describe(
         idle_seconds: now.since(connection.last_received) / 1_000,
         in_flight: session.in_flight.unacknowledged() as u64,
         in_flight_max: connection.send_window,
-        unsent_bytes: connection.output.len() as u64,
+        unsent_bytes: connection.owed_bytes() as u64,
         counters: ClientCounters {
             messages_in: connection.counts.received,
             messages_out: connection.counts.sent,

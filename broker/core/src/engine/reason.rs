@@ -94,7 +94,9 @@ impl Fault {
             Self::Banned { kind, until, .. } => Some(banned(*kind, *until).into()),
             Self::Login(end) => Some(end.text().into()),
             Self::Moved => Some("the brokers even out their load: connect again".into()),
-            Self::Administrator => Some("an administrator or an extension disconnected this client".into()),
+            Self::Administrator => {
+                Some("an administrator or an extension disconnected this client".into())
+            }
         }
     }
 }

@@ -131,7 +131,7 @@ impl Rehearsal<'_> {
         qos: QoS,
     ) -> Fate {
         let (config, window) = (self.deliveries.config, connection.send_window);
-        let is_behind = connection.output.len() > config.mqtt.output_bytes_max as usize;
+        let is_behind = connection.owed_bytes() > config.mqtt.output_bytes_max as usize;
         if qos == QoS::AtMostOnce {
             return if is_behind { Fate::SlowConsumer } else { Fate::Sent };
         }

@@ -45,7 +45,7 @@ impl Engine {
             self.searches.next(),
             self.next_turn(),
             self.newcomers.next(),
-            self.delayed.next(),
+            self.delayed.next().filter(|_| self.takes_due()),
             self.durable.next_lost(),
         ];
         self.timers.next().into_iter().chain(others.into_iter().flatten()).min()

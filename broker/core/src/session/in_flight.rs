@@ -269,6 +269,12 @@ impl InFlight {
         }
     }
 
+    /// Whether the client owes PUBACK or PUBREC for this identifier.
+    pub(crate) fn is_unanswered(&self, packet_id: PacketId) -> bool {
+        let awaits = self.place(packet_id).map(|at| self.entries[at].awaits);
+        matches!(awaits, Some(Awaits::PubAck | Awaits::PubRec))
+    }
+
     /// PUBACK.
     pub(crate) fn acknowledge(&mut self, packet_id: PacketId) -> Result<(), AckError> {
         self.finish(packet_id, Awaits::PubAck)

@@ -1,6 +1,10 @@
-//! Pauses an extension that keeps failing, and lets one call try it again.
+//! Pauses a hook that keeps failing, and lets one call try it again.
 
+use std::borrow::Cow;
 use std::time::Duration;
+
+use crate::abi::{Field, Hook};
+use crate::event::Event;
 
 /// Failures in a row before the first pause.
 const FAILURES_MAX: u32 = 5;
@@ -14,8 +18,19 @@ pub(crate) struct Breaker {
     pauses: u32,
     /// No call begins before this time, in milliseconds.
     until: u64,
-    /// The client that has caused all of the failures, if it is only one.
+    /// The [`cause`] of all of the failures, if it is only one.
     culprit: Option<Box<[u8]>>,
+}
+
+/// Who is to blame if a call fails.
+pub(crate) fn cause(event: &Event) -> Option<Cow<'_, [u8]>> {
+    match (event.hook(), event.address) {
+        // The receivers of a message have not chosen it.
+        (Hook::Deliver, _) => event.get(Field::Topic).map(Cow::from),
+        // Anybody can make up client identifiers.
+        (Hook::Authenticate, Some(address)) => Some(address.ip().to_string().into_bytes().into()),
+        _ => event.get(Field::ClientId).map(Cow::from),
+    }
 }
 
 impl Breaker {
@@ -28,27 +43,27 @@ impl Breaker {
         self.is_paused() && now > self.until + PAUSE_MAX.as_millis() as u64
     }
 
-    /// Whether a call may begin; otherwise when to ask again. One client's failures pause only that
-    /// client, so that no device can switch an extension off for the others.
-    pub(crate) fn admit(&mut self, now: u64, client: Option<&[u8]>) -> Result<(), u64> {
-        let is_innocent = self.culprit.is_some() && self.culprit.as_deref() != client;
+    /// Whether a call may begin. The failures of one cause pause only that cause, so that no device can
+    /// switch an extension off for the others.
+    pub(crate) fn admit(&mut self, now: u64, cause: Option<&[u8]>) -> bool {
+        let is_innocent = self.culprit.is_some() && self.culprit.as_deref() != cause;
         if !self.is_paused() || is_innocent {
-            return Ok(());
+            return true;
         }
         if now < self.until {
-            return Err(self.until);
+            return false;
         }
         // This call is the trial. The others wait for its end.
         self.until = now + PAUSE_FIRST.as_millis() as u64;
         self.failures = FAILURES_MAX - 1;
-        Ok(())
+        true
     }
 
     /// Notes a failure, and gives the pause that it begins. Calls that were under way prolong none.
-    pub(crate) fn fail(&mut self, now: u64, client: Option<&[u8]>) -> Option<Duration> {
+    pub(crate) fn fail(&mut self, now: u64, cause: Option<&[u8]>) -> Option<Duration> {
         if self.failures == 0 {
-            self.culprit = client.map(Box::from);
-        } else if self.culprit.as_deref() != client {
+            self.culprit = cause.map(Box::from);
+        } else if self.culprit.as_deref() != cause {
             self.culprit = None;
         }
         self.failures = self.failures.saturating_add(1);
@@ -72,10 +87,10 @@ mod tests {
         let mut breaker = Breaker::default();
         let pauses: Vec<_> = [A, B, A, B, A, B].map(|client| breaker.fail(0, client)).into();
         assert_eq!(pauses, [None, None, None, None, Some(PAUSE_FIRST), None]);
-        assert_eq!((breaker.admit(999, A), breaker.admit(999, None)), (Err(1_000), Err(1_000)));
-        assert_eq!((breaker.admit(1_000, A), breaker.admit(1_000, B)), (Ok(()), Err(2_000)));
+        assert_eq!((breaker.admit(999, A), breaker.admit(999, None)), (false, false));
+        assert_eq!((breaker.admit(1_000, A), breaker.admit(1_000, B)), (true, false));
         assert_eq!(breaker.fail(1_500, A), Some(PAUSE_FIRST * 2));
-        assert_eq!(breaker.admit(3_499, B), Err(3_500));
+        assert!(!breaker.admit(3_499, B));
         assert!(!breaker.is_untried(33_500) && breaker.is_untried(33_501));
     }
 
@@ -83,8 +98,29 @@ mod tests {
     fn the_failures_of_one_client_pause_no_other() {
         let mut breaker = Breaker::default();
         (0..5).for_each(|_| _ = breaker.fail(0, A));
-        assert_eq!((breaker.admit(1, A), breaker.admit(1, B)), (Err(1_000), Ok(())));
+        assert_eq!((breaker.admit(1, A), breaker.admit(1, B)), (false, true));
         breaker.fail(2, B);
-        assert_eq!(breaker.admit(3, Some(b"c")), Err(1_000));
+        assert!(!breaker.admit(3, Some(b"c")));
+    }
+
+    #[test]
+    fn a_pause_is_for_one_hook_and_blames_whoever_has_chosen_its_input() {
+        let event = |hook, client_id: usize, place: u8| {
+            let mut event = Event::new(hook);
+            event.set(Field::ClientId, Some(&client_id.to_string()));
+            event.set(Field::Topic, Some(&place.to_string()));
+            event.address = Some(([10, 0, 0, place], client_id as u16).into());
+            event
+        };
+        for (hook, is_other_admitted) in
+            [(Hook::Deliver, true), (Hook::Authenticate, true), (Hook::Subscribe, false)]
+        {
+            let journal = crate::Journal::default();
+            (0..5).for_each(|client_id| _ = journal.fail(0, &event(hook, client_id, 1), "no"));
+            assert!(journal.admit(1, &event(Hook::Publish, 0, 1)));
+            journal.recover(Hook::Publish);
+            assert!(!journal.admit(1, &event(hook, 7, 1)), "{hook}");
+            assert_eq!(journal.admit(1, &event(hook, 7, 2)), is_other_admitted, "{hook}");
+        }
     }
 }

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use broker_admin_api::{ExtensionLevel, ExtensionLine, ExtensionTally, IntegrationError};
 
-use crate::breaker::Breaker;
+use crate::abi::Hook;
+use crate::breaker::{Breaker, cause};
+use crate::event::Event;
 use crate::one_line;
 use crate::store::Store;
 
@@ -34,15 +36,15 @@ struct Stripe {
 #[derive(Debug, Default)]
 pub struct Journal {
     stripes: [Stripe; 16],
-    /// Whether the last call has failed.
-    is_failing: AtomicBool,
+    /// Whether the last call of each hook has failed.
+    is_failing: [AtomicBool; Hook::ALL.len()],
     notes: Mutex<Notes>,
     store: Mutex<Store>,
 }
 
 #[derive(Debug, Default)]
 struct Notes {
-    breaker: Breaker,
+    breakers: [Breaker; Hook::ALL.len()],
     failures: u64,
     skipped: u64,
     last_error: Option<IntegrationError>,
@@ -56,37 +58,23 @@ struct Notes {
     metrics: BTreeMap<String, i64>,
 }
 
-/// Why a call does not begin.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Pause {
-    /// When to ask again, in Unix milliseconds.
-    pub until_ms: u64,
-    /// The last failure.
-    pub why: String,
-}
-
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Journal {
-    /// Whether the last call has failed. Only then need [`Self::admit`] be asked.
+    /// Whether the hook's last call has failed. Only then need [`Self::admit`] be asked.
     #[inline]
-    pub fn is_failing(&self) -> bool {
-        self.is_failing.load(Relaxed)
+    pub fn is_failing(&self, hook: Hook) -> bool {
+        self.is_failing[hook as usize].load(Relaxed)
     }
 
-    /// Whether a call for this client may begin. One that may not is counted.
-    ///
-    /// # Errors
-    /// The extension is paused.
-    pub fn admit(&self, now_ms: u64, client: Option<&[u8]>) -> Result<(), Pause> {
-        let mut notes = lock(&self.notes);
-        notes.breaker.admit(now_ms, client).map_err(|until_ms| {
-            notes.skipped += 1;
-            let why = notes.last_error.as_ref().map(|error| error.message.clone());
-            Pause { until_ms, why: why.unwrap_or_default() }
-        })
+    /// Whether the event's call may begin. One that finds its hook paused is counted.
+    pub fn admit(&self, now_ms: u64, event: &Event) -> bool {
+        let (cause, mut notes) = (cause(event), lock(&self.notes));
+        let is_admitted = notes.breakers[event.hook() as usize].admit(now_ms, cause.as_deref());
+        notes.skipped += u64::from(!is_admitted);
+        is_admitted
     }
 
     /// Counts a call that was left out for another reason than a pause.
@@ -106,30 +94,30 @@ impl Journal {
         }
     }
 
-    /// Ends a row of failures, and its pause.
+    /// Ends the hook's row of failures, and its pause.
     #[inline]
-    pub fn recover(&self) {
-        if self.is_failing() {
+    pub fn recover(&self, hook: Hook) {
+        if self.is_failing(hook) {
             let mut notes = lock(&self.notes);
-            notes.breaker = Breaker::default();
-            self.is_failing.store(false, Relaxed);
+            notes.breakers[hook as usize] = Breaker::default();
+            self.is_failing[hook as usize].store(false, Relaxed);
         }
     }
 
-    /// Ends a pause that no call has come to end, so that an unused extension does not count as down.
+    /// Ends the pauses that no call has come to end, so that an unused extension does not count as down.
     pub fn forgive(&self, now_ms: u64) {
-        if self.is_failing() && lock(&self.notes).breaker.is_untried(now_ms) {
-            self.recover();
-        }
+        let is_untried =
+            |hook: &&Hook| lock(&self.notes).breakers[**hook as usize].is_untried(now_ms);
+        Hook::ALL.iter().filter(is_untried).for_each(|hook| self.recover(*hook));
     }
 
-    pub(crate) fn fail(&self, now_ms: u64, client: Option<&[u8]>, why: &str) -> Option<Duration> {
-        let mut notes = lock(&self.notes);
-        self.is_failing.store(true, Relaxed);
+    pub(crate) fn fail(&self, now_ms: u64, event: &Event, why: &str) -> Option<Duration> {
+        let (hook, mut notes) = (event.hook() as usize, lock(&self.notes));
+        self.is_failing[hook].store(true, Relaxed);
         notes.failures += 1;
         let (message, at) = (one_line(why.as_bytes(), LINE_BYTES_MAX), now_ms / 1_000);
         notes.last_error = Some(IntegrationError { message, at: at.cast_signed() });
-        notes.breaker.fail(now_ms, client)
+        notes.breakers[hook].fail(now_ms, cause(event).as_deref())
     }
 
     /// Keeps a line and gives it back; `None` if it is only counted.
@@ -207,7 +195,7 @@ impl Journal {
         let store_bytes = self.store().bytes() as u64;
         let notes = lock(&self.notes);
         ExtensionTally {
-            is_paused: notes.breaker.is_paused(),
+            is_paused: notes.breakers.iter().any(Breaker::is_paused),
             calls: sum(|it| &it.calls),
             refusals: sum(|it| &it.refusals),
             failures: notes.failures,

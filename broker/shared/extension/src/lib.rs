@@ -29,7 +29,7 @@ pub use answer::{Answer, Deed, Publication};
 pub use event::{Attributes, Event, items};
 pub use guest::{Ending, Entry, Guest, Instance, Program, Progress, Step};
 pub use host::{Halt, Host};
-pub use journal::{Journal, Pause};
+pub use journal::Journal;
 pub use record::{ExtensionRecord, MODULE_BYTES_MAX, ModuleFacts, Piece};
 pub use rehearsal::{Nowhere, rehearse};
 pub use setup::{Outside, Setup};

@@ -8,6 +8,7 @@ use broker_config::ExtensionSpec;
 use mqtt_protocol::codec::DecodeLimits;
 use mqtt_protocol::topic::matches;
 
+use crate::event::Event;
 use crate::journal::Journal;
 
 /// What a guest can learn of the world, and where its lines go.
@@ -76,12 +77,13 @@ impl Setup {
         }
     }
 
-    /// Notes a failed call. `client` tells who caused it.
-    pub fn fail(&self, client: Option<&[u8]>, why: &str) {
-        let pause = self.journal.fail(self.now_ms(), client, why);
+    /// Notes that the event's call has failed.
+    pub fn fail(&self, event: &Event, why: &str) {
+        let pause = self.journal.fail(self.now_ms(), event, why);
         self.log(ExtensionLevel::Error, why.as_bytes());
         if let Some(pause) = pause {
-            let text = format!("it keeps failing, and is paused for {} s", pause.as_secs());
+            let (hook, seconds) = (event.hook(), pause.as_secs());
+            let text = format!("its hook {hook} keeps failing, and is paused for {seconds} s");
             self.log(ExtensionLevel::Warning, text.as_bytes());
         }
     }

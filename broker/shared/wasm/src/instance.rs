@@ -3,15 +3,15 @@
 use broker_extension::abi::PREFIX;
 use broker_extension::{Entry, Halt, Hook, Host, Instance, Progress};
 use wasmi::{
-    Error, Linker, Memory, Module, Store, StoreLimits, StoreLimitsBuilder, TrapCode, TypedFunc,
-    TypedResumableCall, Val, ValType, WasmResults,
+    Error, Linker, Memory, Module, Store, TrapCode, TypedFunc, TypedResumableCall, Val, ValType,
+    WasmResults,
 };
+
+use crate::limits::Limits;
 
 /// An optimised wasmi keeps its native stack flat by tail calls, which the compiler does not promise.
 /// The stack unwinds after this much fuel in any case.
 const SLICE_FUEL: u64 = 10_000;
-const TABLES_MAX: usize = 4;
-const TABLE_ELEMENTS_MAX: usize = 100_000;
 
 /// What imports can reach.
 pub(crate) struct Data {
@@ -23,7 +23,7 @@ pub(crate) struct Data {
     pub(crate) owed: Option<i64>,
     /// Why an import has stopped the call.
     pub(crate) halt: Option<Halt>,
-    limits: StoreLimits,
+    limits: Limits,
 }
 
 pub(crate) struct Running {
@@ -47,8 +47,7 @@ impl Running {
                 "the module starts with {kib} KiB of memory: raise its limit of memory"
             ));
         }
-        let limits = StoreLimitsBuilder::new().memory_size(max).trap_on_grow_failure(true);
-        let limits = limits.tables(TABLES_MAX).table_elements(TABLE_ELEMENTS_MAX).build();
+        let limits = Limits { memory_bytes: max };
         let data = Data { host, memory: None, overdrawn: 0, owed: None, halt: None, limits };
         let mut store = Store::new(module.engine(), data);
         store.limiter(|data| &mut data.limits);

@@ -5,6 +5,7 @@
 
 mod imports;
 mod instance;
+mod limits;
 #[cfg(test)]
 mod tests;
 
@@ -34,6 +35,13 @@ struct Compiled {
 /// # Errors
 /// A sentence that says what to change.
 pub fn load(bytes: &[u8]) -> Result<Arc<dyn Program>, String> {
+    // Every broker compiles the same record, also at its start. A panic would end them all.
+    std::panic::catch_unwind(|| compile(bytes)).unwrap_or_else(|_| {
+        Err("the interpreter has panicked on this module: report that, with the module".into())
+    })
+}
+
+fn compile(bytes: &[u8]) -> Result<Arc<dyn Program>, String> {
     ModuleFacts::check_size(bytes.len())?;
     match bytes {
         [0, b'a', b's', b'm', _, _, 1, 0, ..] => {

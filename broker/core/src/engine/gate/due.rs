@@ -14,7 +14,10 @@ use crate::hooks::{Ruling, Ticket};
 use crate::router::{Author, Message};
 use crate::types::{ClientId, Millis};
 
-/// Due messages that wait for a ruling, or behind one that does. The hooks' time limit bounds them.
+/// While so many wait for a ruling, delayed messages stay where their bytes are counted.
+const WAITING_MAX: usize = 64;
+
+/// Due messages that wait for a ruling, or behind one that does. Each will has had a session.
 #[derive(Debug, Default)]
 pub(super) struct Line {
     /// The number of the first one.
@@ -69,6 +72,11 @@ impl Engine {
     #[must_use]
     pub fn holds_due(&self) -> bool {
         !self.gating.due.waiting.is_empty()
+    }
+
+    /// Whether another delayed message may become due.
+    pub(in crate::engine) fn takes_due(&self) -> bool {
+        self.gating.due.waiting.len() < WAITING_MAX
     }
 
     pub(in crate::engine) fn due_ruled(&mut self, now: Millis, number: u64, ruling: Ruling) {

@@ -22,7 +22,7 @@ impl Engine {
     /// share used up don't wait for it, but run elsewhere until then.
     pub(in crate::engine) fn next_turn(&self) -> Option<Millis> {
         let hooked = self.connections.hooked.as_ref();
-        let is_wanted = hooked.is_some_and(|it| !it.ready.is_empty() || self.gating.is_spent());
+        let is_wanted = hooked.is_some_and(|it| it.has_ready() || self.gating.is_spent());
         (is_wanted || !self.gating.waiting.is_empty()).then_some(self.gating.since)
     }
 

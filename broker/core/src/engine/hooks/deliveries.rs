@@ -4,8 +4,10 @@
 //! only held before the connection's output, and counts towards that output's limit. A message that the
 //! hooks withhold is settled as if the client had acknowledged it.
 
-use crate::codec::PublishHeader;
-use crate::codec::packet::Publish;
+use broker_policy::Action;
+
+use crate::codec::packet::{Publish, PublishAck};
+use crate::codec::{PublishHeader, ReasonCode};
 use crate::connection::{ConnectionSlot, Held, slot_of};
 use crate::engine::gate::PASS_STEPS_MAX;
 use crate::engine::outgoing::{Exit, Outgoing, Sent};
@@ -66,6 +68,7 @@ impl Engine {
     pub(in crate::engine) fn release_held(&mut self) {
         while let Some(hooked) = &mut self.connections.hooked
             && hooked.steps < PASS_STEPS_MAX
+            && hooked.has_ready()
             && let Some(id) = hooked.ready.pop_front()
         {
             hooked.steps += RELEASE_STEPS;
@@ -81,50 +84,67 @@ impl Engine {
     fn show_first(&mut self, now: Millis, slot: ConnectionSlot) -> Option<Ruling> {
         let held = self.connections.hooked_mut(slot)?.held.front()?;
         let (message, PublishHeader { qos, retain, .. }) = (held.message.clone(), held.header);
-        match message.publish_at(now).filter(|_| held.is_hooked) {
-            Some(publish) => {
-                let subject = Subject::Deliver(&Publish { qos, retain, ..publish });
-                self.ask_hooks(now, slot, Ticket::Delivery, subject)
-            }
-            None => Some(Ruling::Pass),
+        let bytes = held.bytes() as usize;
+        let Some(publish) = message.publish_at(now).filter(|_| held.is_hooked) else {
+            return Some(Ruling::Pass);
+        };
+        let subject = Subject::Deliver(&Publish { qos, retain, ..publish });
+        let ruling = self.ask_hooks(now, slot, Ticket::Delivery, subject);
+        if ruling.is_none() {
+            self.connections.hooked.as_mut()?.set_shown(slot, bytes);
         }
+        ruling
     }
 
     /// Sends or withholds the connection's first held message.
     pub(super) fn release(&mut self, now: Millis, slot: ConnectionSlot, ruling: Ruling) {
-        let Some(Held { message, header, ids, share, .. }) = self.take_first(now, slot, &ruling)
-        else {
-            return;
+        let Some(held) = self.take_first(now, slot, &ruling) else { return };
+        let Some(session) = self.connections.at(slot).and_then(|it| it.session) else { return };
+        let Some(client) = self.sessions.get(session) else { return };
+        let header = held.header;
+        // A client may answer a message that it got on its last connection.
+        if header.packet_id.is_some_and(|id| header.dup && !client.in_flight.is_unanswered(id)) {
+            return self.pump(now, session);
+        }
+        let loss = match ruling.refusal() {
+            Some((code, why)) => {
+                Some((code.is_error().then_some(DropReason::ExtensionRefused), Lost::Withheld(why)))
+            }
+            None if !client.authorizer.allows(Action::Receive, held.message.topic()) => {
+                Some((Some(DropReason::ReceiveDenied), Lost::Denied))
+            }
+            None if held.message.expires_at() <= now && !header.dup => {
+                Some((Some(DropReason::Expired), Lost::EXPIRED))
+            }
+            None => None,
         };
         let message = match &ruling {
             Ruling::Message(made) => &made.0,
-            _ => &*message,
+            _ => &*held.message,
         };
         let Some(publish) = message.publish() else { return };
-        let is_sent = if let Some((code, why)) = ruling.refusal() {
-            if code.is_error() {
-                self.counters.dropped.count(DropReason::ExtensionRefused);
-            }
-            self.outputs().tap(|tap| tap.unsent(slot, &publish, Lost::Withheld(why)));
+        let is_sent = if let Some((reason, lost)) = loss {
+            reason.into_iter().for_each(|reason| self.counters.dropped.count(reason));
+            self.outputs().tap(|tap| tap.unsent(slot, &publish, lost));
             false
         } else {
             let mut outgoing = Outgoing::new(&publish, message.expires_at());
-            (outgoing.share, outgoing.exit) = (share, Exit::Released);
+            (outgoing.share, outgoing.exit) = (held.share, Exit::Released);
             self.frames.clear();
-            self.outputs().send_publish(now, slot, &mut outgoing, header, &ids) == Sent::Yes
+            self.outputs().send_publish(now, slot, &mut outgoing, header, &held.ids) == Sent::Yes
         };
         if let Some(packet_id) = header.packet_id.filter(|_| !is_sent) {
-            let end = if header.qos == QoS::ExactlyOnce {
-                InFlight::refuse
-            } else {
-                InFlight::acknowledge
-            };
             // An error says that the client has answered what it never got.
-            let _ = self.settle(now, slot, packet_id, end);
+            let _ = match header.qos {
+                // The client may have it from its last connection, and then waits for PUBREL.
+                QoS::ExactlyOnce if header.dup => {
+                    self.handle_pubrec(now, slot, &PublishAck::new(packet_id, ReasonCode::Success))
+                }
+                QoS::ExactlyOnce => self.settle(now, slot, packet_id, InFlight::refuse),
+                _ => self.settle(now, slot, packet_id, InFlight::acknowledge),
+            };
         }
-        if let Some(session) = self.connections.at(slot).and_then(|connection| connection.session) {
-            self.pump(now, session);
-        }
+        self.pump(now, session);
     }
 
     /// Takes the first held message out, and puts the connection back in line. A message that was promised

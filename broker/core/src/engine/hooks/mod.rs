@@ -47,7 +47,10 @@ impl Engine {
                 }
                 self.handle_held(now, id);
             }
-            Ticket::Delivery(id) if is_open(id) => self.release(now, slot_of(id), ruling),
+            Ticket::Delivery(id) if is_open(id) => {
+                self.connections.hooked.get_or_insert_default().set_shown(slot_of(id), 0);
+                self.release(now, slot_of(id), ruling);
+            }
             Ticket::Due(number) => self.due_ruled(now, number, ruling),
             Ticket::Packet(_) | Ticket::Delivery(_) | Ticket::Nobody => {}
         }
@@ -153,6 +156,7 @@ impl Engine {
     #[inline]
     pub(super) fn leave_hooks(&mut self, id: ConnectionId) {
         if let Some(hooked) = &mut self.connections.hooked {
+            hooked.set_shown(slot_of(id), 0);
             hooked.held -= hooked.clients.remove(&slot_of(id)).map_or(0, |it| it.held.len());
             self.gating.forget(slot_of(id));
         }

@@ -71,7 +71,7 @@ impl Deliveries<'_> {
         let Some(connection) = connection.filter(|connection| connection.is_open()) else {
             return if keeps { Readiness::Keeps } else { Readiness::None };
         };
-        let is_behind = connection.output.len() > self.config.mqtt.output_bytes_max as usize;
+        let is_behind = connection.owed_bytes() > self.config.mqtt.output_bytes_max as usize;
         let has_window =
             session.queue.is_empty() && session.in_flight.has_room(connection.send_window);
         match (is_behind, is_droppable) {

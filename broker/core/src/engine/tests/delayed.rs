@@ -9,7 +9,7 @@ use crate::codec::packet::*;
 use crate::engine::*;
 use crate::types::ConnectionId;
 
-const LIMITS: DelayedLimits =
+pub(super) const LIMITS: DelayedLimits =
     DelayedLimits { messages_max: 3, bytes_max: 10_000, seconds_max: 3600, ..DelayedLimits::NONE };
 
 fn config() -> EngineConfig {

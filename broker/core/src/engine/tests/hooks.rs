@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
+use broker_policy::AclType;
+
 use super::rig::*;
 use crate::codec::ReasonCode;
 use crate::codec::packet::*;
@@ -158,4 +160,72 @@ fn a_message_to_many_receivers_takes_several_passes() {
     assert_eq!(rig.engine.counters().publishes_sent[0], 3);
     rig.wait(1);
     assert_eq!(rig.engine.counters().publishes_sent[0], 30);
+}
+
+#[test]
+fn the_hooks_get_no_more_copies_of_a_large_message_until_they_rule() {
+    let (mut rig, open, _, from) = hooked(Rig::new());
+    for number in 1..100 {
+        let client = rig.client(&format!("c{number}"));
+        rig.subscribe(client, "#", AtMostOnce);
+    }
+    rig.send(from, &Packet::Publish(publish("out/a", AtMostOnce, 0, &"x".repeat(1_000_000))));
+    let mut rounds = Vec::new();
+    while let tickets @ [_, ..] = &open.tickets()[..] {
+        rounds.push(tickets.len());
+        tickets.iter().for_each(|ticket| rule(&mut rig, *ticket, refused(false)));
+    }
+    assert_eq!(rounds, [34, 34, 32]);
+}
+
+#[test]
+fn a_held_delivery_is_not_sent_after_its_expiry_or_without_its_right() {
+    let (mut rig, open, _, from) = hooked(Rig::with(EngineConfig::default(), policy(&["to"], &[])));
+    let to = rig.connect(Connect { user_name: Some("to"), ..connect("to") });
+    rig.subscribe(to, "#", AtLeastOnce);
+    let mut short = publish("out/short", AtLeastOnce, 1, "x");
+    short.properties.message_expiry_seconds = Some(1);
+    rig.send(from, &Packet::Publish(short));
+    (2..=3).for_each(|id| send(&mut rig, from, &format!("out/{id}"), AtLeastOnce, id));
+    rig.wait(1_000);
+    (0..2).for_each(|_| open.rule(&mut rig, Ruling::Pass));
+    let acls = [(AclType::PublishClientReceive, "#", false)];
+    rig.engine.set_policy(rig.now, Arc::new(policy(&["to"], &acls)));
+    open.rule(&mut rig, Ruling::Pass);
+    assert_eq!(topics(&mut rig, to), "out/2");
+    let dropped = rig.engine.counters().dropped;
+    assert_eq!((dropped.expired, dropped.receive_denied), (1, 1));
+}
+
+#[test]
+fn a_resent_message_of_qos_2_arrives_once_and_its_exchange_ends() {
+    let (mut rig, open, _, from) = hooked(Rig::new());
+    let back = rig.connect_returning("back");
+    rig.subscribe(back, "out/#", ExactlyOnce);
+    for id in 1..=2 {
+        send(&mut rig, from, &format!("out/{id}"), ExactlyOnce, id);
+        open.tickets().into_iter().for_each(|ticket| rule(&mut rig, ticket, Ruling::Pass));
+    }
+    rig.lose(back);
+    let back = rig.connect_returning("back");
+    rig.received(back);
+    rig.send(back, &Packet::PubRec(ack(1)));
+    open.rule(&mut rig, Ruling::Pass);
+    open.rule(&mut rig, refused(false));
+    assert_eq!(rig.received(back), ["PUBREL #1", "PUBREL #2"]);
+}
+
+#[test]
+fn few_delayed_messages_wait_for_a_ruling_at_a_time() {
+    let config = EngineConfig { delayed: super::delayed::LIMITS, ..EngineConfig::default() };
+    let config = config.with(|it| (it.delayed.messages_max, it.delayed.bytes_max) = (100, 1 << 20));
+    let (mut rig, open, to, from) = hooked(Rig::with(config, open_policy()));
+    (0..100).for_each(|_| send(&mut rig, from, "$delayed/1/in/a", AtMostOnce, 0));
+    rig.wait(1_000);
+    assert_eq!(rig.engine.counters().delayed_messages, 36);
+    for _ in 0..2 {
+        open.tickets().into_iter().for_each(|ticket| rule(&mut rig, ticket, Ruling::Pass));
+        rig.wait(1);
+    }
+    assert_eq!(rig.received(to).len(), 100);
 }

@@ -92,6 +92,22 @@ fn memory_grows_to_its_limit_and_no_further() {
 }
 
 #[test]
+fn a_growth_that_outlasts_its_slice_happens_once() {
+    let body = "(local.set $i (i32.add (memory.grow 40) (table.grow (ref.null func) 90000)))
+        (call $write PAYLOAD (call $decimal (i64.extend_i32_u
+          (i32.add (local.get $i) (i32.add (memory.size) (table.size))))))";
+    let module = Module::new().with("(table 2 funcref)").hook("publish", &format!("{body} PASS"));
+    for slice in [1, 100_000] {
+        let (mut bench, mut message, mut fuel) =
+            (Bench::new(&module.bytes(), ""), event(Publish), slice);
+        while let Step::Needs(needs) = bench.guest.advance(&mut message, fuel) {
+            fuel = needs.max(slice);
+        }
+        assert_eq!(message.text(Field::Payload), Some("90046"), "in slices of {slice}");
+    }
+}
+
+#[test]
 fn traps_and_endless_recursions_are_confined_to_their_call() {
     for body in ["unreachable", "(i32.div_u 1 (local.get $i))", "(i32.load 65533)"] {
         assert_has(&answer(Publish, body, "").expect_err(body), "publish failed: it trapped: ");

@@ -1,0 +1,50 @@
+//! How far an instance may grow.
+//!
+//! wasmi's own `StoreLimits` would also trap on a growth that only lacks the fuel of its slice.
+
+use wasmi::ResourceLimiter;
+use wasmi::errors::LimiterError;
+
+const TABLES_MAX: usize = 4;
+const TABLE_ELEMENTS_MAX: usize = 100_000;
+
+pub(crate) struct Limits {
+    pub(crate) memory_bytes: usize,
+}
+
+/// A trap tells the cause better than whatever a guest does without memory.
+const fn within(desired: usize, max: usize) -> Result<bool, LimiterError> {
+    if desired <= max { Ok(true) } else { Err(LimiterError::ResourceLimiterDeniedAllocation) }
+}
+
+impl ResourceLimiter for Limits {
+    fn memory_growing(
+        &mut self,
+        _: usize,
+        desired: usize,
+        _: Option<usize>,
+    ) -> Result<bool, LimiterError> {
+        within(desired, self.memory_bytes)
+    }
+
+    fn table_growing(
+        &mut self,
+        _: usize,
+        desired: usize,
+        _: Option<usize>,
+    ) -> Result<bool, LimiterError> {
+        within(desired, TABLE_ELEMENTS_MAX)
+    }
+
+    fn instances(&self) -> usize {
+        1
+    }
+
+    fn tables(&self) -> usize {
+        TABLES_MAX
+    }
+
+    fn memories(&self) -> usize {
+        1
+    }
+}
