@@ -26,7 +26,7 @@ fn bytes_of(path: &Path, max: usize) -> Result<Vec<u8>, String> {
     read().map_err(|error| format!("{} can't be read: {error}", path.display()))
 }
 
-/// The content of the secrets. A text loses its final line break.
+/// The content of the secrets.
 pub(super) fn secrets(spec: &ExtensionSpec) -> Result<BTreeMap<String, Vec<u8>>, String> {
     let secret = |(name, path): (&String, &std::path::PathBuf)| {
         let bytes = bytes_of(path, SECRET_BYTES_MAX)
@@ -34,9 +34,7 @@ pub(super) fn secrets(spec: &ExtensionSpec) -> Result<BTreeMap<String, Vec<u8>>,
         if bytes.len() > SECRET_BYTES_MAX {
             return Err(format!("its secret {name:?} is longer than 1 MiB"));
         }
-        let text = str::from_utf8(&bytes).ok();
-        let text = text.map(|it| it.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']));
-        Ok((name.clone(), text.map_or(&bytes[..], str::as_bytes).to_vec()))
+        Ok((name.clone(), bytes))
     };
     spec.secrets.iter().map(secret).collect()
 }

@@ -121,10 +121,12 @@ impl Outside for Platform {
 
     fn log(&self, extension: &str, ExtensionLine { level, text, .. }: &ExtensionLine) {
         match level {
-            ExtensionLevel::Debug => tracing::debug!(extension, text, "an extension says"),
-            ExtensionLevel::Info => tracing::info!(extension, text, "an extension says"),
+            ExtensionLevel::Debug => {
+                tracing::debug!(extension, text, "from the log of an extension")
+            }
+            ExtensionLevel::Info => tracing::info!(extension, text, "from the log of an extension"),
             // The broker itself is well, whatever an extension says.
-            _ => tracing::warn!(extension, text, "an extension says"),
+            _ => tracing::warn!(extension, text, "from the log of an extension"),
         }
     }
 }

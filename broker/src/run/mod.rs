@@ -120,10 +120,12 @@ pub fn test(args: &RunArgs) -> Result<Vec<String>, StartError> {
 }
 
 fn load_for(args: &RunArgs) -> Result<LoadedConfig, LoadError> {
+    let but_for_the_test =
+        crate::args::MosquittoArgs { test_config: false, ..args.mosquitto.clone() };
     match &args.config {
+        Some(path) if !but_for_the_test.is_given() => load(path),
         _ if args.mosquitto.is_given() => load_mosquitto(&args.mosquitto),
-        Some(path) => load(path),
-        None => Err(LoadError::NoFile),
+        _ => Err(LoadError::NoFile),
     }
 }
 

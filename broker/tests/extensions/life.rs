@@ -89,10 +89,12 @@ fn a_bad_module_is_refused_in_words_by_a_reload_a_check_and_a_start() {
         rig.reload(&rig.table("x", &module, &keys), said);
         pump.pass("t", "x", 1);
         assert_eq!(reader.message(), "t old", "{said}");
-        let check = program().args(["check", "--config"]).arg(rig.path("broker.toml")).output();
-        let check = check.unwrap();
-        assert!(!check.status.success(), "{said}");
-        assert_has(&String::from_utf8_lossy(&check.stderr), &[said]);
+        for words in [&["check", "--config"][..], &["run", "--test-config", "--config"]] {
+            let check = program().args(words).arg(rig.path("broker.toml")).output();
+            let check = check.unwrap();
+            assert!(!check.status.success(), "{said}");
+            assert_has(&String::from_utf8_lossy(&check.stderr), &[said]);
+        }
     }
     assert_eq!(rig.status("x").tally.digest, digest(&old));
     rig.alone.kill();

@@ -1,7 +1,13 @@
 //! The services of a broker, with their grants and without.
 
+use std::io::{BufReader, Write as _};
+use std::sync::Arc;
+
 use broker_admin_api::ExtensionLevel;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use test_kit::certificates::{ALWAYS, Ca, der};
 use test_kit::guest::{cases, hook};
+use test_kit::http::HttpMessage;
 
 use super::peer::{Peer, durable, shown};
 use super::{Held, Rig, Service, assert_has, publishing, relay};
@@ -108,6 +114,33 @@ fn each_service_works_with_its_grant_and_says_what_to_grant_without() {
     eventually("the new secret is read", || next.ask("secret") == "7 rotated");
     assert_eq!(next.ask("store_get"), "5 value");
     assert_eq!(rig.alone.lines_with("s3cret"), [""; 0]);
+}
+
+#[test]
+fn https_reaches_a_server_only_if_its_certificate_is_trusted() {
+    let (service, ca, mut rig) = (Service::start(), Ca::root("ours"), Rig::new());
+    let (server, ca_file) = (format!("localhost:{}", service.address.port()), rig.path("ca.crt"));
+    std::fs::write(&ca_file, &ca.pem).unwrap();
+    let module = caller(&[("get", &format!("(call $http 'GET' 'https://{server}/a' '' '')"))]);
+    let keys = format!("allow.http = [{server:?}]\ntls.ca_file = {ca_file:?}");
+    rig.start_with(&rig.table("web", &module, &keys));
+    rig.until_runs("web", &module);
+    let mut asker = Asker::new(&rig, "t");
+    for (issuer, said) in [(Ca::root("theirs"), "certificate"), (ca, "200 hi")] {
+        let leaf = issuer.localhost(ALWAYS);
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let config =
+            ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let config = config.unwrap().with_no_client_auth();
+        let config = config.with_single_cert(vec![der(&leaf.alone)], leaf.key_der()).unwrap();
+        asker.pump.send("t", "get", 1);
+        let (tcp, _) = eventually("the service is called", || service.listener.accept().ok());
+        let mut tls = StreamOwned::new(ServerConnection::new(Arc::new(config)).unwrap(), tcp);
+        if HttpMessage::read(&mut BufReader::new(&mut tls)).is_ok() {
+            tls.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi").unwrap();
+        }
+        assert_has(&asker.answer(), &[said]);
+    }
 }
 
 #[test]

@@ -42,7 +42,9 @@ pub(super) async fn run_and_swap(cluster: &Cluster) -> Result<()> {
     }
     cluster.patch("configmap", "extended", &json!({"binaryData": data(0)?}))?;
     eventually("the new module runs", WITHIN, async || {
-        ensure!(!is_refused(&brokers[0]).await?, "the message is still refused");
+        for broker in &brokers {
+            ensure!(!is_refused(broker).await?, "{broker} still refuses the message");
+        }
         Ok(())
     })
     .await?;

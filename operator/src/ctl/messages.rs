@@ -26,12 +26,19 @@ fn qos(login: &LoginArgs) -> QoS {
     QoS::from_u8(login.qos).unwrap_or(QoS::AtLeastOnce)
 }
 
-fn refused(login: &LoginArgs, action: &str, topic: &str, reason: ReasonCode) -> anyhow::Error {
+/// No rule explains the refusal of an extension.
+fn refused(
+    login: &LoginArgs,
+    action: &str,
+    topic: &str,
+    reason: ReasonCode,
+    words: String,
+) -> anyhow::Error {
     let hint = match reason {
-        ReasonCode::NotAuthorized => {
-            format!(": `can {} {action} TOPIC` names the rule", login.user)
+        ReasonCode::NotAuthorized if !words.starts_with(": extension ") => {
+            format!(": `can {} {action} TOPIC` names the rule{words}", login.user)
         }
-        _ => String::new(),
+        _ => words,
     };
     anyhow!("the broker refused {topic:?} with {}{hint}", named(reason))
 }
@@ -76,7 +83,7 @@ pub(super) async fn publish(session: &Session, args: &PublishArgs) -> Result<Ans
         .map_err(|_| anyhow!("no acknowledgement came in time; the message may still arrive"))??;
     leave(link).await;
     if reason.is_error() {
-        bail!("{}{words}", refused(&args.login, "publish", topic, reason));
+        return Err(refused(&args.login, "publish", topic, reason, words));
     }
     let note = match (message.qos, reason) {
         (QoS::AtMostOnce, _) => "; at QoS 0 the broker does not report a denial",
@@ -176,7 +183,8 @@ async fn listen(
             Packet::SubAck(ack) => {
                 let mut verdicts = args.filters.iter().zip(ack.reason_codes.iter());
                 if let Some((filter, reason)) = verdicts.find(|(_, reason)| reason.is_error()) {
-                    return Err(refused(&args.login, "subscribe", filter, reason));
+                    let words = words(ack.reason_string);
+                    return Err(refused(&args.login, "subscribe", filter, reason, words));
                 }
                 session.progress.note(&format!("subscribed to {}", args.filters.join(", ")));
                 None

@@ -165,7 +165,7 @@ impl Guest {
                 Progress::Returned(verdict) => self.end(event, verdict),
                 Progress::Needs(more) if self.fuel.saturating_add(more) > self.fuel_max => {
                     let why = format!(
-                        "it used all its fuel of {}: look for an endless loop, or raise limits.fuel",
+                        "it used all its fuel of {}: raise limits.fuel, or look for an endless loop",
                         self.fuel_max
                     );
                     self.trap(event, &why)

@@ -50,7 +50,7 @@ impl Host {
                 Ok(setting.map(|text| text.clone().into_bytes()))
             }
             Import::Secret => {
-                Ok(self.setup.secrets.get(&*String::from_utf8_lossy(name()?)).cloned())
+                Ok(self.setup.secret(&String::from_utf8_lossy(name()?)).map(<[u8]>::to_vec))
             }
             Import::Attribute => self.attribute(name()?, None),
             Import::SetAttribute => self.attribute(name()?, Some(memory.get(third, fourth)?)),
@@ -122,7 +122,8 @@ impl Host {
     /// The size of the store, and the time.
     fn room(&self) -> Result<(usize, u64), String> {
         let bytes = self.setup.spec.allow.store_bytes as usize;
-        let denied = "the extension has no store: give it a size in allow";
+        let denied =
+            "the extension has no store: give allow.store a size (in broker.toml: store_bytes)";
         (bytes > 0).then(|| (bytes, self.setup.now_ms())).ok_or_else(|| denied.to_owned())
     }
 

@@ -57,6 +57,13 @@ impl Setup {
         }
     }
 
+    /// A secret. A text loses what an editor adds to it.
+    pub(crate) fn secret(&self, name: &str) -> Option<&[u8]> {
+        let bytes = self.secrets.get(name)?;
+        let text = str::from_utf8(bytes).map(|text| text.trim_start_matches('\u{feff}'));
+        Some(text.map_or(bytes, |text| text.trim_end_matches(['\r', '\n']).as_bytes()))
+    }
+
     /// The present time in Unix milliseconds.
     #[must_use]
     pub fn now_ms(&self) -> u64 {

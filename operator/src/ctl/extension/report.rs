@@ -75,7 +75,8 @@ pub(super) async fn log(session: &Session, name: &str) -> Result<Answer> {
     let lines: Vec<_> = tally.log.iter().rev().collect();
     let mut text: String = lines.iter().copied().map(line).collect();
     if lines.is_empty() {
-        text += "the log is empty: an extension writes to it only with allow.log\n";
+        text +=
+            "the log is empty. It gets failures, and with allow.log what the extension writes\n";
     }
     if tally.log_dropped > 0 {
         text += &format!("{} lines were left out, because too many came\n", tally.log_dropped);

@@ -69,7 +69,8 @@ pub(super) fn test(args: &TestArgs, is_json: bool) -> Result<bool> {
     };
     let path = args.module.as_ref().or(source.spec.file.as_ref());
     let path = path.context("the extension's module is no file: give the .wasm file as well")?;
-    let module = read_file(path)?;
+    let module = read_file(path)
+        .map_err(|error| anyhow::anyhow!("{error:#}: build the module, or give its path"))?;
     let loaded = broker_wasm::load(&module).map_err(Error::msg);
     let program = loaded.with_context(|| path.display().to_string())?;
     if let Some(file) = &args.file {

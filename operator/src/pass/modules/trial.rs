@@ -79,7 +79,7 @@ fn try_out(order: &Order, bytes: &[u8], held: Option<Module>) -> Result<Module, 
     if order.is_rehearsed() {
         let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
         rehearse(&*program, &order.spec, order.secrets.clone(), now_ms)
-            .map_err(|why| problem(StartFailed, &format!("it can't start: {why}")))?;
+            .map_err(|why| problem(StartFailed, &why))?;
     }
     let mut module = match held {
         Some(held) => held,

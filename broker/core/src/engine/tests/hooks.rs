@@ -201,6 +201,7 @@ fn a_held_delivery_is_not_sent_after_its_expiry_or_without_its_right() {
 fn a_resent_message_of_qos_2_arrives_once_and_its_exchange_ends() {
     let (mut rig, open, _, from) = hooked(Rig::new());
     let back = rig.connect_returning("back");
+    rig.received(back);
     rig.subscribe(back, "out/#", ExactlyOnce);
     for id in 1..=2 {
         send(&mut rig, from, &format!("out/{id}"), ExactlyOnce, id);

@@ -65,7 +65,7 @@ impl Bench {
         let world = Arc::<World>::default();
         let setup = Arc::new(Setup {
             spec,
-            secrets: [("key".to_owned(), b"s3cret".to_vec())].into(),
+            secrets: [("key".to_owned(), "\u{feff}s3cret\r\n".into())].into(),
             journal: Arc::default(),
             outside: world.clone(),
             limits: DecodeLimits::default(),
