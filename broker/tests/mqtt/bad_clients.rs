@@ -13,8 +13,11 @@ fn until_grown_by_less(broker: &Broker, before: u64, bytes: u64) {
     eventually("memory is bounded", || resident(broker) < before + bytes);
 }
 
+/// It leaves out the program's code. The kernel drops and reads 70 MB of that as it likes.
 fn resident(broker: &Broker) -> u64 {
-    broker.metric(r#"memory_bytes{of="resident"}"#)
+    let status = std::fs::read_to_string(format!("/proc/{}/status", broker.process.id())).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+    line.trim_end_matches("kB").trim().parse::<u64>().unwrap() * KIB
 }
 
 /// A client and what it hears of itself: served at once, whatever the others do.
@@ -179,5 +182,6 @@ fn who_sends_byte_by_byte_costs_what_was_sent_and_a_connect_is_not_waited_for() 
         number > 5 && open == COUNT as u64 + 1
     });
     until_grown_by_less(&broker, before, 2 * COUNT as u64 * 16 * KIB);
+    assert!(broker.metric(r#"memory_bytes{of="resident"}"#) > before);
     bystander.is_served();
 }
