@@ -96,9 +96,7 @@ fn a_growth_that_outlasts_its_slice_happens_once() {
     let body = "(local.set $i (i32.add (memory.grow 40) (table.grow (ref.null func) 90000)))
         (call $write PAYLOAD (call $decimal (i64.extend_i32_u
           (i32.add (local.get $i) (i32.add (memory.size) (table.size))))))";
-    let module = Module::new()
-        .with("(table funcref (elem $f $f)) (func $f)")
-        .hook("publish", &format!("{body} PASS"));
+    let module = Module::new().with("(table +2 funcref)").hook("publish", &format!("{body} PASS"));
     for slice in [1, 100_000] {
         let (mut bench, mut message, mut fuel) =
             (Bench::new(&module.bytes(), ""), event(Publish), slice);
