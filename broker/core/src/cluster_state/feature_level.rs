@@ -11,7 +11,7 @@
 pub const FEATURE_LEVEL_FIRST: u16 = 1;
 
 /// Highest level that this broker knows.
-pub const FEATURE_LEVEL_MAX: u16 = 6;
+pub const FEATURE_LEVEL_MAX: u16 = 7;
 
 /// Something that a cluster does only once all of its members know it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
