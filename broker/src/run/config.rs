@@ -296,6 +296,7 @@ pub(super) fn durable_sessions(config: &Config) -> SessionLimits {
         in_flight_max: u64::from(sessions.inflight_max),
         bytes_max: sessions.queued_bytes_max,
         bytes_total_max: sessions.durable_bytes_max,
+        ..SessionLimits::default()
     }
 }
 

@@ -47,6 +47,8 @@ pub enum Feature {
     Bans,
     /// A will or a delayed message on a topic of a schema waits in the state for a broker's verdict.
     Verdicts,
+    /// A session's queue may be longer than the number of Packet Identifiers.
+    LongQueues,
 }
 
 impl Feature {
@@ -59,6 +61,7 @@ impl Feature {
             Self::OwnedRecords | Self::OutsideIdentities => 4,
             Self::Feeds => 5,
             Self::Bans | Self::SingleRemovals | Self::RetainedAuthors | Self::Verdicts => 6,
+            Self::LongQueues => 7,
         }
     }
 

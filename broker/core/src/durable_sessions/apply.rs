@@ -4,7 +4,7 @@ use std::sync::{Arc, MutexGuard};
 
 use broker_policy::Impact;
 
-use super::applied::{ApplyContext, SessionBatchResult};
+use super::applied::{ApplyContext, Ready, SessionBatchResult};
 use super::batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 use super::control::{Control, Proposer};
 use super::index::Member;
@@ -101,7 +101,7 @@ impl<'a> Applying<'a> {
             control,
             origin,
             now,
-            limits,
+            limits: store.in_force(limits),
             context,
             knows_coverage: false,
             applied: SessionBatchResult {
@@ -255,11 +255,24 @@ impl<'a> Applying<'a> {
         let is_current = shard.get(session.client_id).is_some_and(|r| is_held(r, session));
         let record = if is_current { shard.get_mut(session.client_id) } else { None };
         let Some(record) = record else { return OperationOutcome::Stale };
-        let before = (record.messages, record.bytes);
+        self.change_queue(record, change);
+        OperationOutcome::Done
+    }
+
+    /// Finishes messages of a session, and counts that.
+    pub(super) fn change_queue(
+        &mut self,
+        record: &mut SessionRecord,
+        change: impl FnOnce(&mut SessionRecord),
+    ) {
+        let (before, window_end) = ((record.messages, record.bytes), record.window_end());
         change(record);
         record.trim();
         self.control.count(before, (record.messages, record.bytes));
-        OperationOutcome::Done
+        // Further messages have a Packet Identifier now.
+        if let Some(holder) = record.holder.filter(|_| record.window_end() > window_end) {
+            self.applied.ready.push(Ready { holder, client_id: record.client_id.clone() });
+        }
     }
 
     pub(super) fn subscribe(

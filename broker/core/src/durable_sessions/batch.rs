@@ -33,6 +33,9 @@ pub struct SessionLimits {
     /// Bytes waiting in all sessions; a message counts in each session that it waits in, though it
     /// is kept once.
     pub bytes_total_max: u64,
+    /// Whether a queue may span more than 65,535 numbers. The state sets it from its feature level.
+    #[serde(skip)]
+    pub has_long_queues: bool,
 }
 
 impl Default for SessionLimits {
@@ -43,6 +46,7 @@ impl Default for SessionLimits {
             in_flight_max: 1024,
             bytes_max: 64 << 20,
             bytes_total_max: 1 << 30,
+            has_long_queues: false,
         }
     }
 }

@@ -51,7 +51,7 @@ impl SessionStore {
         let shard = self.shard(client_id);
         let record = shard.get(client_id)?;
         let mut oldest = Vec::new();
-        record.read(record.first_seq, ClientDetail::QUEUE_MAX, &mut oldest);
+        record.read(0..u64::MAX, ClientDetail::QUEUE_MAX, &mut oldest);
         let mut detail = ClientDetail {
             summary: self.listed(record).summary(),
             session_expiry_seconds: record.expiry_seconds,

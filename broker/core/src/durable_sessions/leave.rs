@@ -8,7 +8,7 @@ use super::batch::OperationOutcome;
 use super::index::Group;
 use super::operation::{GroupForm, Pick, SessionRef};
 use super::publish::DueWill;
-use super::record::{Entry, Progress, SessionRecord};
+use super::record::{Entry, Progress, SPAN_MAX, SessionRecord};
 use super::sessions::Incoming;
 use super::store::{is_indexed, is_membership};
 use super::{SHARDS, SessionHolder, SessionKey, shard_of};
@@ -37,7 +37,7 @@ impl Applying<'_> {
         let (mut is_over, mut will, mut holder) = (false, None, None);
         let control = &mut self.control;
         self.store.shard(client_id).change(client_id, |record| {
-            note_sent(record, sent_to);
+            record.note_sent(sent_to);
             holder = record.holder.take();
             if holder.is_some() {
                 control.goes_away(record);
@@ -85,7 +85,7 @@ impl Applying<'_> {
             }
             let was_connected = holder.is_some();
             if was_connected {
-                note_sent(record, None);
+                record.note_sent(None);
             }
             record.will_at = Millis::NEVER;
             let due = take_will(record);
@@ -114,9 +114,9 @@ impl Applying<'_> {
             self.publish_will(will);
         }
         if record.holder.is_some() {
-            note_sent(&mut record, None);
+            record.note_sent(None);
         }
-        let left = unacknowledged(&record, |_| true);
+        let left = unacknowledged(&record, usize::MAX, |_| true);
         let groups: Vec<Arc<str>> = left.iter().filter_map(|(_, e)| e.share().cloned()).collect();
         let groups: Vec<&str> = groups.iter().map(|key| &**key).collect();
         // There may be members outside the state; where there are none, messages come back for
@@ -249,7 +249,7 @@ impl Applying<'_> {
         }
         let is_meant = |share: &str| others.iter().any(|other| **other == *share);
         let left = match self.store.shard(client_id).get(client_id) {
-            Some(record) => unacknowledged(record, is_meant),
+            Some(record) => unacknowledged(record, SPAN_MAX, is_meant),
             None => return,
         };
         let given = self.hand_on(&key, left, live);
@@ -261,7 +261,7 @@ impl Applying<'_> {
     fn hand_on_unsent(&mut self, key: &SessionKey, filter: &str, sent_to: u64, live: &[&str]) {
         let left = match self.store.shard(key.as_str()).get(key.as_str()) {
             Some(record) => {
-                let mut left = unacknowledged(record, |share| share == filter);
+                let mut left = unacknowledged(record, SPAN_MAX, |share| share == filter);
                 left.retain(|(seq, _)| *seq > sent_to);
                 left
             }
@@ -275,12 +275,11 @@ impl Applying<'_> {
     fn finish_all(&mut self, client_id: &str, seqs: &[u64]) {
         let mut shard = self.store.shard(client_id);
         let Some(record) = shard.get_mut(client_id) else { return };
-        let before = (record.messages, record.bytes);
-        for seq in seqs {
-            record.finish(*seq);
-        }
-        record.trim();
-        self.control.count(before, (record.messages, record.bytes));
+        self.change_queue(record, |record| {
+            for seq in seqs {
+                record.finish(*seq);
+            }
+        });
     }
 
     /// Gives messages of groups to other members, in order; tells which are given. Those in `live`
@@ -308,21 +307,19 @@ impl Applying<'_> {
 }
 
 /// What a session has as a member of the groups that are meant and another one may get: what was
-/// sent with QoS 2 goes to nobody else. [MQTT-4.8.2-5]
-fn unacknowledged(record: &SessionRecord, is_meant: impl Fn(&str) -> bool) -> Vec<(u64, Entry)> {
-    let places = (record.first_seq..).zip(&record.queue);
+/// sent with QoS 2 goes to nobody else. [MQTT-4.8.2-5] It looks at so many entries.
+fn unacknowledged(
+    record: &SessionRecord,
+    entries_max: usize,
+    is_meant: impl Fn(&str) -> bool,
+) -> Vec<(u64, Entry)> {
+    let places = record.entries_from(0).take(entries_max);
     let meant = places.filter(|(seq, entry)| {
         entry.progress == Progress::Waiting
             && (entry.qos == QoS::AtLeastOnce || *seq > record.sent_to)
             && entry.share().is_some_and(|share| is_meant(share))
     });
     meant.map(|(seq, entry)| (seq, entry.clone())).collect()
-}
-
-/// Notes how far the client may have been sent its messages.
-fn note_sent(record: &mut SessionRecord, sent_to: Option<u64>) {
-    let last = record.next_seq().saturating_sub(1);
-    record.sent_to = record.sent_to.max(sent_to.unwrap_or(last)).min(last);
 }
 
 pub(super) fn take_will(record: &mut SessionRecord) -> Option<DueWill> {

@@ -28,6 +28,7 @@ mod leave;
 mod operation;
 mod person;
 mod publish;
+pub(crate) mod queue;
 mod record;
 mod sessions;
 mod snapshot;
@@ -43,6 +44,8 @@ mod claims_test;
 mod feeding_test;
 #[cfg(test)]
 mod groups_test;
+#[cfg(test)]
+mod long_queue_test;
 #[cfg(test)]
 mod property_test;
 #[cfg(test)]

@@ -81,7 +81,7 @@ impl SessionStore {
                 (is_own, attachment) =
                     (is_user(person, record.username.as_deref()), record.attachment);
                 if is_own || !person.topics.is_empty() {
-                    record.read(seq, STEP_WORK - work, &mut waiting);
+                    record.read(seq..u64::MAX, STEP_WORK - work, &mut waiting);
                 }
             }
             work += 1 + waiting.len();
@@ -137,20 +137,20 @@ impl Applying<'_> {
         let record =
             shard.get_mut(session.client_id).filter(|r| r.attachment == session.attachment);
         let Some(record) = record else { return OperationOutcome::Stale };
-        let before = (record.messages, record.bytes);
-        for &seq in seqs {
-            let at = seq.checked_sub(record.first_seq).and_then(|at| usize::try_from(at).ok());
-            let Some(entry) = at.and_then(|at| record.queue.get(at)) else { continue };
-            // A client that has a QoS 2 message keeps its Packet Identifier until PUBREL.
-            let may_be_sent = record.holder.is_some() || seq <= record.sent_to;
-            if may_be_sent && entry.qos == QoS::ExactlyOnce {
-                record.receive(seq);
-            } else {
-                record.finish(seq);
+        self.change_queue(record, |record| {
+            for &seq in seqs {
+                let found = record.entries_from(seq).next().filter(|(found, _)| *found == seq);
+                let Some((_, entry)) = found else { continue };
+                // A client that has a QoS 2 message keeps its Packet Identifier until PUBREL.
+                let may_be_sent =
+                    record.holder.is_some() && seq < record.window_end() || seq <= record.sent_to;
+                if may_be_sent && entry.qos == QoS::ExactlyOnce {
+                    record.receive(seq);
+                } else {
+                    record.finish(seq);
+                }
             }
-        }
-        record.trim();
-        self.control.count(before, (record.messages, record.bytes));
+        });
         OperationOutcome::Done
     }
 }

@@ -1,9 +1,11 @@
 //! One durable session. Pure.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::batch::SessionLimits;
+use super::queue::Queue;
 use super::{Loss, SessionBatchResult, SessionHolder};
 use crate::router::Message;
 use crate::session::{Since, SubscriptionState, Subscriptions};
@@ -129,7 +131,9 @@ pub(super) struct SessionRecord {
     pub(super) will_at: Millis,
     pub(super) subscriptions: Subscriptions<SubscriptionState>,
     /// Messages, with gaps filled by those that are done.
-    pub(super) queue: VecDeque<Entry>,
+    pub(super) queue: Queue<Entry>,
+    /// A search for expired messages finds none before this second; of this node alone.
+    pub(super) fresh_until: u32,
     /// Number of the first one in the queue.
     pub(super) first_seq: u64,
     /// The last one that may have been sent on an earlier connection.
@@ -149,7 +153,8 @@ pub(super) struct SessionRecord {
     pub(super) dropped_expired: u32,
 }
 
-/// Numbers that a session's queue may span: as many as there are Packet Identifiers.
+/// Numbers that the messages on their way to a client may span: as many as there are Packet
+/// Identifiers. A step that searches a queue looks at no more entries either.
 pub(super) const SPAN_MAX: usize = 65_535;
 
 impl SessionRecord {
@@ -165,7 +170,8 @@ impl SessionRecord {
             will: None,
             will_at: Millis::NEVER,
             subscriptions: Subscriptions::default(),
-            queue: VecDeque::new(),
+            queue: Queue::default(),
+            fresh_until: 0,
             first_seq: 1,
             sent_to: 0,
             messages: 0,
@@ -188,18 +194,35 @@ impl SessionRecord {
         self.first_seq + self.queue.len() as u64
     }
 
+    /// The first message that has no Packet Identifier yet, as an older one may still use it.
+    pub(super) fn window_end(&self) -> u64 {
+        self.next_seq().min(self.first_seq + SPAN_MAX as u64)
+    }
+
+    /// Notes how far the client may have been sent its messages. Without a number, it may have
+    /// been sent the whole window.
+    pub(super) fn note_sent(&mut self, sent_to: Option<u64>) {
+        let last = self.window_end().saturating_sub(1);
+        self.sent_to = self.sent_to.max(sent_to.unwrap_or(last)).min(last);
+        self.fresh_until = 0;
+    }
+
     /// Whether a message of so many bytes may be added. A connected client may have as many more
     /// on their way as its window holds.
     pub(super) fn has_room(&self, bytes: u64, limits: &SessionLimits) -> bool {
         let in_flight = if self.holder.is_some() { limits.in_flight_max } else { 0 };
-        self.messages < limits.messages_max.saturating_add(in_flight)
+        let messages_max = limits.messages_max.saturating_add(in_flight);
+        // Finished messages keep their places behind an unfinished one.
+        let beyond_window = if limits.has_long_queues { messages_max } else { 0 };
+        self.messages < messages_max
             && (self.bytes == 0 || self.bytes.saturating_add(bytes) <= limits.bytes_max)
-            && self.queue.len() < SPAN_MAX
+            && (self.queue.len() as u64) < beyond_window.saturating_add(SPAN_MAX as u64)
     }
 
     pub(super) fn push(&mut self, entry: Entry) {
         self.messages += 1;
         self.bytes += entry.bytes();
+        self.fresh_until = self.fresh_until.min(fresh_until(&entry));
         self.queue.push_back(entry);
     }
 
@@ -210,7 +233,7 @@ impl SessionRecord {
         now: Millis,
         applied: &mut SessionBatchResult,
     ) -> (u64, u64) {
-        if self.holder.is_some() {
+        if self.holder.is_some() || now.0 / 1_000 < u64::from(self.fresh_until) {
             return (0, 0);
         }
         let before = (self.messages, self.bytes);
@@ -220,6 +243,7 @@ impl SessionRecord {
             self.dropped_expired = self.dropped_expired.saturating_add(1);
             applied.note_undelivered(now, self, &message, Loss::Expired);
         }
+        self.fresh_until = self.unsent().map(|(_, entry)| fresh_until(entry)).min().unwrap_or(0);
         self.trim();
         (before.0 - self.messages, before.1 - self.bytes)
     }
@@ -229,9 +253,19 @@ impl SessionRecord {
         let has_expired = move |entry: &Entry| {
             entry.message.as_ref().is_some_and(|message| message.expires_at() <= now)
         };
-        let places = (self.first_seq..).zip(&self.queue);
-        let gone = places.filter(move |(seq, entry)| *seq > self.sent_to && has_expired(entry));
-        gone.map(|(seq, _)| seq)
+        self.unsent().filter(move |(_, entry)| has_expired(entry)).map(|(seq, _)| seq)
+    }
+
+    /// The first entries that no earlier connection was sent.
+    fn unsent(&self) -> impl Iterator<Item = (u64, &Entry)> {
+        self.entries_from(self.sent_to + 1).take(SPAN_MAX)
+    }
+
+    /// The entries from a number on, with their numbers.
+    pub(super) fn entries_from(&self, seq: u64) -> impl Iterator<Item = (u64, &Entry)> {
+        let start = seq.max(self.first_seq);
+        let position = usize::try_from(start - self.first_seq).unwrap_or(usize::MAX);
+        (start..).zip(self.queue.iter_from(position))
     }
 
     fn place(&self, seq: u64) -> Option<usize> {
@@ -274,37 +308,36 @@ impl SessionRecord {
         while self.queue.front().is_some_and(|entry| entry.progress == Progress::Done) {
             self.queue.pop_front();
             self.first_seq += 1;
-        }
-        if self.queue.is_empty() && self.queue.capacity() > IDLE_CAPACITY_MAX {
-            self.queue = VecDeque::new();
+            self.fresh_until = 0;
         }
     }
 
-    /// Appends what is to be sent from `from` on, at most so many; gives where to go on.
-    pub(super) fn read(&self, from: u64, count_max: usize, into: &mut Vec<Outbound>) -> u64 {
-        let start = from.max(self.first_seq);
-        let skip = usize::try_from(start - self.first_seq).unwrap_or(usize::MAX);
-        let mut next = start;
+    /// Appends the unfinished messages among these numbers, at most so many; gives where to go on.
+    pub(super) fn read(&self, seqs: Range<u64>, count_max: usize, into: &mut Vec<Outbound>) -> u64 {
+        let mut next = seqs.start.max(self.first_seq);
         let mut left = count_max;
-        for entry in self.queue.iter().skip(skip) {
-            if left == 0 {
+        for (seq, entry) in self.entries_from(next) {
+            if left == 0 || seq >= seqs.end {
                 break;
             }
             if entry.progress != Progress::Done {
                 left -= 1;
                 into.push(Outbound {
-                    seq: next,
+                    seq,
                     message: entry.message.clone(),
                     qos: entry.qos,
                     retain: entry.retain,
                     subscription_ids: entry.subscription_ids().map(Box::from),
                 });
             }
-            next += 1;
+            next = seq + 1;
         }
         next
     }
 }
 
-/// A queue that was larger than this gives its memory back when it is empty.
-const IDLE_CAPACITY_MAX: usize = 32;
+/// The second before which an entry's message doesn't expire.
+fn fresh_until(entry: &Entry) -> u32 {
+    let expires_at = entry.message.as_ref().map_or(Millis::NEVER, StoredMessage::expires_at);
+    u32::try_from(expires_at.0 / 1_000).unwrap_or(u32::MAX)
+}

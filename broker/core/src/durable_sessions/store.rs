@@ -10,7 +10,7 @@ use super::coverage::Coverage;
 use super::index::{DurableRoute, Index};
 use super::record::{Outbound, SessionRecord};
 use super::sessions::Shard;
-use super::{SHARDS, SessionHolder, SessionKey, shard_of};
+use super::{SHARDS, SessionHolder, SessionKey, SessionLimits, shard_of};
 use crate::cluster_state::Feature;
 use crate::feeds::FeedStore;
 use crate::session::{Since, SubscriptionState};
@@ -146,6 +146,11 @@ impl SessionStore {
         feature.is_in(self.feature_level.load(Ordering::Relaxed))
     }
 
+    /// These limits as they hold at the cluster's feature level.
+    pub(super) fn in_force(&self, limits: SessionLimits) -> SessionLimits {
+        SessionLimits { has_long_queues: self.has_feature(Feature::LongQueues), ..limits }
+    }
+
     /// What the cluster has agreed to write.
     pub(crate) fn set_feature_level(&self, level: u16) {
         self.feature_level.store(level, Ordering::Relaxed);
@@ -239,7 +244,7 @@ impl SessionStore {
         let shard = self.shard(client_id);
         let record = shard.get(client_id)?;
         let is_held = record.attachment == attachment && record.holder.is_some();
-        is_held.then(|| record.read(from, count_max, into))
+        is_held.then(|| record.read(from..record.window_end(), count_max, into))
     }
 
     /// How much is held.

@@ -60,7 +60,8 @@ impl SessionStore {
                 (qos, fate)
             };
             // A full queue is searched for expired messages.
-            let is_full = !record.has_room(probe.message.bytes() as u64, &probe.limits);
+            let is_full =
+                !record.has_room(probe.message.bytes() as u64, &self.in_force(probe.limits));
             let searched = if is_full { record.queue.len() } else { 0 };
             Some(searched + probe.show(topic, holder, record.filters(), decide, visit))
         });
@@ -72,7 +73,7 @@ impl SessionStore {
     }
 
     fn refusal_of(&self, now: Millis, record: &SessionRecord, probe: &Probe) -> Option<Fate> {
-        let (bytes, limits) = (probe.message.bytes() as u64, &probe.limits);
+        let (bytes, limits) = (probe.message.bytes() as u64, &self.in_force(probe.limits));
         if probe.is_state_full || self.queued_bytes().saturating_add(bytes) > limits.bytes_total_max
         {
             return Some(Fate::StateFull);

@@ -127,7 +127,7 @@ impl Machine {
         let shard = self.store.shard(client_id);
         let Some(record) = shard.get(client_id) else { return Vec::new() };
         let mut found = Vec::new();
-        let _ = record.read(0, usize::MAX, &mut found);
+        let _ = record.read(0..u64::MAX, usize::MAX, &mut found);
         let payload = |outbound: &Outbound| match &outbound.message {
             Some(message) => {
                 let message = message.load().unwrap();

@@ -101,6 +101,8 @@ fn plain(
 ) -> Result<PlainSession, MessageLost> {
     let (mut in_flight, mut queue) = (Vec::new(), Vec::new());
     let mut next = record.first_seq;
+    // A connected client may have been sent the whole window.
+    let sent_to = record.holder.map_or(record.sent_to, |_| record.window_end().saturating_sub(1));
     for (seq, entry) in (record.first_seq..).zip(&record.queue) {
         if entry.progress == Progress::Done {
             continue;
@@ -118,10 +120,7 @@ fn plain(
             });
         }
         match delivery {
-            // A connected client may have been sent anything.
-            Some(delivery) if seq > record.sent_to && record.holder.is_none() => {
-                queue.push(delivery)
-            }
+            Some(delivery) if seq > sent_to => queue.push(delivery),
             delivery => {
                 in_flight.push(InFlightState { packet_id: packet_id_of(seq), delivery });
                 next = seq + 1;

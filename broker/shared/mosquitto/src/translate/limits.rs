@@ -14,8 +14,6 @@ const INFLIGHT_MAX: u16 = 20;
 const QUEUED_MESSAGES_MAX: u32 = 1_000;
 /// In place of "no limit": the most that the configuration holds.
 pub(super) const QUEUED_MESSAGES_UNLIMITED: u32 = 100_000_000;
-/// The longest queue of a durable session: each entry has a Packet Identifier of its own.
-const DURABLE_QUEUE_MAX: u32 = 65_535;
 /// In place of "no limit": more than any machine has, and a number that TOML can hold.
 const BYTES_UNLIMITED: u64 = 1 << 50;
 /// The largest that the protocol has. Spec: MQTT 5.0 section 1.5.5, plus the fixed header.
@@ -89,13 +87,6 @@ impl Translator<'_> {
                 .filter(|count| *count > 0)
                 .map_or(QUEUED_MESSAGES_UNLIMITED, |count| count.min(QUEUED_MESSAGES_UNLIMITED)),
         };
-        if let Some(setting) = global.get("max_queued_messages")
-            && is_persistent
-            && queued_messages_max > DURABLE_QUEUE_MAX
-        {
-            let what = "with persistence, a session's queue holds at most 65,535 messages";
-            self.warn(Some(&setting.at), format!("max_queued_messages: {what}"));
-        }
         let bytes = |name| positive(name).map_or(BYTES_UNLIMITED, i64::unsigned_abs);
         if let Some(setting) = global.get("max_inflight_bytes")
             && is_persistent
