@@ -34,6 +34,8 @@ pub struct AdminParts {
     pub hub: Hub,
     /// What all brokers do together.
     pub totals: Totals,
+    /// The turns of the `cluster` thread.
+    pub(crate) turns: Arc<crate::run::turns::Turns>,
     /// The workers.
     pub workers: Arc<[WorkerHandle]>,
     /// The listeners' counters.

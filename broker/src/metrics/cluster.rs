@@ -10,6 +10,7 @@ use broker_cluster::meta::MetaRole;
 impl Metrics {
     pub(super) fn cluster(&self, page: &mut Page) -> Written {
         self.raft(page)?;
+        self.turns(page)?;
         self.peers(page)?;
         self.log(page)?;
         self.proposals(page)?;
@@ -56,6 +57,13 @@ impl Metrics {
         page.single(Kind::Gauge, "raft_hears_leader", help, u64::from(meta.hears_leader))?;
         let has_leader = u64::from(meta.leader.is_some());
         page.single(Kind::Gauge, "raft_has_leader", "1 while a leader is known.", has_leader)
+    }
+
+    fn turns(&self, page: &mut Page) -> Written {
+        let help = "How long the cluster thread ran without letting a heartbeat through.";
+        page.seconds("cluster_turn_seconds", help, &self.parts.turns.wall.read())?;
+        let help = "The thread's own CPU time in those turns.";
+        page.seconds("cluster_turn_cpu_seconds", help, &self.parts.turns.cpu.read())
     }
 
     fn peers(&self, page: &mut Page) -> Written {

@@ -78,6 +78,7 @@ pub(super) fn parts(
         links: broker.cluster.links.clone(),
         hub: broker.cluster.hub.clone(),
         totals: broker.cluster.totals.clone(),
+        turns: Arc::clone(&broker.cluster.turns),
         workers: broker.workers.handles(),
         logins: broker.workers.logins(),
         integrations: broker.integrations.clone(),

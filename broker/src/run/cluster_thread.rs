@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::StartError;
 use super::config::{command_bytes_max, discovery, durable_sessions, feature_level_max, retained};
+use super::turns::{Turns, measured_runtime};
 use crate::totals::Totals;
 use broker_cluster::hub::{Hub, HubParts};
 use broker_cluster::meta::{MetaConfig, MetaGroup, MetaTiming};
@@ -40,6 +41,7 @@ pub(super) struct Cluster {
     pub(super) links: Links,
     pub(super) hub: Hub,
     pub(super) totals: Totals,
+    pub(super) turns: Arc<Turns>,
     /// Where peers dial; `None`: this broker stands alone.
     pub(super) peer_address: Option<SocketAddr>,
     stop: oneshot::Sender<()>,
@@ -50,13 +52,15 @@ pub(super) struct Cluster {
 pub(super) async fn start(parts: ClusterParts) -> Result<Cluster, StartError> {
     let (ready, started) = oneshot::channel();
     let (stop, stopped) = oneshot::channel();
+    let turns = Arc::<Turns>::default();
+    let counted = Arc::clone(&turns);
     let thread = std::thread::Builder::new()
         .name("cluster".to_owned())
-        .spawn(move || vital::thread("the cluster thread", || run(parts, ready, stopped)))
+        .spawn(move || vital::thread("the cluster thread", || run(parts, counted, ready, stopped)))
         .map_err(|source| StartError::Thread { name: "cluster", source })?;
     let started = started.await.unwrap_or(Err(StartError::Ended { name: "cluster" }));
     let Started { meta, links, hub, totals, peer_address } = started?;
-    Ok(Cluster { meta, links, hub, totals, peer_address, stop, thread })
+    Ok(Cluster { meta, links, hub, totals, turns, peer_address, stop, thread })
 }
 
 impl Cluster {
@@ -78,11 +82,11 @@ struct Started {
 
 fn run(
     parts: ClusterParts,
+    turns: Arc<Turns>,
     ready: oneshot::Sender<Result<Started, StartError>>,
     stopped: oneshot::Receiver<()>,
 ) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = match runtime {
+    let runtime = match measured_runtime(turns) {
         Ok(runtime) => runtime,
         Err(source) => {
             let _ = ready.send(Err(StartError::Thread { name: "cluster", source }));

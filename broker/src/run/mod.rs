@@ -34,6 +34,7 @@ mod scram_line;
 mod stop;
 mod sys;
 mod systemd;
+pub(crate) mod turns;
 mod workers;
 
 use std::sync::Arc;

@@ -46,6 +46,8 @@ fn only_probes_and_metrics_are_open_to_who_shows_no_certificate() {
         "draining",
         "raft_members",
         "raft_term",
+        "cluster_turn_seconds",
+        "cluster_turn_cpu_seconds",
         "connections",
         "listener_paused_total",
         "certificate_not_after_seconds",

@@ -157,6 +157,12 @@ const BROKER: Dashboard = Dashboard {
             "histogram_quantile(0.99, rate(mqtt_broker_log_sync_seconds_bucket{$here}[$rate]))",
         ),
         Panel(
+            "Longest turn of the cluster thread",
+            "s",
+            "turn",
+            "histogram_quantile(1, rate(mqtt_broker_cluster_turn_seconds_bucket{$here}[$rate]))",
+        ),
+        Panel(
             "Log entries not applied",
             "short",
             "entries",
