@@ -49,6 +49,8 @@ pub enum Feature {
     Verdicts,
     /// A session's queue may be longer than the number of Packet Identifiers.
     LongQueues,
+    /// A message to very many sessions waits in the state, and is given to them in slices.
+    Broadcasts,
 }
 
 impl Feature {
@@ -61,7 +63,7 @@ impl Feature {
             Self::OwnedRecords | Self::OutsideIdentities => 4,
             Self::Feeds => 5,
             Self::Bans | Self::SingleRemovals | Self::RetainedAuthors | Self::Verdicts => 6,
-            Self::LongQueues => 7,
+            Self::LongQueues | Self::Broadcasts => 7,
         }
     }
 

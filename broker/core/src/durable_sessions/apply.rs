@@ -283,6 +283,7 @@ impl<'a> Applying<'a> {
         if !self.is_current(session) {
             return OperationOutcome::Stale;
         }
+        self.catch_up(session.client_id);
         let number = shard_of(session.client_id);
         let mut has_changed = false;
         for subscription in subscriptions {

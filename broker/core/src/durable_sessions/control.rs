@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::SessionHolder;
 use super::batch::OperationOutcome;
+use super::broadcast::Broadcasts;
 use super::delayed::Delayed;
 use super::record::SessionRecord;
 use crate::topic::is_shared;
@@ -84,6 +85,7 @@ pub(super) struct Control {
     pub(super) attachments: u64,
     pub(super) proposers: BTreeMap<NodeId, Proposer>,
     pub(super) delayed: Delayed,
+    pub(super) broadcasts: Broadcasts,
     pub(super) totals: SessionTotals,
     /// Sessions whose clients are connected, by process.
     pub(super) held: BTreeMap<(NodeId, u64), u64>,

@@ -1,4 +1,5 @@
-//! Time: delayed wills and messages, and Session Expiry, by the clock of whoever proposes to look.
+//! What is due, by the clock of whoever proposes to look: broadcasts, delayed wills and messages, and
+//! Session Expiry.
 
 use super::apply::Applying;
 use super::batch::OperationOutcome;
@@ -8,6 +9,7 @@ use crate::types::Millis;
 
 impl Applying<'_> {
     pub(super) fn expire(&mut self, sessions_max: u32) -> OperationOutcome {
+        self.spread();
         let mut left = sessions_max - self.publish_delayed(sessions_max);
         for number in 0..SHARDS {
             while left > 0 {

@@ -180,6 +180,7 @@ impl Applying<'_> {
         filters: &[&str],
         leaving: Option<(u64, &[&str])>,
     ) {
+        self.catch_up(client_id);
         let number = shard_of(client_id);
         let mut has_changed = false;
         for filter in filters {

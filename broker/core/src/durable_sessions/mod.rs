@@ -16,6 +16,7 @@ mod applied;
 mod apply;
 mod attach;
 mod batch;
+mod broadcast;
 mod control;
 mod coverage;
 mod delayed;

@@ -128,6 +128,7 @@ impl Applying<'_> {
             self.end_session(key.as_str());
         }
         self.control.delayed.forget(&person);
+        self.control.broadcasts.forget(|topic| has_topic(&person, topic));
         OperationOutcome::Done
     }
 

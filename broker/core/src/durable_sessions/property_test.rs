@@ -24,6 +24,7 @@ enum Step {
     Receive(usize, usize),
     Release(usize, u16),
     Snapshot,
+    Spread,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -38,6 +39,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (client.clone(), 0..6usize).prop_map(|(c, n)| Step::Receive(c, n)),
         2 => (client, 1..4u16).prop_map(|(c, i)| Step::Release(c, i)),
         1 => Just(Step::Snapshot),
+        2 => Just(Step::Spread),
     ]
 }
 
@@ -69,10 +71,12 @@ impl Model {
     }
 }
 
-/// What two machines are told: one of them everything twice.
+/// What the machines are told: one of them everything twice.
 struct Pair {
     once: Machine,
     twice: Machine,
+    /// It treats every message to two sessions as a broadcast.
+    sliced: Machine,
 }
 
 impl Pair {
@@ -83,6 +87,13 @@ impl Pair {
         for _ in 0..2 {
             assert_eq!(self.twice.apply(&batch).outcomes, [outcome]);
         }
+        if let Operation::Acknowledge { session, .. } | Operation::Receive { session, .. } =
+            operation
+        {
+            // A client answers only what it was given.
+            self.sliced.one(Operation::Subscribe { session: *session, subscriptions: Vec::new() });
+        }
+        assert_eq!(self.sliced.run(std::slice::from_ref(operation)).outcomes, [outcome]);
         outcome
     }
 }
@@ -128,7 +139,11 @@ fn carry_out(step: &Step, model: &mut Model, pair: &mut Pair) {
             let session = session(CLIENTS[client], attachment);
             pair.run(&Operation::Release { session, packet_ids });
         }
-        Step::Snapshot => pair.twice.restore(),
+        Step::Snapshot => {
+            pair.twice.restore();
+            pair.sliced.restore();
+        }
+        Step::Spread => drop(pair.sliced.run(&[Operation::Expire { sessions_max: 0 }])),
     }
 }
 
@@ -234,12 +249,18 @@ proptest! {
         steps in prop::collection::vec(step(), 1..80)
     ) {
         let mut model = Model::default();
-        let mut pair = Pair { once: Machine::new(), twice: Machine::new() };
+        let mut pair = Pair { once: Machine::new(), twice: Machine::new(), sliced: Machine::new() };
+        pair.sliced.store.at_once = 1;
+        pair.sliced.store.set_feature_level(crate::cluster_state::FEATURE_LEVEL_MAX);
         for step in &steps {
             carry_out(step, &mut model, &mut pair);
             compare(&model, &pair.once);
         }
         compare(&model, &pair.twice);
+        while pair.sliced.store.next_due().is_some_and(|at| at <= pair.sliced.now) {
+            carry_out(&Step::Spread, &mut model, &mut pair);
+        }
+        compare(&model, &pair.sliced);
         prop_assert_eq!(pair.once.encoded(), pair.twice.encoded());
     }
 }

@@ -148,13 +148,17 @@ impl Applying<'_> {
         let log_index = self.context.log_index;
         let now = self.now;
         let incoming = Incoming { message, topic, publisher, limits: &limits, log_index, now };
-        if self.control.totals.bytes.saturating_add(bytes) > limits.bytes_total_max {
+        if self.lacks_room_for(bytes) {
             kept.full = 1;
         } else {
-            for number in (0..SHARDS).filter(|number| shards & 1 << number != 0) {
-                kept.add(self.store.shard_at(number).publish(incoming, &mut self.applied));
+            if let Some(later) = self.broadcast(&incoming, shards) {
+                kept = later;
+            } else {
+                for number in (0..SHARDS).filter(|number| shards & 1 << number != 0) {
+                    kept.add(self.store.shard_at(number).publish(incoming, &mut self.applied));
+                }
+                self.count_kept(kept, bytes);
             }
-            self.count_kept(kept, bytes);
             for group in groups {
                 kept.add(self.share(incoming, *group, None));
             }
@@ -166,8 +170,14 @@ impl Applying<'_> {
         kept
     }
 
+    /// Whether all queues together are too full for so many bytes.
+    fn lacks_room_for(&self, bytes: u64) -> bool {
+        let promised = self.control.totals.bytes + self.control.broadcasts.owed_bytes();
+        promised.saturating_add(bytes) > self.limits.bytes_total_max
+    }
+
     /// Brings the totals up to date with what sessions keep of a message of so many bytes.
-    fn count_kept(&mut self, kept: KeepCount, bytes: u64) {
+    pub(super) fn count_kept(&mut self, kept: KeepCount, bytes: u64) {
         let totals = &mut self.control.totals;
         totals.messages = totals.messages + kept.sessions - kept.expired;
         totals.bytes = totals.bytes + kept.sessions * bytes - kept.expired_bytes;
@@ -222,6 +232,7 @@ impl Applying<'_> {
                 continue;
             }
             let Some(entry) = shared_entry(incoming, key, member) else { continue };
+            self.catch_up(session.as_str());
             let applied = &mut self.applied;
             let mut shard = self.store.shard(session.as_str());
             let one = shard.give(session.as_str(), entry, incoming, applied);
@@ -262,9 +273,10 @@ impl Applying<'_> {
         if retain && self.context.is_retained.is_some_and(|is_retained| !is_retained(&message)) {
             return OperationOutcome::Done;
         }
+        self.catch_up(session.client_id);
         let message = StoredMessage::new(message);
         let bytes = message.bytes() as u64;
-        if self.control.totals.bytes.saturating_add(bytes) > self.limits.bytes_total_max {
+        if self.lacks_room_for(bytes) {
             self.count_full(1);
             return OperationOutcome::Full;
         }

@@ -212,6 +212,22 @@ impl Shard {
         self.timers.first().filter(|(at, _)| *at <= now).map(|(_, key)| key.clone())
     }
 
+    /// How many Subscriptions match a topic.
+    pub(super) fn count_matches(&self, topic: &str) -> u64 {
+        let mut count = 0;
+        self.filters.for_each_match(topic, |_| count += 1);
+        count
+    }
+
+    /// The sessions with a matching Subscription, in the order of their Client Identifiers.
+    pub(super) fn matching(&self, topic: &str) -> BTreeSet<SessionKey> {
+        let mut keys = BTreeSet::new();
+        self.filters.for_each_match(topic, |holding| {
+            keys.extend(self.at(holding.slot).map(|record| record.client_id.clone()));
+        });
+        keys
+    }
+
     /// Puts a message into the queues of all sessions that match. `applied` gets those whose
     /// client's worker is to be told, and those that lose messages.
     pub(super) fn publish(
@@ -225,6 +241,7 @@ impl Shard {
         let mut kept = KeepCount::default();
         for holdings in matched.chunk_by(|a, b| a.slot == b.slot) {
             let Some(record) = self.sessions.get_mut(holdings[0].slot) else { continue };
+            let holdings = holdings.iter().map(|holding| (holding.options, holding.id));
             let Some(entry) = entry(&record.client_id, &incoming, holdings) else { continue };
             keep(Arc::make_mut(record), entry, &incoming, &mut kept, applied);
         }
@@ -286,13 +303,19 @@ fn keep(
 
 /// What a session's matching Subscriptions make of a message; `None` when it gets none, or one of
 /// QoS 0, which the log does not carry. Spec: MQTT 5.0 section 3.3.4.
-fn entry(client_id: &SessionKey, incoming: &Incoming<'_>, holdings: &[Holding]) -> Option<Entry> {
+pub(super) fn entry(
+    client_id: &SessionKey,
+    incoming: &Incoming<'_>,
+    matching: impl Iterator<Item = (SubscriptionOptions, Option<SubscriptionId>)>,
+) -> Option<Entry> {
     let is_own = incoming.publisher == Some(client_id.as_str());
-    let counted = holdings.iter().filter(|holding| !(is_own && holding.options.no_local));
-    let qos = counted.clone().map(|holding| holding.options.qos).max()?;
+    let (mut qos, mut retain, mut ids) = (QoS::AtMostOnce, false, Vec::new());
+    for (options, id) in matching.filter(|(options, _)| !(is_own && options.no_local)) {
+        qos = qos.max(options.qos);
+        retain |= options.retain_as_published;
+        ids.extend(id);
+    }
     let qos = qos.min(incoming.message.qos());
-    let retain = counted.clone().any(|holding| holding.options.retain_as_published);
-    let ids: Vec<SubscriptionId> = counted.filter_map(|holding| holding.id).collect();
     let retain = retain && incoming.message.retain();
     (qos != QoS::AtMostOnce).then(|| {
         let ids = (!ids.is_empty()).then(|| ids.into());

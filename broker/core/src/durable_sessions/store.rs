@@ -35,6 +35,8 @@ pub struct SessionView {
 #[derive(Debug)]
 pub struct SessionStore {
     seed: u64,
+    /// The most sessions that get a message in one step.
+    pub(super) at_once: u64,
     shards: [Mutex<Shard>; SHARDS],
     index: RwLock<Index>,
     /// Until when what this node knows of sessions counts, in Unix milliseconds.
@@ -80,6 +82,7 @@ impl SessionStore {
     pub fn new(seed: u64, messages: Arc<dyn MessageStore>) -> Self {
         Self {
             seed,
+            at_once: super::broadcast::SESSIONS_AT_ONCE,
             shards: std::array::from_fn(|_| Mutex::new(Shard::new(seed))),
             index: RwLock::new(Index::new(seed)),
             version: AtomicU64::default(),
@@ -272,9 +275,12 @@ impl SessionStore {
         self.queued_bytes.store(control.totals.bytes, Ordering::Relaxed);
     }
 
-    /// When a will, a delayed message or an expiry is due next; `None` for never.
+    /// When a will, a delayed message, a broadcast or an expiry is due next; `None` for never.
     #[must_use]
     pub fn next_due(&self) -> Option<Millis> {
+        if !self.control().broadcasts.is_empty() {
+            return Some(Millis(0));
+        }
         let due = self.shards.iter().filter_map(|shard| lock(shard).next_due());
         due.chain(self.control().delayed.next()).min()
     }

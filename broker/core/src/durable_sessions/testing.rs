@@ -159,7 +159,11 @@ impl Machine {
         let snapshot =
             SessionsSnapshot::read(&mut reader, &mut sections, FEATURE_LEVEL_MAX).unwrap();
         assert_eq!(reader.left(), 0);
-        self.store = SessionStore::default();
+        let before = std::mem::take(&mut self.store);
+        self.store.at_once = before.at_once;
+        if before.has_feature(crate::cluster_state::Feature::Broadcasts) {
+            self.store.set_feature_level(FEATURE_LEVEL_MAX);
+        }
         self.store.install(snapshot);
     }
 }

@@ -6,7 +6,7 @@
 //! message by its place among all of them.
 //! Behind the sessions stand the delayed messages: `[u64 last number][u64 messages]`, then per
 //! message `[u32 length][message]`. What has a length in front is postcard. From feature level 5 on, the
-//! feeds follow (`feeds.rs`).
+//! feeds follow (`feeds.rs`), and from level 7 on `[u32 length][broadcasts]`.
 
 mod earlier;
 mod feeds;
@@ -18,6 +18,7 @@ mod write;
 use std::sync::Arc;
 
 use super::SHARDS;
+use super::broadcast::Broadcasts;
 use super::control::Control;
 use super::delayed::Delayed;
 use super::record::SessionRecord;
@@ -35,6 +36,7 @@ pub struct SessionsSnapshot {
     /// In the order of shards and Client Identifiers.
     records: Vec<Arc<SessionRecord>>,
     delayed: Delayed,
+    broadcasts: Broadcasts,
     feeds: FeedsState,
     /// Messages that were read into memory, as the file is of an earlier version.
     in_memory: Vec<StoredMessage>,
@@ -53,21 +55,28 @@ impl SessionStore {
             proposers: control.proposers.clone(),
             turns: index.groups.iter().filter_map(last).collect(),
         };
-        let delayed = control.delayed.clone();
+        let (delayed, broadcasts) = (control.delayed.clone(), control.broadcasts.clone());
         drop(index);
         let mut records = Vec::new();
         for number in 0..SHARDS {
             records.extend(self.shard_at(number).iter().cloned());
         }
         let feeds = self.feeds().state().clone();
-        SessionsSnapshot { control: form, records, delayed, feeds, in_memory: Vec::new() }
+        SessionsSnapshot {
+            control: form,
+            records,
+            delayed,
+            broadcasts,
+            feeds,
+            in_memory: Vec::new(),
+        }
     }
 
     /// Replaces everything by a snapshot's.
     pub(crate) fn install(&self, snapshot: SessionsSnapshot) {
         let ControlForm { attachments, proposers, turns } = snapshot.control;
-        let delayed = snapshot.delayed;
-        let control = Control { attachments, proposers, delayed, ..Control::default() };
+        let (delayed, broadcasts) = (snapshot.delayed, snapshot.broadcasts);
+        let control = Control { attachments, proposers, delayed, broadcasts, ..Control::default() };
         self.replace(control, snapshot.records, turns);
         self.feeds().replace(snapshot.feeds);
         for message in snapshot.in_memory {

@@ -50,7 +50,11 @@ impl SessionsSnapshot {
             true => super::feeds::read(reader, sections)?,
             false => Default::default(),
         };
-        Some(Self { control, records, delayed, feeds, in_memory: Vec::new() })
+        let broadcasts = match Feature::Broadcasts.is_in(feature_level) {
+            true => reader.take_part()?,
+            false => Default::default(),
+        };
+        Some(Self { control, records, delayed, broadcasts, feeds, in_memory: Vec::new() })
     }
 }
 

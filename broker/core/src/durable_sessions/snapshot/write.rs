@@ -61,6 +61,9 @@ impl SessionsSnapshot {
         if Feature::Feeds.is_in(feature_level) {
             super::feeds::write(&self.feeds, sink)?;
         }
+        if Feature::Broadcasts.is_in(feature_level) {
+            sink.put_part(&self.broadcasts)?;
+        }
         Ok(())
     }
 
