@@ -41,7 +41,7 @@ help: ## what there is
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
 
 build: ## the release binaries: broker, operator and the tools that test and measure them
-	$(CARGO) build --workspace --release $(PROGRAMS) --bin mqtt-bench --bin broker-sim --bin dunlin-e2e
+	$(CARGO) build --workspace --release $(PROGRAMS) --bin mqtt-broker-fleet --bin mqtt-bench --bin broker-sim --bin dunlin-e2e
 
 run: ## three brokers on this machine from examples/quickstart, until Ctrl-C
 	$(CARGO) build --workspace --profile quick $(PROGRAMS)

@@ -100,6 +100,7 @@ impl HttpApi {
             match socket {
                 ClientSocket::Tcp(tcp) => api.serve(TcpStream::from_std(tcp)?, origin).await,
                 ClientSocket::Unix(unix) => api.serve(UnixStream::from_std(unix)?, origin).await,
+                ClientSocket::Memory(_) => Err("HTTP needs a socket".into()),
             }
         };
         tokio::spawn(async move {

@@ -11,7 +11,8 @@ use broker_config::Bind;
 
 use crate::shutdown::is_reload_due;
 use broker_cluster::threads::{
-    AcceptedSocket, Admission, ConnectionSlot, Gate, ToWorker, WorkerHandle,
+    AcceptedSocket, Admission, ConnectionSlot, Gate, ListenerCounters, ListenerId, ToWorker,
+    WorkerHandle,
 };
 use broker_process::vital;
 
@@ -75,6 +76,12 @@ async fn accept_all(
     admission: &Arc<Admission>,
 ) {
     let limits = listener.listener.limits;
+    let to = Destination {
+        id: listener.id,
+        connections_max: limits.connections,
+        is_behind_proxy: listener.listener.proxy_protocol,
+        counters: &listener.counters,
+    };
     let per_second = limits.connections_per_second;
     let mut rate = (per_second > 0).then(|| TokenBucket::new(per_second, Instant::now()));
     loop {
@@ -88,10 +95,10 @@ async fn accept_all(
                 // A signal that came before the client is heard first. Who comes meanwhile waits in the
                 // kernel's backlog.
                 tokio::task::yield_now().await;
-                until_not_busy(listener, workers, admission).await;
+                until_not_busy(&listener.counters, workers, admission).await;
                 match &listener.http_api {
                     Some(api) => api.take(listener.id, client.socket, client.address),
-                    None => hand_over(listener, client, workers, admission),
+                    None => hand_over(&to, client, workers, admission),
                 }
             }
             Err(error) if is_of_one_client(&error) => {}
@@ -104,8 +111,8 @@ async fn accept_all(
 }
 
 /// Waits during a reload, and while as many clients are coming in as the broker takes in at a time.
-async fn until_not_busy(
-    listener: &BoundListener,
+pub(super) async fn until_not_busy(
+    counters: &ListenerCounters,
     workers: &[WorkerHandle],
     admission: &Arc<Admission>,
 ) {
@@ -114,23 +121,31 @@ async fn until_not_busy(
         is_reload_due() || admission.is_busy(handshakes)
     };
     if is_busy() {
-        listener.counters.accept_paused();
+        counters.accept_paused();
         while is_busy() {
             tokio::time::sleep(BUSY_PAUSE).await;
         }
     }
 }
 
-fn hand_over(
-    listener: &BoundListener,
+/// The listener that a client comes to.
+pub(super) struct Destination<'a> {
+    pub(super) id: ListenerId,
+    pub(super) connections_max: u32,
+    pub(super) is_behind_proxy: bool,
+    pub(super) counters: &'a Arc<ListenerCounters>,
+}
+
+pub(super) fn hand_over(
+    listener: &Destination<'_>,
     client: Accepted,
     workers: &[WorkerHandle],
     admission: &Arc<Admission>,
 ) {
-    let counters = &listener.counters;
-    let is_full = counters.connections() >= u64::from(listener.listener.limits.connections);
+    let counters = listener.counters;
+    let is_full = counters.connections() >= u64::from(listener.connections_max);
     // Behind a proxy every client has the proxy's address, until its header says another.
-    let address = client.address.filter(|_| !listener.listener.proxy_protocol);
+    let address = client.address.filter(|_| !listener.is_behind_proxy);
     let Some(place) = admission.enter(address.map(|address| address.ip()), is_full) else {
         return counters.connection_refused();
     };

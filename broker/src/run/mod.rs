@@ -48,7 +48,7 @@ use crate::args::RunArgs;
 use crate::enrolment::Endpoint;
 use crate::forwarding::Integrations;
 use crate::http_api::HttpApi;
-use crate::listener::{self, BoundListener};
+use crate::listener::{self, BoundListener, Clients, Entrance};
 use crate::shutdown::{Request, Signals};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::records::Records;
@@ -84,6 +84,19 @@ pub use stop::STOP_TIMEOUT;
 /// # Errors
 /// [`RunError`]: why it did not start, or what it can't go on without.
 pub fn run(args: &RunArgs, version: &'static str) -> Result<(), RunError> {
+    run_with_clients(args, version, None)
+}
+
+/// Runs a broker as [`run`] does. With `clients`, its first listener also takes clients in memory, and
+/// the limit of open files doesn't limit connections.
+///
+/// # Errors
+/// As for [`run`].
+pub fn run_with_clients(
+    args: &RunArgs,
+    version: &'static str,
+    clients: Option<Clients>,
+) -> Result<(), RunError> {
     if args.mosquitto.daemon && !daemon::is_second() {
         return Ok(daemon::start()?);
     }
@@ -99,7 +112,7 @@ pub fn run(args: &RunArgs, version: &'static str) -> Result<(), RunError> {
         tracing::warn!("{warning}");
     }
     let is_printed = loaded.config.log.stderr;
-    let result = run_loaded(loaded, args, version, &rights, daemon);
+    let result = run_loaded(loaded, args, version, &rights, daemon, clients);
     if let (Err(error @ RunError::Start(_)), false) = (&result, is_printed) {
         // Who reads the log does not see what is printed.
         tracing::error!(error = %Chain(error), "the broker does not start");
@@ -136,6 +149,7 @@ fn run_loaded(
     version: &'static str,
     rights: &Rights,
     daemon: Daemon,
+    clients: Option<Clients>,
 ) -> Result<(), RunError> {
     let name = match &args.name {
         Some(name) => name.as_str(),
@@ -151,7 +165,7 @@ fn run_loaded(
     let result = runtime.block_on(async {
         let mut signals = Signals::listen().map_err(|source| StartError::Signals { source })?;
         let prepared = tokio::select! {
-            prepared = Box::pin(prepare(loaded, name, version, rights)) => prepared?,
+            prepared = Box::pin(prepare(loaded, name, version, rights, clients)) => prepared?,
             () = signals.stop() => {
                 tracing::info!("stopped before the start");
                 return Ok(());
@@ -306,9 +320,8 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
         broker.tasks.spawn(crate::totals::run(totals.clone(), links.clone()));
     }
     sys::start(&mut broker, &config, sys_tree, version, started, accepted);
-    let listeners =
-        listeners.into_iter().flat_map(|(first, more)| std::iter::once(first).chain(more));
-    let listening = accept_clients(&mut broker, listeners, &gate, config.cluster.is_none());
+    let is_alone = config.cluster.is_none();
+    let listening = accept_clients(&mut broker, listeners, prepared.clients, &gate, is_alone);
     tell_started(&broker, admin, started);
     Ok((broker, listening))
 }
@@ -348,11 +361,18 @@ impl Facts {
 /// Lets clients in. The receiver closes once all listen, or at once where nobody waits for that.
 fn accept_clients(
     broker: &mut Broker,
-    listeners: impl Iterator<Item = BoundListener>,
+    listeners: Vec<(BoundListener, Vec<BoundListener>)>,
+    clients: Option<Clients>,
     gate: &Gate,
     is_awaited: bool,
 ) -> mpsc::Receiver<()> {
     let (opening, listening) = mpsc::channel(1);
+    if let (Some(clients), Some((first, _))) = (clients, listeners.first()) {
+        let (workers, admission) = (broker.workers.handles(), Arc::clone(&broker.admission));
+        broker.tasks.spawn(clients(Entrance::new(first, workers, admission, gate.clone())));
+    }
+    let listeners =
+        listeners.into_iter().flat_map(|(first, more)| std::iter::once(first).chain(more));
     for mut listener in listeners {
         if is_awaited {
             listener.tell_opened(opening.clone());
@@ -375,11 +395,12 @@ struct Watch {
 }
 
 impl Watch {
-    fn new(config: &Config, budget: Option<u64>) -> Self {
+    fn new(config: &Config, budget: Option<u64>, needs_files: bool) -> Self {
         let counters = Arc::<MemoryCounters>::default();
         let open_files = limits::raise_open_files(config);
         counters.set_open_files(open_files.unwrap_or(0));
-        let admission = Admission::new(limits::admission(config, open_files));
+        let admission =
+            Admission::new(limits::admission(config, open_files.filter(|_| needs_files)));
         Self { admission, counters, budget }
     }
 

@@ -17,7 +17,7 @@ use super::rights::Rights;
 use super::{Facts, LoadedConfig, StartError, Watch, config, earlier_data, memory, mend};
 use crate::console::ConsolePort;
 use crate::enrolment::Endpoint;
-use crate::listener::{BindError, BoundListener};
+use crate::listener::{BindError, BoundListener, Clients};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::storage::{DataDirectory, DataDirectoryError};
 use broker_cluster::threads::ListenerId;
@@ -43,6 +43,8 @@ pub(super) struct Prepared {
     pub(super) tls: Arc<TlsStore>,
     /// Each with the addresses beside its own.
     pub(super) listeners: Vec<(BoundListener, Vec<BoundListener>)>,
+    /// A benchmark's clients in memory.
+    pub(super) clients: Option<Clients>,
     pub(super) pid_file: Option<PidFile>,
     pub(super) enrolment: Option<Endpoint>,
     pub(super) console: Option<ConsolePort>,
@@ -54,6 +56,7 @@ pub(super) async fn prepare(
     name: &str,
     version: &'static str,
     rights: &Rights,
+    clients: Option<Clients>,
 ) -> Result<Prepared, StartError> {
     let budget = memory::budget(loaded.config.limits.memory_bytes_max);
     let config = config::within(loaded.config, budget);
@@ -72,7 +75,7 @@ pub(super) async fn prepare(
     let identity = rights.as_user(|| identify(&config, &directory, name))??;
     let facts = Facts { version, identity, config_digest: loaded.digest };
     facts.announce(name, &config);
-    let watch = Watch::new(&config, budget);
+    let watch = Watch::new(&config, budget, clients.is_none());
     let tls = Arc::new(TlsStore::load(files).map_err(|source| StartError::Tls { source })?);
     let mut listeners = Vec::new();
     for (id, listener) in (0u8..).zip(&config.listeners) {
@@ -114,6 +117,7 @@ pub(super) async fn prepare(
         database,
         tls,
         listeners,
+        clients,
         pid_file,
         enrolment,
         console,

@@ -100,7 +100,7 @@ async fn secure(
 /// [`NothingCame`]: the connection ended before it.
 async fn first_byte(stream: &Stream) -> std::io::Result<()> {
     match stream {
-        Stream::Unix(_) => stream.readable().await,
+        Stream::Unix(_) | Stream::Memory(_) => stream.readable().await,
         Stream::Tcp(tcp) => match tcp.peek(&mut [0]).await {
             Ok(1..) => Ok(()),
             Ok(0) | Err(_) => Err(std::io::Error::other(NothingCame)),

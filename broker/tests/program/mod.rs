@@ -2,6 +2,7 @@
 
 mod admin;
 mod command_line;
+mod fleet;
 mod idle;
 mod lifecycle;
 mod metrics;

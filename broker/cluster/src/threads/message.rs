@@ -16,6 +16,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Instant;
 
 use broker_config::Listener;
@@ -28,6 +29,7 @@ use broker_core::session::{RestMessage, SessionState};
 use broker_core::types::{Claim, ClientId, ConnectionId, ProposalId};
 use broker_policy::Policy;
 use bytes::Bytes;
+use tokio::io::ReadBuf;
 use tokio::sync::{mpsc, oneshot};
 
 use super::admission::ConnectionPermit;
@@ -290,6 +292,20 @@ pub enum ClientSocket {
     Tcp(std::net::TcpStream),
     /// Of a program of this machine.
     Unix(std::os::unix::net::UnixStream),
+    /// Of a benchmark's client in this process.
+    Memory(Box<dyn MemorySocket>),
+}
+
+/// The broker's end of a connection without a socket. Dropping it closes the connection.
+pub trait MemorySocket: std::fmt::Debug + Send {
+    /// Reads what the client has sent. Ready without bytes means that the client has closed.
+    fn poll_read(&self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<()>;
+
+    /// Gives the client bytes. It takes them all.
+    fn write(&self, bytes: &[u8]);
+
+    /// Tells the client that no more bytes come.
+    fn shut_down(&self);
 }
 
 /// A socket on its way to a worker.

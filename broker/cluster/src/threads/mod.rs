@@ -23,5 +23,6 @@ pub use lease::Lease;
 pub use memory::{MemoryCounters, MemoryReading};
 pub use message::{
     AcceptedSocket, ClientSocket, ConnectionSlot, HUB_QUEUE_MESSAGES_MAX, InterestUpdateId,
-    ListenerId, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX, WORKERS_MAX, WorkerHandle, WorkerId,
+    ListenerId, MemorySocket, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX, WORKERS_MAX,
+    WorkerHandle, WorkerId,
 };

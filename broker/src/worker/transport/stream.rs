@@ -10,12 +10,13 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
-use broker_cluster::threads::ClientSocket;
+use broker_cluster::threads::{ClientSocket, MemorySocket};
 
 /// A stream socket.
 pub(in crate::worker) enum Stream {
     Tcp(TcpStream),
     Unix(UnixStream),
+    Memory(Box<dyn MemorySocket>),
 }
 
 impl TryFrom<ClientSocket> for Stream {
@@ -26,6 +27,7 @@ impl TryFrom<ClientSocket> for Stream {
         match socket {
             ClientSocket::Tcp(tcp) => TcpStream::from_std(tcp).map(Self::Tcp),
             ClientSocket::Unix(unix) => UnixStream::from_std(unix).map(Self::Unix),
+            ClientSocket::Memory(client) => Ok(Self::Memory(client)),
         }
     }
 }
@@ -35,7 +37,7 @@ impl Stream {
     pub(in crate::worker) fn address(&self) -> Option<SocketAddr> {
         match self {
             Self::Tcp(tcp) => tcp.peer_addr().ok(),
-            Self::Unix(_) => None,
+            Self::Unix(_) | Self::Memory(_) => None,
         }
     }
 
@@ -44,6 +46,10 @@ impl Stream {
         match self {
             Self::Tcp(tcp) => tcp.try_write(bytes),
             Self::Unix(unix) => unix.try_write(bytes),
+            Self::Memory(client) => {
+                client.write(bytes);
+                Ok(bytes.len())
+            }
         }
     }
 
@@ -51,6 +57,7 @@ impl Stream {
         match self {
             Self::Tcp(tcp) => tcp.try_write_vectored(slices),
             Self::Unix(unix) => unix.try_write_vectored(slices),
+            Self::Memory(_) => self.try_write(slices.first().map_or(&[], |first| first)),
         }
     }
 
@@ -59,6 +66,7 @@ impl Stream {
         match self {
             Self::Tcp(tcp) => tcp.poll_write_ready(context).map(drop),
             Self::Unix(unix) => unix.poll_write_ready(context).map(drop),
+            Self::Memory(_) => Poll::Ready(()),
         }
     }
 
@@ -67,6 +75,7 @@ impl Stream {
         match self {
             Self::Tcp(tcp) => tcp.readable().await,
             Self::Unix(unix) => unix.readable().await,
+            Self::Memory(_) => Ok(()),
         }
     }
 
@@ -98,6 +107,10 @@ impl Stream {
         match self {
             Self::Tcp(tcp) => SockRef::from(tcp).shutdown(Shutdown::Write),
             Self::Unix(unix) => SockRef::from(unix).shutdown(Shutdown::Write),
+            Self::Memory(client) => {
+                client.shut_down();
+                Ok(())
+            }
         }
     }
 }
@@ -111,6 +124,7 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_read(context, buffer),
             Self::Unix(unix) => Pin::new(unix).poll_read(context, buffer),
+            Self::Memory(client) => client.poll_read(context, buffer).map(Ok),
         }
     }
 }
@@ -124,6 +138,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_write(context, bytes),
             Self::Unix(unix) => Pin::new(unix).poll_write(context, bytes),
+            memory @ Self::Memory(_) => Poll::Ready(memory.try_write(bytes)),
         }
     }
 
@@ -136,6 +151,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_shutdown(context),
             Self::Unix(unix) => Pin::new(unix).poll_shutdown(context),
+            memory @ Self::Memory(_) => Poll::Ready(memory.shut_down()),
         }
     }
 }

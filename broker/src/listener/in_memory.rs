@@ -1,0 +1,55 @@
+//! Clients without sockets, for a benchmark with more clients than the system has files for.
+//!
+//! Only a program that calls [`run_with_clients`](crate::run::run_with_clients) gets an [`Entrance`].
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use super::BoundListener;
+use super::accept::{Destination, hand_over, until_not_busy};
+use super::acceptor::Accepted;
+use broker_cluster::threads::{
+    Admission, ClientSocket, Gate, ListenerCounters, ListenerId, MemorySocket, WorkerHandle,
+};
+
+/// Starts the task that connects clients in memory. The broker stops if that task ends.
+pub type Clients = Box<dyn FnOnce(Entrance) -> BoxFuture<'static, ()>>;
+
+/// Lets clients in memory into one listener. They count towards its connections, but not its rate.
+pub struct Entrance {
+    id: ListenerId,
+    connections_max: u32,
+    counters: Arc<ListenerCounters>,
+    workers: Arc<[WorkerHandle]>,
+    admission: Arc<Admission>,
+    gate: Gate,
+}
+
+impl Entrance {
+    pub(crate) fn new(
+        listener: &BoundListener,
+        workers: Arc<[WorkerHandle]>,
+        admission: Arc<Admission>,
+        gate: Gate,
+    ) -> Self {
+        let connections_max = listener.listener.limits.connections;
+        let counters = Arc::clone(&listener.counters);
+        Self { id: listener.id, connections_max, counters, workers, admission, gate }
+    }
+
+    /// Waits until the broker serves and has room, and hands the client to a worker. A client that is
+    /// turned away is dropped.
+    pub async fn enter(&mut self, client: Box<dyn MemorySocket>) {
+        self.gate.wait_for(true).await;
+        until_not_busy(&self.counters, &self.workers, &self.admission).await;
+        let to = Destination {
+            id: self.id,
+            connections_max: self.connections_max,
+            is_behind_proxy: false,
+            counters: &self.counters,
+        };
+        let client = Accepted { socket: ClientSocket::Memory(client), address: None };
+        hand_over(&to, client, &self.workers, &self.admission);
+    }
+}
