@@ -113,10 +113,7 @@ fn open(
     let waker = worker.woken.waker(connection);
     let socket = Rc::new(Socket::new(connection, listener, transport, waker, slot, place));
     worker.add_socket(&socket);
-    let early = {
-        let mut scratch = worker.scratch.borrow_mut();
-        socket.take_early(&mut scratch, |bytes| receive(worker, &socket, bytes))
-    };
+    let early = socket.take_early(|bytes| receive(worker, &socket, bytes));
     worker.flush.set();
     if early.is_err() {
         return worker.forget(&socket);

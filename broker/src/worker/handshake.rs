@@ -3,14 +3,13 @@
 use broker_config::{Listener, Protocol};
 use broker_core::engine::{ConnectionOrigin, Profile};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsAcceptor;
 use tokio_tungstenite::tungstenite::handshake::server::{ErrorResponse, Request, Response};
 use tokio_tungstenite::tungstenite::http::header::{ORIGIN, SEC_WEBSOCKET_PROTOCOL};
 use tokio_tungstenite::tungstenite::http::{HeaderValue, StatusCode};
 
 use super::proxy_protocol::read_header;
 use super::state::Worker;
-use super::transport::{Stream, Transport, WebSocket};
+use super::transport::{Stream, TlsStream, Transport, WebSocket};
 use super::turns::{ClientTime, Newcomer};
 use broker_cluster::threads::{ConnectionPermit, ListenerId};
 use broker_tls::{NothingCame, OutsideCertificate, username, valid_from};
@@ -78,20 +77,20 @@ async fn secure(
     let asks = listener.client_certificates;
     let config = worker.shared.tls.listener(id.0, asks);
     let config = config.ok_or_else(|| std::io::Error::other("no trust anchors for clients"))?;
-    let accept = TlsAcceptor::from(config).accept(stream);
-    let tls = worker.handshakes.drive(who, accept, || worker.flush.set()).await?;
-    let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
+    let accept = TlsStream::accept(stream, config);
+    let secured = worker.handshakes.drive(who, accept, || worker.flush.set()).await?;
+    let chain = secured.tls.state().peer_certificates().unwrap_or_default();
     let issuers = worker.shared.tls.issuers(id.0, chain)?;
-    let resumed = tls.get_ref().1.handshake_kind() == Some(rustls::HandshakeKind::Resumed);
+    let resumed = secured.tls.state().handshake_kind() == Some(rustls::HandshakeKind::Resumed);
     worker.handle.counters.handshake_succeeded(resumed);
-    let (stream, websocket) = upgrade(worker, tls, listener).await?;
-    let (stream, tls) = stream.into_inner();
-    let certificate = tls.peer_certificates().and_then(<[_]>::first).filter(|_| issuers.is_own);
+    let (TlsStream { stream, tls }, websocket) = upgrade(worker, secured, listener).await?;
+    let certificate =
+        tls.state().peer_certificates().and_then(<[_]>::first).filter(|_| issuers.is_own);
     let certificate_name = certificate.and_then(|own| username(listener.certificate_username, own));
     let certificate_valid_from = certificate.map_or(0, valid_from);
     let origin =
         ConnectionOrigin { certificate_name, certificate_valid_from, ..Default::default() };
-    Ok((Transport::new(stream, Some(Box::new(tls)), websocket), origin, issuers.outside))
+    Ok((Transport::new(stream, Some(tls), websocket), origin, issuers.outside))
 }
 
 /// Waits for the first byte, and leaves it where it is.

@@ -57,10 +57,9 @@ pub(super) struct Socket {
     _slot: ConnectionSlot,
 }
 
-/// A worker's buffers, shared by all its sockets: an idle connection owns none.
+/// A worker's buffer, shared by all its sockets: an idle connection owns none.
 pub(super) struct Scratch {
     raw: Box<[u8]>,
-    plaintext: Box<[u8]>,
 }
 
 /// How long the kernel goes on offering a client what it has not read, once its socket is closed.
@@ -68,15 +67,10 @@ const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes read from a socket at a time.
 const RAW_BYTES: usize = 64 * 1024;
-/// A TLS record's plaintext. Source: RFC 8446 section 5.1.
-const PLAINTEXT_BYTES: usize = 16 * 1024;
 
 impl Scratch {
     pub(super) fn new() -> Self {
-        Self {
-            raw: vec![0; RAW_BYTES].into_boxed_slice(),
-            plaintext: vec![0; PLAINTEXT_BYTES].into_boxed_slice(),
-        }
+        Self { raw: vec![0; RAW_BYTES].into_boxed_slice() }
     }
 }
 
@@ -216,7 +210,7 @@ impl Socket {
             return Poll::Ready(ReadProgress::Ended);
         }
         let is_full = buffer.remaining() == 0;
-        let side = transport.read(buffer.filled(), &mut scratch.plaintext, take);
+        let side = transport.read(buffer.filled_mut(), take);
         if !matches!(side, Ok(Side::Open)) {
             return Poll::Ready(ReadProgress::Ended);
         }
@@ -274,12 +268,8 @@ impl Socket {
     /// Hands out what the client sent right behind its handshake.
     ///
     /// # Errors
-    /// The client broke TLS or WebSocket.
-    pub(super) fn take_early(
-        &self,
-        scratch: &mut Scratch,
-        take: impl FnMut(&[u8]),
-    ) -> io::Result<()> {
-        self.transport.borrow_mut().read_early(&mut scratch.plaintext, take)
+    /// The client broke WebSocket.
+    pub(super) fn take_early(&self, take: impl FnMut(&[u8])) -> io::Result<()> {
+        self.transport.borrow_mut().read_early(take)
     }
 }

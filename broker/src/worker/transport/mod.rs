@@ -5,6 +5,7 @@
 
 mod stream;
 mod tls;
+mod tls_handshake;
 mod websocket;
 
 use std::io;
@@ -12,10 +13,11 @@ use std::net::SocketAddr;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use rustls::ServerConnection;
 use rustls::pki_types::CertificateDer;
 
 pub(super) use stream::Stream;
+pub(super) use tls::Tls;
+pub(super) use tls_handshake::TlsStream;
 pub(super) use websocket::WebSocket;
 
 /// Whether the client may still send.
@@ -29,14 +31,14 @@ pub(super) enum Side {
 /// The layers between a client's socket and the engine.
 pub(super) struct Transport {
     stream: Stream,
-    tls: Option<Box<ServerConnection>>,
+    tls: Option<Box<Tls>>,
     websocket: Option<Box<WebSocket>>,
 }
 
 impl Transport {
     pub(super) fn new(
         stream: Stream,
-        tls: Option<Box<ServerConnection>>,
+        tls: Option<Box<Tls>>,
         websocket: Option<Box<WebSocket>>,
     ) -> Self {
         Self { stream, tls, websocket }
@@ -49,7 +51,7 @@ impl Transport {
 
     /// The certificates that the client showed, in this handshake or in the one that it resumed.
     pub(super) fn client_chain(&self) -> &[CertificateDer<'static>] {
-        self.tls.as_ref().and_then(|tls| tls.peer_certificates()).unwrap_or_default()
+        self.tls.as_ref().and_then(|tls| tls.state().peer_certificates()).unwrap_or_default()
     }
 
     pub(super) fn stream_mut(&mut self) -> &mut Stream {
@@ -60,22 +62,17 @@ impl Transport {
     ///
     /// # Errors
     /// The client broke TLS or WebSocket.
-    pub(super) fn read(
-        &mut self,
-        raw: &[u8],
-        plaintext: &mut [u8],
-        mut take: impl FnMut(&[u8]),
-    ) -> io::Result<Side> {
+    pub(super) fn read(&mut self, raw: &mut [u8], mut take: impl FnMut(&[u8])) -> io::Result<Side> {
         let side = match (&mut self.tls, &mut self.websocket) {
             (None, None) => {
                 take(raw);
                 return Ok(Side::Open);
             }
-            (Some(tls), None) => tls::decrypt(tls, raw, plaintext, take),
+            (Some(tls), None) => tls.decrypt(raw, take),
             (None, Some(websocket)) => websocket.read(raw, take),
             (Some(tls), Some(websocket)) => {
                 let mut side = Ok(Side::Open);
-                let below = tls::decrypt(tls, raw, plaintext, |piece| {
+                let below = tls.decrypt(raw, |piece| {
                     if matches!(side, Ok(Side::Open)) {
                         side = websocket.read(piece, &mut take);
                     }
@@ -95,25 +92,15 @@ impl Transport {
     /// Hands out what the client sent right behind its TLS handshake.
     ///
     /// # Errors
-    /// The client broke TLS or WebSocket.
-    pub(super) fn read_early(
-        &mut self,
-        plaintext: &mut [u8],
-        mut take: impl FnMut(&[u8]),
-    ) -> io::Result<()> {
-        match (&mut self.tls, &mut self.websocket) {
-            (None, _) => Ok(()),
-            (Some(tls), None) => tls::drain_plaintext(tls, plaintext, &mut take).map(drop),
-            (Some(tls), Some(websocket)) => {
-                let mut side = Ok(Side::Open);
-                tls::drain_plaintext(tls, plaintext, &mut |piece: &[u8]| {
-                    if matches!(side, Ok(Side::Open)) {
-                        side = websocket.read(piece, &mut take);
-                    }
-                })?;
-                side.map(drop)
-            }
+    /// The client broke WebSocket.
+    pub(super) fn read_early(&mut self, mut take: impl FnMut(&[u8])) -> io::Result<()> {
+        let early = self.tls.as_mut().map(|tls| std::mem::take(&mut tls.early));
+        let Some(early) = early.filter(|early| !early.is_empty()) else { return Ok(()) };
+        match &mut self.websocket {
+            None => take(&early),
+            Some(websocket) => _ = websocket.read(&early, take)?,
         }
+        Ok(())
     }
 
     /// Writes from `bytes` what goes without waiting; the number that needs not be given again.
@@ -123,7 +110,7 @@ impl Transport {
     pub(super) fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match (&mut self.tls, &mut self.websocket) {
             (None, None) => return self.stream.try_write(bytes),
-            (Some(tls), None) => return tls::encrypt(&self.stream, tls, bytes),
+            (Some(tls), None) => return tls.write(&self.stream, bytes),
             (_, Some(_)) => self.flush()?,
         }
         let Some(websocket) = &mut self.websocket else { return Ok(0) };
@@ -137,7 +124,7 @@ impl Transport {
 
     /// Whether bytes that were taken still wait for the socket.
     pub(super) fn has_pending(&self) -> bool {
-        self.tls.as_ref().is_some_and(|tls| tls.wants_write())
+        self.tls.as_ref().is_some_and(|tls| tls.has_unsent())
             || self.websocket.as_ref().is_some_and(|websocket| !websocket.pending().is_empty())
     }
 
@@ -150,14 +137,14 @@ impl Transport {
             while !websocket.pending().is_empty() {
                 let written = match &mut self.tls {
                     None => self.stream.try_write(websocket.pending())?,
-                    Some(tls) => tls::encrypt(&self.stream, tls, websocket.pending())?,
+                    Some(tls) => tls.write(&self.stream, websocket.pending())?,
                 };
                 websocket.sent(written);
             }
         }
         match &mut self.tls {
             None => Ok(()),
-            Some(tls) => tls::flush(&self.stream, tls),
+            Some(tls) => tls.flush(&self.stream),
         }
     }
 
@@ -179,8 +166,7 @@ impl Transport {
             let _ = self.flush();
         }
         if let Some(tls) = &mut self.tls {
-            tls.send_close_notify();
-            let _ = tls::flush(&self.stream, tls);
+            tls.close(&self.stream);
         }
         let _ = self.stream.shut_down();
     }

@@ -1,6 +1,6 @@
 //! A client's stream socket, TCP or Unix, read and written without waiting. IO.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::net::{Shutdown, SocketAddr};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -50,14 +50,6 @@ impl Stream {
                 client.write(bytes);
                 Ok(bytes.len())
             }
-        }
-    }
-
-    fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(tcp) => tcp.try_write_vectored(slices),
-            Self::Unix(unix) => unix.try_write_vectored(slices),
-            Self::Memory(_) => self.try_write(slices.first().map_or(&[], |first| first)),
         }
     }
 
@@ -153,22 +145,5 @@ impl AsyncWrite for Stream {
             Self::Unix(unix) => Pin::new(unix).poll_shutdown(context),
             memory @ Self::Memory(_) => Poll::Ready(memory.shut_down()),
         }
-    }
-}
-
-/// A stream as rustls writes to it.
-pub(super) struct NoWait<'a>(pub(super) &'a Stream);
-
-impl io::Write for NoWait<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
-    }
-
-    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.0.try_write_vectored(slices)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

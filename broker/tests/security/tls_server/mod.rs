@@ -4,6 +4,7 @@
 mod bad_files;
 mod fairness;
 mod names;
+mod records;
 mod revocation;
 mod rig;
 mod storm;
