@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use broker_core::types::NodeId;
@@ -36,6 +37,10 @@ const BUFFER_KEPT_BYTES: usize = 1 << 20;
 
 /// Room made before each read.
 const READ_BYTES: usize = 64 << 10;
+
+/// Time spent on frames after which the thread's other tasks get their turn. A socket that is never empty
+/// would hold them up.
+const READ_TURN: Duration = Duration::from_millis(5);
 
 /// Who is at the other end.
 #[derive(Debug, Clone)]
@@ -218,12 +223,21 @@ impl Connection {
         mut received: BytesMut,
         handlers: &Handlers,
     ) -> LinkEnd {
+        let mut busy = Duration::ZERO;
         loop {
             loop {
-                match split_frame(&mut received, self.peer.version, FRAME_BODY_BYTES_MAX) {
-                    Ok(Some(frame)) => self.take(frame, handlers),
-                    Ok(None) => break,
-                    Err(error) => return LinkEnd::BadFrame(error),
+                let frame =
+                    match split_frame(&mut received, self.peer.version, FRAME_BODY_BYTES_MAX) {
+                        Ok(Some(frame)) => frame,
+                        Ok(None) => break,
+                        Err(error) => return LinkEnd::BadFrame(error),
+                    };
+                let began = Instant::now();
+                self.take(frame, handlers);
+                busy += began.elapsed();
+                if busy >= READ_TURN {
+                    busy = Duration::ZERO;
+                    tokio::task::yield_now().await;
                 }
             }
             received.reserve(READ_BYTES);

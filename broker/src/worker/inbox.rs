@@ -20,6 +20,9 @@ const MESSAGES_PER_TURN: usize = 64;
 /// reads from sockets, for the same reason.
 const BYTES_PER_TURN: usize = 512 * 1024;
 
+/// Clients that a stopping worker disconnects before it writes to them.
+const CLIENTS_PER_TURN: usize = 1_024;
+
 /// How often a stopping worker looks whether its clients are gone.
 const STOP_POLL: Duration = Duration::from_millis(5);
 
@@ -63,7 +66,11 @@ fn delivered_bytes(message: &ToWorker) -> usize {
 /// Tells every client, and waits until they are gone or the time is up.
 async fn stop(worker: &Rc<Worker>) {
     worker.is_stopping.set(true);
-    worker.engine.borrow_mut().drain(worker.now());
+    while worker.engine.borrow_mut().drain_some(worker.now(), CLIENTS_PER_TURN) == CLIENTS_PER_TURN
+    {
+        worker.flush.set();
+        tokio::task::yield_now().await;
+    }
     worker.flush.set();
     let gone = async {
         while worker.socket_count() > 0 || worker.engine.borrow().holds_due() {
@@ -95,8 +102,8 @@ impl Worker {
                 // Who asked may have given up; then the session is lost, as the claim rules say.
                 let _ = reply.send(session);
             }
-            ToWorker::InterestUpdate { update, changes } => {
-                engine.set_remote_interest(changes.iter().cloned());
+            ToWorker::InterestUpdate { update, table, changes } => {
+                engine.set_remote_interest(&table, &changes);
                 self.note_applied(update);
             }
             ToWorker::GiveRest { claim } => engine.give_rest(claim),

@@ -6,14 +6,21 @@ use std::sync::Arc;
 
 use broker_cluster::threads::{InterestUpdateId, ToHub, ToWorker, WorkerHandle, WorkerId};
 use broker_core::engine::{ClaimOutcome, CommitOutcome};
-use broker_core::interest::{InterestChange, InterestSeq, RemoteInterest};
+use broker_core::interest::{FilterTable, InterestChange, InterestSeq, RemoteInterest};
 use broker_core::types::{Claim, ClientId};
 use tokio::sync::{mpsc, oneshot};
 
 /// Serves until nobody is left to ask.
 pub(crate) async fn run(workers: Arc<[WorkerHandle]>, mut queue: mpsc::Receiver<ToHub>) {
-    let mut hub =
-        Hub { workers, holders: HashMap::new(), claims: 0, updates: HashMap::new(), next: 0 };
+    let table = Arc::new(FilterTable::new(workers.len() as u8, 1));
+    let mut hub = Hub {
+        workers,
+        table,
+        holders: HashMap::new(),
+        claims: 0,
+        updates: HashMap::new(),
+        next: 0,
+    };
     while let Some(message) = queue.recv().await {
         hub.take(message).await;
     }
@@ -21,6 +28,7 @@ pub(crate) async fn run(workers: Arc<[WorkerHandle]>, mut queue: mpsc::Receiver<
 
 struct Hub {
     workers: Arc<[WorkerHandle]>,
+    table: Arc<FilterTable>,
     holders: HashMap<ClientId, (WorkerId, Claim)>,
     claims: u64,
     /// Updates under way: whose interest, and how many workers have not applied it yet.
@@ -76,12 +84,13 @@ impl Hub {
         let destination = from.destination();
         let changes: Arc<[RemoteInterest]> =
             changes.into_iter().map(|change| change.at(destination, None)).collect();
+        self.table.apply(&changes);
         self.next += 1;
         let update = InterestUpdateId(self.next);
         self.updates.insert(update, (from, seq, self.workers.len()));
         for worker in self.workers.iter().filter(|worker| worker.id != from) {
-            let changes = Arc::clone(&changes);
-            self.tell(worker.id, ToWorker::InterestUpdate { update, changes }).await;
+            let (table, changes) = (Arc::clone(&self.table), Arc::clone(&changes));
+            self.tell(worker.id, ToWorker::InterestUpdate { update, table, changes }).await;
         }
         self.applied(update).await;
     }

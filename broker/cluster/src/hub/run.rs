@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker_config::{Durability, SharedSubscriptionStrategy};
 use broker_core::cluster_state::{Command, Outcome};
 use broker_core::engine::CommitOutcome;
+use broker_core::interest::SLICE_FILTERS_MAX;
 use broker_core::types::Millis;
 use openraft::AsyncRuntime;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -77,6 +78,7 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
         workers: parts.workers,
         making_up: None,
         told: (0, None),
+        filters_taken: 0,
     };
     spawn::<E>(task.run());
     Hub { enforced, drain, counters, clock: parts.clock }
@@ -102,6 +104,8 @@ struct HubTask<E: Environment> {
     making_up: Option<oneshot::Sender<()>>,
     /// What the workers were told last: clients that each moves away a second, and where to.
     told: (u32, Option<Arc<str>>),
+    /// Changes of filters since the task last let others run for their sake.
+    filters_taken: usize,
 }
 
 impl<E: Environment> HubTask<E> {
@@ -146,15 +150,24 @@ impl<E: Environment> HubTask<E> {
                     if count == 0 {
                         return;
                     }
-                    self.take_in(&mut batch);
+                    self.take_in_slices(&mut batch).await;
                 }
             }
         }
     }
 
-    fn take_in(&self, batch: &mut Vec<ToHub>) {
+    /// Lets the thread's other tasks run after each slice of changed filters.
+    async fn take_in_slices(&mut self, batch: &mut Vec<ToHub>) {
+        while let Some(count) = fill_slice(&mut self.filters_taken, batch) {
+            self.take_in(batch.drain(..count));
+            tokio::task::yield_now().await;
+        }
+        self.take_in(batch.drain(..));
+    }
+
+    fn take_in(&self, batch: impl Iterator<Item = ToHub>) {
         let core = &self.core;
-        let rest = batch.drain(..).filter_map(|message| match message {
+        let rest = batch.filter_map(|message| match message {
             ToHub::Propose { worker, proposal, change } => {
                 // Queued here and now: what one worker proposes is committed in its order.
                 let proposed = self.meta.propose(&Command::Retain(*change));
@@ -280,6 +293,19 @@ impl<E: Environment> HubTask<E> {
         };
         lock(&self.core).tell_workers(drain);
     }
+}
+
+/// Adds the batch's changes of filters to `taken`. If they fill a slice, gives the number of messages that
+/// do, and begins the next slice.
+pub(super) fn fill_slice(taken: &mut usize, batch: &[ToHub]) -> Option<usize> {
+    let last = batch.iter().position(|message| {
+        if let ToHub::Interest { changes, .. } = message {
+            *taken += changes.len();
+        }
+        *taken >= SLICE_FILTERS_MAX
+    })?;
+    *taken = 0;
+    Some(last + 1)
 }
 
 /// Applies all that is committed now. The sender is closed then.

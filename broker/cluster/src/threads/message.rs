@@ -22,7 +22,9 @@ use std::time::Instant;
 use broker_config::Listener;
 use broker_core::durable_sessions::{Drops, LiveMessage};
 use broker_core::engine::{ClaimOutcome, CommitOutcome, Reach, SessionsOutcome, SysValue};
-use broker_core::interest::{Destination, InterestChange, InterestSeq, RemoteInterest};
+use broker_core::interest::{
+    Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest,
+};
 use broker_core::memory_budget::Pressure;
 use broker_core::retained::RetainedChange;
 use broker_core::session::{RestMessage, SessionState};
@@ -220,6 +222,8 @@ pub enum ToWorker {
     InterestUpdate {
         /// Names it in the answer.
         update: InterestUpdateId,
+        /// The broker's table, which has the changes already.
+        table: Arc<FilterTable>,
         /// What changed, in order; shared by all workers.
         changes: Arc<[RemoteInterest]>,
     },

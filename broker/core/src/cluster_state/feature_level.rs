@@ -51,6 +51,9 @@ pub enum Feature {
     LongQueues,
     /// A message to very many sessions waits in the state, and is given to them in slices.
     Broadcasts,
+    /// A broker answers each part of a peer's filters, and is told when it has all. The two agree on it
+    /// by the levels that they know.
+    PacedFilters,
 }
 
 impl Feature {
@@ -63,7 +66,7 @@ impl Feature {
             Self::OwnedRecords | Self::OutsideIdentities => 4,
             Self::Feeds => 5,
             Self::Bans | Self::SingleRemovals | Self::RetainedAuthors | Self::Verdicts => 6,
-            Self::LongQueues | Self::Broadcasts => 7,
+            Self::LongQueues | Self::Broadcasts | Self::PacedFilters => 7,
         }
     }
 

@@ -109,7 +109,7 @@ pub use trial::{Admission, Obstacle};
 
 pub use crate::connection::{AuthProof, ConnectionOrigin, TopicAnswer};
 use crate::connection::{Connections, RateLimit};
-use crate::interest::{Destination, InterestChange, InterestSeq, RemoteInterest};
+use crate::interest::{Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest};
 use crate::retained::RetainedSource;
 pub use crate::router::{AcknowledgeWhen, DurabilityRule};
 use crate::router::{DurabilityRules, MemberHolder, Router};
@@ -245,10 +245,12 @@ impl Engine {
         into.append(&mut self.effects);
     }
 
-    /// Applies changes to the filters of other workers and nodes.
-    pub fn set_remote_interest(&mut self, changes: impl IntoIterator<Item = RemoteInterest>) {
+    /// Takes in what other workers and nodes want. `table` has these changes already, and is the same in
+    /// each call.
+    pub fn set_remote_interest(&mut self, table: &Arc<FilterTable>, changes: &[RemoteInterest]) {
+        self.router.set_table(table);
         for change in changes {
-            self.router.set_remote(change);
+            self.router.set_remote(change.clone());
         }
     }
 

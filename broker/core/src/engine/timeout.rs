@@ -10,15 +10,22 @@ use crate::connection::Stage;
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
 
+/// Timers that one call handles. Very many clients may fall silent together.
+pub(super) const TIMERS_PER_CALL_MAX: usize = 1_024;
+
 impl Engine {
-    /// Does what is due at `now`.
+    /// Does what is due at `now`, or a slice of it: the rest is then due a millisecond later.
     pub fn handle_timeout(&mut self, now: Millis) {
         self.take_turns(now);
-        while let Some((at, key)) = self.timers.pop_due(now) {
+        for _ in 0..TIMERS_PER_CALL_MAX {
+            let Some((at, key)) = self.timers.pop_due(now) else { break };
             match key {
                 TimerKey::Connection(id) => self.connection_timeout(now, id, at),
                 TimerKey::Session(slot, serial) => self.session_timeout(now, slot, serial, at),
             }
+        }
+        if self.timers.next().is_some_and(|at| at <= now) {
+            self.timers.paused_until = now.plus(1);
         }
         self.continue_searches(now);
         self.look_for_newcomers(now);
@@ -37,8 +44,8 @@ impl Engine {
         }
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) is to be called next; may be early, is never
-    /// late. Ask again after every pass.
+    /// When [`handle_timeout`](Self::handle_timeout) is to be called next; may be early, and is
+    /// late only between two slices. Ask again after every pass.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Millis> {
         let others = [
@@ -48,7 +55,8 @@ impl Engine {
             self.delayed.next().filter(|_| self.takes_due()),
             self.durable.next_lost(),
         ];
-        self.timers.next().into_iter().chain(others.into_iter().flatten()).min()
+        let timer = self.timers.next().map(|at| at.max(self.timers.paused_until));
+        timer.into_iter().chain(others.into_iter().flatten()).min()
     }
 
     pub(super) fn arm_connection(&mut self, id: ConnectionId, at: Millis) {

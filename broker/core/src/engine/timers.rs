@@ -21,6 +21,8 @@ pub(super) enum TimerKey {
 /// Entries by time, outdated ones among them.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
+    /// The end of the pause after a slice of due timers. The sockets have their turn in it.
+    pub(super) paused_until: Millis,
     heap: BinaryHeap<Reverse<(Millis, TimerKey)>>,
     compact_at: usize,
 }

@@ -109,6 +109,12 @@ impl Destination {
     pub const fn get(self) -> u8 {
         self.0
     }
+
+    /// Its bit in a set of destinations.
+    #[must_use]
+    pub const fn bit(self) -> u64 {
+        1 << self.0
+    }
 }
 
 /// What another worker or node wants to hear.
@@ -133,6 +139,18 @@ pub enum RemoteInterest {
     },
     /// It can't be reached for now: others of a group get what it could get.
     SharedCleared(Destination),
-    /// It is gone, or starts again with a snapshot.
+    /// It is gone.
     Cleared(Destination),
+    /// Whether its filters are known only in part, so that it is to get every message.
+    Unknown(Destination, bool),
+    /// More filters have changed than are worth naming.
+    Many,
+}
+
+impl RemoteInterest {
+    /// Whether it changes one entry of the [`FilterTable`](super::FilterTable).
+    #[must_use]
+    pub const fn is_of_one_filter(&self) -> bool {
+        matches!(self, Self::Added(..) | Self::AddedQoS0(..) | Self::Removed(..))
+    }
 }

@@ -19,13 +19,13 @@ fn removed(filter: &str) -> InterestChange {
 }
 
 fn exchange(workers: u8) -> InterestGossip {
-    InterestGossip::new(workers, FIRST_PEER, 0)
+    InterestGossip::new(workers, FIRST_PEER, 0, 1)
 }
 
 /// An exchange of one worker whose peer has acknowledged the empty snapshot.
 fn linked() -> InterestGossip {
     let mut exchange = exchange(1);
-    assert!(exchange.link_up(PEER));
+    assert!(exchange.link_up(PEER, true));
     exchange.take_actions();
     exchange.handle(PEER, InterestMessage::Acknowledge { epoch: 1, seq: 0 });
     assert_eq!(exchange.take_actions(), []);
@@ -72,7 +72,7 @@ fn a_change_waits_for_the_peer_and_a_second_holder_of_the_filter_for_the_same() 
 #[test]
 fn what_another_worker_holds_already_is_not_told_again_but_waits_for_its_acknowledgement() {
     let mut exchange = exchange(2);
-    assert!(exchange.link_up(PEER));
+    assert!(exchange.link_up(PEER, true));
     exchange.take_actions();
     exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
     exchange.applied(WorkerIndex(1), 1);
@@ -89,7 +89,7 @@ fn what_another_worker_holds_already_is_not_told_again_but_waits_for_its_acknowl
 #[test]
 fn a_filter_is_taken_back_when_its_last_worker_drops_it() {
     let mut exchange = exchange(2);
-    assert!(exchange.link_up(PEER));
+    assert!(exchange.link_up(PEER, true));
     for worker in [0, 1] {
         exchange.changed(Millis(0), WorkerIndex(worker), InterestSeq(1), &[added("a")]);
     }
@@ -131,7 +131,7 @@ fn a_silent_peer_is_waited_for_a_second_and_then_not_until_it_has_caught_up() {
 fn acknowledgements_of_an_earlier_link_count_for_nothing() {
     let mut exchange = linked();
     exchange.link_down(PEER);
-    assert!(exchange.link_up(PEER));
+    assert!(exchange.link_up(PEER, true));
     exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
     exchange.take_actions();
     exchange.handle(PEER, InterestMessage::Acknowledge { epoch: 1, seq: 9 });
@@ -222,11 +222,11 @@ fn a_peer_that_is_gone_is_routed_to_for_the_grace_and_its_number_is_given_again(
     assert_eq!(exchange.take_actions(), [cleared]);
 
     let other = NodeId(8);
-    assert!(exchange.link_up(other));
+    assert!(exchange.link_up(other, true));
     let second = Destination::new(FIRST_PEER + 1).unwrap();
     assert_eq!(exchange.node(second), Some(other), "a worker may still mean the old peer");
     exchange.applied(WorkerIndex(0), 2);
-    assert!(exchange.link_up(NodeId(9)));
+    assert!(exchange.link_up(NodeId(9), true));
     assert_eq!(exchange.node(peer), Some(NodeId(9)));
 }
 
@@ -237,8 +237,11 @@ fn large_sets_travel_in_parts() {
         (0..40u32).map(|n| added(&format!("{n}/{}", "x".repeat(30_000)))).collect();
     exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &filters);
     exchange.take_actions();
-    assert!(exchange.link_up(PEER));
-    let mut peer = InterestGossip::new(1, FIRST_PEER, 0);
+    assert!(exchange.link_up(PEER, false));
+    while exchange.has_steps() {
+        exchange.step(|_| true);
+    }
+    let mut peer = InterestGossip::new(1, FIRST_PEER, 0, 1);
     let actions = exchange.take_actions();
     assert!(actions.len() > 2, "{} parts", actions.len());
     for action in actions {
@@ -256,7 +259,7 @@ fn shared(connected: u32) -> InterestChange {
 #[test]
 fn peers_are_told_the_members_of_all_workers_together_and_workers_those_of_each() {
     let mut exchange = exchange(2);
-    assert!(exchange.link_up(PEER));
+    assert!(exchange.link_up(PEER, true));
     exchange.take_actions();
     let mut told = Vec::new();
     for (seq, worker, connected) in [(1, 0, 2), (1, 1, 1), (2, 0, 0)] {
@@ -311,6 +314,6 @@ fn a_peer_that_cannot_be_reached_has_no_members_until_it_can() {
     let changes = vec![shared(2), added("b")];
     exchange.handle(PEER, InterestMessage::Delta { epoch, seq: 1, changes });
     assert_eq!(of_peer(&mut exchange), [RemoteInterest::Added(peer, Arc::from("b"))]);
-    assert!(exchange.link_up(PEER));
+    assert!(exchange.link_up(PEER, true));
     assert_eq!(of_peer(&mut exchange), [shared(2).at(peer, Some(PEER))]);
 }

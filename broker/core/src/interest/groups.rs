@@ -1,6 +1,7 @@
 //! Groups of Shared Subscriptions that this node's workers have members of. Pure.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::claim::WorkerIndex;
@@ -105,8 +106,11 @@ impl NodeGroups {
         Some(place)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, SharedMembers)> {
-        self.groups.iter().map(|(filter, group)| (filter, group.total()))
+    pub(super) fn iter_from(
+        &self,
+        from: Bound<Arc<str>>,
+    ) -> impl Iterator<Item = (&Arc<str>, SharedMembers)> {
+        self.groups.range((from, Bound::Unbounded)).map(|(filter, group)| (filter, group.total()))
     }
 }
 

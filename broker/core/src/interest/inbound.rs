@@ -17,15 +17,23 @@ pub(super) struct Inbound {
 struct Peer {
     /// Highest epoch seen.
     epoch: u64,
-    /// State of `known`, once the epoch's snapshot is complete.
-    seq: Option<u64>,
+    stage: Stage,
     known: Known,
-    /// The snapshot so far.
-    incoming: Known,
     /// Whether it has ended a snapshot since it was last gone.
     has_told: bool,
     /// When the filters go, unless the peer is heard before.
     gone_at: Option<Millis>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Stage {
+    /// It was never heard, or has been silent for too long.
+    #[default]
+    Gone,
+    /// So many parts of the epoch's snapshot have come.
+    Parts(u64),
+    /// The snapshot is complete, and the set is in this state.
+    Complete(u64),
 }
 
 /// What a message of a peer comes to.
@@ -33,51 +41,47 @@ struct Peer {
 pub(super) enum Heard {
     /// These changes bring the tables to the peer's state `seq`.
     Changed { seq: u64, changes: Vec<InterestChange> },
-    /// Nothing yet, or nothing that counts any more.
+    /// These changes are a part of the set, and more will come.
+    Part { changes: Vec<InterestChange> },
+    /// Nothing that counts any more.
     Nothing,
     /// Something was missed.
     Missed,
 }
 
-/// The position of one message among those of a snapshot.
-#[derive(Debug, Clone, Copy)]
+/// One message of a snapshot.
+#[derive(Debug)]
 pub(super) struct SnapshotPart {
+    pub(super) epoch: u64,
+    pub(super) seq: u64,
     pub(super) first: bool,
     pub(super) last: bool,
+    pub(super) changes: Vec<InterestChange>,
 }
 
 impl Inbound {
-    pub(super) fn snapshot(
-        &mut self,
-        node: NodeId,
-        epoch: u64,
-        part: SnapshotPart,
-        seq: u64,
-        told: Known,
-    ) -> Heard {
-        let SnapshotPart { first, last } = part;
+    /// Takes a part in. The last one also sweeps the first `slice` filters.
+    pub(super) fn snapshot(&mut self, node: NodeId, part: SnapshotPart, slice: usize) -> Heard {
+        let SnapshotPart { epoch, seq, first, last, mut changes } = part;
         let peer = self.peers.entry(node).or_default();
-        if epoch < peer.epoch {
+        if first && epoch > peer.epoch {
+            (peer.epoch, peer.stage) = (epoch, Stage::Parts(0));
+            peer.known.begin_round();
+        }
+        if epoch != peer.epoch {
             return Heard::Nothing;
         }
-        if epoch > peer.epoch {
-            if !first {
-                return Heard::Nothing;
-            }
-            peer.epoch = epoch;
-            peer.seq = None;
-            peer.incoming = Known::default();
-        }
+        let Stage::Parts(parts) = peer.stage else { return Heard::Missed };
         peer.gone_at = None;
-        peer.incoming.extend(told);
+        changes.retain(|change| peer.known.apply(change));
         if !last {
-            return Heard::Nothing;
+            peer.stage = Stage::Parts(parts + 1);
+            return Heard::Part { changes };
         }
-        let new = std::mem::take(&mut peer.incoming);
-        let changes = peer.known.changes_to(&new);
-        peer.known = new;
-        (peer.seq, peer.has_told) = (Some(seq), true);
-        Heard::Changed { seq, changes }
+        (peer.stage, peer.has_told) = (Stage::Complete(seq), true);
+        let ended = peer.known.end_round();
+        let removed = peer.known.sweep(slice);
+        Heard::Changed { seq, changes: removed.into_iter().chain(ended).chain(changes).collect() }
     }
 
     pub(super) fn delta(
@@ -85,19 +89,17 @@ impl Inbound {
         node: NodeId,
         epoch: u64,
         seq: u64,
-        changes: Vec<InterestChange>,
+        mut changes: Vec<InterestChange>,
     ) -> Heard {
         let Some(peer) = self.peers.get_mut(&node) else { return Heard::Missed };
         if epoch < peer.epoch {
             return Heard::Nothing;
         }
-        if epoch > peer.epoch || peer.seq != seq.checked_sub(1) {
+        if epoch > peer.epoch || Some(peer.stage) != seq.checked_sub(1).map(Stage::Complete) {
             return Heard::Missed;
         }
-        peer.seq = Some(seq);
-        for change in &changes {
-            peer.known.apply(change);
-        }
+        peer.stage = Stage::Complete(seq);
+        changes.retain(|change| peer.known.apply(change));
         Heard::Changed { seq, changes }
     }
 
@@ -112,49 +114,69 @@ impl Inbound {
         self.peers.values().filter_map(|peer| peer.gone_at).min()
     }
 
-    /// Forgets the peers whose time is over; gives them.
+    /// Makes all filters stale of the peers whose time is over; gives the peers.
     pub(super) fn take_gone(&mut self, now: Millis) -> Vec<NodeId> {
-        let is_gone = |peer: &Peer| peer.gone_at.is_some_and(|at| at <= now);
-        let gone: Vec<NodeId> =
-            self.peers.iter().filter(|(_, peer)| is_gone(peer)).map(|(node, _)| *node).collect();
-        for node in &gone {
-            // The epoch stays known, so that what is still on its way from before is ignored.
-            if let Some(peer) = self.peers.get_mut(node) {
-                *peer = Peer { epoch: peer.epoch, ..Peer::default() };
+        let mut gone = Vec::new();
+        for (node, peer) in &mut self.peers {
+            if peer.gone_at.take_if(|at| *at <= now).is_some() {
+                // The epoch stays known, so that what is still on its way from before is ignored.
+                (peer.stage, peer.has_told) = (Stage::Gone, false);
+                peer.known.begin_round();
+                peer.known.end_round();
+                gone.push(*node);
             }
         }
         gone
     }
 
-    /// Whether the peer has told its whole set.
-    pub(super) fn is_complete(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.seq.is_some())
+    /// A peer that may have stale filters.
+    pub(super) fn unswept(&self) -> Option<NodeId> {
+        self.peers.iter().find(|(_, peer)| peer.known.is_sweeping()).map(|(node, _)| *node)
+    }
+
+    /// Looks at the peer's next `slice` filters. Gives the stale ones, and whether the sweep is over.
+    pub(super) fn sweep(&mut self, node: NodeId, slice: usize) -> (Vec<InterestChange>, bool) {
+        let Some(peer) = self.peers.get_mut(&node) else { return (Vec::new(), true) };
+        (peer.known.sweep(slice), !peer.known.is_sweeping())
+    }
+
+    pub(super) fn is_gone(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_none_or(|peer| peer.stage == Stage::Gone)
+    }
+
+    /// The epoch in which the peer has told its whole set, if it has.
+    pub(super) fn complete_epoch(&self, node: NodeId) -> Option<u64> {
+        let peer = self.peers.get(&node)?;
+        matches!(peer.stage, Stage::Complete(_)).then_some(peer.epoch)
+    }
+
+    /// The epoch of the snapshot that the peer is telling, and how many parts have come.
+    pub(super) fn parts(&self, node: NodeId) -> Option<(u64, u64)> {
+        let peer = self.peers.get(&node)?;
+        let Stage::Parts(parts) = peer.stage else { return None };
+        Some((peer.epoch, parts))
     }
 
     /// Whether the peer has told a part of its set, and no earlier set stands in meanwhile.
     pub(super) fn is_partial(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| !peer.has_told && peer.incoming.len() > 0)
+        self.peers.get(&node).is_some_and(|peer| !peer.has_told) && self.parts(node).is_some()
     }
 
     /// The filters that a peer wants now, and of which it wants messages of QoS 0 alone.
     pub(super) fn filters(&self, node: NodeId) -> impl Iterator<Item = (&Arc<str>, bool)> {
-        let known = self.peers.get(&node).into_iter().map(|peer| &peer.known);
-        known.flat_map(|known| {
-            let filters = known.filters.iter().map(|filter| (filter, false));
-            filters.chain(known.filters_qos0.iter().map(|filter| (filter, true)))
-        })
+        self.peers.get(&node).into_iter().flat_map(|peer| peer.known.filters())
     }
 
     /// The groups that a peer has members of, and how many.
     pub(super) fn groups(&self, node: NodeId) -> impl Iterator<Item = (&Arc<str>, SharedMembers)> {
-        let peer = self.peers.get(&node).into_iter();
-        peer.flat_map(|peer| peer.known.groups.iter().map(|(filter, members)| (filter, *members)))
+        self.peers.get(&node).into_iter().flat_map(|peer| peer.known.groups())
     }
 
     /// The same as changes from none.
     pub(super) fn shared_changes(&self, node: NodeId) -> Vec<InterestChange> {
-        let peer = self.peers.get(&node).into_iter();
-        peer.flat_map(|peer| peer.known.shared_changes()).collect()
+        let shared =
+            |(filter, members)| InterestChange::Shared { filter: Arc::clone(filter), members };
+        self.groups(node).map(shared).collect()
     }
 
     pub(super) fn filter_count(&self) -> usize {

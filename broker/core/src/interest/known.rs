@@ -1,6 +1,10 @@
 //! What one peer wants, as it has told. Pure.
+//!
+//! A new snapshot begins a round, and is entered over the old set. What the round has not named is stale
+//! at its end, and is swept out in slices.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::interest::{InterestChange, SharedMembers};
@@ -8,83 +12,73 @@ use crate::interest::{InterestChange, SharedMembers};
 /// A set of filters, and the members of groups.
 #[derive(Debug, Default)]
 pub(super) struct Known {
-    pub(super) filters: BTreeSet<Arc<str>>,
-    /// Those of which messages of QoS 0 alone are wanted; none stands in both.
-    pub(super) filters_qos0: BTreeSet<Arc<str>>,
+    /// Whether messages of QoS 0 alone are wanted, and the last round that named the filter.
+    filters: BTreeMap<Arc<str>, (bool, u32)>,
     /// Nobody is left out.
-    pub(super) groups: BTreeMap<Arc<str>, SharedMembers>,
+    groups: BTreeMap<Arc<str>, (SharedMembers, u32)>,
+    round: u32,
+    /// Where the sweep goes on.
+    sweep: Option<Bound<Arc<str>>>,
 }
 
 impl Known {
-    pub(super) fn new(
-        filters: impl IntoIterator<Item = Arc<str>>,
-        filters_qos0: impl IntoIterator<Item = Arc<str>>,
-        groups: impl IntoIterator<Item = (Arc<str>, SharedMembers)>,
-    ) -> Self {
-        Self {
-            filters: filters.into_iter().collect(),
-            filters_qos0: filters_qos0.into_iter().collect(),
-            groups: groups.into_iter().collect(),
-        }
-    }
-
-    pub(super) fn extend(&mut self, other: Self) {
-        self.filters.extend(other.filters);
-        self.filters_qos0.extend(other.filters_qos0);
-        self.groups.extend(other.groups);
-    }
-
     pub(super) fn len(&self) -> usize {
-        self.filters.len() + self.filters_qos0.len() + self.groups.len()
+        self.filters.len() + self.groups.len()
     }
 
-    pub(super) fn apply(&mut self, change: &InterestChange) {
+    pub(super) fn begin_round(&mut self) {
+        self.round = self.round.wrapping_add(1);
+        self.sweep = None;
+    }
+
+    /// Takes a change in; false if it was known already.
+    pub(super) fn apply(&mut self, change: &InterestChange) -> bool {
         match change {
-            InterestChange::Added(filter) => {
-                self.filters_qos0.remove(filter);
-                self.filters.insert(Arc::clone(filter));
+            InterestChange::Added(filter) | InterestChange::AddedQoS0(filter) => {
+                let is_qos0 = matches!(change, InterestChange::AddedQoS0(_));
+                let before = self.filters.insert(Arc::clone(filter), (is_qos0, self.round));
+                before.is_none_or(|(was_qos0, _)| was_qos0 != is_qos0)
             }
-            InterestChange::AddedQoS0(filter) => {
-                self.filters.remove(filter);
-                self.filters_qos0.insert(Arc::clone(filter));
-            }
-            InterestChange::Removed(filter) => {
-                self.filters.remove(filter);
-                self.filters_qos0.remove(filter);
-            }
+            InterestChange::Removed(filter) => self.filters.remove(filter).is_some(),
             InterestChange::Shared { filter, members } if *members == SharedMembers::NONE => {
-                self.groups.remove(filter);
+                self.groups.remove(filter).is_some()
             }
             InterestChange::Shared { filter, members } => {
-                self.groups.insert(Arc::clone(filter), *members);
+                let before = self.groups.insert(Arc::clone(filter), (*members, self.round));
+                before.is_none_or(|(known, _)| known != *members)
             }
         }
     }
 
-    /// What makes this one into `new`.
-    pub(super) fn changes_to(&self, new: &Self) -> Vec<InterestChange> {
-        let is_gone = |filter: &&Arc<str>| {
-            !new.filters.contains(*filter) && !new.filters_qos0.contains(*filter)
-        };
-        let gone = self.filters.iter().chain(&self.filters_qos0).filter(is_gone);
-        let removed = gone.cloned().map(InterestChange::Removed);
-        let added = new.filters.difference(&self.filters).cloned().map(InterestChange::Added);
-        let added_qos0 = new.filters_qos0.difference(&self.filters_qos0).cloned();
-        let added = added.chain(added_qos0.map(InterestChange::AddedQoS0));
-        let ended = self.groups.keys().filter(|filter| !new.groups.contains_key(*filter));
-        let ended = ended.map(|filter| (filter, SharedMembers::NONE));
-        let changed = new.groups.iter().map(|(filter, members)| (filter, *members));
-        let changed = changed.filter(|(filter, members)| self.groups.get(*filter) != Some(members));
-        let shared = ended.chain(changed).map(|(filter, members)| shared(filter, members));
-        removed.chain(added).chain(shared).collect()
+    /// Ends the round and begins the sweep; gives the ends of the stale groups.
+    pub(super) fn end_round(&mut self) -> Vec<InterestChange> {
+        self.sweep = Some(Bound::Unbounded);
+        let stale = self.groups.extract_if(.., |_, (_, round)| *round != self.round);
+        let members = SharedMembers::NONE;
+        stale.map(|(filter, _)| InterestChange::Shared { filter, members }).collect()
     }
 
-    /// The groups as changes from none.
-    pub(super) fn shared_changes(&self) -> impl Iterator<Item = InterestChange> {
-        self.groups.iter().map(|(filter, members)| shared(filter, *members))
+    pub(super) const fn is_sweeping(&self) -> bool {
+        self.sweep.is_some()
     }
-}
 
-fn shared(filter: &Arc<str>, members: SharedMembers) -> InterestChange {
-    InterestChange::Shared { filter: Arc::clone(filter), members }
+    /// Looks at the next `count` filters; removes and gives the stale ones.
+    pub(super) fn sweep(&mut self, count: usize) -> Vec<InterestChange> {
+        let Some(from) = self.sweep.take() else { return Vec::new() };
+        let next = self.filters.range((from.clone(), Bound::Unbounded)).nth(count);
+        let next = next.map(|(filter, _)| Arc::clone(filter));
+        let slice = (from, next.clone().map_or(Bound::Unbounded, Bound::Excluded));
+        self.sweep = next.map(Bound::Included);
+        let stale = self.filters.extract_if(slice, |_, (_, round)| *round != self.round);
+        stale.map(|(filter, _)| InterestChange::Removed(filter)).collect()
+    }
+
+    /// The filters, and of which messages of QoS 0 alone are wanted.
+    pub(super) fn filters(&self) -> impl Iterator<Item = (&Arc<str>, bool)> {
+        self.filters.iter().map(|(filter, (is_qos0, _))| (filter, *is_qos0))
+    }
+
+    pub(super) fn groups(&self) -> impl Iterator<Item = (&Arc<str>, SharedMembers)> {
+        self.groups.iter().map(|(filter, (members, _))| (filter, *members))
+    }
 }

@@ -48,4 +48,17 @@ pub enum InterestMessage {
         /// The receiver's epoch.
         epoch: u64,
     },
+    /// The sender has taken so many parts of the receiver's snapshot. Only for a peer that knows
+    /// [`Feature::PacedFilters`](crate::cluster_state::Feature::PacedFilters), like `CaughtUp`.
+    Taken {
+        /// The receiver's epoch.
+        epoch: u64,
+        /// All parts so far.
+        parts: u64,
+    },
+    /// A snapshot of several parts is over, and so are the changes that waited behind it.
+    CaughtUp {
+        /// The link's epoch.
+        epoch: u64,
+    },
 }

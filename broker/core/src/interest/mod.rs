@@ -10,6 +10,12 @@
 //! and all live peers have it; a peer that has not acknowledged within
 //! [`ACKNOWLEDGE_MILLIS_MAX`] counts as gone until it has caught up.
 //!
+//! The filters of all workers and peers stand in one [`FilterTable`]. An update tells a worker only which
+//! of its cached routes are outdated.
+//!
+//! No step handles more than about [`SLICE_FILTERS_MAX`] filters. A larger set travels in parts, and its
+//! receiver forwards every message to the sender until it knows the set.
+//!
 //! Of a group that shares a Subscription others are told how many members it has. A peer that can't
 //! be reached has none: others of the group get what it could get.
 //!
@@ -24,6 +30,8 @@ mod inbound;
 mod known;
 mod message;
 mod outbound;
+mod table;
+mod telling;
 mod worker_updates;
 
 #[cfg(test)]
@@ -32,10 +40,13 @@ mod gossip_test;
 mod property_test;
 #[cfg(test)]
 mod property_world;
+#[cfg(test)]
+mod slices_test;
 
 pub use change::*;
 pub use gossip::{InterestAction, InterestGossip};
 pub use message::InterestMessage;
+pub use table::{FilterTable, Wanting};
 
 /// Longest wait for a peer's acknowledgement, in milliseconds.
 pub const ACKNOWLEDGE_MILLIS_MAX: u64 = 1_000;
@@ -45,3 +56,13 @@ pub const GRACE_MILLIS: u64 = 5_000;
 
 /// Bytes of filters after which a message is cut, so that it stays far below a frame's limit.
 pub const MESSAGE_BYTES_SOFT_MAX: usize = 256 * 1024;
+
+/// Filters that one step tells, enters or sweeps.
+pub const SLICE_FILTERS_MAX: usize = 2_048;
+
+/// Parts of a snapshot that a peer may not have taken yet. Raft's heartbeats wait behind them on the link.
+const PARTS_IN_FLIGHT_MAX: u64 = 4;
+
+/// Changed filters that a cached route is checked against. After more changes it is made anew, which costs
+/// as much.
+pub(crate) const CHANGES_CHECKED_MAX: usize = 64;

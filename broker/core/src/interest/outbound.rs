@@ -1,12 +1,13 @@
 //! This node's own filters, and how far each peer knows them. Pure.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::ops::Bound;
 use std::sync::Arc;
 
-use super::MESSAGE_BYTES_SOFT_MAX;
 use super::groups::NodeGroups;
 use super::message::InterestMessage;
+use super::telling::{Set, Telling};
+use super::{MESSAGE_BYTES_SOFT_MAX, SLICE_FILTERS_MAX};
 use crate::claim::WorkerIndex;
 use crate::interest::{InterestChange, SharedMembers};
 use crate::types::NodeId;
@@ -18,6 +19,8 @@ pub(super) struct Outbound {
     pub(super) groups: NodeGroups,
     /// How many filters each worker holds.
     by_worker: [usize; 64],
+    /// Filters in one part of a snapshot.
+    pub(super) slice: usize,
     seq: u64,
     last_epoch: u64,
     peers: BTreeMap<NodeId, Peer>,
@@ -52,6 +55,24 @@ struct Peer {
     acknowledged: Option<u64>,
     /// Whether confirmations wait for it.
     is_awaited: bool,
+    /// Whether it answers each part of a snapshot.
+    is_paced: bool,
+    /// Until it has been sent the snapshot, and the changes behind it.
+    telling: Option<Telling>,
+}
+
+impl Set for Outbound {
+    fn groups_from(
+        &self,
+        from: Bound<Arc<str>>,
+    ) -> impl Iterator<Item = (&Arc<str>, SharedMembers)> {
+        self.groups.iter_from(from)
+    }
+
+    fn filters_from(&self, from: Bound<Arc<str>>) -> impl Iterator<Item = (&Arc<str>, bool)> {
+        let filters = self.filters.range((from, Bound::Unbounded));
+        filters.map(|(filter, holders)| (filter, holders.above_qos0 == 0))
+    }
 }
 
 impl Outbound {
@@ -60,6 +81,7 @@ impl Outbound {
             filters: BTreeMap::new(),
             groups: NodeGroups::default(),
             by_worker: [0; 64],
+            slice: SLICE_FILTERS_MAX,
             seq: 0,
             last_epoch: first_epoch,
             peers: BTreeMap::new(),
@@ -90,7 +112,7 @@ impl Outbound {
         let mut bytes = 0;
         for change in changes {
             let Some(change) = self.apply(worker, change) else { continue };
-            bytes += change_bytes(&change);
+            bytes += change.filter().len();
             delta.push(change);
             if bytes >= MESSAGE_BYTES_SOFT_MAX {
                 self.tell_peers(std::mem::take(&mut delta), &mut messages);
@@ -103,53 +125,57 @@ impl Outbound {
         messages
     }
 
-    /// The link to a peer is up, or it asks for everything: gives the snapshot.
-    pub(super) fn snapshot(&mut self, node: NodeId) -> Vec<(NodeId, InterestMessage)> {
-        self.last_epoch += 1;
-        let epoch = self.last_epoch;
-        match self.peers.entry(node) {
-            Entry::Vacant(vacant) => {
-                vacant.insert(Peer { epoch, acknowledged: None, is_awaited: true });
-            }
-            Entry::Occupied(mut occupied) => {
-                let peer = occupied.get_mut();
-                peer.epoch = epoch;
-                peer.acknowledged = None;
-            }
-        }
-        let parts = self.parts();
-        let (seq, count) = (self.seq, parts.len());
-        let message = |(part, Part { filters, filters_qos0, groups, .. })| {
-            let (first, last) = (part == 0, part + 1 == count);
-            let message = InterestMessage::Snapshot {
-                epoch,
-                seq,
-                first,
-                last,
-                filters,
-                filters_qos0,
-                groups,
-            };
-            (node, message)
-        };
-        parts.into_iter().enumerate().map(message).collect()
+    /// The link to a peer is up: gives the first part of the snapshot.
+    pub(super) fn link_up(&mut self, node: NodeId, is_paced: bool) -> Vec<InterestMessage> {
+        let is_awaited = self.peers.get(&node).is_none_or(|peer| peer.is_awaited);
+        let peer = Peer { epoch: 0, acknowledged: None, is_awaited, is_paced, telling: None };
+        self.peers.insert(node, peer);
+        self.snapshot(node)
     }
 
-    /// The whole set, cut where a message becomes too long.
-    fn parts(&self) -> Vec<Part> {
-        let mut parts = vec![Part::default()];
-        for (filter, holders) in &self.filters {
-            let part = Part::with_room(&mut parts, filter.len());
-            match holders.above_qos0 {
-                0 => part.filters_qos0.push(Arc::clone(filter)),
-                _ => part.filters.push(Arc::clone(filter)),
-            }
+    /// Begins a snapshot under a new epoch; gives its first part.
+    pub(super) fn snapshot(&mut self, node: NodeId) -> Vec<InterestMessage> {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            self.last_epoch += 1;
+            (peer.epoch, peer.acknowledged) = (self.last_epoch, None);
+            peer.telling = Some(Telling::new(peer.epoch, self.seq, peer.is_paced));
         }
-        for (filter, members) in self.groups.iter() {
-            let part = Part::with_room(&mut parts, filter.len());
-            part.groups.push((Arc::clone(filter), members));
+        self.tell_more(node)
+    }
+
+    /// The peers that are ready for more of their snapshot.
+    pub(super) fn untold(&self) -> impl Iterator<Item = NodeId> {
+        let is_ready = |peer: &Peer| peer.telling.as_ref().is_some_and(Telling::may_go_on);
+        self.peers.iter().filter(move |(_, peer)| is_ready(peer)).map(|(node, _)| *node)
+    }
+
+    /// The next slice of a peer's snapshot, or of the changes behind it.
+    pub(super) fn tell_more(&mut self, node: NodeId) -> Vec<InterestMessage> {
+        let telling = self.peers.get_mut(&node).and_then(|peer| peer.telling.take());
+        let Some(mut telling) = telling else { return Vec::new() };
+        let mut messages = telling.next(self, self.slice);
+        let Some(peer) = self.peers.get_mut(&node) else { return messages };
+        if !telling.is_done() {
+            peer.telling = Some(telling);
+        } else if telling.is_end_awaited() {
+            // The peer stops forwarding everything, so it must know each later change before its SUBACK.
+            peer.is_awaited = true;
+            messages.push(InterestMessage::CaughtUp { epoch: peer.epoch });
         }
-        parts
+        messages
+    }
+
+    /// A peer has taken so many parts of the snapshot of this epoch.
+    pub(super) fn taken(&mut self, node: NodeId, epoch: u64, parts: u64) {
+        let peer = self.peers.get_mut(&node).filter(|peer| peer.epoch == epoch);
+        if let Some(telling) = peer.and_then(|peer| peer.telling.as_mut()) {
+            telling.taken(parts);
+        }
+    }
+
+    /// Whether the peer can be reached, and knows [`InterestMessage::Taken`].
+    pub(super) fn is_paced(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.is_paced)
     }
 
     pub(super) fn link_down(&mut self, node: NodeId) {
@@ -229,40 +255,16 @@ impl Outbound {
         messages: &mut Vec<(NodeId, InterestMessage)>,
     ) {
         self.seq += 1;
-        for (node, peer) in &self.peers {
-            let changes = changes.clone();
-            let delta = InterestMessage::Delta { epoch: peer.epoch, seq: self.seq, changes };
-            messages.push((*node, delta));
+        let (seq, mut overfull) = (self.seq, Vec::new());
+        for (node, peer) in &mut self.peers {
+            let (epoch, changes) = (peer.epoch, changes.clone());
+            match &mut peer.telling {
+                None => messages.push((*node, InterestMessage::Delta { epoch, seq, changes })),
+                Some(telling) => overfull.extend((!telling.keep(seq, changes)).then_some(*node)),
+            }
         }
-    }
-}
-
-/// A part of the whole set.
-#[derive(Debug, Default)]
-struct Part {
-    bytes: usize,
-    filters: Vec<Arc<str>>,
-    filters_qos0: Vec<Arc<str>>,
-    groups: Vec<(Arc<str>, SharedMembers)>,
-}
-
-impl Part {
-    /// The last part, or a new one behind it if that is long enough; `bytes` are to be added.
-    fn with_room(parts: &mut Vec<Self>, bytes: usize) -> &mut Self {
-        if parts.last().is_none_or(|part| part.bytes >= MESSAGE_BYTES_SOFT_MAX) {
-            parts.push(Self::default());
+        for node in overfull {
+            messages.extend(self.snapshot(node).into_iter().map(|message| (node, message)));
         }
-        let last = parts.len() - 1;
-        parts[last].bytes += bytes;
-        &mut parts[last]
-    }
-}
-
-fn change_bytes(change: &InterestChange) -> usize {
-    match change {
-        InterestChange::Added(filter)
-        | InterestChange::AddedQoS0(filter)
-        | InterestChange::Removed(filter)
-        | InterestChange::Shared { filter, .. } => filter.len(),
     }
 }

@@ -2,11 +2,9 @@
 
 use proptest::prelude::*;
 
-use super::property_world::{NODES, WORKERS, Wanted, World};
+use super::property_world::{FILTERS, NODES, WORKERS, Wanted, World};
 use crate::interest::SharedMembers;
 use crate::types::NodeId;
-
-const FILTERS: usize = 4;
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -29,6 +27,8 @@ enum Step {
     Deliver(u64, u64),
     /// A worker applies its oldest update.
     Work(u64, u8),
+    /// A node tells or sweeps its next slice.
+    Slice(u64),
     Break(u64, u64),
     Mend(u64, u64),
     Advance(u64),
@@ -50,6 +50,7 @@ impl World {
             }
             Step::Deliver(from, to) => drop(self.deliver(NodeId(from), NodeId(to))),
             Step::Work(node, worker) => drop(self.work(NodeId(node), worker)),
+            Step::Slice(node) => drop(self.step(NodeId(node))),
             Step::Break(a, b) => self.break_link(NodeId(a), NodeId(b)),
             Step::Mend(a, b) => self.mend_link(NodeId(a), NodeId(b)),
             Step::Advance(millis) => self.advance(millis),
@@ -75,6 +76,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => share,
         10 => (0..NODES, 0..NODES).prop_map(|(a, b)| Step::Deliver(a, b)),
         8 => (0..NODES, 0..WORKERS).prop_map(|(node, worker)| Step::Work(node, worker)),
+        4 => (0..NODES).prop_map(Step::Slice),
         1 => (0..NODES, 0..NODES).prop_map(|(a, b)| Step::Break(a, b)),
         1 => (0..NODES, 0..NODES).prop_map(|(a, b)| Step::Mend(a, b)),
     ]
@@ -89,8 +91,9 @@ proptest! {
             20 => step(),
             1 => (0..8_000u64).prop_map(Step::Advance),
         ], 0..100),
+        slice in 1..6usize,
     ) {
-        let mut world = World::new();
+        let mut world = World::new(slice);
         world.may_give_up = true;
         for step in &steps {
             world.apply(step);
@@ -106,6 +109,7 @@ proptest! {
                 for worker in &world.nodes[&at].workers {
                     let routed = worker.table.get(&destination).cloned().unwrap_or_default();
                     prop_assert_eq!(&routed, &wanted);
+                    prop_assert!(worker.unknown.is_empty());
                 }
             }
             for worker in &world.nodes[&at].workers {
@@ -118,8 +122,9 @@ proptest! {
     #[test]
     fn a_confirmed_change_is_known_to_all_who_are_linked(
         steps in prop::collection::vec(step(), 0..100),
+        slice in 1..6usize,
     ) {
-        let mut world = World::new();
+        let mut world = World::new(slice);
         for step in &steps {
             world.apply(step);
         }

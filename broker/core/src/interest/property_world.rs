@@ -10,6 +10,9 @@ use crate::types::{Millis, NodeId};
 
 pub(super) const NODES: u64 = 3;
 pub(super) const WORKERS: u8 = 2;
+pub(super) const FILTERS: usize = 4;
+/// A node of an earlier version, which doesn't answer the parts of a snapshot.
+const OLD: NodeId = NodeId(2);
 const FIRST_PEER: u8 = 32;
 
 /// What is wanted of a filter.
@@ -55,12 +58,53 @@ impl Wants {
 #[derive(Default)]
 pub(super) struct Worker {
     inbox: VecDeque<(u64, Arc<[RemoteInterest]>)>,
-    /// What it routes to others.
+    /// What it routes to others, by a cache that forgets only what an update names.
     pub(super) table: BTreeMap<Destination, Wants>,
+    /// Those that it sends everything to.
+    pub(super) unknown: BTreeSet<Destination>,
     /// What its own sessions want.
     pub(super) own: Wants,
     pub(super) seq: u64,
     pub(super) confirmed: u64,
+}
+
+impl Worker {
+    /// Looks a filter up in the node's table again.
+    fn renew(&mut self, table: &FilterTable, filter: &str) {
+        let wanting = table.wanting(0, filter);
+        for destination in
+            (0..WORKERS).chain(FIRST_PEER..FIRST_PEER + 8).filter_map(Destination::new)
+        {
+            let filters = &mut self.table.entry(destination).or_default().filters;
+            match (wanting.all & destination.bit(), wanting.above_qos0 & destination.bit()) {
+                (0, _) => filters.remove(filter),
+                (_, 0) => filters.insert(filter.into(), Wanted::QoS0),
+                _ => filters.insert(filter.into(), Wanted::Everything),
+            };
+        }
+    }
+
+    fn take_in(&mut self, table: &FilterTable, change: &RemoteInterest) {
+        match change {
+            RemoteInterest::Added(_, filter)
+            | RemoteInterest::AddedQoS0(_, filter)
+            | RemoteInterest::Removed(_, filter) => return self.renew(table, filter),
+            RemoteInterest::Shared { destination, filter, members, .. } => {
+                return self.table.entry(*destination).or_default().share(filter, *members);
+            }
+            RemoteInterest::SharedCleared(destination) => {
+                self.table.entry(*destination).or_default().groups.clear();
+            }
+            RemoteInterest::Cleared(destination) => {
+                self.table.remove(destination);
+                self.unknown.remove(destination);
+            }
+            RemoteInterest::Unknown(destination, true) => drop(self.unknown.insert(*destination)),
+            RemoteInterest::Unknown(destination, false) => drop(self.unknown.remove(destination)),
+            RemoteInterest::Many => {}
+        }
+        (0..FILTERS).for_each(|filter| self.renew(table, &format!("f/{filter}")));
+    }
 }
 
 pub(super) struct Node {
@@ -82,9 +126,9 @@ fn link(a: NodeId, b: NodeId) -> (NodeId, NodeId) {
 }
 
 impl World {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(slice: usize) -> Self {
         let node = |id| Node {
-            exchange: InterestGossip::new(WORKERS, FIRST_PEER, id * 1_000),
+            exchange: InterestGossip::new(WORKERS, FIRST_PEER, id * 1_000, 1).with_slice(slice),
             workers: (0..WORKERS).map(|_| Worker::default()).collect(),
         };
         let mut world = Self {
@@ -115,6 +159,11 @@ impl World {
         for action in self.node(id).exchange.take_actions() {
             match action {
                 InterestAction::ToPeer { node, message } => {
+                    let is_new = matches!(
+                        message,
+                        InterestMessage::Taken { .. } | InterestMessage::CaughtUp { .. }
+                    );
+                    assert!(!is_new || node != OLD, "it can't read {message:?}");
                     if !self.broken.contains(&link(id, node)) {
                         self.wires.entry((id, node)).or_default().push_back(message);
                     }
@@ -156,7 +205,10 @@ impl World {
                 if *other_id == id && number == usize::from(worker.0) {
                     continue;
                 }
-                let known = routing.table.get(&destination).cloned().unwrap_or_default();
+                let mut known = routing.table.get(&destination).cloned().unwrap_or_default();
+                if routing.unknown.contains(&destination) {
+                    known.filters.clone_from(&confirmed.own.filters);
+                }
                 assert!(
                     confirmed.own.is_heard_by(&known),
                     "{other_id}/{number} does not route {:?} of {id}/{}, but {known:?}",
@@ -215,32 +267,18 @@ impl World {
         let worker = &mut node.workers[usize::from(number)];
         let Some((update, changes)) = worker.inbox.pop_front() else { return false };
         for change in changes.iter() {
-            match change {
-                RemoteInterest::Added(destination, filter) => {
-                    let known = worker.table.entry(*destination).or_default();
-                    known.filters.insert(Arc::clone(filter), Wanted::Everything);
-                }
-                RemoteInterest::AddedQoS0(destination, filter) => {
-                    let known = worker.table.entry(*destination).or_default();
-                    known.filters.insert(Arc::clone(filter), Wanted::QoS0);
-                }
-                RemoteInterest::Removed(destination, filter) => {
-                    worker.table.entry(*destination).or_default().filters.remove(filter);
-                }
-                RemoteInterest::Shared { destination, filter, members, .. } => {
-                    worker.table.entry(*destination).or_default().share(filter, *members);
-                }
-                RemoteInterest::SharedCleared(destination) => {
-                    worker.table.entry(*destination).or_default().groups.clear();
-                }
-                RemoteInterest::Cleared(destination) => {
-                    worker.table.remove(destination);
-                }
-            }
+            worker.take_in(node.exchange.table(), change);
         }
         node.exchange.applied(WorkerIndex(number), update);
         self.collect(id);
         true
+    }
+
+    pub(super) fn step(&mut self, id: NodeId) -> bool {
+        let has_steps = self.node(id).exchange.has_steps();
+        self.node(id).exchange.step(|_| true);
+        self.collect(id);
+        has_steps
     }
 
     pub(super) fn break_link(&mut self, a: NodeId, b: NodeId) {
@@ -261,7 +299,7 @@ impl World {
             return;
         }
         for (a, b) in [(a, b), (b, a)] {
-            assert!(self.node(a).exchange.link_up(b));
+            assert!(self.node(a).exchange.link_up(b, a != OLD && b != OLD));
             self.collect(a);
         }
     }
@@ -294,6 +332,7 @@ impl World {
                         moved = true;
                     }
                 }
+                moved |= self.step(a);
                 for worker in 0..WORKERS {
                     while self.work(a, worker) {
                         moved = true;

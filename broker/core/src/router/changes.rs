@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::interest::CHANGES_CHECKED_MAX as CHANGES_MAX;
 use crate::topic::matches;
-
-/// Changes remembered. A route older than that is made anew: checking it against more filters
-/// would cost as much.
-const CHANGES_MAX: usize = 64;
 
 /// Numbers the changes of Subscriptions and rights, and remembers the latest.
 #[derive(Debug)]

@@ -45,7 +45,7 @@ pub(super) enum Wanted {
     Everything,
 }
 
-/// A filter's subscribers here and its destinations elsewhere.
+/// A filter's subscribers in this engine.
 #[derive(Debug)]
 pub(super) struct FilterEntry {
     pub(super) filter: Arc<str>,
@@ -53,10 +53,6 @@ pub(super) struct FilterEntry {
     subscribers: Vec<Subscriber>,
     /// How many of them the replicated state serves.
     served_by_state: usize,
-    /// Destinations by their bits.
-    pub(super) remote: u64,
-    /// Those of them that want messages of QoS 0 alone.
-    pub(super) remote_qos0: u64,
     /// The interest change that told others of what is wanted.
     pub(super) interest_seq: InterestSeq,
 }
@@ -67,8 +63,6 @@ impl FilterEntry {
             filter: filter.into(),
             subscribers: Vec::new(),
             served_by_state: 0,
-            remote: 0,
-            remote_qos0: 0,
             interest_seq: InterestSeq(0),
         }
     }
@@ -86,7 +80,7 @@ impl FilterEntry {
     }
 
     pub(super) fn is_unused(&self) -> bool {
-        self.subscribers.is_empty() && self.remote == 0
+        self.subscribers.is_empty()
     }
 
     /// Adds the session's Subscription, or replaces it.

@@ -1,8 +1,8 @@
 //! Routing: from a topic to the sessions, workers and nodes that want it. Pure.
 //!
-//! Layer: above topics, below the engine. One tree over all filters holds both the sessions of
-//! this engine (level three) and the destinations elsewhere (levels one and two), so that a topic
-//! is matched once. What matching a topic gave is kept until a Subscription or a right changes.
+//! Layer: above topics, below the engine. A tree of this engine's filters gives its sessions, and the
+//! broker's [`FilterTable`] gives the other workers and nodes. What matching a topic gave is kept until
+//! a Subscription or a right changes.
 
 mod changes;
 mod durability;
@@ -36,7 +36,10 @@ use entry::{FilterEntry, Wanted};
 use route_cache::RouteCache;
 use shared::{Groups, RemoteMembers};
 
-use crate::interest::{Destination, InterestChange, InterestSeq, RemoteInterest, SharedMembers};
+use crate::interest::{
+    Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest, SLICE_FILTERS_MAX,
+    SharedMembers, Wanting,
+};
 use crate::session::{SessionSlot, Sessions};
 use crate::topic::{FilterTrie, is_shared};
 
@@ -45,12 +48,15 @@ use crate::topic::{FilterTrie, is_shared};
 pub(crate) struct Router {
     /// Where the members of this engine stand among all of a group.
     here: MemberHolder,
-    /// One entry per filter.
+    /// One entry per filter of this engine's sessions.
     filters: FilterTrie<FilterEntry>,
     groups: Groups,
-    /// Filters of each destination, to clear them when it is gone; those of Shared Subscriptions
-    /// whole.
-    remote_filters: Vec<HashSet<Arc<str>>>,
+    /// The filters of other workers and nodes; `None` until there are any.
+    table: Option<Arc<FilterTable>>,
+    /// Destinations that get every message, by their bits.
+    unknown: u64,
+    /// The groups that each destination has members of, to clear them when it is gone.
+    remote_groups: Vec<HashSet<Arc<str>>>,
     changes: Changes,
     routes_made: u64,
     cache: RouteCache,
@@ -78,7 +84,9 @@ impl Router {
             here,
             filters: FilterTrie::with_seed(seed),
             groups: Groups::new(seed),
-            remote_filters: (0..Destination::COUNT).map(|_| HashSet::new()).collect(),
+            table: None,
+            unknown: 0,
+            remote_groups: (0..Destination::COUNT).map(|_| HashSet::new()).collect(),
             changes: Changes::default(),
             routes_made: 0,
             cache: RouteCache::default(),
@@ -125,6 +133,7 @@ impl Router {
         subscriber: Subscriber,
         is_connected: bool,
     ) -> (Arc<str>, InterestSeq) {
+        self.cut_slice();
         let next = self.next_seq();
         if is_shared(filter)
             && let Some((key, filter)) = self.groups.join(filter, subscriber, is_connected, next)
@@ -151,6 +160,7 @@ impl Router {
 
     /// Takes a session's Subscription out.
     pub(crate) fn unsubscribe(&mut self, filter: &str, session: SessionSlot) {
+        self.cut_slice();
         if is_shared(filter) {
             let concerned = self.groups.leave(filter, session, self.next_seq());
             self.concern_if_any(concerned);
@@ -164,7 +174,7 @@ impl Router {
         }
         self.changes.concern(Arc::clone(&entry.filter));
         tell(&mut self.interest.changes, entry, before, next);
-        self.remove_if_unused(filter);
+        self.filters.remove(filter, FilterEntry::is_unused);
     }
 
     /// The client of a session that shares this Subscription has come or gone.
@@ -201,20 +211,17 @@ impl Router {
         }
     }
 
-    /// Notes what another engine wants to hear.
+    /// Routes by this table from now on. It is the same for the engine's whole life.
+    pub(crate) fn set_table(&mut self, table: &Arc<FilterTable>) {
+        self.table.get_or_insert_with(|| Arc::clone(table));
+    }
+
+    /// Notes what another engine wants to hear. The table has the change already.
     pub(crate) fn set_remote(&mut self, change: RemoteInterest) {
         match change {
-            RemoteInterest::Added(destination, filter) => {
-                self.add_remote(destination, filter, false);
-            }
-            RemoteInterest::AddedQoS0(destination, filter) => {
-                self.add_remote(destination, filter, true);
-            }
-            RemoteInterest::Removed(destination, filter) => {
-                self.changes.concern(Arc::clone(&filter));
-                self.remote_filters[usize::from(destination.get())].remove(&filter);
-                self.remove_remote(destination, &filter);
-            }
+            RemoteInterest::Added(_, filter)
+            | RemoteInterest::AddedQoS0(_, filter)
+            | RemoteInterest::Removed(_, filter) => self.changes.concern(filter),
             RemoteInterest::Shared { destination, node, filter, members } => {
                 let holder = match node {
                     Some(node) => MemberHolder { node, worker: 0 },
@@ -223,54 +230,50 @@ impl Router {
                 let remote = RemoteMembers { holder, destination, members };
                 let concerned = self.groups.set_remote(&filter, remote);
                 self.concern_if_any(concerned);
-                let known = &mut self.remote_filters[usize::from(destination.get())];
+                let known = &mut self.remote_groups[usize::from(destination.get())];
                 if members == SharedMembers::NONE {
                     known.remove(&filter);
                 } else {
                     known.insert(filter);
                 }
             }
-            RemoteInterest::SharedCleared(destination) => {
-                self.clear_remote(destination, is_shared);
+            RemoteInterest::SharedCleared(destination) => self.clear_groups(destination),
+            RemoteInterest::Cleared(destination) => {
+                self.unknown &= !destination.bit();
+                self.clear_groups(destination);
             }
-            RemoteInterest::Cleared(destination) => self.clear_remote(destination, |_| true),
+            RemoteInterest::Unknown(destination, is_unknown) => {
+                match is_unknown {
+                    true => self.unknown |= destination.bit(),
+                    false => self.unknown &= !destination.bit(),
+                }
+                self.changes.concern_all();
+            }
+            RemoteInterest::Many => self.changes.concern_all(),
         }
     }
 
-    fn clear_remote(&mut self, destination: Destination, is_meant: impl Fn(&str) -> bool) {
+    fn clear_groups(&mut self, destination: Destination) {
         self.changes.concern_all();
-        let place = &mut self.remote_filters[usize::from(destination.get())];
-        for filter in place.extract_if(|filter| is_meant(filter)).collect::<Vec<_>>() {
-            if is_shared(&filter) {
-                self.groups.clear_remote(&filter, destination);
-            } else {
-                self.remove_remote(destination, &filter);
-            }
+        for key in std::mem::take(&mut self.remote_groups[usize::from(destination.get())]) {
+            self.groups.clear_remote(&key, destination);
         }
     }
 
-    fn add_remote(&mut self, destination: Destination, filter: Arc<str>, is_qos0: bool) {
-        self.changes.concern(Arc::clone(&filter));
-        let entry = self.filters.get_or_insert_with(&filter, || FilterEntry::new(&filter));
-        let bit = 1 << destination.get();
-        entry.remote |= bit;
-        match is_qos0 {
-            true => entry.remote_qos0 |= bit,
-            false => entry.remote_qos0 &= !bit,
-        }
-        self.remote_filters[usize::from(destination.get())].insert(filter);
-    }
-
-    fn remove_remote(&mut self, destination: Destination, filter: &str) {
-        if let Some(entry) = self.filters.get_mut(filter).first_mut() {
-            entry.remote &= !(1 << destination.get());
-            entry.remote_qos0 &= entry.remote;
-            self.remove_if_unused(filter);
-        }
-    }
-
-    fn remove_if_unused(&mut self, filter: &str) {
-        self.filters.remove(filter, FilterEntry::is_unused);
+    /// The others that want a topic, and whether a session of this engine may want it.
+    fn look_up(&self, topic: &str) -> (Wanting, bool) {
+        let Some(table) = &self.table else { return (Wanting::default(), true) };
+        let Wanting { all, above_qos0 } = table.wanting(self.here.worker, topic);
+        let own = Destination::new(self.here.worker).filter(|_| table.holds_workers());
+        let own = own.map_or(0, Destination::bit);
+        // Once all changes are confirmed, the table has this engine's filters too. One walk then does.
+        let Interest { changes, issued, confirmed, .. } = &self.interest;
+        let is_in_table = own != 0 && changes.is_empty() && issued == confirmed;
+        let others = |bits: u64| (bits & !own) | self.unknown;
+        (
+            Wanting { all: others(all), above_qos0: others(above_qos0) },
+            !is_in_table || all & own != 0,
+        )
     }
 
     /// The route of a topic. It is taken out, and comes back by [`Self::put_route`].
@@ -295,7 +298,11 @@ impl Router {
     ) -> Box<Route> {
         let epoch = self.changes.epoch();
         if *route.topic != *topic {
-            route.topic = topic.into();
+            // The topics of a fleet are equally long, so the text seldom needs new memory.
+            match route.topic.len() == topic.len() {
+                true => topic.clone_into(&mut route.topic),
+                false => route.topic = topic.into(),
+            }
             (route.durable_version, route.feeds_version) = (None, 0);
             route.checks = RouteChecks::Unknown;
             route.has_hooked_exit =
@@ -308,13 +315,13 @@ impl Router {
         }
         self.routes_made += 1;
         (route.hash, route.epoch, route.stamp) = (hash, epoch, self.routes_made);
-        let (matched, mut remote, mut above_qos0) = (&mut self.matched, 0, 0);
-        self.filters.for_each_match(topic, |entry| {
-            matched.extend_from_slice(entry.subscribers());
-            remote |= entry.remote;
-            above_qos0 |= entry.remote & !entry.remote_qos0;
-        });
-        (route.remote, route.remote_above_qos0) = (remote, above_qos0);
+        let (others, may_be_wanted_here) = self.look_up(topic);
+        (route.remote, route.remote_above_qos0) = (others.all, others.above_qos0);
+        let matched = &mut self.matched;
+        if may_be_wanted_here {
+            self.filters
+                .for_each_match(topic, |entry| matched.extend_from_slice(entry.subscribers()));
+        }
         route.fill(matched, sessions);
         route.groups.clear();
         if !self.groups.is_empty() {
@@ -351,6 +358,14 @@ impl Router {
         }
     }
 
+    /// Numbers the changes once they fill a slice. The hub takes in those of one number in one step.
+    fn cut_slice(&mut self) {
+        if self.interest.changes.len() >= SLICE_FILTERS_MAX {
+            let changes = self.number_changes();
+            self.interest.numbered.extend(changes);
+        }
+    }
+
     fn number_changes(&mut self) -> Option<(InterestSeq, Vec<InterestChange>)> {
         if self.interest.changes.is_empty() && !self.groups.has_untold() {
             return None;
@@ -375,11 +390,7 @@ impl Router {
     /// The filters that sessions of this engine subscribed to; those of Shared Subscriptions whole.
     pub(crate) fn local_filters(&self) -> Vec<Arc<str>> {
         let mut filters = Vec::new();
-        self.filters.for_each(|_, entry| {
-            if !entry.subscribers().is_empty() {
-                filters.push(Arc::clone(&entry.filter));
-            }
-        });
+        self.filters.for_each(|_, entry| filters.push(Arc::clone(&entry.filter)));
         filters.extend(self.groups.local_keys().cloned());
         filters
     }

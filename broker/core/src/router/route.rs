@@ -48,7 +48,7 @@ pub(crate) enum RouteChecks {
 /// Where messages of one topic go, as long as no Subscription and no policy changes.
 #[derive(Debug, Default)]
 pub(crate) struct Route {
-    pub(crate) topic: Box<str>,
+    pub(crate) topic: String,
     pub(crate) hash: u64,
     /// The latest change of Subscriptions or rights that it takes account of.
     pub(crate) epoch: u64,

@@ -63,6 +63,8 @@ enum Step {
     Unsubscribe(SessionSlot, String),
     Remote(u8, String, bool),
     Clear(u8),
+    /// The hub enters the engine's own changes in the table.
+    Confirm,
     Look(String),
 }
 
@@ -90,6 +92,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => (session, filter()).prop_map(|(session, filter)| Step::Unsubscribe(session, filter)),
         2 => (0..3u8, filter(), any::<bool>()).prop_map(|(to, f, on)| Step::Remote(to, f, on)),
         1 => (0..3u8).prop_map(Step::Clear),
+        2 => Just(Step::Confirm),
         4 => topic().prop_map(Step::Look),
     ]
 }
@@ -122,11 +125,73 @@ fn actual(route: &Route) -> BTreeMap<SessionSlot, (u8, Vec<u32>)> {
     targets
 }
 
+/// The engine's number among the workers. Destinations below it are the others.
+const HERE: u8 = 3;
+
+fn router(workers: u8) -> (Router, Arc<FilterTable>) {
+    let mut router = Router::new(1, MemberHolder { node: crate::types::NodeId(1), worker: HERE });
+    let table = Arc::new(FilterTable::new(workers, 1));
+    router.set_table(&table);
+    (router, table)
+}
+
+/// The stamp and the destinations of a topic's route.
+fn look(router: &mut Router, topic: &str) -> (u64, u64) {
+    let route = router.take_route(topic, &sessions(0));
+    let seen = (route.stamp, route.remote_for(QoS::AtLeastOnce));
+    router.put_route(route);
+    seen
+}
+
+#[test]
+fn a_worker_keeps_no_filter_of_others_and_keeps_the_routes_that_they_do_not_concern() {
+    let (mut router, table) = router(16);
+    let peer = Destination::new(40).unwrap();
+    let before = look(&mut router, "fleet/a/state");
+    for number in 0..1_000 {
+        let change = RemoteInterest::Added(peer, format!("fleet/{number}/commands/+").into());
+        table.apply(std::slice::from_ref(&change));
+        router.set_remote(change);
+        assert_eq!(look(&mut router, "fleet/a/state"), before);
+    }
+    assert_eq!(look(&mut router, "fleet/7/commands/x").1, peer.bit());
+    assert_eq!((router.filters.filter_count(), table.filter_count()), (0, 1_000));
+}
+
+#[test]
+fn a_peer_whose_filters_are_unknown_gets_every_message() {
+    let (mut router, _table) = router(1);
+    let peer = Destination::new(40).unwrap();
+    for end in [RemoteInterest::Unknown(peer, false), RemoteInterest::Cleared(peer)] {
+        router.set_remote(RemoteInterest::Unknown(peer, true));
+        assert_eq!(["a", "$b"].map(|topic| look(&mut router, topic).1), [peer.bit(); 2]);
+        router.set_remote(end);
+        assert_eq!(look(&mut router, "a").1, 0);
+    }
+}
+
+#[test]
+fn a_burst_of_changes_is_issued_in_slices() {
+    let (mut router, _table) = router(1);
+    let filters = || (0..=SLICE_FILTERS_MAX).map(|number| number.to_string());
+    let subscriber = Subscriber::new(0, SubscriptionOptions::default(), None);
+    let seqs: Vec<_> = filters().map(|it| router.subscribe(&it, subscriber, true).1.0).collect();
+    assert_eq!(seqs[SLICE_FILTERS_MAX - 1..], [1, 2]);
+    filters().for_each(|filter| router.unsubscribe(&filter, 0));
+    let issued = std::iter::from_fn(|| router.issue_interest());
+    let sizes: Vec<_> = issued.map(|(seq, changes)| (seq.0, changes.len())).collect();
+    assert_eq!(sizes, [(1, SLICE_FILTERS_MAX), (2, SLICE_FILTERS_MAX), (3, 2)]);
+}
+
 proptest! {
     #[test]
-    fn routes_agree_with_matching_one_by_one(steps in prop::collection::vec(step(), 0..60)) {
+    fn routes_agree_with_matching_one_by_one(
+        steps in prop::collection::vec(step(), 0..60),
+        workers in prop::sample::select(vec![1, 4]),
+    ) {
         let sessions = sessions(4);
-        let mut router = Router::new(1, MemberHolder { node: crate::types::NodeId(1), worker: 0 });
+        let (mut router, table) = router(workers);
+        let mut untold = Vec::new();
         let (mut local, mut remote) = (Local::new(), BTreeMap::<(u8, String), ()>::new());
         let mut interest: BTreeMap<String, ()> = BTreeMap::new();
         for step in steps {
@@ -147,17 +212,26 @@ proptest! {
                 }
                 Step::Remote(to, filter, is_added) => {
                     let destination = Destination::new(to).unwrap();
-                    if is_added {
-                        router.set_remote(RemoteInterest::Added(destination, filter.as_str().into()));
-                        remote.insert((to, filter), ());
+                    let change = if is_added {
+                        remote.insert((to, filter.clone()), ());
+                        RemoteInterest::Added(destination, filter.into())
                     } else {
-                        router.set_remote(RemoteInterest::Removed(destination, filter.as_str().into()));
-                        remote.remove(&(to, filter));
-                    }
+                        remote.remove(&(to, filter.clone()));
+                        RemoteInterest::Removed(destination, filter.into())
+                    };
+                    table.apply(std::slice::from_ref(&change));
+                    router.set_remote(change);
                 }
                 Step::Clear(to) => {
-                    router.set_remote(RemoteInterest::Cleared(Destination::new(to).unwrap()));
-                    remote.retain(|(destination, _), ()| *destination != to);
+                    let destination = Destination::new(to).unwrap();
+                    for ((_, filter), ()) in remote.extract_if(.., |(known, _), ()| *known == to) {
+                        table.apply(&[RemoteInterest::Removed(destination, filter.into())]);
+                    }
+                    router.set_remote(RemoteInterest::Cleared(destination));
+                }
+                Step::Confirm => {
+                    table.apply(&std::mem::take(&mut untold));
+                    router.confirm(router.issued());
                 }
                 Step::Look(topic) => {
                     let route = router.take_route(&topic, &sessions);
@@ -168,6 +242,9 @@ proptest! {
                 }
             }
             for change in router.issue_interest().into_iter().flat_map(|(_, changes)| changes) {
+                if table.holds_workers() {
+                    untold.push(change.clone().at(Destination::new(HERE).unwrap(), None));
+                }
                 match change {
                     InterestChange::Added(filter) => {
                         prop_assert!(interest.insert(filter.to_string(), ()).is_none());

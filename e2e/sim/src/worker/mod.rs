@@ -196,8 +196,8 @@ impl Worker {
                 // Who asked may have given up.
                 drop(reply.send(session));
             }
-            ToWorker::InterestUpdate { update, changes } => {
-                engine.set_remote_interest(changes.iter().cloned());
+            ToWorker::InterestUpdate { update, table, changes } => {
+                engine.set_remote_interest(&table, &changes);
                 self.applied = Some(update);
             }
             ToWorker::GiveRest { claim } => engine.give_rest(claim),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use broker_core::cluster_state::Feature;
 use broker_core::types::NodeId;
 
 use super::Core;
@@ -16,7 +17,8 @@ impl<E: Environment> Core<E> {
         if let Some(arbiter) = &mut self.arbiter {
             arbiter.node_up(node);
         }
-        if !self.interest.link_up(node) {
+        let is_paced = self.carrier.knows(node, Feature::PacedFilters.level());
+        if !self.interest.link_up(node, is_paced) {
             tracing::error!(node_id = %node, "too many peers: messages for it are not forwarded");
         }
         self.leader_changed(now);
@@ -33,7 +35,6 @@ impl<E: Environment> Core<E> {
             arbiter.node_down(now, node);
         }
         self.interest.link_down(node);
-        self.untold.remove(&node);
         self.leader_changed(now);
         self.carry_out(now);
     }

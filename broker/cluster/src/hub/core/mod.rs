@@ -8,6 +8,7 @@ mod pacing;
 mod rests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, Weak};
 
 use broker_core::claim::{
@@ -47,9 +48,8 @@ pub(super) struct Core<E: Environment = Process> {
     /// Requests to the arbiter that have come while no quorum was known to follow it.
     waiting_requests: VecDeque<(NodeId, ToArbiter)>,
     interest: InterestGossip,
-    /// Messages about this node's filters that wait for room in a link, and when to look again.
-    untold: BTreeMap<NodeId, pacing::Untold>,
-    room_due: Option<Millis>,
+    /// When the next slice of filters is told or swept.
+    step_due: Option<Millis>,
     rests: Rests,
     pub(super) enforcement: Enforcement,
     leadership: Leadership,
@@ -86,6 +86,8 @@ impl<E: Environment> Core<E> {
         // one can have counted up to.
         let first = now.0.saturating_mul(1_000_000);
         let workers = u8::try_from(parts.workers.len()).unwrap_or(u8::MAX);
+        // It decides only where filters lie in memory, so a simulation still repeats itself.
+        let seed = RandomState::new().hash_one(first);
         Arc::new_cyclic(|myself| {
             Mutex::new(Self {
                 this: parts.this,
@@ -96,10 +98,9 @@ impl<E: Environment> Core<E> {
                 arbiter: None,
                 last_grant: Arbiter::first_seq(parts.start),
                 waiting_requests: VecDeque::new(),
-                interest: InterestGossip::new(workers, WORKERS_MAX as u8, first)
+                interest: InterestGossip::new(workers, WORKERS_MAX as u8, first, seed)
                     .with_sticky_groups(parts.is_sticky),
-                untold: BTreeMap::new(),
-                room_due: None,
+                step_due: None,
                 rests: Rests::default(),
                 enforcement: Enforcement::new(parts.workers.len()),
                 leadership: Leadership::default(),
@@ -240,7 +241,7 @@ impl<E: Environment> Core<E> {
         }
         self.interest.handle_timeout(now);
         self.give_up_rests(now);
-        self.tell_waiting(now);
+        self.step_interest();
         self.carry_out(now);
     }
 
@@ -265,7 +266,7 @@ impl<E: Environment> Core<E> {
         nodes.into_iter().any(|node| self.interest.is_awaited(node))
     }
 
-    /// Whether one of these nodes is telling a large set of filters, of which none is in force yet.
+    /// Whether one of these nodes is telling a large set of filters for the first time.
     pub(super) fn is_hearing(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
         nodes.into_iter().any(|node| self.interest.is_hearing(node))
     }
@@ -290,7 +291,7 @@ impl<E: Environment> Core<E> {
     fn next_timeout(&self) -> Option<Millis> {
         let arbiter = self.arbiter.as_ref().and_then(Arbiter::next_timeout);
         let (interest, rests) = (self.interest.next_timeout(), self.rests.next_timeout());
-        let timeouts = [self.claims.next_timeout(), arbiter, interest, rests, self.room_due];
+        let timeouts = [self.claims.next_timeout(), arbiter, interest, rests, self.step_due];
         timeouts.into_iter().flatten().min()
     }
 
@@ -310,9 +311,10 @@ impl<E: Environment> Core<E> {
                 self.tell_node(now, node, message);
             }
             for action in interest {
-                self.carry_out_interest(now, action);
+                self.carry_out_interest(action);
             }
         }
+        self.plan_step(now);
         let next = self.next_timeout();
         if next.is_some_and(|next| self.armed.is_none_or(|armed| next < armed)) {
             self.wake.notify_one();
@@ -370,18 +372,24 @@ impl<E: Environment> Core<E> {
         }
     }
 
-    fn carry_out_interest(&mut self, now: Millis, action: InterestAction) {
+    fn carry_out_interest(&mut self, action: InterestAction) {
         match action {
             InterestAction::ToWorkers { update, except, changes } => {
                 let update = InterestUpdateId(update);
                 for worker in 0..self.outboxes.len() {
                     if except.is_none_or(|except| usize::from(except.0) != worker) {
-                        let changes = Arc::clone(&changes);
-                        self.tell_worker(worker, ToWorker::InterestUpdate { update, changes });
+                        let (table, changes) =
+                            (Arc::clone(self.interest.table()), Arc::clone(&changes));
+                        self.tell_worker(
+                            worker,
+                            ToWorker::InterestUpdate { update, table, changes },
+                        );
                     }
                 }
             }
-            InterestAction::ToPeer { node, message } => self.tell_interest(now, node, message),
+            InterestAction::ToPeer { node, message } => {
+                self.to_peer(node, &PeerMessage::Interest(message))
+            }
             InterestAction::Confirm { worker, seq } => {
                 self.tell_worker(usize::from(worker.0), ToWorker::InterestConfirmed { seq });
             }

@@ -162,7 +162,8 @@ impl Pair {
 
     /// Has a worker apply its next update.
     fn apply_update(&mut self, id: NodeId, worker: u8) -> Vec<RemoteInterest> {
-        let Some(ToWorker::InterestUpdate { update, changes }) = self.received(id, worker) else {
+        let Some(ToWorker::InterestUpdate { update, changes, .. }) = self.received(id, worker)
+        else {
             panic!("no update")
         };
         self.handle_worker(id, ToHub::InterestApplied { worker: WorkerId(worker), update });

@@ -1,6 +1,9 @@
 //! A set of filters that is larger than a link takes at once.
 
+use broker_core::interest::SLICE_FILTERS_MAX;
+
 use super::*;
+use crate::hub::run::fill_slice;
 
 #[test]
 fn a_large_set_goes_as_the_link_has_room_and_the_peer_knows_that_it_lacks_it() {
@@ -11,6 +14,8 @@ fn a_large_set_goes_as_the_link_has_room_and_the_peer_knows_that_it_lacks_it() {
     pair.handle_worker(A, ToHub::Interest { worker, seq: InterestSeq(1), changes });
     // B starts again, and A's link has room for one frame at a time.
     pair.nodes[1] = Pair::new_node(B, &pair.frames, &pair.carried);
+    lock(&pair.node(B).core).link_up(A);
+    pair.carry();
     *pair.carried.lock().unwrap() = Carried::Behind;
     lock(&pair.node(A).core).link_up(B);
     let changes = vec![added(20)];
@@ -24,20 +29,38 @@ fn a_large_set_goes_as_the_link_has_room_and_the_peer_knows_that_it_lacks_it() {
     while !pair.frames.lock().unwrap().is_empty() {
         let bytes: usize = pair.frames.lock().unwrap().iter().map(|frame| frame.3.len()).sum();
         assert!(bytes < 400_000, "{bytes} bytes at once");
+        // The link is full, so a step adds nothing.
+        let frames = pair.frames.lock().unwrap().len();
+        lock(&pair.node(A).core).handle_timeout();
+        assert_eq!(pair.frames.lock().unwrap().len(), frames);
         pair.carry();
-        // The claims' small frames come first.
         parts += usize::from(bytes > 50_000);
-        assert_eq!(lock(&pair.node(B).core).is_hearing([A]), parts > 0);
-        assert!(lock(&pair.node(A).core).arm().is_some());
+        assert!(lock(&pair.node(B).core).is_hearing([A]));
         lock(&pair.node(A).core).handle_timeout();
     }
-    assert_eq!(parts, 5);
+    assert_eq!(parts, 6, "five parts, and the change behind them");
+    let peer = Destination::new(WORKERS_MAX as u8).unwrap();
     for worker in 0..WORKERS {
-        assert_eq!(
-            [pair.apply_update(B, worker).len(), pair.apply_update(B, worker).len()],
-            [20, 1]
-        );
+        assert_eq!(pair.apply_update(B, worker), [RemoteInterest::Unknown(peer, true)]);
+        let Some(ToWorker::InterestUpdate { table, changes, .. }) = pair.received(B, worker) else {
+            panic!("no update")
+        };
+        assert_eq!(*changes, [RemoteInterest::Unknown(peer, false)]);
+        assert_eq!(table.filter_count(), 21);
     }
     let b = lock(&pair.node(B).core);
     assert!(b.has_heard([A]) && !b.is_hearing([A]));
+}
+
+#[test]
+fn the_hub_pauses_after_each_slice_of_its_workers_changes() {
+    let interest = |count| ToHub::Interest {
+        worker: WorkerId(0),
+        seq: InterestSeq(1),
+        changes: vec![InterestChange::Added("a".into()); count],
+    };
+    let (half, mut taken) = (SLICE_FILTERS_MAX / 2, 0);
+    assert_eq!(fill_slice(&mut taken, &[interest(half)]), None);
+    assert_eq!(fill_slice(&mut taken, &[interest(1), interest(half), interest(1)]), Some(2));
+    assert_eq!(fill_slice(&mut taken, &[interest(half)]), None);
 }

@@ -67,7 +67,7 @@ impl Bus {
         for to in (0..self.rigs.len()).filter(|to| *to != from) {
             let node = Some(NodeId(from as u64));
             let changes = changes.iter().map(|c| c.clone().at(destination(from), node));
-            self.rigs[to].engine.set_remote_interest(changes);
+            self.rigs[to].learn(changes);
         }
         let rig = &mut self.rigs[from];
         rig.engine.interest_confirmed(rig.now, seq);

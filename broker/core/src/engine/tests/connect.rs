@@ -243,6 +243,24 @@ fn a_silent_client_is_disconnected_after_one_and_a_half_keep_alives() {
 }
 
 #[test]
+fn very_many_silent_clients_are_disconnected_in_slices() {
+    let (mut rig, slice) = (Rig::new(), crate::engine::timeout::TIMERS_PER_CALL_MAX);
+    for number in 0..2 * slice {
+        rig.connect(Connect { keep_alive_seconds: 10, ..connect(&number.to_string()) });
+    }
+    rig.now = rig.now.plus(15_000);
+    while rig.closed.len() < 2 * slice {
+        let before = rig.closed.len();
+        rig.engine.handle_timeout(rig.now);
+        rig.settle();
+        assert!(rig.closed.len() - before <= slice);
+        assert!(rig.engine.next_timeout().is_none_or(|next| next > rig.now));
+        rig.now = rig.now.plus(1);
+        assert!(rig.now < Millis(1_016_000), "some are never disconnected");
+    }
+}
+
+#[test]
 fn a_client_without_keep_alive_may_be_silent_for_ever() {
     let mut rig = Rig::new();
     let id = rig.client("a");

@@ -59,7 +59,7 @@ pub(super) fn announce(left: &mut Rig, right: &mut Rig) {
         _ => None,
     });
     let changes = changes.into_iter().map(|change| change.at(other(), None));
-    left.engine.set_remote_interest(changes);
+    left.learn(changes);
     right.engine.interest_confirmed(right.now, seq);
     right.settle();
 }

@@ -15,6 +15,7 @@ use crate::codec::packet::*;
 use crate::codec::{DecodeLimits, Decoded, ReasonCode, Sender, UserProperties};
 use crate::codec::{decode, encode};
 use crate::engine::*;
+use crate::interest::{FilterTable, RemoteInterest};
 use crate::retained::{
     RetainedChange, RetainedMessage, RetainedNote, RetainedSearch, RetainedSource, payload_digest,
 };
@@ -97,6 +98,7 @@ pub(super) struct Rig {
     pub(super) engine: Engine,
     pub(super) now: Millis,
     pub(super) retained: Arc<TestRetained>,
+    pub(super) table: Arc<FilterTable>,
     versions: HashMap<ConnectionId, ProtocolVersion>,
     /// Those that have the same state have the same arbiter.
     pub(super) claims: Arc<AtomicU64>,
@@ -125,6 +127,13 @@ impl Rig {
         Self::with(EngineConfig::default(), open_policy())
     }
 
+    /// Tells the engine what others want, as the hub does.
+    pub(super) fn learn(&mut self, changes: impl IntoIterator<Item = RemoteInterest>) {
+        let changes: Vec<_> = changes.into_iter().collect();
+        self.table.apply(&changes);
+        self.engine.set_remote_interest(&self.table, &changes);
+    }
+
     pub(super) fn with(config: EngineConfig, policy: Policy) -> Self {
         let retained = Arc::new(TestRetained::default());
         let source: Arc<dyn RetainedSource> = retained.clone();
@@ -132,6 +141,7 @@ impl Rig {
             engine: Engine::new(config, Arc::new(policy), source),
             now: Millis(1_000_000),
             retained,
+            table: Arc::new(FilterTable::new(1, 1)),
             versions: HashMap::new(),
             claims: Arc::default(),
             answers: Answers {

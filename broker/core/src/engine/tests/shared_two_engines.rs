@@ -109,7 +109,7 @@ fn a_destination_that_cannot_be_reached_has_no_members_but_keeps_its_filters() {
     let destination = Destination::new(33).unwrap();
     let cleared = RemoteInterest::SharedCleared(destination);
     let added = RemoteInterest::Added(destination, "u".into());
-    bus.rigs[0].engine.set_remote_interest([added, cleared]);
+    bus.rigs[0].learn([added, cleared]);
     for _ in 0..4 {
         send(&mut bus, 0, publisher, "x");
     }

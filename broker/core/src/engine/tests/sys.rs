@@ -29,7 +29,7 @@ fn subscribers_of_sys_topics_get_values_and_no_wildcard_at_the_first_level_match
 fn values_stay_on_their_node() {
     let mut rig = Rig::new();
     let elsewhere = Destination::new(5).unwrap();
-    rig.engine.set_remote_interest([RemoteInterest::Added(elsewhere, "$SYS/#".into())]);
+    rig.learn([RemoteInterest::Added(elsewhere, "$SYS/#".into())]);
     rig.engine.publish_sys(rig.now, &[value("$SYS/broker/uptime", "7 seconds")]);
     assert_eq!(rig.engine.pending_forwards(), 0);
 }

@@ -24,7 +24,7 @@ fn carry_one_way(from: &mut Rig, to: &mut Rig) {
     for effect in std::mem::take(&mut from.effects) {
         if let Effect::Interest { seq, changes } = effect {
             let changes = changes.into_iter().map(|change| change.at(other(), None));
-            to.engine.set_remote_interest(changes);
+            to.learn(changes);
             from.engine.interest_confirmed(from.now, seq);
         }
     }
@@ -97,15 +97,17 @@ fn nobody_anywhere_is_told_to_the_publisher_and_somebody_elsewhere_too() {
 fn a_peer_that_is_gone_wants_nothing() {
     let mut rig = Rig::new();
     let filters = ["t", "t/+", "#"].map(Arc::<str>::from);
-    let added = filters.map(|filter| RemoteInterest::Added(other(), filter));
-    rig.engine.set_remote_interest(added);
+    let added = filters.clone().map(|filter| RemoteInterest::Added(other(), filter));
+    rig.learn(added);
     let a = rig.client("a");
     rig.subscribe(a, "t", AtMostOnce);
     rig.send(a, &Packet::Publish(publish("t", AtMostOnce, 0, "x")));
     assert_eq!(rig.engine.pending_forwards(), 1 << other().get());
     assert!(!rig.engine.take_forward(other()).is_empty());
     assert!(rig.engine.take_forward(other()).is_empty());
-    rig.engine.set_remote_interest([RemoteInterest::Cleared(other())]);
+    // The hub sweeps the table without a word, and then says that the peer is gone.
+    rig.table.apply(&filters.map(|filter| RemoteInterest::Removed(other(), filter)));
+    rig.learn([RemoteInterest::Cleared(other())]);
     rig.send(a, &Packet::Publish(publish("t", AtMostOnce, 0, "x")));
     assert_eq!(rig.engine.pending_forwards(), 0);
     assert_eq!(rig.received(a).len(), 2);

@@ -1,15 +1,16 @@
 //! The exchange of interest between the workers of this node and its peers. Pure.
 
+mod hearing;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::destination::Destinations;
-use super::inbound::{Heard, Inbound, SnapshotPart};
-use super::known::Known;
+use super::inbound::{Inbound, SnapshotPart};
 use super::message::InterestMessage;
 use super::outbound::Outbound;
 use super::worker_updates::WorkerUpdates;
-use super::{ACKNOWLEDGE_MILLIS_MAX, GRACE_MILLIS};
+use super::{ACKNOWLEDGE_MILLIS_MAX, CHANGES_CHECKED_MAX, FilterTable, GRACE_MILLIS};
 use crate::claim::WorkerIndex;
 use crate::interest::{Destination, InterestChange, InterestSeq, RemoteInterest, SharedMembers};
 use crate::types::{Millis, NodeId, QoS};
@@ -17,7 +18,7 @@ use crate::types::{Millis, NodeId, QoS};
 /// What the hub is to do. Actions are in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InterestAction {
-    /// Have the workers change their routing tables; each answers with
+    /// Tell the workers what has changed, for their groups and cached routes; each answers with
     /// [`InterestGossip::applied`].
     ToWorkers {
         /// Names it in the answers.
@@ -53,6 +54,9 @@ pub enum InterestAction {
 pub struct InterestGossip {
     outbound: Outbound,
     inbound: Inbound,
+    table: Arc<FilterTable>,
+    /// Peers that get every message, because their set is known only in part.
+    unknown: BTreeSet<NodeId>,
     updates: WorkerUpdates,
     destinations: Destinations,
     /// Peers that messages can be sent to.
@@ -78,12 +82,14 @@ struct Unconfirmed {
 impl InterestGossip {
     /// An exchange for `workers` workers, which have the destinations below `first_peer`; peers get
     /// those from there. `first_epoch` must be above all epochs that an earlier process of this
-    /// node has used (Unix time in nanoseconds will do).
+    /// node has used (Unix time in nanoseconds will do). `seed` is for [`FilterTable::new`].
     #[must_use]
-    pub fn new(workers: u8, first_peer: u8, first_epoch: u64) -> Self {
+    pub fn new(workers: u8, first_peer: u8, first_epoch: u64, seed: u64) -> Self {
         Self {
             outbound: Outbound::new(first_epoch),
             inbound: Inbound::default(),
+            table: Arc::new(FilterTable::new(workers, seed)),
+            unknown: BTreeSet::new(),
             updates: WorkerUpdates::new(workers),
             destinations: Destinations::new(first_peer),
             linked: BTreeSet::new(),
@@ -100,6 +106,19 @@ impl InterestGossip {
     pub const fn with_sticky_groups(mut self, is_sticky: bool) -> Self {
         self.outbound.groups.set_sticky(is_sticky);
         self
+    }
+
+    /// The same with other slices, so that a few filters take many steps.
+    #[cfg(test)]
+    pub(super) const fn with_slice(mut self, filters: usize) -> Self {
+        self.outbound.slice = filters;
+        self
+    }
+
+    /// The table that the workers route by. It has each change before they are told of it.
+    #[must_use]
+    pub const fn table(&self) -> &Arc<FilterTable> {
+        &self.table
     }
 
     /// Takes what is to be done, in order.
@@ -120,12 +139,7 @@ impl InterestGossip {
             self.actions.push(InterestAction::ToPeer { node, message });
         }
         let update = match Destination::new(worker.0) {
-            _ if changes.is_empty() => {
-                let (update, except) = (self.updates.send(Some(worker)), Some(worker));
-                let changes = Arc::from([]);
-                self.actions.push(InterestAction::ToWorkers { update, except, changes });
-                update
-            }
+            _ if changes.is_empty() => self.tell_workers(Some(worker), []),
             Some(destination) => self.update_workers(Some(worker), destination, None, changes),
             None => self.updates.applied_by_all(),
         };
@@ -141,11 +155,13 @@ impl InterestGossip {
         self.workers_moved_on();
     }
 
-    /// The link to `node` is up: it is told everything. False when there is no number left for it.
-    pub fn link_up(&mut self, node: NodeId) -> bool {
-        for (node, message) in self.outbound.snapshot(node) {
-            self.actions.push(InterestAction::ToPeer { node, message });
-        }
+    /// The link to `node` is up: it is told everything, beginning now and then by [`Self::step`].
+    /// `is_paced` says that it knows [`InterestMessage::Taken`]. False when there is no number left for it.
+    pub fn link_up(&mut self, node: NodeId, is_paced: bool) -> bool {
+        let messages = self.outbound.link_up(node, is_paced);
+        self.tell_peer(node, messages);
+        // Without the link, the answers to its parts were lost.
+        self.answer_parts(node);
         self.linked.insert(node);
         let Some(destination) = self.destinations.assign(node) else { return false };
         let shared = self.inbound.shared_changes(node);
@@ -161,9 +177,10 @@ impl InterestGossip {
         if self.inbound.groups(node).next().is_some()
             && let Some(destination) = self.destinations.of(node)
         {
-            let update = self.updates.send(None);
-            let changes = Arc::from([RemoteInterest::SharedCleared(destination)]);
-            self.actions.push(InterestAction::ToWorkers { update, except: None, changes });
+            self.tell_workers(None, [RemoteInterest::SharedCleared(destination)]);
+        }
+        if self.inbound.complete_epoch(node).is_some() {
+            self.set_unknown(node, false);
         }
         self.confirm();
     }
@@ -185,14 +202,12 @@ impl InterestGossip {
                 filters_qos0,
                 groups,
             } => {
-                let told = Known::new(filters, filters_qos0, groups);
-                let was_partial = self.inbound.is_partial(node);
-                let heard =
-                    self.inbound.snapshot(node, epoch, SnapshotPart { first, last }, seq, told);
-                self.heard(node, epoch, heard);
-                if was_partial {
-                    self.first_sets.insert(node, self.updates.last());
-                }
+                let shared = |(filter, members)| InterestChange::Shared { filter, members };
+                let changes = (filters.into_iter().map(InterestChange::Added))
+                    .chain(filters_qos0.into_iter().map(InterestChange::AddedQoS0))
+                    .chain(groups.into_iter().map(shared))
+                    .collect();
+                self.take_part(node, SnapshotPart { epoch, seq, first, last, changes });
             }
             InterestMessage::Delta { epoch, seq, changes } => {
                 let heard = self.inbound.delta(node, epoch, seq, changes);
@@ -204,11 +219,34 @@ impl InterestGossip {
             }
             InterestMessage::Resync { epoch } => {
                 if self.outbound.is_current(node, epoch) {
-                    for (node, message) in self.outbound.snapshot(node) {
-                        self.actions.push(InterestAction::ToPeer { node, message });
-                    }
+                    let messages = self.outbound.snapshot(node);
+                    self.tell_peer(node, messages);
                 }
             }
+            InterestMessage::Taken { epoch, parts } => self.outbound.taken(node, epoch, parts),
+            InterestMessage::CaughtUp { epoch } => {
+                if self.inbound.complete_epoch(node) == Some(epoch) {
+                    self.set_unknown(node, false);
+                }
+            }
+        }
+    }
+
+    /// Whether [`Self::step`] has something to do.
+    #[must_use]
+    pub fn has_steps(&self) -> bool {
+        self.outbound.untold().next().is_some() || self.inbound.unswept().is_some()
+    }
+
+    /// Tells one more slice to each peer whose link has room, and sweeps one slice of stale filters.
+    pub fn step(&mut self, has_room: impl Fn(NodeId) -> bool) {
+        let untold: Vec<NodeId> = self.outbound.untold().filter(|node| has_room(*node)).collect();
+        for node in untold {
+            let messages = self.outbound.tell_more(node);
+            self.tell_peer(node, messages);
+        }
+        if let Some(node) = self.inbound.unswept() {
+            self.sweep(node);
         }
     }
 
@@ -232,11 +270,13 @@ impl InterestGossip {
         }
         for node in self.inbound.take_gone(now) {
             self.first_sets.remove(&node);
-            let Some(destination) = self.destinations.of(node) else { continue };
-            let update = self.updates.send(None);
-            let changes = Arc::from([RemoteInterest::Cleared(destination)]);
-            self.actions.push(InterestAction::ToWorkers { update, except: None, changes });
-            self.destinations.retire(node, update);
+            self.unknown.remove(&node);
+            if !self.sweep(node)
+                && let Some(destination) = self.destinations.of(node)
+            {
+                // Its groups must not wait for the end of the sweep.
+                self.tell_workers(None, [RemoteInterest::Cleared(destination)]);
+            }
         }
     }
 
@@ -255,22 +295,23 @@ impl InterestGossip {
     /// Whether all that `node` wants is known here, and in every worker's routing table.
     #[must_use]
     pub fn is_heard(&self, node: NodeId) -> bool {
-        self.inbound.is_complete(node)
+        self.inbound.complete_epoch(node).is_some()
             && !self.unacknowledged.iter().any(|(_, waiting, _)| *waiting == node)
     }
 
     /// Whether `node` can be reached, and has not told its whole set yet.
     #[must_use]
     pub fn is_awaited(&self, node: NodeId) -> bool {
-        self.linked.contains(&node) && !self.inbound.is_complete(node)
+        self.linked.contains(&node) && self.inbound.complete_epoch(node).is_none()
     }
 
-    /// Whether `node` is telling a set that takes several messages, and the workers route by none of
-    /// its filters yet.
+    /// Whether `node` can be reached and is telling a set that takes several messages, and no earlier set stands in
+    /// meanwhile.
     #[must_use]
     pub fn is_hearing(&self, node: NodeId) -> bool {
         let applied = self.updates.applied_by_all();
-        self.inbound.is_partial(node) || self.first_sets.get(&node).is_some_and(|at| *at > applied)
+        (self.linked.contains(&node) && self.inbound.is_partial(node))
+            || self.first_sets.get(&node).is_some_and(|at| *at > applied)
     }
 
     /// The filters that `node` wants, as known here, and of which messages of QoS 0 alone.
@@ -296,28 +337,7 @@ impl InterestGossip {
         (self.outbound.filter_count(), self.inbound.filter_count())
     }
 
-    fn heard(&mut self, node: NodeId, epoch: u64, heard: Heard) {
-        match heard {
-            Heard::Nothing => {}
-            Heard::Missed => {
-                let message = InterestMessage::Resync { epoch };
-                self.actions.push(InterestAction::ToPeer { node, message });
-            }
-            Heard::Changed { seq, mut changes } => {
-                if !self.linked.contains(&node) {
-                    changes.retain(|change| !matches!(change, InterestChange::Shared { .. }));
-                }
-                // Without a number the node's filters can't be routed to, and are not
-                // acknowledged: there are more peers than destinations.
-                let Some(destination) = self.destinations.assign(node) else { return };
-                let update = self.update_workers(None, destination, Some(node), &changes);
-                let message = InterestMessage::Acknowledge { epoch, seq };
-                self.unacknowledged.push_back((update, node, message));
-                self.workers_moved_on();
-            }
-        }
-    }
-
+    /// Enters changes in the table, and tells the workers what they need for their groups and caches.
     fn update_workers(
         &mut self,
         except: Option<WorkerIndex>,
@@ -325,14 +345,35 @@ impl InterestGossip {
         node: Option<NodeId>,
         changes: &[InterestChange],
     ) -> u64 {
-        if changes.is_empty() {
-            return self.updates.last();
-        }
-        let update = self.updates.send(except);
         let remote = |change: &InterestChange| change.clone().at(destination, node);
-        let changes = changes.iter().map(remote).collect();
-        self.actions.push(InterestAction::ToWorkers { update, except, changes });
+        let mut changes: Vec<RemoteInterest> = changes.iter().map(remote).collect();
+        if node.is_some() || self.table.holds_workers() {
+            self.table.apply(&changes);
+        }
+        let filters = changes.iter().filter(|change| change.is_of_one_filter()).count();
+        if node.is_some_and(|node| self.unknown.contains(&node)) {
+            // Every route leads there already.
+            changes.retain(|change| !change.is_of_one_filter());
+        } else if filters > CHANGES_CHECKED_MAX {
+            changes.retain(|change| !change.is_of_one_filter());
+            changes.push(RemoteInterest::Many);
+        }
+        if changes.is_empty() { self.updates.last() } else { self.tell_workers(except, changes) }
+    }
+
+    fn tell_workers(
+        &mut self,
+        except: Option<WorkerIndex>,
+        changes: impl Into<Arc<[RemoteInterest]>>,
+    ) -> u64 {
+        let update = self.updates.send(except);
+        self.actions.push(InterestAction::ToWorkers { update, except, changes: changes.into() });
         update
+    }
+
+    fn tell_peer(&mut self, node: NodeId, messages: impl IntoIterator<Item = InterestMessage>) {
+        let action = |message| InterestAction::ToPeer { node, message };
+        self.actions.extend(messages.into_iter().map(action));
     }
 
     fn workers_moved_on(&mut self) {

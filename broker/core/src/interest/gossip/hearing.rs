@@ -1,0 +1,86 @@
+//! What follows from the filters that a peer tells, and from its silence. Pure.
+
+use super::InterestGossip;
+use crate::interest::inbound::{Heard, SnapshotPart};
+use crate::interest::{InterestChange, InterestMessage, RemoteInterest};
+use crate::types::NodeId;
+
+impl InterestGossip {
+    pub(super) fn take_part(&mut self, node: NodeId, part: SnapshotPart) {
+        let (epoch, first) = (part.epoch, part.first);
+        let was_partial = self.inbound.is_partial(node);
+        let heard = self.inbound.snapshot(node, part, self.outbound.slice);
+        // After several parts, a paced peer says when the changes behind them are told too.
+        let is_all =
+            matches!(heard, Heard::Changed { .. }) && (first || !self.outbound.is_paced(node));
+        if matches!(heard, Heard::Part { .. }) {
+            self.set_unknown(node, true);
+        }
+        self.heard(node, epoch, heard);
+        if is_all {
+            self.set_unknown(node, false);
+        }
+        if was_partial {
+            self.first_sets.insert(node, self.updates.last());
+        }
+    }
+
+    pub(super) fn heard(&mut self, node: NodeId, epoch: u64, heard: Heard) {
+        match heard {
+            Heard::Nothing => {}
+            Heard::Missed => self.tell_peer(node, [InterestMessage::Resync { epoch }]),
+            Heard::Part { changes } => {
+                self.route_to(node, changes);
+                self.answer_parts(node);
+            }
+            Heard::Changed { seq, changes } => {
+                let Some(update) = self.route_to(node, changes) else { return };
+                let message = InterestMessage::Acknowledge { epoch, seq };
+                self.unacknowledged.push_back((update, node, message));
+                self.workers_moved_on();
+            }
+        }
+    }
+
+    /// Has the workers route by a peer's changes; gives the update after which they do. Without a number
+    /// the peer can't be routed to, and nothing is acknowledged: there are more peers than destinations.
+    fn route_to(&mut self, node: NodeId, mut changes: Vec<InterestChange>) -> Option<u64> {
+        if !self.linked.contains(&node) {
+            changes.retain(|change| !matches!(change, InterestChange::Shared { .. }));
+        }
+        let destination = self.destinations.assign(node)?;
+        Some(self.update_workers(None, destination, Some(node), &changes))
+    }
+
+    pub(super) fn answer_parts(&mut self, node: NodeId) {
+        if self.outbound.is_paced(node)
+            && let Some((epoch, parts)) = self.inbound.parts(node)
+        {
+            self.tell_peer(node, [InterestMessage::Taken { epoch, parts }]);
+        }
+    }
+
+    pub(super) fn set_unknown(&mut self, node: NodeId, is_unknown: bool) {
+        let is_new =
+            if is_unknown { self.unknown.insert(node) } else { self.unknown.remove(&node) };
+        if is_new && let Some(destination) = self.destinations.assign(node) {
+            self.tell_workers(None, [RemoteInterest::Unknown(destination, is_unknown)]);
+        }
+    }
+
+    /// Removes a slice of a peer's stale filters; true after the last. Only then do the workers hear of it:
+    /// an outdated route just forwards in vain.
+    pub(super) fn sweep(&mut self, node: NodeId) -> bool {
+        let (stale, is_over) = self.inbound.sweep(node, self.outbound.slice);
+        let Some(destination) = self.destinations.of(node) else { return is_over };
+        let stale = stale.into_iter().map(|change| change.at(destination, Some(node)));
+        self.table.apply(&stale.collect::<Vec<_>>());
+        if is_over && self.inbound.is_gone(node) {
+            let update = self.tell_workers(None, [RemoteInterest::Cleared(destination)]);
+            self.destinations.retire(node, update);
+        } else if is_over {
+            self.tell_workers(None, [RemoteInterest::Many]);
+        }
+        is_over
+    }
+}

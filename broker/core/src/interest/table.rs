@@ -1,0 +1,120 @@
+//! The filters of all workers and peers, kept once for the broker. Pure.
+//!
+//! The hub writes the table, and a worker reads it when its route cache misses. Each worker has a lock of
+//! its own, so readers share no cache line. The hub takes all locks, for one slice of changes.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::interest::{Destination, RemoteInterest};
+use crate::topic::FilterTrie;
+
+/// The destinations that want a filter or a topic, by their bits.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Wanting {
+    /// Those that want messages of QoS 0.
+    pub all: u64,
+    /// Those of them that want QoS 1 and 2 too.
+    pub above_qos0: u64,
+}
+
+type Filters = Arc<FilterTrie<Wanting>>;
+
+/// One worker's reference to the filters. It is `None` only while the writer holds its lock.
+#[repr(align(128))]
+struct Reader(Mutex<Option<Filters>>);
+
+impl Reader {
+    fn lock(&self) -> MutexGuard<'_, Option<Filters>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Which destinations want which filters, except those of Shared Subscriptions.
+pub struct FilterTable {
+    readers: Box<[Reader]>,
+}
+
+impl FilterTable {
+    /// An empty table for so many workers. An unpredictable `seed` keeps clients from choosing filters that
+    /// collide.
+    #[must_use]
+    pub fn new(workers: u8, seed: u64) -> Self {
+        let filters = Arc::new(FilterTrie::with_seed(seed));
+        let reader = |_| Reader(Mutex::new(Some(Arc::clone(&filters))));
+        Self { readers: (0..workers.max(1)).map(reader).collect() }
+    }
+
+    /// Whether the table holds the filters of the broker's own workers. Nobody would ask for those of a
+    /// single worker.
+    #[must_use]
+    pub fn holds_workers(&self) -> bool {
+        self.readers.len() > 1
+    }
+
+    /// Who wants messages of this topic, as `worker` asks. The answer may include the worker itself.
+    #[must_use]
+    pub fn wanting(&self, worker: u8, topic: &str) -> Wanting {
+        let mut found = Wanting::default();
+        let reader = self.readers.get(usize::from(worker)).unwrap_or(&self.readers[0]);
+        if let Some(filters) = &*reader.lock() {
+            filters.for_each_match(topic, |wanting| {
+                found.all |= wanting.all;
+                found.above_qos0 |= wanting.above_qos0;
+            });
+        }
+        found
+    }
+
+    /// Enters the filters that were added or removed. Workers that miss their cache wait meanwhile.
+    pub fn apply(&self, changes: &[RemoteInterest]) {
+        if !changes.iter().any(RemoteInterest::is_of_one_filter) {
+            return;
+        }
+        let mut locks: Vec<_> = self.readers.iter().map(Reader::lock).collect();
+        let references = locks.iter_mut().filter_map(|lock| lock.take());
+        let Some(mut shared) = references.reduce(|first, _| first) else { return };
+        let filters = Arc::get_mut(&mut shared).expect("invariant: only readers hold references");
+        for change in changes {
+            match change {
+                RemoteInterest::Added(to, filter) => add(filters, *to, filter, true),
+                RemoteInterest::AddedQoS0(to, filter) => add(filters, *to, filter, false),
+                RemoteInterest::Removed(to, filter) => remove(filters, *to, filter),
+                _ => {}
+            }
+        }
+        for lock in &mut locks {
+            **lock = Some(Arc::clone(&shared));
+        }
+    }
+
+    /// How many different filters there are.
+    #[must_use]
+    pub fn filter_count(&self) -> usize {
+        self.readers[0].lock().as_ref().map_or(0, |filters| filters.filter_count())
+    }
+}
+
+impl fmt::Debug for FilterTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FilterTable").finish_non_exhaustive()
+    }
+}
+
+fn add(filters: &mut FilterTrie<Wanting>, to: Destination, filter: &str, is_above_qos0: bool) {
+    let wanting = filters.get_or_insert_with(filter, Wanting::default);
+    wanting.all |= to.bit();
+    match is_above_qos0 {
+        true => wanting.above_qos0 |= to.bit(),
+        false => wanting.above_qos0 &= !to.bit(),
+    }
+}
+
+fn remove(filters: &mut FilterTrie<Wanting>, to: Destination, filter: &str) {
+    let Some(wanting) = filters.get_mut(filter).first_mut() else { return };
+    wanting.all &= !to.bit();
+    wanting.above_qos0 &= wanting.all;
+    if wanting.all == 0 {
+        filters.remove(filter, |_| true);
+    }
+}
