@@ -8,6 +8,7 @@ pub mod clients;
 pub mod cluster;
 pub mod compare;
 pub mod extensions;
+pub mod fleet;
 pub mod identity;
 pub mod idle;
 pub mod instructions;

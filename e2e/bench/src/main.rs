@@ -34,6 +34,7 @@ enum Command {
     Extensions(mqtt_bench::extensions::ExtensionsArgs),
     Instructions(mqtt_bench::instructions::InstructionsArgs),
     Capacity(mqtt_bench::capacity::CapacityArgs),
+    Fleet(mqtt_bench::fleet::FleetArgs),
 }
 
 fn main() -> ExitCode {
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         Command::Extensions(args) => mqtt_bench::extensions::main(&args),
         Command::Instructions(args) => mqtt_bench::instructions::main(&args),
         Command::Capacity(args) => mqtt_bench::capacity::main(&args),
+        Command::Fleet(args) => mqtt_bench::fleet::main(&args),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -38,6 +38,13 @@ pub fn usage(pid: u32) -> Result<Usage> {
     Ok(Usage { cpu, resident_bytes: kibibytes * 1024 })
 }
 
+/// The bytes that process `pid` has sent to disks so far.
+pub(crate) fn written_bytes(pid: u32) -> Result<u64> {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/io")).context("read /proc/PID/io")?;
+    let bytes = text.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
+    bytes.context("/proc/PID/io: no write_bytes")
+}
+
 /// The CPU time that the calling thread has used so far.
 pub(crate) fn thread_cpu() -> Result<Duration> {
     cpu_time(&std::fs::read_to_string("/proc/thread-self/stat").context("read /proc/thread-self")?)

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker};
 
 use broker_cluster::threads::MemorySocket;
@@ -14,6 +15,7 @@ use crate::plan::Plan;
 const CONNACK: u8 = 0x20;
 const PUBACK: u8 = 0x40;
 const SUBACK: u8 = 0x90;
+const DISCONNECT: u8 = 0xE0;
 /// The first byte of a PUBLISH of QoS 1, without DUP and RETAIN.
 const PUBLISH_QOS_1: u8 = 0x32;
 const DUP_AND_RETAIN: u8 = 0x09;
@@ -26,6 +28,8 @@ pub(crate) struct Fleet {
     pub(crate) plan: Plan,
     /// Each new device has taken a permit. It returns the permit when it is subscribed or closed.
     pub(crate) in_flight: Semaphore,
+    /// Devices that aren't subscribed yet, or were closed against their wish.
+    pub(crate) missing: AtomicU32,
     /// Takes the numbers of closed devices. It has room for all.
     pub(crate) closed: mpsc::Sender<u32>,
 }
@@ -123,6 +127,14 @@ impl State {
     fn arrive(&mut self) {
         if std::mem::take(&mut self.is_in_flight) {
             self.fleet.in_flight.add_permits(1);
+            if !self.fleet.plan.stay {
+                self.unread.extend([DISCONNECT, 0]);
+            }
+            if self.fleet.missing.fetch_sub(1, Relaxed) == 1 {
+                // One write, so that no line of the log splits it.
+                let line = format!("fleet {} has arrived", self.fleet.plan.prefix);
+                eprintln!("{line}");
+            }
         }
     }
 
@@ -137,7 +149,13 @@ impl State {
 
 impl Drop for State {
     fn drop(&mut self) {
-        self.arrive();
+        if self.is_in_flight {
+            self.fleet.in_flight.add_permits(1);
+        } else if self.fleet.plan.stay {
+            self.fleet.missing.fetch_add(1, Relaxed);
+        } else {
+            return;
+        }
         // Nobody listens once the broker stops.
         let _ = self.fleet.closed.try_send(self.number);
     }

@@ -4,6 +4,7 @@ use anyhow::{Context as _, bail, ensure};
 
 /// Keeps every packet below 16,384 bytes, and a Client Identifier short.
 const PREFIX_BYTES_MAX: usize = 64;
+const LOGIN_BYTES_MAX: usize = 255;
 
 /// A durable session outlives its connection by a week.
 const SESSION_EXPIRY_SECONDS: u32 = 7 * 24 * 3_600;
@@ -12,7 +13,7 @@ const SESSION_EXPIRY_SECONDS: u32 = 7 * 24 * 3_600;
 #[derive(Debug)]
 pub(crate) struct Plan {
     /// The devices are `PREFIX-0`, `PREFIX-1` and so on. Default: `device`.
-    prefix: String,
+    pub(crate) prefix: String,
     pub(crate) count: u32,
     /// Whether sessions outlive their connections. Default: no.
     durable: bool,
@@ -20,12 +21,26 @@ pub(crate) struct Plan {
     will: bool,
     /// So many of `fleet/ID/commands/+` and `fleet/all/#`, at QoS 1. Default: 1.
     filters: usize,
+    /// Whether all devices have the same second filter. If not, it is `fleet/ID/settings/+`. Default: yes.
+    common: bool,
+    /// Whether a device stays connected once it is subscribed. Default: yes.
+    pub(crate) stay: bool,
+    /// `USER:PASSWORD`. Default: the devices are anonymous.
+    login: Option<(String, String)>,
 }
 
 impl Plan {
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
-        let mut plan =
-            Self { prefix: "device".into(), count: 0, durable: false, will: false, filters: 1 };
+        let mut plan = Self {
+            prefix: "device".into(),
+            count: 0,
+            durable: false,
+            will: false,
+            filters: 1,
+            common: true,
+            stay: true,
+            login: None,
+        };
         let mut count = None;
         for pair in text.split(',') {
             let wrong = || format!("{pair:?} has a wrong value");
@@ -35,7 +50,20 @@ impl Plan {
                 Some(("durable", value)) => plan.durable = value.parse().with_context(wrong)?,
                 Some(("will", value)) => plan.will = value.parse().with_context(wrong)?,
                 Some(("filters", value)) => plan.filters = value.parse().with_context(wrong)?,
-                _ => bail!("{pair:?} is none of prefix=, count=, durable=, will= and filters="),
+                Some(("common", value)) => plan.common = value.parse().with_context(wrong)?,
+                Some(("stay", value)) => plan.stay = value.parse().with_context(wrong)?,
+                Some(("login", value)) => {
+                    ensure!(
+                        value.len() <= LOGIN_BYTES_MAX,
+                        "login has at most {LOGIN_BYTES_MAX} bytes"
+                    );
+                    let (user, password) =
+                        value.split_once(':').context("login is USER:PASSWORD")?;
+                    plan.login = Some((user.into(), password.into()));
+                }
+                _ => bail!(
+                    "{pair:?} is none of prefix=, count=, durable=, will=, filters=, common=, stay= and login="
+                ),
             }
         }
         plan.count = count.context("count= is missing")?;
@@ -51,13 +79,15 @@ impl Plan {
     pub(crate) fn connect(&self, number: u32) -> Vec<u8> {
         const CLEAN_START: u8 = 0x02;
         const WILL_OF_QOS_1: u8 = 0x0C;
+        const USER_AND_PASSWORD: u8 = 0xC0;
         const SESSION_EXPIRY: u8 = 0x11;
         let id = format!("{}-{number}", self.prefix);
         let clean_start = if self.durable { 0 } else { CLEAN_START };
         let will = if self.will { WILL_OF_QOS_1 } else { 0 };
+        let login = if self.login.is_some() { USER_AND_PASSWORD } else { 0 };
         let expiry = if self.durable { SESSION_EXPIRY_SECONDS } else { 0 };
         let mut body = string("MQTT");
-        body.extend([5, clean_start | will, 0, 0, 5, SESSION_EXPIRY]);
+        body.extend([5, clean_start | will | login, 0, 0, 5, SESSION_EXPIRY]);
         body.extend(expiry.to_be_bytes());
         body.extend(string(&id));
         if self.will {
@@ -65,15 +95,22 @@ impl Plan {
             body.extend(string(&format!("fleet/{id}/status")));
             body.extend(string("offline"));
         }
+        if let Some((user, password)) = &self.login {
+            body.extend([string(user), string(password)].concat());
+        }
         packet(0x10, &body)
     }
 
     /// A device's SUBSCRIBE, if it has filters.
     pub(crate) fn subscribe(&self, number: u32) -> Option<Vec<u8>> {
         let own = format!("fleet/{}-{number}/commands/+", self.prefix);
+        let second = match self.common {
+            true => "fleet/all/#".to_owned(),
+            false => format!("fleet/{}-{number}/settings/+", self.prefix),
+        };
         // Packet Identifier 1, and no properties.
         let mut body = vec![0, 1, 0];
-        for filter in [own.as_str(), "fleet/all/#"].into_iter().take(self.filters) {
+        for filter in [&own, &second].into_iter().take(self.filters) {
             body.extend(string(filter));
             body.push(1);
         }

@@ -36,6 +36,14 @@ impl Admin {
         Ok(Http::secure(tcp, "localhost", &self.config)?.call(method, path, body)?)
     }
 
+    /// The body of a successful GET.
+    pub(crate) fn get(&self, path: &str, within: Duration) -> Result<Vec<u8>> {
+        let tcp = connect_tcp(self.address, within)?;
+        let answer = Http::secure(tcp, "localhost", &self.config)?.once("GET", path, &[])?;
+        ensure!(answer.status() == 200, "{path}: status {}: {}", answer.status(), answer.text());
+        Ok(answer.body)
+    }
+
     /// What the broker says of itself.
     ///
     /// # Errors

@@ -5,8 +5,9 @@ use test_servers::Pki;
 use super::CLUSTER_NAME;
 use super::node::{Place, Ports};
 
-/// Connections, and new ones a second: what a benchmark opens is not what is limited here.
-const CONNECTIONS_MAX: u32 = 1_000_000;
+/// What a benchmark opens is not what is limited here.
+const CONNECTIONS_MAX: u32 = 10_000_000;
+const CONNECTIONS_PER_SECOND: u32 = 1_000_000;
 
 /// The file of the broker at `place`.
 pub(super) fn render(
@@ -31,7 +32,7 @@ pub(super) fn render(
         format!(
             "[[listeners]]\nname = \"{name}\"\nprotocol = \"{protocol}\"\naddress = \"{address}\"\nport = {port}\n\
              authentication = [\"password\"]\nacknowledge_plaintext = {acknowledged}\n\
-             [listeners.limits]\nconnections = {CONNECTIONS_MAX}\nconnections_per_second = {CONNECTIONS_MAX}\n"
+             [listeners.limits]\nconnections = {CONNECTIONS_MAX}\nconnections_per_second = {CONNECTIONS_PER_SECOND}\n"
         )
     };
     format!(

@@ -21,6 +21,7 @@ use broker_policy::{
 use test_servers::{CLUSTER_ID, Pki};
 
 pub use admin::Admin;
+pub(crate) use node::FLEET_PROGRAM;
 pub use node::{Node, Place};
 
 use crate::target::{Login, Target, Tls, Version};
@@ -155,12 +156,7 @@ impl Brokers {
         let body = BootstrapRequest { cluster_id: CLUSTER_ID.to_owned(), node_id: status.node_id };
         accepted(first, path::BOOTSTRAP, &serde_json::to_string(&body)?)?;
         for other in others {
-            let status = until("a broker answers", || other.admin.status(ANSWERS_WITHIN))?;
-            let (node_id, name) = (status.node_id, status.name);
-            let learner = AddLearnerRequest { node_id, name, expected_membership_log_index: None };
-            accepted(first, path::LEARNERS, &serde_json::to_string(&learner)?)?;
-            let voter = PromoteRequest { node_id, expected_membership_log_index: None };
-            accepted(first, path::VOTERS, &serde_json::to_string(&voter)?)?;
+            join(first, other, READY_WITHIN)?;
         }
         let wanted = policy(&self.login)?;
         let records = wanted.records().records().map(|record| (**record).clone()).collect();
@@ -281,8 +277,22 @@ fn password() -> Result<String> {
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-fn accepted(node: &Node, path: &str, body: &str) -> Result<()> {
-    until(&format!("{} accepts {path}", node.name), || {
+/// Makes a broker with an empty disk a voter. It may take `within` to catch up.
+pub(crate) fn join(leader: &Node, new: &Node, within: Duration) -> Result<()> {
+    let status = until("a broker answers", || new.admin.status(ANSWERS_WITHIN))?;
+    let (node_id, name) = (status.node_id, status.name);
+    let learner = AddLearnerRequest { node_id, name, expected_membership_log_index: None };
+    accepted(leader, path::LEARNERS, &serde_json::to_string(&learner)?)?;
+    let voter = PromoteRequest { node_id, expected_membership_log_index: None };
+    accepted_within(leader, path::VOTERS, &serde_json::to_string(&voter)?, within)
+}
+
+pub(crate) fn accepted(node: &Node, path: &str, body: &str) -> Result<()> {
+    accepted_within(node, path, body, READY_WITHIN)
+}
+
+fn accepted_within(node: &Node, path: &str, body: &str, within: Duration) -> Result<()> {
+    test_kit::within(within).until(&format!("{} accepts {path}", node.name), || {
         let (code, answer) = node.admin.call("POST", path, body, ANSWERS_WITHIN)?;
         ensure!(code == 200, "{code}: {answer}");
         Ok(())

@@ -1,8 +1,10 @@
 //! One broker's process: where it runs, and what is done to it.
 
+use std::fs::File;
+use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::PathBuf;
-use std::process::ExitStatus;
+use std::path::{Path, PathBuf};
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -10,6 +12,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use test_kit::{Process, broker_command};
 
 use super::admin::Admin;
+
+/// The broker that takes clients in memory. It reads their description from its standard input.
+pub(crate) const FLEET_PROGRAM: &str = "mqtt-broker-fleet";
 
 /// Where a broker runs.
 #[derive(Clone, Debug)]
@@ -84,9 +89,27 @@ impl Node {
             }
         };
         command.args(["run", "--name", &self.name, "--config"]).arg(&self.configuration);
-        self.child =
-            Some(Process::logged(&mut command, &self.log).context("is the broker built?")?);
+        let child = if self.program.ends_with(FLEET_PROGRAM) {
+            let log = File::options().create(true).append(true).open(&self.log)?;
+            command.env_remove("DUNLIN_FLEET").stdin(Stdio::piped());
+            Process::spawn(command.stdout(log.try_clone()?).stderr(log))
+        } else {
+            Process::logged(&mut command, &self.log)
+        };
+        self.child = Some(child.context("is the broker built?")?);
         Ok(())
+    }
+
+    /// Writes a line to a running [`FLEET_PROGRAM`].
+    pub(crate) fn order(&self, line: &str) -> Result<()> {
+        let input = self.child.as_ref().and_then(|child| child.stdin.as_ref());
+        let mut input = input.with_context(|| format!("{} takes no orders", self.name))?;
+        Ok(writeln!(input, "{line}")?)
+    }
+
+    /// The folder with its data.
+    pub(crate) fn data(&self) -> &Path {
+        &self.place.data
     }
 
     /// The process id, while it runs.

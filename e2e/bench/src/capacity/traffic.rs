@@ -91,6 +91,18 @@ impl Traffic<'_> {
     }
 }
 
+/// The rate that durable messages of QoS 1 reach, and the busiest broker's cores at that rate.
+pub(crate) fn durable_cores(
+    brokers: &Brokers,
+    pairs: usize,
+    rate: f64,
+    length: Duration,
+) -> Result<(f64, f64)> {
+    let settings = Traffic { brokers, pairs, rates: &[], length }.settings(1, true)?;
+    let (rate, cost) = run(&Settings { rate: Some(rate), ..settings })?;
+    Ok((rate, cost.cores_busiest))
+}
+
 /// Runs a load, and returns its messages a second and their cost.
 fn run(settings: &Settings) -> Result<(f64, BrokerCost)> {
     let sessions = if settings.is_durable { "durable" } else { "live" };

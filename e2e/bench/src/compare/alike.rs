@@ -7,7 +7,6 @@ use anyhow::{Context, Result};
 use test_kit::Process;
 
 use super::broker::{Programs, start_with_conf};
-use super::measure::Effort;
 use crate::at_rest::{self, AtRest};
 use crate::process::{runtime, settled};
 use crate::returning::{self, Fleet, Report};
@@ -71,11 +70,7 @@ pub(crate) fn start_one(
 }
 
 /// Devices come back to each broker in turn, round by round; the medians count.
-pub(super) fn returning(
-    devices: usize,
-    brokers: &[Broker],
-    effort: &Effort,
-) -> Result<Vec<Report>> {
+pub(crate) fn returning(devices: usize, brokers: &[Broker], count: usize) -> Result<Vec<Report>> {
     let settings = |broker: &Broker| returning::Settings {
         targets: vec![broker.target.clone()],
         pids: vec![broker.pid],
@@ -85,7 +80,7 @@ pub(super) fn returning(
     let fleet = |broker: &Broker| Fleet::new(settings(broker)).context(broker.name);
     let mut fleets = brokers.iter().map(fleet).collect::<Result<Vec<_>>>()?;
     let mut rounds = vec![Vec::new(); brokers.len()];
-    for _ in 0..effort.rounds {
+    for _ in 0..count {
         for ((broker, fleet), reports) in brokers.iter().zip(&mut fleets).zip(&mut rounds) {
             reports.push(fleet.come_back().context(broker.name)?);
         }

@@ -234,7 +234,7 @@ impl Comparison {
         }
         let folder = tempfile::tempdir().context("make a temporary folder")?;
         let brokers = alike::start(&self.programs, folder.path(), self.with_mosquitto, is_durable)?;
-        let figures = alike::returning(self.effort.devices, &brokers, &self.effort)?;
+        let figures = alike::returning(self.effort.devices, &brokers, self.effort.rounds)?;
         let measured = measured(row, None, figures)?;
         self.line(&table::returning_row(&measured));
         self.results.returning.push(measured);

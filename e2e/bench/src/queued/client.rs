@@ -12,6 +12,7 @@ use mqtt_client::{
 
 use crate::load::check_puback;
 use crate::stamp::Stamp;
+use crate::target::Login;
 
 /// How long the broker may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -31,12 +32,23 @@ pub(crate) struct Client {
 impl Client {
     /// Connects; a session that is kept is gone on with.
     pub(crate) fn connect(address: SocketAddr, client_id: &str, is_kept: bool) -> Result<Self> {
+        Self::log_in(address, client_id, is_kept, None)
+    }
+
+    /// The same with a login.
+    pub(crate) fn log_in(
+        address: SocketAddr,
+        client_id: &str,
+        is_kept: bool,
+        login: Option<&Login>,
+    ) -> Result<Self> {
         let stream = TcpStream::connect(address).context("connect")?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(SILENCE_MAX))?;
         let mut connection = BlockingConnection::new(stream, V311);
         let session = if is_kept { Session::Resumed { seconds: 0 } } else { Session::Clean };
-        connection.connect(&Options::new(client_id).session(session))?;
+        let options = Options::new(client_id).session(session).keep_alive(0);
+        connection.connect(&login.map_or(options, |login| login.add_to(options)))?;
         Ok(Self { connection, payload: Vec::new(), next_id: PacketId::MIN, unacknowledged: 0 })
     }
 
@@ -52,20 +64,26 @@ impl Client {
     pub(crate) fn publish(&mut self, topic: &str, bytes: usize, number: u64) -> Result<()> {
         self.payload.resize(bytes.max(Stamp::BYTES), b'x');
         Stamp { sent_nanos: 0, sequence: number, publisher: 0 }.write(&mut self.payload);
-        self.send(topic)
+        self.send(topic, false)
     }
 
     /// The same with a given payload.
     pub(crate) fn publish_text(&mut self, topic: &str, payload: String) -> Result<()> {
         self.payload = payload.into_bytes();
-        self.send(topic)
+        self.send(topic, false)
     }
 
-    fn send(&mut self, topic: &str) -> Result<()> {
+    /// Replaces the topic's retained message.
+    pub(crate) fn retain(&mut self, topic: &str, bytes: usize) -> Result<()> {
+        self.payload.resize(bytes, b'x');
+        self.send(topic, true)
+    }
+
+    fn send(&mut self, topic: &str, retain: bool) -> Result<()> {
         while self.unacknowledged >= WINDOW {
             self.take_acknowledgement()?;
         }
-        let message = Message::new(topic, &self.payload, QoS::AtLeastOnce);
+        let message = Message { retain, ..Message::new(topic, &self.payload, QoS::AtLeastOnce) };
         request::publish(V311, self.next_id, message, self.connection.output())?;
         self.next_id = self.next_id.next();
         self.unacknowledged += 1;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde::Serialize;
 
-use crate::output::{Format, OutputArgs};
+use crate::output::OutputArgs;
 use crate::process::usage;
 use broker::Broker;
 use client::Client;
@@ -61,29 +61,6 @@ pub struct QueuedArgs {
     restart_max: Option<f64>,
     #[command(flatten)]
     output: OutputArgs,
-}
-
-impl QueuedArgs {
-    /// A run of this size without bars. One session fetches its messages.
-    pub(crate) const fn new(
-        binaries: PathBuf,
-        sessions: usize,
-        messages: usize,
-        size: usize,
-    ) -> Self {
-        Self {
-            sessions,
-            messages,
-            size,
-            drain: 1,
-            binaries: Some(binaries),
-            folder: None,
-            configuration: String::new(),
-            resident_max: None,
-            restart_max: None,
-            output: OutputArgs { output: Format::Text },
-        }
-    }
 }
 
 /// What the messages took.

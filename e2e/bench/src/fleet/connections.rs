@@ -1,0 +1,86 @@
+//! The costs of connected clients: their filters elsewhere, their memory, and their return.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use super::FleetArgs;
+use super::rig::{Devices, Rig};
+use super::table::{Table, note};
+use crate::compare::alike;
+use crate::compare::broker::path_with_sbin;
+use crate::idle;
+use crate::target::{Tls, Version};
+
+/// Rounds of returning devices. The median counts.
+const ROUNDS: usize = 3;
+
+/// The clients are at one follower and the other is measured, because the leader also has their claims.
+pub(super) fn filters(args: &FleetArgs, table: &mut Table) -> Result<()> {
+    let count = args.filters;
+    for workers in [1, 16] {
+        let bytes = Rig::with(&args.folder()?, workers, |rig| {
+            let ([_, at, other], before) = (rig.roles()?, rig.settle()?);
+            rig.connect(&[Devices { at, prefix: "device".into(), count, kind: "filters=1" }])?;
+            rig.reaches(&rig.brokers.nodes[other], "interest_filters{of=\"peers\"}", count.into())?;
+            Ok(rig.settle()?[other] - before[other])
+        })?;
+        let what =
+            format!("memory for each of {count} filters of another broker; workers: {workers}");
+        table.at_most(&what, bytes / f64::from(count), 500.0, "B");
+    }
+    Ok(())
+}
+
+pub(super) fn idle(args: &FleetArgs, table: &mut Table) -> Result<()> {
+    for (is_tls, name, goal) in [(true, "with", 5_000.0), (false, "without", 1_200.0)] {
+        let report = args.with_rig(|rig| rig.idle(args.connections as usize, is_tls))?;
+        let what = format!("memory for each of {} idle connections {name} TLS", args.connections);
+        table.at_most(&what, report.bytes_per_connection.context("no broker runs")?, goal, "B");
+    }
+    Ok(())
+}
+
+impl Rig {
+    /// Opens idle connections with real sockets at a follower.
+    pub(crate) fn idle(&self, connections: usize, is_tls: bool) -> Result<idle::Report> {
+        let [_, at, _] = self.roles()?;
+        let mut target = self.brokers.target(at, is_tls, Version::V5)?;
+        target.tls = target.tls.map(Tls::without_resumption);
+        let (pid, hold) = (self.brokers.nodes[at].pid(), Duration::ZERO);
+        let settings =
+            idle::Settings { target, pid, connections, opening: 64, per_second: None, hold };
+        // The first connections also load the program's code.
+        idle::run(&idle::Settings { pid: None, connections: 8, ..settings.clone() })?;
+        idle::run(&settings)
+    }
+}
+
+/// One broker and Mosquitto take turns, with the same mosquitto.conf.
+pub(super) fn returning(args: &FleetArgs, table: &mut Table) -> Result<()> {
+    let mut probe = std::process::Command::new(&args.mosquitto);
+    let mosquitto = probe.arg("-h").env("PATH", path_with_sbin()).output().ok();
+    let mut programs = vec![("Dunlin", args.folder()?.join("mqtt-broker"))];
+    programs.extend(mosquitto.map(|_| ("Mosquitto", args.mosquitto.clone())));
+    for (persistence, place) in [(false, "in memory"), (true, "on disk")] {
+        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let lines = format!("persistence {persistence}\nallow_anonymous true\n");
+        let brokers = programs.iter().map(|(name, program)| {
+            alike::start_one(Version::V311, name, program, folder.path(), &lines)
+        });
+        let brokers = brokers.collect::<Result<Vec<_>>>()?;
+        let reports = alike::returning(args.connections as usize, &brokers, ROUNDS)?;
+        let mut micros = reports.iter().filter_map(|report| report.cpu_micros_per_device);
+        let own = micros.next().context("no broker was measured")?;
+        let what =
+            format!("CPU time for a device that returns to its session {place}, on one broker");
+        match micros.next() {
+            Some(other) => {
+                let measured = format!("{own:.0} us, {:.2} times Mosquitto's", own / other);
+                table.row(&what, &measured, &format!("{other:.0} us"), own <= other);
+            }
+            None => note(&what, &format!("{own:.0} us; Mosquitto is not installed")),
+        }
+    }
+    Ok(())
+}

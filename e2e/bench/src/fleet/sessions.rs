@@ -1,0 +1,159 @@
+//! Absent sessions: their memory, and how long work on all of them holds up a durable publisher.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, ensure};
+use broker_admin_api::{ClientList, ClientOrder, ClientQuery, Gathered, RemoveRequest, path};
+
+use super::metrics::turn_row;
+use super::rig::{Devices, QUEUED, Rig, STEP_WITHIN, most_grown, spread};
+use super::table::{Table, note};
+use super::{FleetArgs, Part};
+use crate::brokers::{self, ANSWERS_WITHIN, accepted, until};
+use crate::queued::client::Client;
+
+/// The publisher's pause between two messages.
+const PAUSE: Duration = Duration::from_millis(2);
+/// Pages that are listed in each order.
+const PAGES: usize = 3;
+
+/// Something that happens to the cluster. It leaves the publisher's broker running, whose ordinal it gets.
+type Work = fn(&mut Rig, &FleetArgs, usize) -> Result<()>;
+
+pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
+    let works: [(Part, &str, Work); 7] = [
+        (Part::Sessions, "in a quiet cluster", rest),
+        (Part::Scrape, "during scrapes", scrape),
+        (Part::Listing, "during a listing", list),
+        (Part::Backup, "during a backup", back_up),
+        (Part::Snapshot, "during a snapshot", |rig, _, _| rig.cause_snapshots().map(drop)),
+        (Part::Broadcast, "during a message to all", broadcast),
+        (Part::Join, "during a join", join),
+    ];
+    args.with_rig(|rig| {
+        create(rig, args.sessions, table)?;
+        let [_, at, _] = rig.roles()?;
+        rig.connect(&[Devices { at, prefix: "probe".into(), count: 1, kind: "durable=true" }])?;
+        for (_, when, work) in works.into_iter().filter(|(part, ..)| args.wants(*part)) {
+            rig.settle()?;
+            let (before, started) = (rig.scrape()?, Instant::now());
+            match longest_wait(rig, at, |rig| work(rig, args, at)) {
+                Ok(wait) => {
+                    let what = format!(
+                        "longest wait of a durable publisher {when} ({:.1?})",
+                        started.elapsed()
+                    );
+                    table.at_most(&what, wait.as_secs_f64() * 1e3, 250.0, "ms");
+                }
+                Err(error) => table.failure(when, &error),
+            }
+            turn_row(table, when, &before, &rig.scrape()?);
+        }
+        Ok(())
+    })
+}
+
+fn create(rig: &Rig, count: u32, table: &mut Table) -> Result<()> {
+    let (scraped, before, started) = (rig.scrape()?, rig.settle()?, Instant::now());
+    rig.connect(&spread("device", count, "durable=true,filters=2,stay=false"))?;
+    let count = f64::from(count);
+    rig.all_reach("durable_sessions", count)?;
+    note("new sessions", &format!("{:.0} a second", count / started.elapsed().as_secs_f64()));
+    let what = format!("memory for each of {count} absent sessions with two filters");
+    table.at_most(&what, most_grown(&before, &rig.settle()?) / count, 600.0, "B");
+    turn_row(table, "while they are made", &scraped, &rig.scrape()?);
+    Ok(())
+}
+
+/// The longest time to a PUBACK during `work`. If the connection is closed, the wait goes on over a new one.
+fn longest_wait(
+    rig: &mut Rig,
+    at: usize,
+    work: impl FnOnce(&mut Rig) -> Result<()>,
+) -> Result<Duration> {
+    let (address, login) = (rig.brokers.nodes[at].plain, rig.brokers.login.clone());
+    let mut kept = Some(rig.client(at, "publisher", false)?);
+    let mut publish = || {
+        let again = || Client::log_in(address, "publisher", false, Some(&login));
+        let mut client = kept.take().map_or_else(again, Ok)?;
+        client.publish("fleet/probe-0/commands/ping", 64, 0)?;
+        client.wait_for_acknowledgements()?;
+        kept = Some(client);
+        Ok(())
+    };
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let publisher = scope.spawn(|| {
+            let mut longest = Duration::ZERO;
+            while longest.is_zero() || !is_over.load(Relaxed) {
+                let started = Instant::now();
+                until("a message is acknowledged", &mut publish)?;
+                longest = longest.max(started.elapsed());
+                std::thread::sleep(PAUSE);
+            }
+            Ok(longest)
+        });
+        let result = work(rig);
+        is_over.store(true, Relaxed);
+        result.and(publisher.join().map_err(|_| anyhow!("the publisher panicked"))?)
+    })
+}
+
+fn rest(_: &mut Rig, args: &FleetArgs, _: usize) -> Result<()> {
+    std::thread::sleep(args.watch());
+    Ok(())
+}
+
+/// Several scrapes, because only some of them look at the ages of the queues.
+fn scrape(rig: &mut Rig, args: &FleetArgs, _: usize) -> Result<()> {
+    for _ in 0..4 {
+        std::thread::sleep(args.watch());
+        rig.scrape()?;
+    }
+    Ok(())
+}
+
+fn list(rig: &mut Rig, _: &FleetArgs, at: usize) -> Result<()> {
+    let admin = &rig.brokers.nodes[at].admin;
+    for order in [ClientOrder::Id, ClientOrder::Queue] {
+        let mut query = ClientQuery { order, limit: 1_000, ..ClientQuery::default() };
+        for page in 0..PAGES {
+            let body = serde_json::to_string(&query)?;
+            let (code, answer) = admin.call("POST", path::ALL_CLIENTS_LIST, &body, STEP_WITHIN)?;
+            ensure!(code == 200, "{code}: {answer}");
+            let Gathered::<ClientList> { mut answer, silent } = serde_json::from_str(&answer)?;
+            ensure!(silent.is_empty(), "no answer from {silent:?}");
+            query.after = answer.clients.pop();
+            ensure!(page > 0 || query.after.is_some(), "the list is empty");
+        }
+    }
+    Ok(())
+}
+
+fn back_up(rig: &mut Rig, _: &FleetArgs, _: usize) -> Result<()> {
+    rig.brokers.nodes[rig.roles()?[0]].admin.get(path::BACKUP, STEP_WITHIN).map(drop)
+}
+
+fn broadcast(rig: &mut Rig, args: &FleetArgs, at: usize) -> Result<()> {
+    let mut client = rig.client(at, "announcer", false)?;
+    client.publish("fleet/all/notice", 64, 0)?;
+    client.wait_for_acknowledgements()?;
+    rig.all_reach(QUEUED, args.sessions.into())
+}
+
+/// A follower loses its disk, and joins under a new identity.
+fn join(rig: &mut Rig, args: &FleetArgs, at: usize) -> Result<()> {
+    let [leader, first, second] = rig.roles()?;
+    let (nodes, new) = (&mut rig.brokers.nodes, if first == at { second } else { first });
+    let node_id = nodes[new].admin.status(ANSWERS_WITHIN)?.node_id;
+    nodes[new].kill();
+    let request = RemoveRequest { node_id, expected_membership_log_index: None };
+    accepted(&nodes[leader], path::REMOVE, &serde_json::to_string(&request)?)?;
+    // Deleting gigabytes would hold up the disk that the other brokers share here.
+    std::fs::rename(nodes[new].data(), nodes[new].data().with_extension("lost"))?;
+    nodes[new].start()?;
+    brokers::join(&nodes[leader], &nodes[new], STEP_WITHIN)?;
+    rig.brokers.ready(STEP_WITHIN)?;
+    rig.all_reach("durable_sessions", args.sessions.into())
+}
