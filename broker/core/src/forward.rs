@@ -11,8 +11,8 @@
 
 use thiserror::Error;
 
-use crate::codec::packet::{Packet, Publish};
-use crate::codec::{Decoded, EncodeError, decode};
+use crate::codec::packet::Publish;
+use crate::codec::{Decoder, EncodeError};
 use crate::router::{FRAME_LIMITS, encode_at_rest};
 use crate::types::{Millis, ProtocolVersion, QoS};
 
@@ -98,6 +98,7 @@ pub enum ForwardError {
 ///
 /// # Errors
 /// [`EncodeError`]; `out` is then as before.
+#[inline(always)]
 pub fn encode_record(
     publish: &Publish<'_>,
     expires_at: Millis,
@@ -175,6 +176,18 @@ pub fn read_batch(batch: &[u8]) -> impl Iterator<Item = Result<Forwarded<'_>, Fo
     read_records(batch).map(|record| record.map(|(forwarded, _)| forwarded))
 }
 
+/// Shows `take` the messages of [`read_batch`] in place, which saves their copies. `false` after an error.
+#[inline(always)]
+pub(crate) fn visit_batch(batch: &[u8], mut take: impl FnMut(&Forwarded<'_>)) -> bool {
+    let Some((&FORWARD_VERSION, mut rest)) = batch.split_first() else { return batch.is_empty() };
+    let mut decoder = Decoder::default();
+    while let Some((ref forwarded, tail)) = read_record(&mut decoder, rest) {
+        take(forwarded);
+        rest = tail;
+    }
+    rest.is_empty()
+}
+
 /// The messages of a batch as [`read_batch`] gives them, each with its record.
 pub fn read_records(
     batch: &[u8],
@@ -184,6 +197,7 @@ pub fn read_records(
         Some((&version, rest)) => (version, rest),
     };
     let mut error = (version != FORWARD_VERSION).then_some(ForwardError::Version { version });
+    let mut decoder = Decoder::default();
     std::iter::from_fn(move || {
         if let Some(error) = error.take() {
             rest = &[];
@@ -193,7 +207,7 @@ pub fn read_records(
             return None;
         }
         let bytes_left = rest.len();
-        match read_record(rest) {
+        match read_record(&mut decoder, rest) {
             Some((forwarded, tail)) => {
                 let record = &rest[..bytes_left - tail.len()];
                 rest = tail;
@@ -207,7 +221,11 @@ pub fn read_records(
     })
 }
 
-fn read_record(record: &[u8]) -> Option<(Forwarded<'_>, &[u8])> {
+#[inline(always)]
+fn read_record<'a>(
+    decoder: &mut Decoder<'a>,
+    record: &'a [u8],
+) -> Option<(Forwarded<'a>, &'a [u8])> {
     let (&flags, mut rest) = record.split_first()?;
     let mut number = 0;
     if flags & NUMBER_BIT != 0 {
@@ -233,10 +251,7 @@ fn read_record(record: &[u8]) -> Option<(Forwarded<'_>, &[u8])> {
         expires_at = Millis(u64::from_be_bytes(*bytes));
         rest = tail;
     }
-    let decoded = decode(rest, Some(ProtocolVersion::V5), &FRAME_LIMITS).ok()?;
-    let Decoded::Packet { packet: Packet::Publish(mut publish), consumed } = decoded else {
-        return None;
-    };
+    let (mut publish, consumed) = decoder.publish(rest, ProtocolVersion::V5, &FRAME_LIMITS)?;
     publish.qos = QoS::from_u8(flags & QOS_BITS)?;
     publish.retain = flags & RETAIN_BIT != 0;
     Some((Forwarded { publish, expires_at, number, shared }, rest.get(consumed..)?))
@@ -346,6 +361,9 @@ mod tests {
         for end in 1..batch.len() {
             let read: Vec<_> = read_batch(&batch[..end]).collect();
             let errors = read.iter().filter(|item| item.is_err()).count();
+            let mut seen = 0;
+            assert_eq!(visit_batch(&batch[..end], |_| seen += 1), errors == 0);
+            assert_eq!(seen + errors, read.len());
             assert!(errors <= 1 && read.len() <= 2);
         }
     }

@@ -353,20 +353,26 @@ impl Outputs<'_> {
         let Some(mount_bytes) = mount_bytes(self.config, listener, publish.topic) else {
             return self.unsent(slot, publish, DropReason::ReceiveDenied, Lost::Unmounted);
         };
-        let encoding = Encoding { version, mount_bytes, qos: header.qos };
-        let frame = self.frames.frame(now, publish, expires_at, encoding);
-        let Some(frame) = frame else { return Sent::TooLarge };
         let start = out.len();
-        if let Some(aliases) = aliases {
-            let topic = &publish.topic[mount_bytes..];
-            append_aliased(AliasedTopic { topic, aliases }, frame, header, ids, bytes_max, out);
-        } else if ids.is_empty() || !version.is_v5() {
-            if frame.packet_bytes() <= bytes_max {
-                frame.append_to(header, out);
+        let is_plain = self.frames.is_first_receiver()
+            && aliases.is_none()
+            && ids.is_empty()
+            && (mount_bytes, expires_at) == (0, Millis::NEVER);
+        if !(is_plain && publish.append_plain(header, version, bytes_max, out)) {
+            let encoding = Encoding { version, mount_bytes, qos: header.qos };
+            let frame = self.frames.frame(now, publish, expires_at, encoding);
+            let Some(frame) = frame else { return Sent::TooLarge };
+            if let Some(aliases) = aliases {
+                let topic = &publish.topic[mount_bytes..];
+                append_aliased(AliasedTopic { topic, aliases }, frame, header, ids, bytes_max, out);
+            } else if ids.is_empty() || !version.is_v5() {
+                if frame.packet_bytes() <= bytes_max {
+                    frame.append_to(header, out);
+                }
+            } else {
+                let own = ReceiverProperties { topic_alias: None, subscription_ids: ids };
+                append_own(frame, header, &own, bytes_max, out);
             }
-        } else {
-            let own = ReceiverProperties { topic_alias: None, subscription_ids: ids };
-            append_own(frame, header, &own, bytes_max, out);
         }
         if out.len() == start {
             counts.too_large = counts.too_large.saturating_add(1);

@@ -40,8 +40,19 @@ impl Forwards {
         number: u64,
         destinations: u64,
     ) -> u32 {
-        self.record.clear();
         let address = Address::Everybody { number };
+        // Most messages have one destination, whose batch has begun. They are encoded in place.
+        if destinations.is_power_of_two()
+            && let Some(Batches { last, .. }) = self.batches.get_mut(destinations.ilog2() as usize)
+            && let start @ 1.. = last.len()
+            && encode_record(publish, expires_at, address, last).is_ok()
+        {
+            if last.len() <= FORWARD_BATCH_BYTES_MAX {
+                return 1;
+            }
+            last.truncate(start);
+        }
+        self.record.clear();
         if encode_record(publish, expires_at, address, &mut self.record).is_err() {
             return 0;
         }

@@ -15,6 +15,7 @@ use crate::types::{Millis, ProtocolVersion, QoS, SubscriptionId};
 pub(super) struct Frames {
     frames: [PublishFrame; 8],
     is_ready: [bool; 8],
+    has_receiver: bool,
     /// Length of the mount point that the second half is for.
     mount_bytes: usize,
 }
@@ -38,6 +39,12 @@ impl Frames {
     /// Another message comes.
     pub(super) const fn clear(&mut self) {
         self.is_ready = [false; 8];
+        self.has_receiver = false;
+    }
+
+    /// Counts a receiver. The first is often the only one, and then a frame would be a needless copy.
+    pub(super) const fn is_first_receiver(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_receiver, true)
     }
 
     /// The message in this encoding; `None` if it can't be encoded so.

@@ -136,7 +136,7 @@ pub struct Engine {
     waiting: BTreeMap<(InterestSeq, u64), subscribe::Waiting>,
     waiting_count: u64,
     /// Connections with acknowledgements that wait for a proposal.
-    proposals: HashMap<ProposalId, ConnectionId>,
+    proposals: HashMap<ProposalId, ConnectionId, foldhash::fast::FixedState>,
     proposal_ids: ProposalIds,
     /// Claims whose connection closed before the answer came.
     orphaned_claims: HashMap<ConnectionId, ClientId>,
@@ -207,7 +207,7 @@ impl Engine {
             delayed: delayed::Delayed::default(),
             waiting: BTreeMap::new(),
             waiting_count: 0,
-            proposals: HashMap::new(),
+            proposals: HashMap::default(),
             proposal_ids: ProposalIds::default(),
             orphaned_claims: HashMap::new(),
             assigned_ids: 0,

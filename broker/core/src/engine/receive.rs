@@ -4,7 +4,7 @@ use super::close::WillFate;
 use super::reason::{self, Fault};
 use super::{Engine, EngineConfig, Intake, Profile};
 use crate::codec::packet::{Disconnect, Packet};
-use crate::codec::{DecodeLimits, Decoded, ReasonCode, Sender, decode};
+use crate::codec::{DecodeLimits, Decoded, Decoder, ReasonCode, Sender, decode};
 use crate::connection::{Connection, Connections, ExchangeStep, Stage, slot_of};
 use crate::types::{ConnectionId, Millis};
 
@@ -100,7 +100,7 @@ impl Engine {
     /// Handles whole packets from the front of `bytes` until they end or something holds the
     /// connection up. Gives how many bytes are done with.
     fn process(&mut self, now: Millis, id: ConnectionId, bytes: &[u8]) -> usize {
-        let mut at = 0;
+        let (mut at, mut decoder) = (0, Decoder::default());
         while let Some(connection) = self.connections.get(id) {
             if connection.is_closing() || at == bytes.len() {
                 break;
@@ -111,14 +111,14 @@ impl Engine {
             }
             let is_connected = !matches!(connection.stage, Stage::AwaitConnect);
             let version = is_connected.then_some(connection.version);
-            match decode(&bytes[at..], version, &self.config.decode_limits(connection)) {
+            match decoder.decode(&bytes[at..], version, &self.config.decode_limits(connection)) {
                 Ok(Decoded::Incomplete { .. }) => return at,
-                Ok(Decoded::Packet { packet, consumed }) => {
+                Ok(Decoded::Packet { ref packet, consumed }) => {
                     at += consumed;
-                    self.outputs().tap(|tap| tap.received(id, &packet));
-                    self.charge_quota(now, id, &packet, consumed);
-                    self.press(id, &packet, consumed);
-                    if let Err(fault) = self.handle(now, id, &packet) {
+                    self.outputs().tap(|tap| tap.received(id, packet));
+                    self.charge_quota(now, id, packet, consumed);
+                    self.press(id, packet, consumed);
+                    if let Err(fault) = self.handle(now, id, packet) {
                         if self.holds_packet(id) {
                             self.connections.pause(id);
                             return at - consumed;

@@ -9,8 +9,8 @@ use serde::de::{Deserializer, Visitor};
 use serde::ser::Serializer;
 use serde::{Deserialize, Serialize};
 
-use crate::codec::packet::{Packet, Publish};
-use crate::codec::{DecodeLimits, Decoded, EncodeError, Sender, decode, publish_topic};
+use crate::codec::packet::Publish;
+use crate::codec::{DecodeLimits, Decoder, EncodeError, PublishHeader, Sender, publish_topic};
 use crate::types::{Millis, ProtocolVersion, QoS};
 
 /// Limits for frames that this broker or a peer has encoded from a packet it accepted.
@@ -201,6 +201,10 @@ pub(crate) fn seconds_left(now: Millis, expires_at: Millis) -> Option<u32> {
 
 /// Appends the message in the form described at [`Message`].
 pub(crate) fn encode_at_rest(publish: &Publish<'_>, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+    let header = PublishHeader { dup: false, qos: QoS::AtMostOnce, retain: false, packet_id: None };
+    if publish.append_plain(header, ProtocolVersion::V5, usize::MAX, out) {
+        return Ok(());
+    }
     let mut publish = *publish;
     publish.dup = false;
     publish.qos = QoS::AtMostOnce;
@@ -219,11 +223,8 @@ pub(crate) fn decode_at_rest(frame: &[u8]) -> Option<Publish<'_>> {
 
 #[inline]
 fn split(frame: &[u8]) -> Option<(Publish<'_>, Option<Author<'_>>)> {
-    let Ok(Decoded::Packet { packet: Packet::Publish(publish), consumed }) =
-        decode(frame, Some(ProtocolVersion::V5), &FRAME_LIMITS)
-    else {
-        return None;
-    };
+    let (publish, consumed) =
+        Decoder::default().publish(frame, ProtocolVersion::V5, &FRAME_LIMITS)?;
     match &frame[consumed..] {
         [] => Some((publish, None)),
         rest => Some((publish, Some(read_author(rest)?))),

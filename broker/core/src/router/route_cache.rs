@@ -16,6 +16,7 @@ pub(super) struct RouteCache {
 
 impl RouteCache {
     /// Takes out what is kept at the topic's place: its route or another, or a new one.
+    #[inline]
     pub(super) fn take(&mut self, hash: u64) -> Box<Route> {
         let taken = self.slots.get_mut(place(hash)).and_then(Option::take);
         let route = taken.unwrap_or_default();
@@ -28,6 +29,7 @@ impl RouteCache {
     }
 
     /// Puts a route in its place.
+    #[inline]
     pub(super) fn put(&mut self, route: Box<Route>) {
         let size = route.size();
         if self.targets + size > TARGETS_MAX {
@@ -56,15 +58,25 @@ pub(crate) fn hash_topic(topic: &str) -> u64 {
         let word = u64::from_le_bytes(chunk.try_into().unwrap_or_default());
         hash = (hash.rotate_left(5) ^ word).wrapping_mul(FACTOR);
     }
-    let mut tail = [0; 8];
-    tail[..chunks.remainder().len()].copy_from_slice(chunks.remainder());
-    let hash = (hash.rotate_left(5) ^ u64::from_le_bytes(tail)).wrapping_mul(FACTOR);
+    // The remaining bytes, padded with zeros. A copy of them would cost a call and a stalled load.
+    let rest = chunks.remainder();
+    let tail = match topic.as_bytes().last_chunk() {
+        Some(last) => u64::from_le_bytes(*last).unbounded_shr(64 - 8 * rest.len() as u32),
+        None => rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+    };
+    let hash = (hash.rotate_left(5) ^ tail).wrapping_mul(FACTOR);
     hash ^ hash >> 29
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_hash_is_the_same_in_every_version() {
+        let known = [0x6693_4298_9886_43C8, 0x2107_D1E0_C365_5B39, 0x516D_4682_5630_CD5B];
+        assert_eq!(["a/b", "plant/12", "plant/12/pump"].map(hash_topic), known);
+    }
 
     #[test]
     fn a_route_comes_back_until_another_topic_wants_its_place() {

@@ -12,7 +12,7 @@ use crate::codec::packet::Publish;
 use crate::durable_sessions::{LiveAudience, LiveMessage, Loss};
 use crate::engine::parts::Deliveries;
 use crate::engine::trace::{Lost, Source};
-use crate::forward::read_batch;
+use crate::forward::visit_batch;
 use crate::router::{OwnMessages, Route, Subscriber, Target, hash_topic, merge};
 use crate::session::{SessionSlot, Sessions};
 use crate::topic::matches;
@@ -64,11 +64,7 @@ impl Engine {
     /// Messages from another engine: a batch that its [`take_forward`](Self::take_forward) gave.
     /// They go to sessions of this engine only.
     pub fn deliver(&mut self, now: Millis, batch: &[u8]) {
-        for forwarded in read_batch(batch) {
-            let Ok(forwarded) = forwarded else {
-                self.counters.dropped.forward_malformed += 1;
-                return;
-            };
+        let is_whole = visit_batch(batch, |forwarded| {
             self.counters.forwards_received += 1;
             let mut route = self.router.take_route(forwarded.publish.topic, &self.sessions);
             let mut outgoing =
@@ -78,11 +74,12 @@ impl Engine {
                 Some(shared) => {
                     self.durable.refresh_durable(&mut route, forwarded.publish.qos);
                     self.receive_shared(now, &mut outgoing, shared, &route);
-                    self.durable.propose_forwarded(&forwarded, &outgoing.for_state);
+                    self.durable.propose_forwarded(forwarded, &outgoing.for_state);
                 }
             }
             self.router.put_route(route);
-        }
+        });
+        self.counters.dropped.forward_malformed += u64::from(!is_whole);
     }
 
     /// Gives an admitted message to everybody who wants it, and has it retained if it asks for that.

@@ -6,6 +6,7 @@
 mod error;
 mod fixed_header;
 pub mod packet;
+mod plain;
 mod primitive;
 mod property;
 mod publish_frame;
@@ -15,6 +16,7 @@ mod repeated_property;
 pub use error::{DecodeError, EncodeError};
 pub use fixed_header::{PacketType, packet_bytes, publish_topic};
 pub use packet::Packet;
+pub use plain::Decoder;
 pub use primitive::Sensitive;
 pub use property::PropertyId;
 pub use publish_frame::{PublishFrame, PublishHeader, ReceiverProperties, TopicAlias};

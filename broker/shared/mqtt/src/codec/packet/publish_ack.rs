@@ -23,6 +23,7 @@ pub struct PublishAck<'a> {
 impl<'a> PublishAck<'a> {
     /// An acknowledgement without Reason String and User Properties.
     #[must_use]
+    #[inline]
     pub fn new(packet_id: PacketId, reason_code: ReasonCode) -> Self {
         Self {
             packet_id,
