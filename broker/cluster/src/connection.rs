@@ -35,8 +35,8 @@ const CALLS_MAX: usize = 65_536;
 /// Buffers larger than this are given back once they are empty.
 const BUFFER_KEPT_BYTES: usize = 1 << 20;
 
-/// Room made before each read.
-const READ_BYTES: usize = 64 << 10;
+/// Room made for reads.
+pub(super) const READ_BYTES: usize = 64 << 10;
 
 /// Time spent on frames after which the thread's other tasks get their turn. A socket that is never empty
 /// would hold them up.
@@ -240,7 +240,10 @@ impl Connection {
                     tokio::task::yield_now().await;
                 }
             }
-            received.reserve(READ_BYTES);
+            // Frames still share the buffer, so making room costs a new one and a copy.
+            if received.len() == received.capacity() {
+                received.reserve(READ_BYTES);
+            }
             match reader.read_buf(&mut received).await {
                 Ok(0) => return LinkEnd::Closed("peer closed"),
                 Err(_) => return LinkEnd::Closed("read failed"),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use broker_certificates::{alert_in_words, in_words};
 use bytes::BytesMut;
 use rustls::pki_types::{CertificateDer, ServerName};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
@@ -41,8 +41,13 @@ pub(super) enum HandshakeError {
 /// A peer that both sides have accepted, with its stream and what was read too much.
 pub(super) struct Greeted {
     pub(super) peer: Peer,
-    pub(super) stream: TlsStream<TcpStream>,
+    pub(super) stream: TlsStream<BufReader<TcpStream>>,
     pub(super) received: BytesMut,
+}
+
+/// rustls reads 4 KiB at a time, which would cost a log entry dozens of system calls.
+fn buffered(tcp: TcpStream) -> BufReader<TcpStream> {
+    BufReader::with_capacity(super::connection::READ_BYTES, tcp)
 }
 
 /// Connects to `address` and introduces this node.
@@ -58,8 +63,10 @@ pub(super) async fn dial(
         let server_name = ServerName::try_from(peer_server_name(&config.cluster_id))
             .map_err(|e| HandshakeError::Broken(format!("cluster id makes no DNS name: {e}")))?;
         let connector = TlsConnector::from(std::sync::Arc::clone(&tls.client));
-        let stream =
-            connector.connect(server_name, tcp).await.map_err(|e| tls_failed(address, &e))?;
+        let stream = connector
+            .connect(server_name, buffered(tcp))
+            .await
+            .map_err(|e| tls_failed(address, &e))?;
         let names = names_of(stream.get_ref().1.peer_certificates());
         let mut stream = TlsStream::from(stream);
         let mut received = BytesMut::new();
@@ -89,7 +96,7 @@ pub(super) async fn accept(
     within(config.timing.handshake_timeout, async {
         tcp.set_nodelay(true).map_err(broken)?;
         let acceptor = TlsAcceptor::from(std::sync::Arc::clone(&tls.server));
-        let stream = acceptor.accept(tcp).await.map_err(|e| tls_failed(address, &e))?;
+        let stream = acceptor.accept(buffered(tcp)).await.map_err(|e| tls_failed(address, &e))?;
         let names = names_of(stream.get_ref().1.peer_certificates());
         let mut stream = TlsStream::from(stream);
         let mut received = BytesMut::new();

@@ -185,8 +185,12 @@ impl<E: Environment> ProposalQueue<E> {
 
     /// Queues what another node forwards.
     pub(super) fn take_forwarded(&self, raft: &Raft<E>, body: Bytes, replier: Replier) {
-        let metrics = raft.metrics().borrow_watched().clone();
-        if metrics.state != ServerState::Leader {
+        let (state, term) = {
+            let metrics = raft.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.state, metrics.current_term)
+        };
+        if state != ServerState::Leader {
             answer_not_leader(replier);
             return;
         }
@@ -194,7 +198,7 @@ impl<E: Environment> ProposalQueue<E> {
             replier.fail("forwarded proposals can't be read: run the same version");
             return;
         };
-        let origin = Origin::Forwarded { replier, term: metrics.current_term };
+        let origin = Origin::Forwarded { replier, term };
         let deadline = InstantOf::<E>::now() + PROPOSE_TIMEOUT;
         if let Err(unit) =
             self.queue(Unit { items, count, origin, deadline, can_wait: false, is_unclear: false })
