@@ -6,3 +6,4 @@ pub mod sync;
 pub mod telemetry;
 pub mod text_file;
 pub mod vital;
+pub mod wakes;

@@ -93,6 +93,7 @@ fn run(
             return;
         }
     };
+    runtime.spawn(broker_process::wakes::gather());
     runtime.block_on(async {
         let directory = parts.directory;
         let started = open(

@@ -367,6 +367,7 @@ fn accept_clients(
     is_awaited: bool,
 ) -> mpsc::Receiver<()> {
     let (opening, listening) = mpsc::channel(1);
+    broker.tasks.spawn(broker_process::wakes::gather());
     if let (Some(clients), Some((first, _))) = (clients, listeners.first()) {
         let (workers, admission) = (broker.workers.handles(), Arc::clone(&broker.admission));
         broker.tasks.spawn(clients(Entrance::new(first, workers, admission, gate.clone())));

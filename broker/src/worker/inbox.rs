@@ -12,6 +12,7 @@ use super::drain::set_pace;
 use super::flush::tell_dropping;
 use super::state::Worker;
 use broker_cluster::threads::ToWorker;
+use broker_process::wakes::gathered;
 
 /// Messages taken at a time, before the sockets get their turn.
 const MESSAGES_PER_TURN: usize = 64;
@@ -30,7 +31,7 @@ const STOP_POLL: Duration = Duration::from_millis(5);
 pub(super) async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>) {
     let mut messages = Vec::with_capacity(MESSAGES_PER_TURN);
     loop {
-        let count = inbox.recv_many(&mut messages, MESSAGES_PER_TURN).await;
+        let count = gathered(inbox.recv_many(&mut messages, MESSAGES_PER_TURN)).await;
         if count == 0 {
             return;
         }

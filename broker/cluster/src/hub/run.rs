@@ -23,6 +23,7 @@ use crate::meta::{MetaGroup, MetaPhase, ProposeError, Proposed};
 use crate::threads::{GateHandle, GateState, ToHub, ToWorker, WorkerHandle, WorkerId};
 use crate::{Environment, FrameKind, PeerLinks, WallClock, spawn};
 use broker_process::sync::lock;
+use broker_process::wakes::gathered;
 
 /// Messages of workers taken in one go, so that frames of peers have their turn.
 const BATCH_MESSAGES_MAX: usize = 256;
@@ -146,7 +147,7 @@ impl<E: Environment> HubTask<E> {
                     lock(&self.core).publish_counters();
                     counters.looked(self.clock.now());
                 }
-                count = self.queue.recv_many(&mut batch, BATCH_MESSAGES_MAX), if takes => {
+                count = gathered(self.queue.recv_many(&mut batch, BATCH_MESSAGES_MAX)), if takes => {
                     if count == 0 {
                         return;
                     }

@@ -1,6 +1,7 @@
 //! The hub's state machines and what connects them. No waiting: whatever comes in is handled at
 //! once, under one lock, by the one thread that all of the cluster side runs on.
 
+mod extractions;
 mod forward;
 mod leadership;
 mod members;
@@ -12,7 +13,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, Weak};
 
 use broker_core::claim::{
-    Arbiter, ClaimAnswer, ConnectionPlace, FromArbiter, NodeAction, NodeClaims, RequestId, Ticket,
+    Arbiter, ClaimAnswer, ConnectionPlace, FromArbiter, NodeAction, NodeClaims, RequestId,
     ToArbiter, ToPeer, WorkerIndex,
 };
 use broker_core::engine::ClaimOutcome;
@@ -51,6 +52,7 @@ pub(super) struct Core<E: Environment = Process> {
     /// When the next slice of filters is told or swept.
     step_due: Option<Millis>,
     rests: Rests,
+    extractions: extractions::Extractions,
     pub(super) enforcement: Enforcement,
     leadership: Leadership,
     /// The leader: whether a quorum has acknowledged it of late.
@@ -102,6 +104,7 @@ impl<E: Environment> Core<E> {
                     .with_sticky_groups(parts.is_sticky),
                 step_due: None,
                 rests: Rests::default(),
+                extractions: BTreeMap::new(),
                 enforcement: Enforcement::new(parts.workers.len()),
                 leadership: Leadership::default(),
                 is_quorum_fresh: false,
@@ -348,7 +351,7 @@ impl<E: Environment> Core<E> {
                 let (reply, session) = oneshot::channel();
                 let message = ToWorker::TakeOver { client_id, claim, clean_start, reply };
                 self.tell_worker(usize::from(worker.0), message);
-                self.await_session(ticket, session);
+                self.await_session(worker, (ticket, session));
             }
             NodeAction::Answer { place, client_id: _, answer } => {
                 let outcome = match answer {
@@ -444,20 +447,6 @@ impl<E: Environment> Core<E> {
         {
             spawn::<E>(flush(self.myself.clone(), worker, outbox.inbox()));
         }
-    }
-
-    fn await_session(&self, ticket: Ticket, session: oneshot::Receiver<Option<Session>>) {
-        let core = self.myself.clone();
-        spawn::<E>(async move {
-            // A worker that has ended has no session any more.
-            let session = session.await.ok().flatten();
-            if let Some(core) = core.upgrade() {
-                let mut core = broker_process::sync::lock(&core);
-                core.claims.extracted(ticket, session);
-                let now = core.clock.now();
-                core.carry_out(now);
-            }
-        });
     }
 }
 

@@ -1,0 +1,50 @@
+//! Waits for the sessions that workers hand out.
+//!
+//! A worker answers in order, so one task waits for all its answers, and a pass of it costs one wake-up.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Mutex, Weak};
+
+use broker_core::claim::{Ticket, WorkerIndex};
+use broker_process::sync::lock;
+use broker_process::wakes::gathered;
+use tokio::sync::oneshot;
+
+use super::{Core, Session};
+use crate::{Environment, WallClock, spawn};
+
+type Extraction = (Ticket, oneshot::Receiver<Option<Session>>);
+
+/// By worker, those behind the one that its task waits for. The claims in progress bound them.
+pub(super) type Extractions = BTreeMap<u8, VecDeque<Extraction>>;
+
+impl<E: Environment> Core<E> {
+    pub(super) fn await_session(&mut self, worker: WorkerIndex, extraction: Extraction) {
+        if let Some(waiting) = self.extractions.get_mut(&worker.0) {
+            return waiting.push_back(extraction);
+        }
+        self.extractions.insert(worker.0, VecDeque::new());
+        spawn::<E>(take_all(self.myself.clone(), worker, extraction));
+    }
+}
+
+async fn take_all<E: Environment>(
+    core: Weak<Mutex<Core<E>>>,
+    worker: WorkerIndex,
+    first: Extraction,
+) {
+    let mut next = Some(first);
+    while let Some((ticket, session)) = next {
+        // A worker that has ended has no session any more.
+        let session = gathered(session).await.ok().flatten();
+        let Some(core) = core.upgrade() else { return };
+        let mut core = lock(&core);
+        core.claims.extracted(ticket, session);
+        let now = core.clock.now();
+        core.carry_out(now);
+        next = core.extractions.get_mut(&worker.0).and_then(VecDeque::pop_front);
+        if next.is_none() {
+            core.extractions.remove(&worker.0);
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Wakes another thread once for all that this thread's ready tasks send it.
+//!
+//! A receiver that is woken at the first message often takes the sender's core, handles that message and
+//! sleeps again. Each message then costs two context switches. Here the wake-up waits behind the tasks that
+//! are ready, and never for a timer.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+
+thread_local! {
+    /// `None` on a thread that does not run [`gather`].
+    static GATHERED: RefCell<Option<Gathered>> = const { RefCell::new(None) };
+}
+
+/// The receivers that this thread has yet to wake. Dropping it wakes them.
+struct Gathered {
+    receivers: Vec<Arc<Receiver>>,
+    task: Waker,
+}
+
+impl Drop for Gathered {
+    fn drop(&mut self) {
+        self.receivers.iter().for_each(|receiver| receiver.0.wake_by_ref());
+    }
+}
+
+struct Receiver(Waker);
+
+impl Wake for Receiver {
+    fn wake(self: Arc<Self>) {
+        let task = GATHERED.try_with(|gathered| {
+            let mut gathered = gathered.borrow_mut();
+            let gathered = gathered.as_mut()?;
+            gathered.receivers.push(Arc::clone(&self));
+            Some(gathered.task.clone())
+        });
+        match task {
+            Ok(Some(task)) => task.wake(),
+            _ => self.0.wake_by_ref(),
+        }
+    }
+}
+
+/// Awaits a channel whose senders may [`gather`] their wake-ups. Other senders wake it at once.
+pub async fn gathered<F: Future>(receive: F) -> F::Output {
+    let mut receive = pin!(receive);
+    poll_fn(|context| {
+        let waker = Waker::from(Arc::new(Receiver(context.waker().clone())));
+        receive.as_mut().poll(&mut Context::from_waker(&waker))
+    })
+    .await
+}
+
+/// Carries out this thread's wake-ups of [`gathered`] receivers, until it is dropped. Spawn it once, on a
+/// runtime of one thread. That thread must not block until such a receiver answers.
+pub async fn gather() {
+    struct End;
+
+    impl Drop for End {
+        fn drop(&mut self) {
+            drop(GATHERED.try_with(RefCell::take));
+        }
+    }
+
+    let _end = End;
+    poll_fn(|context| {
+        let next = Gathered { receivers: Vec::new(), task: context.waker().clone() };
+        drop(GATHERED.replace(Some(next)));
+        Poll::Pending
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Count(AtomicUsize);
+
+    impl Wake for Count {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Polls a future, and gives a reader of its wake-ups.
+    fn poll<F: Future>(future: std::pin::Pin<&mut F>) -> impl Fn() -> usize + use<F> {
+        let count = Arc::<Count>::default();
+        assert!(future.poll(&mut Context::from_waker(&Arc::clone(&count).into())).is_pending());
+        move || count.0.load(Ordering::Relaxed)
+    }
+
+    #[test]
+    fn a_receiver_is_woken_when_the_gathering_task_runs_or_ends_and_at_once_without_it() {
+        let send = || {
+            let (sender, receiver) = oneshot::channel();
+            let mut receive = pin!(gathered(receiver));
+            let woken = poll(receive.as_mut());
+            sender.send(()).unwrap();
+            woken
+        };
+        let mut task = Box::pin(gather());
+        let (task_woken, first) = (poll(task.as_mut()), send());
+        assert_eq!((task_woken(), first()), (1, 0));
+        let (_, second) = (poll(task.as_mut()), send());
+        assert_eq!((first(), second()), (1, 0));
+        drop(task);
+        assert_eq!((second(), send()()), (1, 1));
+    }
+}
