@@ -92,9 +92,8 @@ async fn accept_all(
         }
         match socket.accept().await {
             Ok(client) => {
-                // A signal that came before the client is heard first. Who comes meanwhile waits in the
-                // kernel's backlog.
-                tokio::task::yield_now().await;
+                // A HUP that came before the client is carried out first. Who comes meanwhile waits in
+                // the kernel's backlog.
                 until_not_busy(&listener.counters, workers, admission).await;
                 match &listener.http_api {
                     Some(api) => api.take(listener.id, client.socket, client.address),

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use broker_config::{Bind, Listener};
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
-use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::mpsc;
 
 use super::acceptor::Acceptor;
@@ -147,11 +146,7 @@ impl BoundListener {
         if self.keeps_port {
             self.socket = Some(socket.try_clone()?);
         }
-        socket.listen(BACKLOG)?;
-        let acceptor = match self.place {
-            Bind::Tcp(_) => TcpListener::from_std(socket.into()).map(Acceptor::Tcp),
-            Bind::Unix(_) => UnixListener::from_std(socket.into()).map(Acceptor::Unix),
-        }?;
+        let acceptor = Acceptor::listen(socket, BACKLOG)?;
         self.opening = None;
         Ok(acceptor)
     }

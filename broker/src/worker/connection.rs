@@ -1,6 +1,5 @@
 //! One client's connection, from its socket's arrival to its end.
 
-use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,6 +8,7 @@ use broker_core::engine::{Applicant, ConnectionOrigin};
 use broker_core::types::ConnectionId;
 
 use super::handshake::shake_hands;
+use super::linger::LINGER;
 use super::readers::receive;
 use super::socket::{Phase, Socket};
 use super::state::Worker;
@@ -18,23 +18,12 @@ use super::turns::{ClientTime, is_abandoned};
 use broker_cluster::threads::{AcceptedSocket, ConnectionPermit, ConnectionSlot, ListenerId};
 use broker_tls::{FailedHandshake, tell_refused};
 
-/// How long a closed connection's socket is read on, so that the client gets what was written last:
-/// closing a socket with unread bytes makes the kernel throw away what it has not sent.
-const LINGER: Duration = Duration::from_millis(1_000);
-
 /// Takes a socket in: handshakes first, where the listener has any.
 pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
     if worker.is_stopping.get() {
         return;
     }
     let AcceptedSocket { socket, address, accepted, listener: id, slot, mut place } = accepted;
-    let stream = match Stream::try_from(socket) {
-        Ok(stream) => stream,
-        Err(error) => {
-            tracing::warn!(?address, %error, "a socket can't be watched, closing it");
-            return;
-        }
-    };
     let listener = &worker.shared.listeners[usize::from(id.0)];
     if !listener.has_handshake() {
         place.waits_for_client();
@@ -43,8 +32,16 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         let since = worker.shared.clock.at(accepted);
         let connection = worker.engine.borrow_mut().connection_opened(since, origin);
         worker.engine.borrow_mut().note_address(connection, address);
-        return open(worker, connection, id, Transport::new(stream, None, None), slot, place);
+        let transport = Transport::new(socket.into(), None, None);
+        return open(worker, connection, id, transport, slot, place);
     }
+    let stream = match Stream::try_from(socket) {
+        Ok(stream) => stream,
+        Err(error) => {
+            tracing::warn!(?address, %error, "a socket can't be watched, closing it");
+            return;
+        }
+    };
     let (spawner, worker) = (worker, Rc::clone(worker));
     spawner.spawn("handshake", async move {
         // Only now: else listeners hand over sockets faster than their tasks start, and connected
@@ -110,9 +107,13 @@ fn open(
     slot: ConnectionSlot,
     place: ConnectionPermit,
 ) {
-    let waker = worker.woken.waker(connection);
-    let socket = Rc::new(Socket::new(connection, listener, transport, waker, slot, place));
+    let socket = Rc::new(Socket::new(connection, listener, transport, slot, place));
     worker.add_socket(&socket);
+    match socket.descriptor().map(|it| worker.poller.watch(it, socket.token())) {
+        Some(Ok(())) => {}
+        Some(Err(error)) => return give_up(worker, &socket, &error),
+        None => worker.woken.push(socket.token()),
+    }
     let early = socket.take_early(|bytes| receive(worker, &socket, bytes));
     worker.flush.set();
     if early.is_err() {
@@ -120,40 +121,36 @@ fn open(
     }
     // Session tickets, where the handshake has left some.
     worker.write(&socket);
-    socket.wake_reader();
 }
 
-/// Waits until the socket takes bytes again, then has its output written. Ends when the socket is
-/// forgotten, so that nothing keeps one whose client never reads.
-pub(super) fn write_when_there_is_room(worker: &Rc<Worker>, socket: &Rc<Socket>) {
-    if !socket.start_awaiting_room() {
-        return;
+fn give_up(worker: &Worker, socket: &Socket, error: &std::io::Error) {
+    tracing::warn!(address = ?socket.address(), %error, "a socket can't be watched, closing it");
+    worker.forget(socket);
+}
+
+/// Has the poller write the socket's output when it takes bytes again.
+pub(super) fn write_when_there_is_room(worker: &Worker, socket: &Socket) {
+    socket.awaits_room.set(true);
+    let watched = socket.descriptor().map(|it| worker.poller.watch_room(it, socket.token()));
+    if let Some(Err(error)) = watched {
+        give_up(worker, socket, &error);
     }
-    let (spawner, worker, socket) = (worker, Rc::clone(worker), Rc::clone(socket));
-    spawner.spawn("write", async move {
-        poll_fn(|context| socket.poll_room(context)).await;
-        socket.stop_awaiting_room();
-        worker.write(&socket);
-        worker.flush.set();
-    });
 }
 
 /// Ends a socket whose connection the engine has forgotten.
-pub(super) fn linger(worker: &Rc<Worker>, socket: &Rc<Socket>) {
+pub(super) fn linger(worker: &Worker, socket: &Rc<Socket>) {
     socket.shut_down();
-    worker.lingering.set(worker.lingering.get() + 1);
-    let (spawner, worker, socket) = (worker, Rc::clone(worker), Rc::clone(socket));
-    spawner.spawn("linger", async move {
-        let until_closed = poll_fn(|context| socket.poll_discard(context));
-        if tokio::time::timeout(LINGER, until_closed).await.is_err() {
-            socket.limit_unread();
-        }
-        worker.lingering.set(worker.lingering.get() - 1);
-    });
+    worker.lingering.add(socket);
+    if socket.is_paused() {
+        worker.woken.push(socket.token());
+    }
 }
 
 /// Forgets a closing connection that does not take its last bytes in time.
 pub(super) fn close_in_time(worker: &Rc<Worker>, socket: &Rc<Socket>) {
+    if socket.phase() != Phase::Closing {
+        return;
+    }
     // A socket that ends earlier gives its place back at once.
     let (spawner, worker, socket) = (worker, Rc::clone(worker), Rc::downgrade(socket));
     spawner.spawn("close", async move {

@@ -77,13 +77,13 @@ pub(super) fn tell_denied(
     }
 }
 
-/// Says who has come in.
+/// Says who has come in. The address costs a system call, and the line may be switched off.
 pub(super) fn tell_connected(
-    address: Option<SocketAddr>,
+    address: impl FnOnce() -> Option<SocketAddr>,
     request: &AuthRequest,
     username: Option<&str>,
 ) {
-    tracing::info!("{}", connected(address, request, username));
+    tracing::info!("{}", connected(address(), request, username));
 }
 
 fn connected(address: Option<SocketAddr>, request: &AuthRequest, username: Option<&str>) -> String {

@@ -76,7 +76,7 @@ impl Worker {
 
     /// Writes what the engine and TLS hold for the socket, as far as it goes without waiting.
     pub(super) fn write(self: &Rc<Self>, socket: &Rc<Socket>) {
-        if socket.phase() == Phase::Gone || socket.awaits_room() {
+        if socket.phase() == Phase::Gone || socket.awaits_room.get() {
             return;
         }
         let connection = socket.connection;
@@ -120,8 +120,8 @@ impl Worker {
             Effect::Close { connection } => {
                 if let Some(socket) = self.socket(connection) {
                     socket.set_phase(Phase::Closing);
-                    close_in_time(self, &socket);
                     self.write(&socket);
+                    close_in_time(self, &socket);
                 }
             }
             Effect::Authenticate { connection, request } => {
@@ -143,6 +143,7 @@ impl Worker {
             Effect::Resume { connection } => {
                 if let Some(socket) = self.socket(connection) {
                     socket.resume();
+                    self.woken.push(socket.token());
                 }
             }
             Effect::Claim { connection, client_id, clean_start } => {
@@ -335,7 +336,7 @@ impl Worker {
         if self.shared.engine.mqtt.profile == Profile::Mosquitto
             && let AuthOutcome::Accepted { username, .. } = &outcome
         {
-            connection_log::tell_connected(socket.address(), request, username.as_deref());
+            connection_log::tell_connected(|| socket.address(), request, username.as_deref());
         }
         self.answer(connection, outcome);
     }

@@ -58,7 +58,7 @@ pub(super) async fn shake_hands(
     // The state of TLS and WebSocket takes kilobytes. It is boxed, so that those who wait hold none.
     if !listener.protocol.is_tls() {
         let (stream, websocket) = Box::pin(upgrade(worker, stream, listener)).await?;
-        return Ok((Transport::new(stream, None, websocket), origin, None));
+        return Ok((Transport::new(stream.try_into()?, None, websocket), origin, None));
     }
     let address = place.proxied().or_else(|| stream.address());
     let who = Newcomer { address: address.map(|address| address.ip()), time };
@@ -90,7 +90,7 @@ async fn secure(
     let certificate_valid_from = certificate.map_or(0, valid_from);
     let origin =
         ConnectionOrigin { certificate_name, certificate_valid_from, ..Default::default() };
-    Ok((Transport::new(stream, Some(tls), websocket), origin, issuers.outside))
+    Ok((Transport::new(stream.try_into()?, Some(tls), websocket), origin, issuers.outside))
 }
 
 /// Waits for the first byte, and leaves it where it is.

@@ -20,10 +20,12 @@ mod handshake;
 mod http_login;
 mod inbox;
 mod inspect;
+mod linger;
 mod outbox;
 mod outside;
 mod outside_topics;
 mod pinned;
+mod poller;
 mod proxy_protocol;
 mod readers;
 mod refused;
@@ -135,7 +137,10 @@ async fn run(
         Some(sessions) => engine.with_durable_sessions(Arc::clone(sessions)),
         None => engine.with_feeds_only(Arc::clone(&shared.feeds)),
     };
-    let worker = Rc::new(Worker::new(shared, handle, engine));
+    let worker = Rc::new(Worker::new(shared, handle, engine, poller::Poller::new()?));
+    worker.spawn_service("poller", poller::run(Rc::clone(&worker)));
+    worker.spawn_service("linger", linger::run(Rc::clone(&worker)));
+    worker.spawn_service("wakes", broker_process::wakes::gather());
     worker.spawn_service("schemas", enforce::follow_schemas(Rc::clone(&worker)));
     worker.spawn_service("extensions", enforce::follow_extensions(Rc::clone(&worker)));
     worker.spawn_service("readers", readers::run(Rc::clone(&worker)));

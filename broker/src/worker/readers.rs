@@ -1,4 +1,4 @@
-//! Reads the sockets that have bytes, one task for all of a worker: an idle connection owns a waker, not a task.
+//! Reads the sockets that have bytes, one task for all of a worker: an idle connection owns no task.
 //!
 //! A pass reads so much and no more. What is left has its turn after what was read is written, and
 //! after sockets, messages and timers that became ready meanwhile.
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
 use broker_core::engine::Intake;
-use broker_core::types::ConnectionId;
+use mio::Token;
 
 use super::socket::{Phase, ReadProgress, Socket};
 use super::state::Worker;
@@ -32,18 +32,19 @@ pub(super) struct Woken {
 
 #[derive(Debug, Default)]
 struct List {
-    connections: Vec<ConnectionId>,
+    connections: Vec<Token>,
     /// The reading task, unless it is woken already.
     reader: Option<Waker>,
 }
 
 impl Woken {
     /// A waker that has a connection's socket read.
-    pub(super) fn waker(self: &Arc<Self>, connection: ConnectionId) -> Waker {
+    fn waker(self: &Arc<Self>, connection: Token) -> Waker {
         Waker::from(Arc::new(SocketWaker { connection, woken: Arc::clone(self) }))
     }
 
-    fn push(&self, connection: ConnectionId) {
+    /// Has a socket read, after those that were woken before.
+    pub(super) fn push(&self, connection: Token) {
         let reader = {
             let mut list = lock(&self.list);
             list.connections.push(connection);
@@ -55,16 +56,16 @@ impl Woken {
     }
 
     /// Takes the list in exchange for an empty one; the next push wakes the task of `context`.
-    fn take(&self, context: &Context<'_>, connections: &mut Vec<ConnectionId>) {
+    fn take(&self, context: &Context<'_>, connections: &mut Vec<Token>) {
         let mut list = lock(&self.list);
         std::mem::swap(&mut list.connections, connections);
         list.reader = Some(context.waker().clone());
     }
 }
 
-/// What the runtime wakes when a socket has bytes.
+/// What a client in memory wakes when it has bytes.
 struct SocketWaker {
-    connection: ConnectionId,
+    connection: Token,
     woken: Arc<Woken>,
 }
 
@@ -81,23 +82,19 @@ impl Wake for SocketWaker {
 /// Reads for as long as it is polled. The flush, which a read wakes, comes after each pass.
 pub(super) async fn run(worker: Rc<Worker>) {
     let mut queue = Queue::default();
-    // The runtime's budget is for one socket's task; here each socket has its turn by itself.
-    tokio::task::unconstrained(async {
-        loop {
-            poll_fn(|context| queue.poll_pass(&worker, context)).await;
-            // Back when nothing else is ready, and the system has been asked what is new.
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    loop {
+        poll_fn(|context| queue.poll_pass(&worker, context)).await;
+        // Back when nothing else is ready, and the system has been asked what is new.
+        tokio::task::yield_now().await;
+    }
 }
 
 /// Connections to be read, first come, first served.
 #[derive(Debug, Default)]
 struct Queue {
-    connections: VecDeque<ConnectionId>,
+    connections: VecDeque<Token>,
     /// Scratch space.
-    woken: Vec<ConnectionId>,
+    woken: Vec<Token>,
 }
 
 impl Queue {
@@ -112,7 +109,7 @@ impl Queue {
         let mut left = Budget { bytes: PASS_BYTES_MAX, sockets: PASS_SOCKETS_MAX };
         while left.allows_more() {
             let Some(connection) = self.connections.pop_front() else { return Poll::Pending };
-            let Some(socket) = worker.socket(connection) else { continue };
+            let Some(socket) = worker.watched(connection) else { continue };
             if read(worker, &socket, &mut left) == Left::Something {
                 self.connections.push_back(connection);
             }
@@ -143,24 +140,28 @@ enum Left {
 
 /// Reads what a socket has, at most one buffer full.
 fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
-    let mut context = Context::from_waker(socket.waker());
     left.sockets -= 1;
-    while socket.phase() != Phase::Gone && !socket.is_paused() {
-        let progress = {
-            let mut scratch = worker.scratch.borrow_mut();
-            socket.poll_read(&mut context, &mut scratch, |bytes| {
-                left.bytes = left.bytes.saturating_sub(bytes.len());
-                receive(worker, socket, bytes);
-            })
-        };
-        let Poll::Ready(progress) = progress else { return Left::Nothing };
+    let is_lingering = socket.phase() == Phase::Gone;
+    while is_lingering || socket.phase() != Phase::Gone && !socket.is_paused() {
+        let waker = || worker.woken.waker(socket.token());
+        let progress = socket.read(&mut worker.scratch.borrow_mut(), waker, |bytes| {
+            left.bytes = left.bytes.saturating_sub(bytes.len());
+            receive(worker, socket, bytes);
+        });
+        let Some(progress) = progress else { break };
         worker.flush.set();
         match progress {
+            ReadProgress::Ended if is_lingering => {
+                worker.lingering.remove(socket.token());
+                break;
+            }
             // TLS and WebSocket may end in the read that brings a last message. The end of the
             // stream is read when that message has had its answer or its turn.
-            ReadProgress::Ended if worker.engine.borrow().holds_packet(socket.connection) => {}
+            ReadProgress::Ended if worker.engine.borrow().holds_packet(socket.connection) => {
+                socket.pause()
+            }
             ReadProgress::Ended => worker.forget(socket),
-            // Asking again registers the waker without another system call.
+            // Asking again finds the end of a closed stream. Otherwise it costs no system call.
             ReadProgress::Drained => {}
             ReadProgress::Filled => return Left::Something,
         }

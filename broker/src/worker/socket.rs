@@ -3,12 +3,12 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
-use std::task::{Context, Poll, Waker, ready};
+use std::os::fd::RawFd;
+use std::task::Waker;
 use std::time::Duration;
 
 use broker_core::types::ConnectionId;
-use tokio::io::{AsyncRead as _, ReadBuf};
+use mio::Token;
 use tokio::task::JoinHandle;
 
 use super::outside_topics::Questions;
@@ -28,6 +28,17 @@ pub(super) enum Phase {
     Gone,
 }
 
+/// What a socket may have to read. The poller reports only changes, so this remembers them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Input {
+    /// Nothing, until the next event.
+    Nothing,
+    /// Bytes. A short read takes all of them.
+    Bytes,
+    /// The client has closed, perhaps behind some bytes. No event follows.
+    Closed,
+}
+
 /// A client's socket and what the worker must remember of it.
 pub(super) struct Socket {
     pub(super) connection: ConnectionId,
@@ -36,10 +47,11 @@ pub(super) struct Socket {
     phase: Cell<Phase>,
     /// The engine wants no bytes from it now.
     is_paused: Cell<bool>,
-    /// A task waits until the socket takes bytes again.
-    awaits_room: Cell<bool>,
-    /// That task, to be woken when the socket is forgotten.
-    room_waiter: Cell<Option<Waker>>,
+    input: Cell<Input>,
+    /// The client has ended or broken TLS or WebSocket, whether or not it closes the socket.
+    has_ended: Cell<bool>,
+    /// Output waits until the poller says that the socket takes bytes again.
+    pub(super) awaits_room: Cell<bool>,
     pub(super) place: ConnectionPermit,
     exchange: Cell<Option<Box<Exchange>>>,
     /// The certificate of a source of identity, from the handshake until CONNECT.
@@ -52,8 +64,6 @@ pub(super) struct Socket {
     pub(super) bytes_in: Cell<u64>,
     /// Bytes of MQTT packets to the client.
     pub(super) bytes_out: Cell<u64>,
-    /// Has the socket read.
-    waker: Waker,
     _slot: ConnectionSlot,
 }
 
@@ -76,7 +86,7 @@ impl Scratch {
 
 /// What a read has brought.
 pub(super) enum ReadProgress {
-    /// All that was there; the waker is woken when there is more.
+    /// All that was there.
     Drained,
     /// As much as the buffer holds: there may be more right now.
     Filled,
@@ -89,7 +99,6 @@ impl Socket {
         connection: ConnectionId,
         listener: ListenerId,
         transport: Transport,
-        waker: Waker,
         slot: ConnectionSlot,
         place: ConnectionPermit,
     ) -> Self {
@@ -100,7 +109,8 @@ impl Socket {
             phase: Cell::new(Phase::Open),
             is_paused: Cell::new(false),
             awaits_room: Cell::new(false),
-            room_waiter: Cell::new(None),
+            input: Cell::new(Input::Nothing),
+            has_ended: Cell::new(false),
             place,
             exchange: Cell::new(None),
             certificate: Cell::new(None),
@@ -108,7 +118,6 @@ impl Socket {
             questions: RefCell::new(None),
             bytes_in: Cell::new(0),
             bytes_out: Cell::new(0),
-            waker,
             _slot: slot,
         }
     }
@@ -116,7 +125,7 @@ impl Socket {
     /// Where the client is: as the proxy in front said, or as the system says. `None` for a program
     /// of this machine, and where the client is gone.
     pub(super) fn address(&self) -> Option<SocketAddr> {
-        self.place.proxied().or_else(|| self.transport.borrow().address())
+        self.place.proxied().or_else(|| self.transport.borrow().wire.address())
     }
 
     pub(super) fn transport(&self) -> Ref<'_, Transport> {
@@ -134,22 +143,19 @@ impl Socket {
     /// Has the kernel give up, before long, on what the client does not read: it would offer what it
     /// holds for as long as the client's side answers, also when the socket is closed.
     pub(super) fn limit_unread(&self) {
-        self.transport.borrow().give_up_after(UNREAD_TIMEOUT);
+        self.transport.borrow().wire.give_up_after(UNREAD_TIMEOUT);
     }
 
-    /// The engine has forgotten it: whoever waits for the client to read gives up.
+    /// The engine has forgotten it, so nothing waits for the client to read any more.
     pub(super) fn let_go(&self) {
         self.phase.set(Phase::Gone);
         if let Some(login) = self.login.take() {
             login.abort();
         }
-        if self.awaits_room() {
+        if self.awaits_room.take() {
             self.limit_unread();
         }
         self.place.waits_for_client();
-        if let Some(waiter) = self.room_waiter.take() {
-            waiter.wake();
-        }
     }
 
     /// Keeps an exchange, or none; gives the one before.
@@ -168,66 +174,59 @@ impl Socket {
     /// Lets reading go on.
     pub(super) fn resume(&self) {
         self.is_paused.set(false);
-        self.wake_reader();
     }
 
-    /// What has the socket read when it is woken.
-    pub(super) fn waker(&self) -> &Waker {
-        &self.waker
+    /// Its name in the poller's events and the reader's queue.
+    pub(super) const fn token(&self) -> Token {
+        Token(self.connection.0 as usize)
     }
 
-    /// Has the socket read, after those that were woken before.
-    pub(super) fn wake_reader(&self) {
-        self.waker.wake_by_ref();
+    /// What the poller watches; `None` for a client in memory.
+    pub(super) fn descriptor(&self) -> Option<RawFd> {
+        self.transport.borrow().wire.descriptor()
     }
 
-    /// Notes that a task waits for room; `false` when one does already.
-    pub(super) fn start_awaiting_room(&self) -> bool {
-        !self.awaits_room.replace(true)
+    /// Takes an event in, and says whether it is news for the reader.
+    pub(super) fn note_input(&self, input: Input) -> bool {
+        self.input.replace(self.input.get().max(input)) < input
     }
 
-    pub(super) fn stop_awaiting_room(&self) {
-        self.awaits_room.set(false);
-        self.room_waiter.set(None);
-    }
-
-    pub(super) fn awaits_room(&self) -> bool {
-        self.awaits_room.get()
-    }
-
-    /// Reads once and hands what came to `take`, in one or more pieces. Registers the waker when
-    /// there is nothing.
-    pub(super) fn poll_read(
+    /// Reads once and hands what came to `take`, in one or more pieces. A socket that is gone discards it.
+    /// After `None` the poller, or the waker of a client in memory, tells of new input.
+    pub(super) fn read(
         &self,
-        context: &mut Context<'_>,
         scratch: &mut Scratch,
+        waker: impl FnOnce() -> Waker,
         take: impl FnMut(&[u8]),
-    ) -> Poll<ReadProgress> {
+    ) -> Option<ReadProgress> {
+        if self.has_ended.get() {
+            return Some(ReadProgress::Ended);
+        }
+        if self.input.get() == Input::Nothing && self.descriptor().is_some() {
+            return None;
+        }
         let mut transport = self.transport.borrow_mut();
-        let mut buffer = ReadBuf::new(&mut scratch.raw);
-        let read = Pin::new(transport.stream_mut()).poll_read(context, &mut buffer);
-        if ready!(read).is_err() || buffer.filled().is_empty() {
-            return Poll::Ready(ReadProgress::Ended);
-        }
-        let is_full = buffer.remaining() == 0;
-        let side = transport.read(buffer.filled_mut(), take);
-        if !matches!(side, Ok(Side::Open)) {
-            return Poll::Ready(ReadProgress::Ended);
-        }
-        Poll::Ready(if is_full { ReadProgress::Filled } else { ReadProgress::Drained })
-    }
-
-    /// Reads and forgets; ready when the client has closed its side.
-    pub(super) fn poll_discard(&self, context: &mut Context<'_>) -> Poll<()> {
-        let mut sink = [0; 4096];
-        loop {
-            let mut buffer = ReadBuf::new(&mut sink);
-            let mut transport = self.transport.borrow_mut();
-            let read = Pin::new(transport.stream_mut()).poll_read(context, &mut buffer);
-            if ready!(read).is_err() || buffer.filled().is_empty() {
-                return Poll::Ready(());
+        let count = match transport.wire.try_read(&mut scratch.raw, waker) {
+            Ok(count @ 1..) => count,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                self.input.set(Input::Nothing);
+                return None;
             }
+            Ok(0) | Err(_) => return Some(ReadProgress::Ended),
+        };
+        if self.phase() != Phase::Gone
+            && !matches!(transport.read(&mut scratch.raw[..count], take), Ok(Side::Open))
+        {
+            self.has_ended.set(true);
+            return Some(ReadProgress::Ended);
         }
+        if count == RAW_BYTES {
+            return Some(ReadProgress::Filled);
+        }
+        if self.input.get() == Input::Bytes {
+            self.input.set(Input::Nothing);
+        }
+        Some(ReadProgress::Drained)
     }
 
     /// Writes from `bytes` what goes without waiting; the number that needs not be given again.
@@ -249,15 +248,6 @@ impl Socket {
     /// `WouldBlock` when some are left; anything else means that the socket is broken.
     pub(super) fn flush_pending(&self) -> io::Result<()> {
         self.transport.borrow_mut().flush()
-    }
-
-    /// Ready when the socket takes bytes again, is broken, or is forgotten.
-    pub(super) fn poll_room(&self, context: &mut Context<'_>) -> Poll<()> {
-        if self.phase() == Phase::Gone {
-            return Poll::Ready(());
-        }
-        self.room_waiter.set(Some(context.waker().clone()));
-        self.transport.borrow().poll_room(context)
     }
 
     /// Tells the client that no more bytes come.

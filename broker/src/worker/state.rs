@@ -8,13 +8,16 @@ use std::task::{Context, Waker};
 use broker_core::engine::Engine;
 use broker_core::interest::Destination;
 use broker_core::types::{ConnectionId, Millis};
+use mio::Token;
 
 use super::WorkerShared;
 use super::authentication::Proofs;
 use super::drain::Pace;
 use super::enforce::Enforcing;
 use super::extension_login::ExtensionLogins;
+use super::linger::Lingering;
 use super::outbox::Outbox;
+use super::poller::Poller;
 use super::readers::Woken;
 use super::revoked::Sweep;
 use super::signal::Signal;
@@ -48,8 +51,8 @@ pub(super) struct Worker {
     pub(super) is_stopping: Cell<bool>,
     /// Set when a task has failed: the thread ends.
     pub(super) failure: Failure,
-    /// Sockets that the engine has forgotten and that wait for their clients to close.
-    pub(super) lingering: Cell<usize>,
+    pub(super) poller: Poller,
+    pub(super) lingering: Lingering,
     /// Sockets to be read.
     pub(super) woken: Arc<Woken>,
     sockets: RefCell<Sockets>,
@@ -75,7 +78,12 @@ fn slot_of(connection: ConnectionId) -> usize {
 }
 
 impl Worker {
-    pub(super) fn new(shared: WorkerShared, handle: WorkerHandle, engine: Engine) -> Self {
+    pub(super) fn new(
+        shared: WorkerShared,
+        handle: WorkerHandle,
+        engine: Engine,
+        poller: Poller,
+    ) -> Self {
         let workers = shared
             .workers
             .iter()
@@ -98,7 +106,8 @@ impl Worker {
             sweep: Sweep::default(),
             is_stopping: Cell::new(false),
             failure: Failure::default(),
-            lingering: Cell::new(0),
+            poller,
+            lingering: Lingering::default(),
             woken: Arc::default(),
             sockets: RefCell::default(),
             held_back: RefCell::default(),
@@ -154,6 +163,12 @@ impl Worker {
         (socket.connection == connection).then(|| Rc::clone(socket))
     }
 
+    /// The socket that an event names. It may be a lingering one.
+    pub(super) fn watched(&self, token: Token) -> Option<Rc<Socket>> {
+        let socket = self.socket_at(slot_of(ConnectionId(token.0 as u64)));
+        socket.filter(|socket| socket.token() == token).or_else(|| self.lingering.get(token))
+    }
+
     /// The number of places for sockets. It never falls.
     pub(super) fn slot_count(&self) -> usize {
         self.sockets.borrow().slots.len()
@@ -198,7 +213,7 @@ impl Worker {
 
     /// Sockets that are not closed yet, handshakes aside.
     pub(super) fn socket_count(&self) -> usize {
-        self.sockets.borrow().count + self.lingering.get()
+        self.sockets.borrow().count + self.lingering.count()
     }
 
     // ---- outboxes ----

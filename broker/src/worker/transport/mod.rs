@@ -7,11 +7,9 @@ mod stream;
 mod tls;
 mod tls_handshake;
 mod websocket;
+mod wire;
 
 use std::io;
-use std::net::SocketAddr;
-use std::task::{Context, Poll};
-use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
 
@@ -19,6 +17,13 @@ pub(super) use stream::Stream;
 pub(super) use tls::Tls;
 pub(super) use tls_handshake::TlsStream;
 pub(super) use websocket::WebSocket;
+pub(super) use wire::Wire;
+
+/// A socket that takes bytes.
+trait Sink {
+    /// Writes what goes without waiting.
+    fn try_write(&self, bytes: &[u8]) -> io::Result<usize>;
+}
 
 /// Whether the client may still send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,32 +35,23 @@ pub(super) enum Side {
 
 /// The layers between a client's socket and the engine.
 pub(super) struct Transport {
-    stream: Stream,
+    pub(super) wire: Wire,
     tls: Option<Box<Tls>>,
     websocket: Option<Box<WebSocket>>,
 }
 
 impl Transport {
     pub(super) fn new(
-        stream: Stream,
+        wire: Wire,
         tls: Option<Box<Tls>>,
         websocket: Option<Box<WebSocket>>,
     ) -> Self {
-        Self { stream, tls, websocket }
-    }
-
-    /// Where the client is, as the system says.
-    pub(super) fn address(&self) -> Option<SocketAddr> {
-        self.stream.address()
+        Self { wire, tls, websocket }
     }
 
     /// The certificates that the client showed, in this handshake or in the one that it resumed.
     pub(super) fn client_chain(&self) -> &[CertificateDer<'static>] {
         self.tls.as_ref().and_then(|tls| tls.state().peer_certificates()).unwrap_or_default()
-    }
-
-    pub(super) fn stream_mut(&mut self) -> &mut Stream {
-        &mut self.stream
     }
 
     /// Takes bytes as the socket gave them and hands out the client's, in one or more pieces.
@@ -109,8 +105,8 @@ impl Transport {
     /// `WouldBlock` when nothing could be taken; anything else means that the socket is broken.
     pub(super) fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match (&mut self.tls, &mut self.websocket) {
-            (None, None) => return self.stream.try_write(bytes),
-            (Some(tls), None) => return tls.write(&self.stream, bytes),
+            (None, None) => return self.wire.try_write(bytes),
+            (Some(tls), None) => return tls.write(&self.wire, bytes),
             (_, Some(_)) => self.flush()?,
         }
         let Some(websocket) = &mut self.websocket else { return Ok(0) };
@@ -136,26 +132,16 @@ impl Transport {
         if let Some(websocket) = &mut self.websocket {
             while !websocket.pending().is_empty() {
                 let written = match &mut self.tls {
-                    None => self.stream.try_write(websocket.pending())?,
-                    Some(tls) => tls.write(&self.stream, websocket.pending())?,
+                    None => self.wire.try_write(websocket.pending())?,
+                    Some(tls) => tls.write(&self.wire, websocket.pending())?,
                 };
                 websocket.sent(written);
             }
         }
         match &mut self.tls {
             None => Ok(()),
-            Some(tls) => tls.flush(&self.stream),
+            Some(tls) => tls.flush(&self.wire),
         }
-    }
-
-    /// Ready when the socket takes bytes again or is broken.
-    pub(super) fn poll_room(&self, context: &mut Context<'_>) -> Poll<()> {
-        self.stream.poll_write_ready(context)
-    }
-
-    /// Has the kernel drop what the client has not taken when it takes nothing for so long.
-    pub(super) fn give_up_after(&self, timeout: Duration) {
-        self.stream.give_up_after(timeout);
     }
 
     /// Tells the client, in every layer, that no more bytes come. What finds no room is not told:
@@ -166,8 +152,8 @@ impl Transport {
             let _ = self.flush();
         }
         if let Some(tls) = &mut self.tls {
-            tls.close(&self.stream);
+            tls.close(&self.wire);
         }
-        let _ = self.stream.shut_down();
+        self.wire.shut_down();
     }
 }

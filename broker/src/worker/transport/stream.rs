@@ -1,15 +1,15 @@
-//! A client's stream socket, TCP or Unix, read and written without waiting. IO.
+//! A client's socket, TCP or Unix, during its handshakes. The runtime watches it. IO.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
+use super::Sink;
 use broker_cluster::threads::{ClientSocket, MemorySocket};
 
 /// A stream socket.
@@ -38,18 +38,6 @@ impl Stream {
         match self {
             Self::Tcp(tcp) => tcp.peer_addr().ok(),
             Self::Unix(_) | Self::Memory(_) => None,
-        }
-    }
-
-    /// Writes what goes without waiting.
-    pub(super) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(tcp) => tcp.try_write(bytes),
-            Self::Unix(unix) => unix.try_write(bytes),
-            Self::Memory(client) => {
-                client.write(bytes);
-                Ok(bytes.len())
-            }
         }
     }
 
@@ -84,16 +72,6 @@ impl Stream {
         std::future::pending().await
     }
 
-    /// Has the kernel drop what the client has not taken when it takes nothing for so long. A Unix
-    /// socket drops it with the close.
-    pub(super) fn give_up_after(&self, timeout: Duration) {
-        if let Self::Tcp(tcp) = self
-            && let Err(error) = SockRef::from(tcp).set_tcp_user_timeout(Some(timeout))
-        {
-            tracing::debug!(%error, "the kernel's own timeout stays");
-        }
-    }
-
     /// Tells the client that no more bytes come. Fails only where it is gone already.
     pub(super) fn shut_down(&self) -> io::Result<()> {
         match self {
@@ -102,6 +80,19 @@ impl Stream {
             Self::Memory(client) => {
                 client.shut_down();
                 Ok(())
+            }
+        }
+    }
+}
+
+impl Sink for Stream {
+    fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Tcp(tcp) => tcp.try_write(bytes),
+            Self::Unix(unix) => unix.try_write(bytes),
+            Self::Memory(client) => {
+                client.write(bytes);
+                Ok(bytes.len())
             }
         }
     }

@@ -12,8 +12,7 @@ use rustls::unbuffered::{
 };
 use rustls::{CommonState, ServerConfig};
 
-use super::Side;
-use super::stream::Stream;
+use super::{Side, Sink};
 
 /// The most bytes that wait for the rest of their record or handshake message. The buffered API has
 /// the same limit.
@@ -165,7 +164,7 @@ impl Tls {
     ///
     /// # Errors
     /// `WouldBlock` when nothing could be taken; anything else means that the socket is broken.
-    pub(super) fn write(&mut self, stream: &Stream, bytes: &[u8]) -> io::Result<usize> {
+    pub(super) fn write(&mut self, stream: &impl Sink, bytes: &[u8]) -> io::Result<usize> {
         self.flush(stream)?;
         let taken = &bytes[..bytes.len().min(WRITE_BYTES_MAX)];
         self.seal(taken.len(), |traffic, out| traffic.encrypt(taken, out))?;
@@ -181,7 +180,7 @@ impl Tls {
     }
 
     /// Writes records until none is left or the socket takes no more.
-    pub(super) fn flush(&mut self, stream: &Stream) -> io::Result<()> {
+    pub(super) fn flush(&mut self, stream: &impl Sink) -> io::Result<()> {
         while self.has_unsent() {
             let written = stream.try_write(&self.unsent)?;
             self.unsent.drain(..written);
@@ -191,7 +190,7 @@ impl Tls {
     }
 
     /// Sends `close_notify`, if the socket has room for it.
-    pub(super) fn close(&mut self, stream: &Stream) {
+    pub(super) fn close(&mut self, stream: &impl Sink) {
         let _ = self.seal(0, |traffic, out| traffic.queue_close_notify(out));
         let _ = self.flush(stream);
     }

@@ -100,3 +100,11 @@ fn both_sides_end_a_connection_with_close_notify() {
     assert_eq!(other.message().1, b"last");
     second.until_closed();
 }
+
+#[test]
+fn a_handshake_in_very_small_records_succeeds() {
+    let node = Node::start(Options::default());
+    let mut config = (*node.pki.device()).clone();
+    config.max_fragment_size = Some(32);
+    Client::secure(node.secure, &config.into()).log_in("c").subscribe("t", 0);
+}

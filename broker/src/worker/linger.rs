@@ -1,0 +1,66 @@
+//! Sockets that the engine has forgotten, and that wait for their clients to close.
+//!
+//! They are still read, so that the client gets what was written last: closing a socket with unread bytes
+//! makes the kernel throw away what it has not sent.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use mio::Token;
+use tokio::time::Instant;
+
+use super::signal::Signal;
+use super::socket::Socket;
+use super::state::Worker;
+
+/// How long a client has to take its last bytes, and then to close.
+pub(super) const LINGER: Duration = Duration::from_millis(1_000);
+
+/// Each keeps its place among the broker's connections, which bounds them.
+#[derive(Default)]
+pub(super) struct Lingering {
+    sockets: RefCell<BTreeMap<Token, Rc<Socket>>>,
+    /// In order, for all that began to linger within the last [`LINGER`].
+    deadlines: RefCell<VecDeque<(Instant, Token)>>,
+    added: Signal,
+}
+
+impl Lingering {
+    pub(super) fn add(&self, socket: &Rc<Socket>) {
+        self.sockets.borrow_mut().insert(socket.token(), Rc::clone(socket));
+        self.deadlines.borrow_mut().push_back((Instant::now() + LINGER, socket.token()));
+        self.added.set();
+    }
+
+    pub(super) fn get(&self, token: Token) -> Option<Rc<Socket>> {
+        self.sockets.borrow().get(&token).cloned()
+    }
+
+    pub(super) fn remove(&self, token: Token) -> Option<Rc<Socket>> {
+        self.sockets.borrow_mut().remove(&token)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.sockets.borrow().len()
+    }
+}
+
+/// Closes the sockets whose time is up, for as long as it is polled.
+pub(super) async fn run(worker: Rc<Worker>) {
+    let lingering = &worker.lingering;
+    loop {
+        let next = lingering.deadlines.borrow_mut().pop_front();
+        let Some((deadline, token)) = next else {
+            lingering.added.wait().await;
+            continue;
+        };
+        if lingering.get(token).is_some() {
+            tokio::time::sleep_until(deadline).await;
+        }
+        if let Some(socket) = lingering.remove(token) {
+            socket.limit_unread();
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Watches the sockets of a worker's connections, in an epoll of their own. IO.
+//!
+//! The runtime keeps 256 bytes and a waker for each socket that it watches. So it watches only this epoll,
+//! whose events name their connection. Closing a socket ends its watch.
+
+use std::cell::RefCell;
+use std::io;
+use std::os::fd::{AsFd as _, RawFd};
+use std::rc::Rc;
+use std::time::Duration;
+
+use mio::event::Event;
+use mio::unix::SourceFd;
+use mio::{Events, Interest, Poll, Token};
+use tokio::net::unix::pipe;
+
+use super::socket::Input;
+use super::state::Worker;
+
+/// Events taken at a time, before the worker's other tasks get their turn.
+const EVENTS_MAX: usize = 1_024;
+
+/// An edge-triggered epoll.
+pub(super) struct Poller {
+    poll: RefCell<Poll>,
+    /// The same epoll. This type is the runtime's only safe way to watch any descriptor.
+    watched: pipe::Receiver,
+}
+
+impl Poller {
+    pub(super) fn new() -> io::Result<Self> {
+        let poll = Poll::new()?;
+        let copy = poll.registry().as_fd().try_clone_to_owned()?;
+        Ok(Self { poll: poll.into(), watched: pipe::Receiver::from_owned_fd_unchecked(copy)? })
+    }
+
+    /// Reports a socket's input, including what is there already.
+    pub(super) fn watch(&self, socket: RawFd, token: Token) -> io::Result<()> {
+        self.poll.borrow().registry().register(&mut SourceFd(&socket), token, Interest::READABLE)
+    }
+
+    /// Also reports when a watched socket takes bytes again.
+    pub(super) fn watch_room(&self, socket: RawFd, token: Token) -> io::Result<()> {
+        let both = Interest::READABLE | Interest::WRITABLE;
+        self.poll.borrow().registry().reregister(&mut SourceFd(&socket), token, both)
+    }
+
+    /// Waits for events. Says whether more may be there.
+    async fn next(&self, events: &mut Events) -> io::Result<bool> {
+        self.watched.readable().await?;
+        events.clear();
+        let taken = self.watched.try_io(|| {
+            self.poll.borrow_mut().poll(events, Some(Duration::ZERO))?;
+            match events.iter().count() {
+                ..EVENTS_MAX => Err(io::ErrorKind::WouldBlock.into()),
+                _ => Ok(()),
+            }
+        });
+        match taken {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => Err(error),
+            _ => Ok(true),
+        }
+    }
+}
+
+/// Passes events on, also while reading is held back. Ends if the epoll fails.
+pub(super) async fn run(worker: Rc<Worker>) {
+    let mut events = Events::with_capacity(EVENTS_MAX);
+    loop {
+        let has_more = match worker.poller.next(&mut events).await {
+            Ok(has_more) => has_more,
+            Err(error) => return tracing::error!(%error, "sockets can't be watched"),
+        };
+        events.iter().for_each(|event| take(&worker, event));
+        if has_more {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+fn take(worker: &Rc<Worker>, event: &Event) {
+    let Some(socket) = worker.watched(event.token()) else { return };
+    let is_closed = event.is_read_closed() || event.is_error();
+    if (is_closed || event.is_readable())
+        && socket.note_input(if is_closed { Input::Closed } else { Input::Bytes })
+    {
+        worker.woken.push(event.token());
+    }
+    if (event.is_writable() || event.is_write_closed()) && socket.awaits_room.take() {
+        worker.write(&socket);
+        worker.flush.set();
+    }
+}

@@ -1,0 +1,105 @@
+//! A client's socket after its handshakes. The worker's poller watches it, and the runtime doesn't. IO.
+
+use std::io;
+use std::net::{Shutdown, SocketAddr};
+use std::os::fd::{AsRawFd as _, RawFd};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use tokio::io::ReadBuf;
+
+use super::{Sink, Stream};
+use broker_cluster::threads::{ClientSocket, MemorySocket};
+
+/// A stream socket that never waits.
+pub(in crate::worker) enum Wire {
+    /// TCP or Unix.
+    Kernel(socket2::Socket),
+    Memory(Box<dyn MemorySocket>),
+}
+
+impl From<ClientSocket> for Wire {
+    fn from(socket: ClientSocket) -> Self {
+        match socket {
+            ClientSocket::Tcp(tcp) => Self::Kernel(tcp.into()),
+            ClientSocket::Unix(unix) => Self::Kernel(unix.into()),
+            ClientSocket::Memory(client) => Self::Memory(client),
+        }
+    }
+}
+
+impl TryFrom<Stream> for Wire {
+    type Error = io::Error;
+
+    /// Ends the runtime's watch.
+    fn try_from(stream: Stream) -> io::Result<Self> {
+        Ok(match stream {
+            Stream::Tcp(tcp) => Self::Kernel(tcp.into_std()?.into()),
+            Stream::Unix(unix) => Self::Kernel(unix.into_std()?.into()),
+            Stream::Memory(client) => Self::Memory(client),
+        })
+    }
+}
+
+impl Sink for Wire {
+    fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            // A Rust program ignores SIGPIPE.
+            Self::Kernel(socket) => socket.send(bytes),
+            Self::Memory(client) => {
+                client.write(bytes);
+                Ok(bytes.len())
+            }
+        }
+    }
+}
+
+impl Wire {
+    const fn kernel(&self) -> Option<&socket2::Socket> {
+        if let Self::Kernel(socket) = self { Some(socket) } else { None }
+    }
+
+    /// What the poller watches; `None` for a client in memory.
+    pub(in crate::worker) fn descriptor(&self) -> Option<RawFd> {
+        Some(self.kernel()?.as_raw_fd())
+    }
+
+    /// Where the other side is; `None` of a Unix socket, and where it is gone.
+    pub(in crate::worker) fn address(&self) -> Option<SocketAddr> {
+        self.kernel()?.peer_addr().ok()?.as_socket()
+    }
+
+    /// Reads what is there. Only a client in memory needs a waker.
+    pub(in crate::worker) fn try_read(
+        &self,
+        buffer: &mut [u8],
+        waker: impl FnOnce() -> Waker,
+    ) -> io::Result<usize> {
+        match self {
+            Self::Kernel(socket) => io::Read::read(&mut { socket }, buffer),
+            Self::Memory(client) => {
+                let mut buffer = ReadBuf::new(buffer);
+                match client.poll_read(&mut Context::from_waker(&waker()), &mut buffer) {
+                    Poll::Ready(()) => Ok(buffer.filled().len()),
+                    Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
+                }
+            }
+        }
+    }
+
+    /// Has the kernel drop what the client has not taken when it takes nothing for so long. A Unix
+    /// socket refuses that, and drops it with the close.
+    pub(in crate::worker) fn give_up_after(&self, timeout: Duration) {
+        if let Some(Err(error)) = self.kernel().map(|it| it.set_tcp_user_timeout(Some(timeout))) {
+            tracing::debug!(%error, "the kernel's own timeout stays");
+        }
+    }
+
+    /// Tells the client that no more bytes come, unless it is gone.
+    pub(super) fn shut_down(&self) {
+        match self {
+            Self::Kernel(socket) => drop(socket.shutdown(Shutdown::Write)),
+            Self::Memory(client) => client.shut_down(),
+        }
+    }
+}
