@@ -3,9 +3,13 @@
 //! Filters without a wildcard are found by one look-up of the whole topic. The others form a tree
 //! over levels, walked without allocation; `+` and `#` are direct links, everything else goes
 //! through one hash index of the whole tree.
+//!
+//! The last levels of a filter that no other filter shares are a *tail*: they stand in one node. So
+//! `fleet/ID/commands/+` costs one node for each device.
 
 use std::ops::ControlFlow;
 
+use super::filter_node::{Node, Nodes, Values};
 use super::level_index::{LevelIndex, NO_NODE, NodeIndex};
 use super::level_text::LevelText;
 
@@ -15,6 +19,8 @@ const LITERALS: NodeIndex = 0;
 const ROOT: NodeIndex = 1;
 /// Nodes put aside for a later turn before the walk starts to recurse.
 const PENDING_MAX: usize = 8;
+/// The longest text of a node with a tail. Splitting a tail copies it once for each level.
+const TAIL_BYTES_MAX: usize = 128;
 
 /// A multimap from Topic Filters (without `$share/`) to values.
 ///
@@ -22,94 +28,12 @@ const PENDING_MAX: usize = 8;
 /// the values. Spec: MQTT 5.0 section 4.7.
 #[derive(Debug, Clone)]
 pub struct FilterTrie<V> {
-    nodes: Vec<Node<V>>,
+    nodes: Nodes<V>,
     index: LevelIndex,
     /// First of the freed nodes, which are linked through `parent`.
     free: NodeIndex,
     filters: usize,
     values: usize,
-}
-
-#[derive(Debug, Clone)]
-struct Node<V> {
-    parent: NodeIndex,
-    /// The child for `+`.
-    plus: NodeIndex,
-    /// The child for `#`.
-    multi: NodeIndex,
-    /// Children of other names.
-    children: u32,
-    level: LevelText,
-    values: Values<V>,
-}
-
-#[derive(Debug, Clone)]
-enum Values<V> {
-    None,
-    One(V),
-    Many(Vec<V>),
-}
-
-impl<V> Values<V> {
-    #[inline]
-    fn as_slice(&self) -> &[V] {
-        match self {
-            Self::None => &[],
-            Self::One(value) => std::slice::from_ref(value),
-            Self::Many(values) => values,
-        }
-    }
-
-    fn as_mut_slice(&mut self) -> &mut [V] {
-        match self {
-            Self::None => &mut [],
-            Self::One(value) => std::slice::from_mut(value),
-            Self::Many(values) => values,
-        }
-    }
-
-    fn push(&mut self, value: V) {
-        *self = match std::mem::replace(self, Self::None) {
-            Self::None => Self::One(value),
-            Self::One(first) => Self::Many(vec![first, value]),
-            Self::Many(mut values) => {
-                values.push(value);
-                Self::Many(values)
-            }
-        };
-    }
-
-    /// Takes one out; the last one takes its place.
-    fn swap_remove(&mut self, at: usize) -> Option<V> {
-        let (removed, rest) = match std::mem::replace(self, Self::None) {
-            Self::One(value) if at == 0 => (Some(value), Self::None),
-            Self::Many(mut values) if at < values.len() => {
-                let removed = values.swap_remove(at);
-                let rest = match values.len() {
-                    1 => values.pop().map_or(Self::None, Self::One),
-                    _ => Self::Many(values),
-                };
-                (Some(removed), rest)
-            }
-            other => (None, other),
-        };
-        *self = rest;
-        removed
-    }
-}
-
-impl<V> Node<V> {
-    const fn new(parent: NodeIndex, level: LevelText) -> Self {
-        let (plus, multi, children) = (NO_NODE, NO_NODE, 0);
-        Self { parent, plus, multi, children, level, values: Values::None }
-    }
-
-    fn is_needless(&self) -> bool {
-        self.children == 0
-            && self.plus == NO_NODE
-            && self.multi == NO_NODE
-            && self.values.as_slice().is_empty()
-    }
 }
 
 impl<V> Default for FilterTrie<V> {
@@ -128,8 +52,8 @@ impl<V> FilterTrie<V> {
     /// An empty trie; an unpredictable seed keeps clients from choosing levels that collide.
     #[must_use]
     pub fn with_seed(seed: u64) -> Self {
-        let nodes =
-            vec![Node::new(NO_NODE, LevelText::EMPTY), Node::new(NO_NODE, LevelText::EMPTY)];
+        let root = || Node::new(NO_NODE, LevelText::EMPTY);
+        let nodes = Nodes::new(vec![root(), root()]);
         Self { nodes, index: LevelIndex::new(seed), free: NO_NODE, filters: 0, values: 0 }
     }
 
@@ -152,17 +76,17 @@ impl<V> FilterTrie<V> {
     }
 
     #[cfg(test)]
-    pub(super) const fn node_count(&self) -> usize {
-        self.nodes.len()
+    pub(super) fn node_count(&self) -> usize {
+        self.nodes.iter().count()
     }
 
     /// The first value of a valid filter, which is made if there is none.
     pub fn get_or_insert_with(&mut self, filter: &str, new: impl FnOnce() -> V) -> &mut V {
         let node = self.find_or_create(filter);
-        if matches!(self.nodes[node as usize].values, Values::None) {
+        if matches!(self.nodes[node].values, Values::None) {
             self.insert_at(node, new());
         }
-        &mut self.nodes[node as usize].values.as_mut_slice()[0]
+        &mut self.nodes[node].values.as_mut_slice()[0]
     }
 
     /// Adds a value under a valid filter; equal values are kept apart.
@@ -172,7 +96,7 @@ impl<V> FilterTrie<V> {
     }
 
     fn insert_at(&mut self, node: NodeIndex, value: V) {
-        let values = &mut self.nodes[node as usize].values;
+        let values = &mut self.nodes[node].values;
         if matches!(values, Values::None) {
             self.filters += 1;
         }
@@ -183,13 +107,13 @@ impl<V> FilterTrie<V> {
     /// The values of exactly this filter, in no particular order once one was removed.
     #[must_use]
     pub fn get(&self, filter: &str) -> &[V] {
-        self.find(filter).map_or(&[], |node| self.nodes[node as usize].values.as_slice())
+        self.find(filter).map_or(&[], |node| self.nodes[node].values.as_slice())
     }
 
     /// As [`Self::get`], to change values in place.
     pub fn get_mut(&mut self, filter: &str) -> &mut [V] {
         match self.find(filter) {
-            Some(node) => self.nodes[node as usize].values.as_mut_slice(),
+            Some(node) => self.nodes[node].values.as_mut_slice(),
             None => &mut [],
         }
     }
@@ -197,7 +121,7 @@ impl<V> FilterTrie<V> {
     /// Takes out the first value of exactly this filter for which `is_wanted` holds.
     pub fn remove(&mut self, filter: &str, is_wanted: impl FnMut(&V) -> bool) -> Option<V> {
         let node = self.find(filter)?;
-        let values = &mut self.nodes[node as usize].values;
+        let values = &mut self.nodes[node].values;
         let at = values.as_slice().iter().position(is_wanted)?;
         let removed = values.swap_remove(at)?;
         self.values -= 1;
@@ -210,7 +134,7 @@ impl<V> FilterTrie<V> {
 
     /// Calls `visit` with every value whose filter matches the topic.
     #[inline]
-    pub fn for_each_match(&self, topic: &str, mut visit: impl FnMut(&V)) {
+    pub fn for_each_match<'a>(&'a self, topic: &str, mut visit: impl FnMut(&'a V)) {
         let _ = self.try_for_each_match(topic, |value| {
             visit(value);
             ControlFlow::<()>::Continue(())
@@ -218,17 +142,17 @@ impl<V> FilterTrie<V> {
     }
 
     /// As [`Self::for_each_match`], until `visit` breaks.
-    pub fn try_for_each_match<B>(
-        &self,
+    pub fn try_for_each_match<'a, B>(
+        &'a self,
         topic: &str,
-        mut visit: impl FnMut(&V) -> ControlFlow<B>,
+        mut visit: impl FnMut(&'a V) -> ControlFlow<B>,
     ) -> ControlFlow<B> {
-        if self.nodes[LITERALS as usize].children > 0
-            && let Some(node) = self.child(LITERALS, topic.as_bytes())
+        if self.nodes[LITERALS].children > 0
+            && let Some(node) = self.literal(topic)
         {
             self.visit_values(node, &mut visit)?;
         }
-        let root = &self.nodes[ROOT as usize];
+        let root = &self.nodes[ROOT];
         // [MQTT-4.7.2-1]: a leading wildcard does not match a topic that starts with `$`.
         if !topic.starts_with('$') {
             self.visit_values(root.multi, &mut visit)?;
@@ -241,7 +165,7 @@ impl<V> FilterTrie<V> {
             return ControlFlow::Continue(());
         }
         let (level, rest) = first_level(topic.as_bytes());
-        match self.child(ROOT, level) {
+        match self.descend(ROOT, level, rest, &mut visit)? {
             Some(child) => self.walk(child, rest, &mut visit),
             None => ControlFlow::Continue(()),
         }
@@ -250,7 +174,7 @@ impl<V> FilterTrie<V> {
     /// Calls `visit` with every filter and value, in no particular order.
     pub fn for_each(&self, mut visit: impl FnMut(&str, &V)) {
         let mut path = String::new();
-        for node in &self.nodes {
+        for node in self.nodes.iter() {
             if !node.values.as_slice().is_empty() {
                 self.write_path(node, &mut path);
                 node.values.as_slice().iter().for_each(|value| visit(&path, value));
@@ -260,23 +184,23 @@ impl<V> FilterTrie<V> {
 
     /// Visits a node that stands for all levels before `rest`, and everything below it; `rest` is
     /// `None` at the end of the topic.
-    fn walk<B>(
-        &self,
+    fn walk<'a, B>(
+        &'a self,
         node: NodeIndex,
         rest: Option<&[u8]>,
-        visit: &mut impl FnMut(&V) -> ControlFlow<B>,
+        visit: &mut impl FnMut(&'a V) -> ControlFlow<B>,
     ) -> ControlFlow<B> {
         let mut pending = [(NO_NODE, None); PENDING_MAX];
         let mut pending_len = 0;
         let (mut at, mut rest) = (node, rest);
         loop {
-            let node = &self.nodes[at as usize];
+            let node = &self.nodes[at];
             self.visit_values(node.multi, visit)?;
             let mut next = None;
             if let Some(bytes) = rest {
                 let (level, below) = first_level(bytes);
                 if node.children > 0 {
-                    next = self.child(at, level).map(|child| (child, below));
+                    next = self.descend(at, level, below, visit)?.map(|child| (child, below));
                 }
                 if node.plus != NO_NODE {
                     if next.is_none() {
@@ -303,59 +227,124 @@ impl<V> FilterTrie<V> {
     }
 
     #[inline]
-    fn visit_values<B>(
-        &self,
+    fn visit_values<'a, B>(
+        &'a self,
         node: NodeIndex,
-        visit: &mut impl FnMut(&V) -> ControlFlow<B>,
+        visit: &mut impl FnMut(&'a V) -> ControlFlow<B>,
     ) -> ControlFlow<B> {
-        match self.nodes.get(node as usize) {
-            Some(node) => node.values.as_slice().iter().try_for_each(visit),
-            None => ControlFlow::Continue(()),
+        match node {
+            NO_NODE => ControlFlow::Continue(()),
+            _ => self.nodes[node].values.as_slice().iter().try_for_each(visit),
         }
     }
 
+    /// The child that a walk goes on with. A child with a tail is visited here.
     #[inline]
-    fn child(&self, parent: NodeIndex, level: &[u8]) -> Option<NodeIndex> {
-        self.index.find(self.index.hash(parent, level), |node| {
-            let node = &self.nodes[node as usize];
-            node.parent == parent && node.level.as_bytes() == level
+    fn descend<'a, B>(
+        &'a self,
+        parent: NodeIndex,
+        level: &[u8],
+        below: Option<&[u8]>,
+        visit: &mut impl FnMut(&'a V) -> ControlFlow<B>,
+    ) -> ControlFlow<B, Option<NodeIndex>> {
+        match self.child(parent, level) {
+            Some((child, None)) => return ControlFlow::Continue(Some(child)),
+            Some((child, tail)) if tail_matches(tail, below) => self.visit_values(child, visit)?,
+            _ => {}
+        }
+        ControlFlow::Continue(None)
+    }
+
+    #[inline]
+    fn literal(&self, filter: &str) -> Option<NodeIndex> {
+        self.index.find(self.index.hash(LITERALS, filter.as_bytes()), |node| {
+            let node = &self.nodes[node];
+            node.parent == LITERALS && node.level.as_bytes() == filter.as_bytes()
         })
+    }
+
+    /// The child of this name, and its tail.
+    #[inline]
+    fn child(&self, parent: NodeIndex, level: &[u8]) -> Option<(NodeIndex, Option<&[u8]>)> {
+        let mut tail = None;
+        let child = self.index.find(self.index.hash(parent, level), |node| {
+            let node = &self.nodes[node];
+            tail = match node.level.as_bytes().strip_prefix(level) {
+                Some([]) => None,
+                Some([b'/', tail @ ..]) => Some(tail),
+                _ => return false,
+            };
+            node.parent == parent
+        })?;
+        Some((child, tail))
     }
 
     fn find(&self, filter: &str) -> Option<NodeIndex> {
         if is_literal(filter) {
-            return self.child(LITERALS, filter.as_bytes());
+            return self.literal(filter);
         }
-        let mut at = ROOT;
-        for level in filter.split('/') {
+        let (mut at, mut rest) = (ROOT, Some(filter.as_bytes()));
+        while let Some((level, below)) = rest.map(first_level) {
             at = match level {
-                "+" => Some(self.nodes[at as usize].plus).filter(|&node| node != NO_NODE)?,
-                "#" => Some(self.nodes[at as usize].multi).filter(|&node| node != NO_NODE)?,
-                level => self.child(at, level.as_bytes())?,
+                b"+" => Some(self.nodes[at].plus).filter(|&node| node != NO_NODE)?,
+                b"#" => Some(self.nodes[at].multi).filter(|&node| node != NO_NODE)?,
+                level => match self.child(at, level)? {
+                    (child, None) => child,
+                    (child, tail) => return (tail == below).then_some(child),
+                },
             };
+            rest = below;
         }
         Some(at)
     }
 
     fn find_or_create(&mut self, filter: &str) -> NodeIndex {
-        if is_literal(filter) {
-            return self.child_or_create(LITERALS, filter);
+        match is_literal(filter) {
+            true => self.literal(filter).unwrap_or_else(|| self.create_child(LITERALS, filter)),
+            false => self.path_or_create(ROOT, filter),
         }
-        filter.split('/').fold(ROOT, |at, level| match level {
-            "+" => self.wildcard_or_create(at, level, |node| &mut node.plus),
-            "#" => self.wildcard_or_create(at, level, |node| &mut node.multi),
-            level => self.child_or_create(at, level),
-        })
     }
 
-    fn child_or_create(&mut self, parent: NodeIndex, level: &str) -> NodeIndex {
-        if let Some(node) = self.child(parent, level.as_bytes()) {
-            return node;
+    /// The node of these levels below `at`.
+    fn path_or_create(&mut self, mut at: NodeIndex, levels: &str) -> NodeIndex {
+        let mut rest = Some(levels);
+        while let Some(text) = rest {
+            let level = &text[..first_level(text.as_bytes()).0.len()];
+            rest = text.get(level.len() + 1..);
+            at = match level {
+                "+" => self.wildcard_or_create(at, level, |node| &mut node.plus),
+                "#" => self.wildcard_or_create(at, level, |node| &mut node.multi),
+                _ => match self.child(at, level.as_bytes()) {
+                    Some((child, None)) => child,
+                    Some((child, tail)) if tail == rest.map(str::as_bytes) => return child,
+                    Some((child, _)) => self.split(child, level),
+                    None if text.len() <= TAIL_BYTES_MAX => return self.create_child(at, text),
+                    None => self.create_child(at, level),
+                },
+            };
         }
-        let node = self.create(parent, level);
-        self.nodes[parent as usize].children += 1;
-        self.index.insert(self.index.hash(parent, level.as_bytes()), node);
+        at
+    }
+
+    /// Moves a node's tail and values below it, and returns that node.
+    fn split(&mut self, at: NodeIndex, level: &str) -> NodeIndex {
+        let bare = Node::new(self.nodes[at].parent, LevelText::new(level));
+        let whole = std::mem::replace(&mut self.nodes[at], bare);
+        let end = self.path_or_create(at, &whole.level.as_str()[level.len() + 1..]);
+        self.nodes[end].values = whole.values;
+        at
+    }
+
+    fn create_child(&mut self, parent: NodeIndex, text: &str) -> NodeIndex {
+        let node = self.create(parent, text);
+        self.nodes[parent].children += 1;
+        self.index.insert(self.hash_of(parent, text.as_bytes()), node);
         node
+    }
+
+    /// The hash of a node with this text. A tail is no part of it.
+    fn hash_of(&self, parent: NodeIndex, text: &[u8]) -> u32 {
+        self.index.hash(parent, if parent == LITERALS { text } else { first_level(text).0 })
     }
 
     fn wildcard_or_create(
@@ -364,41 +353,40 @@ impl<V> FilterTrie<V> {
         level: &str,
         link: impl Fn(&mut Node<V>) -> &mut NodeIndex,
     ) -> NodeIndex {
-        let node = *link(&mut self.nodes[parent as usize]);
+        let node = *link(&mut self.nodes[parent]);
         if node != NO_NODE {
             return node;
         }
         let node = self.create(parent, level);
-        *link(&mut self.nodes[parent as usize]) = node;
+        *link(&mut self.nodes[parent]) = node;
         node
     }
 
     fn create(&mut self, parent: NodeIndex, level: &str) -> NodeIndex {
         let node = Node::new(parent, LevelText::new(level));
         if self.free == NO_NODE {
-            self.nodes.push(node);
-            return (self.nodes.len() - 1) as NodeIndex;
+            return self.nodes.push(node);
         }
         let at = self.free;
-        self.free = std::mem::replace(&mut self.nodes[at as usize], node).parent;
+        self.free = std::mem::replace(&mut self.nodes[at], node).parent;
         at
     }
 
     /// Frees a node that has become needless, and those above it that become so with it.
     fn prune(&mut self, node: NodeIndex) {
         let mut at = node;
-        while at != LITERALS && at != ROOT && self.nodes[at as usize].is_needless() {
+        while at != LITERALS && at != ROOT && self.nodes[at].is_needless() {
             let freed = Node::new(self.free, LevelText::EMPTY);
-            let node = std::mem::replace(&mut self.nodes[at as usize], freed);
+            let node = std::mem::replace(&mut self.nodes[at], freed);
             self.free = at;
-            let parent = &mut self.nodes[node.parent as usize];
+            let parent = &mut self.nodes[node.parent];
             if parent.plus == at {
                 parent.plus = NO_NODE;
             } else if parent.multi == at {
                 parent.multi = NO_NODE;
             } else {
                 parent.children -= 1;
-                self.index.remove(self.index.hash(node.parent, node.level.as_bytes()), at);
+                self.index.remove(self.hash_of(node.parent, node.level.as_bytes()), at);
             }
             at = node.parent;
         }
@@ -409,7 +397,7 @@ impl<V> FilterTrie<V> {
         let mut levels = vec![node.level.as_str()];
         let mut at = node.parent;
         while at != LITERALS && at != ROOT {
-            let node = &self.nodes[at as usize];
+            let node = &self.nodes[at];
             levels.push(node.level.as_str());
             at = node.parent;
         }
@@ -425,6 +413,19 @@ impl<V> FilterTrie<V> {
 
 fn is_literal(filter: &str) -> bool {
     !filter.bytes().any(|byte| matches!(byte, b'+' | b'#'))
+}
+
+/// Whether the last levels of a filter match those of a topic. `None` stands for no level.
+fn tail_matches(mut tail: Option<&[u8]>, mut topic: Option<&[u8]>) -> bool {
+    loop {
+        (tail, topic) = match (tail.map(first_level), topic.map(first_level)) {
+            (Some((b"#", _)), _) | (None, None) => return true,
+            (Some((wanted, tail)), Some((level, topic))) if wanted == b"+" || wanted == level => {
+                (tail, topic)
+            }
+            _ => return false,
+        };
+    }
 }
 
 /// The first level, and what follows its `/` if there is one.

@@ -2,7 +2,8 @@
 //!
 //! One table for the whole tree, so that a node owns no map. A slot holds 32 bits of the hash and
 //! the node's number: a look-up that finds nothing touches no node. Linear probing; removal moves
-//! later entries back, so there are no tombstones.
+//! later entries back, so there are no tombstones. A large table is cut into parts that grow one
+//! by one, so no insertion moves millions of entries.
 
 /// Number of a node in its tree.
 pub(super) type NodeIndex = u32;
@@ -11,6 +12,10 @@ pub(super) type NodeIndex = u32;
 pub(super) const NO_NODE: NodeIndex = u32::MAX;
 
 const SLOTS_MIN: usize = 16;
+/// The most entries of an index that is one table.
+const WHOLE_MAX: usize = 12_288;
+/// So many high bits of a hash choose its part.
+const PART_BITS: u32 = 8;
 const EMPTY: Slot = Slot { hash: 0, node: NO_NODE };
 
 #[derive(Debug, Clone, Copy)]
@@ -19,32 +24,72 @@ struct Slot {
     node: NodeIndex,
 }
 
+/// Finds numbers below `u32::MAX` by the hash of a text. The caller keeps the texts, and compares them.
 #[derive(Debug, Clone)]
-pub(super) struct LevelIndex {
-    /// A power of two, or none before the first insertion.
-    slots: Vec<Slot>,
-    len: usize,
+pub struct LevelIndex {
+    /// Empty once there are parts.
+    whole: Table,
+    parts: Box<[Table]>,
     seed: u64,
 }
 
 impl LevelIndex {
-    pub(super) const fn new(seed: u64) -> Self {
-        Self { slots: Vec::new(), len: 0, seed }
+    /// An empty index. An unpredictable seed keeps clients from choosing texts that collide.
+    #[must_use]
+    pub fn new(seed: u64) -> Self {
+        Self { whole: Table::default(), parts: Box::default(), seed }
     }
 
     /// The hash of a level below `parent`.
     #[inline]
-    pub(super) fn hash(&self, parent: NodeIndex, level: &[u8]) -> u32 {
+    #[must_use]
+    pub fn hash(&self, parent: u32, level: &[u8]) -> u32 {
         hash_bytes(level, self.seed ^ u64::from(parent).wrapping_mul(MULTIPLIERS[2]))
     }
 
-    /// The node with this hash for which `is_wanted` holds.
+    /// The number with this hash for which `is_wanted` holds.
     #[inline]
-    pub(super) fn find(
-        &self,
-        hash: u32,
-        mut is_wanted: impl FnMut(NodeIndex) -> bool,
-    ) -> Option<NodeIndex> {
+    pub fn find(&self, hash: u32, is_wanted: impl FnMut(u32) -> bool) -> Option<u32> {
+        self.parts.get(part_of(hash)).unwrap_or(&self.whole).find(hash, is_wanted)
+    }
+
+    /// Adds a number that is not in the index.
+    pub fn insert(&mut self, hash: u32, node: u32) {
+        if self.whole.len == WHOLE_MAX {
+            self.parts = vec![Table::default(); 1 << PART_BITS].into();
+            let slots = std::mem::take(&mut self.whole).slots;
+            for slot in slots.into_iter().filter(|slot| slot.node != NO_NODE) {
+                self.table(slot.hash).insert(slot.hash, slot.node);
+            }
+        }
+        self.table(hash).insert(hash, node);
+    }
+
+    /// Removes a number that is in the index with this hash.
+    pub fn remove(&mut self, hash: u32, node: u32) {
+        self.table(hash).remove(hash, node);
+    }
+
+    fn table(&mut self, hash: u32) -> &mut Table {
+        self.parts.get_mut(part_of(hash)).unwrap_or(&mut self.whole)
+    }
+}
+
+#[inline]
+const fn part_of(hash: u32) -> usize {
+    (hash >> (u32::BITS - PART_BITS)) as usize
+}
+
+#[derive(Debug, Clone, Default)]
+struct Table {
+    /// A power of two, or none before the first insertion.
+    slots: Vec<Slot>,
+    len: usize,
+}
+
+impl Table {
+    #[inline]
+    fn find(&self, hash: u32, mut is_wanted: impl FnMut(NodeIndex) -> bool) -> Option<NodeIndex> {
         if self.slots.is_empty() {
             return None;
         }
@@ -62,8 +107,7 @@ impl LevelIndex {
         }
     }
 
-    /// Adds a node that is not in the index.
-    pub(super) fn insert(&mut self, hash: u32, node: NodeIndex) {
+    fn insert(&mut self, hash: u32, node: NodeIndex) {
         if (self.len + 1) * 4 > self.slots.len() * 3 {
             self.resize((self.slots.len() * 2).max(SLOTS_MIN));
         }
@@ -71,8 +115,7 @@ impl LevelIndex {
         self.place(Slot { hash, node });
     }
 
-    /// Removes a node that is in the index with this hash.
-    pub(super) fn remove(&mut self, hash: u32, node: NodeIndex) {
+    fn remove(&mut self, hash: u32, node: NodeIndex) {
         if self.slots.is_empty() {
             return;
         }
@@ -161,7 +204,7 @@ mod tests {
     /// Few distinct hashes, so that probe runs are long and wrap around.
     #[test]
     fn entries_survive_removals_of_their_neighbours() {
-        let mut index = LevelIndex::new(0);
+        let mut index = Table::default();
         let mut model = HashMap::new();
         let mut state = 1_u64;
         for step in 0..20_000_u32 {
@@ -186,6 +229,18 @@ mod tests {
             index.remove(hash, node);
         }
         assert_eq!((index.len, index.slots.len()), (0, SLOTS_MIN));
+    }
+
+    #[test]
+    fn a_large_index_has_only_small_tables_and_finds_everything() {
+        let mut index = LevelIndex::new(7);
+        let hash = |node: u32| hash_bytes(&node.to_le_bytes(), 7);
+        (0..50_000).for_each(|node| index.insert(hash(node), node));
+        assert!(index.parts.iter().chain([&index.whole]).all(|table| table.len < 500));
+        (0..50_000).step_by(2).for_each(|node| index.remove(hash(node), node));
+        for node in 0..50_000 {
+            assert_eq!(index.find(hash(node), |found| found == node).is_some(), node % 2 == 1);
+        }
     }
 
     #[test]

@@ -1,10 +1,9 @@
-//! Text of one level, inline when short. Pure.
+//! Text of a node, inline when short. Pure.
 
 use std::fmt;
 
-/// Longest text kept in the node itself; with the length byte it fills what a `Box<str>` and its
-/// tag need anyway.
-const INLINE_BYTES_MAX: usize = 22;
+/// Longest text kept in the node itself. A node with a small value then has 64 bytes.
+const INLINE_BYTES_MAX: usize = 30;
 
 #[derive(Clone)]
 pub(super) enum LevelText {

@@ -4,6 +4,7 @@
 
 mod error;
 mod filter;
+mod filter_node;
 mod filter_trie;
 mod level_index;
 mod level_text;
@@ -18,6 +19,7 @@ pub use error::TopicError;
 pub use filter::is_shared;
 pub use filter::{ShareName, TopicFilter};
 pub use filter_trie::FilterTrie;
+pub use level_index::LevelIndex;
 pub use matching::{
     InvalidFilter, LEVELS_MAX, TOPIC_BYTES_MAX, agree_on_dollar, covers, has_wildcard, matches,
     validate_filter,

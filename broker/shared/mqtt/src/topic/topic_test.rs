@@ -133,6 +133,24 @@ fn removing_the_last_value_frees_the_nodes_for_reuse() {
 }
 
 #[test]
+fn the_levels_that_a_filter_shares_with_no_other_take_one_node() {
+    let mut trie = FilterTrie::new();
+    (0..10_000).for_each(|device| trie.insert(&format!("fleet/{device}/commands/+"), device));
+    assert_eq!(trie.node_count(), 3 + 10_000);
+    trie.insert("fleet/9999/commands/#", 0);
+    for (topic, expected) in [
+        ("fleet/9999/commands/stop", &[0, 9_999][..]),
+        ("fleet/5000/commands/stop", &[5_000]),
+        ("fleet/5000/commands", &[]),
+        ("fleet/5000/commands/stop/now", &[]),
+    ] {
+        let mut found = Vec::new();
+        trie.for_each_match(topic, |device| found.push(*device));
+        assert_eq!(found, expected, "{topic}");
+    }
+}
+
+#[test]
 fn the_value_of_a_filter_is_made_once() {
     let mut trie = FilterTrie::new();
     for filter in ["a/+", "a/b", "a/+"] {
