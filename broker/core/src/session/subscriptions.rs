@@ -28,16 +28,25 @@ impl Filtered for SubscriptionState {
 
 /// Subscriptions with different filters.
 #[derive(Debug, Clone)]
-pub(crate) struct Subscriptions<T> {
+pub(crate) struct Subscriptions<T>(Form<T>);
+
+#[derive(Debug, Clone)]
+enum Form<T> {
+    /// Without spare room, since every session pays for it.
+    Few(Box<[T]>),
+    Many(Box<Many<T>>),
+}
+
+#[derive(Debug, Clone)]
+struct Many<T> {
     list: Vec<T>,
-    /// The place of each filter, where there are many.
-    #[expect(clippy::box_collection, reason = "most sessions have none, and pay for a pointer")]
-    places: Option<Box<HashMap<Arc<str>, usize>>>,
+    /// The place of each filter.
+    places: HashMap<Arc<str>, usize>,
 }
 
 impl<T> Default for Subscriptions<T> {
     fn default() -> Self {
-        Self { list: Vec::new(), places: None }
+        Self(Form::Few(Box::default()))
     }
 }
 
@@ -45,60 +54,80 @@ impl<T> Deref for Subscriptions<T> {
     type Target = [T];
 
     fn deref(&self) -> &[T] {
-        &self.list
+        match &self.0 {
+            Form::Few(list) => list,
+            Form::Many(many) => &many.list,
+        }
     }
 }
 
 impl<T: PartialEq> PartialEq for Subscriptions<T> {
     fn eq(&self, other: &Self) -> bool {
-        self.list == other.list
+        **self == **other
     }
 }
 
 impl<T: Filtered> Subscriptions<T> {
     /// Where the Subscription with this filter is.
     pub(crate) fn position(&self, filter: &str) -> Option<usize> {
-        match &self.places {
-            Some(places) => places.get(filter).copied(),
-            None => self.list.iter().position(|subscription| **subscription.filter() == *filter),
+        match &self.0 {
+            Form::Few(list) => list.iter().position(|one| **one.filter() == *filter),
+            Form::Many(many) => many.places.get(filter).copied(),
         }
     }
 
     /// Adds one whose filter is new.
     pub(crate) fn push(&mut self, subscription: T) {
-        if let Some(places) = &mut self.places {
-            places.insert(Arc::clone(subscription.filter()), self.list.len());
-        }
-        self.list.push(subscription);
-        if self.places.is_none() && self.list.len() > LOOKED_THROUGH_MAX {
-            let filters = self.list.iter().map(|subscription| Arc::clone(subscription.filter()));
-            self.places = Some(Box::new(filters.zip(0..).collect()));
+        match &mut self.0 {
+            Form::Few(list) => {
+                let mut list = std::mem::take(list).into_vec();
+                list.reserve_exact(1);
+                list.push(subscription);
+                *self = list.into();
+            }
+            Form::Many(many) => {
+                many.places.insert(Arc::clone(subscription.filter()), many.list.len());
+                many.list.push(subscription);
+            }
         }
     }
 
     /// Puts one in the place of another with the same filter, which is given back.
     pub(crate) fn replace(&mut self, at: usize, subscription: T) -> T {
-        std::mem::replace(&mut self.list[at], subscription)
+        match &mut self.0 {
+            Form::Few(list) => std::mem::replace(&mut list[at], subscription),
+            Form::Many(many) => std::mem::replace(&mut many.list[at], subscription),
+        }
     }
 
     /// Takes one out; the last one gets its place.
     pub(crate) fn swap_remove(&mut self, at: usize) -> T {
-        let removed = self.list.swap_remove(at);
-        if let Some(places) = &mut self.places {
-            places.remove(removed.filter());
-            if let Some(moved) = self.list.get(at) {
-                places.insert(Arc::clone(moved.filter()), at);
+        match &mut self.0 {
+            Form::Few(few) => {
+                let mut list = std::mem::take(few).into_vec();
+                let removed = list.swap_remove(at);
+                *few = list.into();
+                removed
+            }
+            Form::Many(many) => {
+                let removed = many.list.swap_remove(at);
+                many.places.remove(removed.filter());
+                if let Some(moved) = many.list.get(at) {
+                    many.places.insert(Arc::clone(moved.filter()), at);
+                }
+                removed
             }
         }
-        removed
     }
 }
 
 impl<T: Filtered> From<Vec<T>> for Subscriptions<T> {
     fn from(list: Vec<T>) -> Self {
-        let mut subscriptions = Self::default();
-        list.into_iter().for_each(|subscription| subscriptions.push(subscription));
-        subscriptions
+        if list.len() <= LOOKED_THROUGH_MAX {
+            return Self(Form::Few(list.into()));
+        }
+        let places = list.iter().map(|one| Arc::clone(one.filter())).zip(0..).collect();
+        Self(Form::Many(Box::new(Many { list, places })))
     }
 }
 
@@ -107,7 +136,10 @@ impl<T> IntoIterator for Subscriptions<T> {
     type IntoIter = std::vec::IntoIter<T>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.list.into_iter()
+        match self.0 {
+            Form::Few(list) => list.into_vec().into_iter(),
+            Form::Many(many) => many.list.into_iter(),
+        }
     }
 }
 
